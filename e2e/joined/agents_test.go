@@ -18,41 +18,41 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 )
 
-// nodeAgent is spillwayd node on one node.
+// nodeAgent is the `spillwayd node` process of one node.
 type nodeAgent struct {
-	w    *world
-	side *side
+	env  *testEnv
+	side *testCluster
 	node string
 }
 
-// install puts the program and its kubeconfig where the node sees them.
+// install copies the binary and its kubeconfig to the node.
 func (a *nodeAgent) install(ctx context.Context) error {
-	return a.side.InstallAgent(ctx, a.node, filepath.Join(a.w.bin, "spillwayd"))
+	return a.side.InstallAgent(ctx, a.node, filepath.Join(a.env.bin, "spillwayd"))
 }
 
-// start runs the agent in all namespaces of its node; it ends with the node.
+// start runs the agent in the Linux namespaces of its node. It terminates with the node.
 func (a *nodeAgent) start(ctx context.Context) error { return a.side.StartAgent(ctx, a.node) }
 
-// pid of the agent itself, as the machine sees it; 0 when it does not run.
+// pid returns the agent's host PID, or 0 if it is not running.
 func (a *nodeAgent) pid() int {
 	want := []byte("/node/spillwayd\x00node\x00--node-name\x00" + a.node + "\x00")
-	init, err := a.w.lab.RealNodes().PID(a.node)
+	init, err := a.env.lab.RealNodes().PID(a.node)
 	if err != nil {
 		return 0
 	}
-	network := func(pid int) string {
-		name, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid)) // of one that has just ended: none
+	netnsOf := func(pid int) string {
+		name, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid)) // empty if the process has just exited
 		return name
 	}
-	for pid, command := range commands() {
-		if bytes.HasPrefix(command, want) && network(pid) == network(init) { // another lab may have a node of that name
+	for pid, command := range processCommandLines() {
+		if bytes.HasPrefix(command, want) && netnsOf(pid) == netnsOf(init) { // another lab may have a node of that name
 			return pid
 		}
 	}
 	return 0
 }
 
-// kill ends the agent at once, and returns when it is gone.
+// kill sends SIGKILL to the agent and waits until it has exited.
 func (a *nodeAgent) kill(ctx context.Context) error {
 	pid := a.pid()
 	if pid == 0 {
@@ -61,13 +61,13 @@ func (a *nodeAgent) kill(ctx context.Context) error {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		return err
 	}
-	return wait.PollUntilContextTimeout(ctx, 5*time.Millisecond, soon, true, func(context.Context) (bool, error) {
+	return wait.PollUntilContextTimeout(ctx, 5*time.Millisecond, waitTimeout, true, func(context.Context) (bool, error) {
 		return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH), nil // its ports are free
 	})
 }
 
-// commands are the command lines of all processes of the machine.
-func commands() map[int][]byte {
+// processCommandLines returns the command line of every process on the host, by PID.
+func processCommandLines() map[int][]byte {
 	out := map[int][]byte{}
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -83,15 +83,16 @@ func commands() map[int][]byte {
 	return out
 }
 
-// fault puts rules into the forward chain of the wide-area network; the rules of the last fault go.
-func (w *world) fault(ctx context.Context, rules ...string) error {
+// setFaultRules replaces the nftables rules that inject faults on the WAN router. Each rule starts with its chain,
+// "forward" or "post".
+func (env *testEnv) setFaultRules(ctx context.Context, rules ...string) error {
 	text := "add table inet fault\ndelete table inet fault\nadd table inet fault\n" +
 		"add chain inet fault forward { type filter hook forward priority 0; }\n" +
 		"add chain inet fault post { type nat hook postrouting priority 100; }\n"
 	for _, r := range rules {
 		text += "add rule inet fault " + r + "\n"
 	}
-	cmd, err := w.lab.RealNodes().RouterCommand(ctx, "nft", "-f", "-")
+	cmd, err := env.lab.RealNodes().RouterCommand(ctx, "nft", "-f", "-")
 	if err != nil {
 		return err
 	}
@@ -102,12 +103,12 @@ func (w *world) fault(ctx context.Context, rules ...string) error {
 	return nil
 }
 
-// look runs a shell line in a node's network.
-func (w *world) look(ctx context.Context, node, line string) (string, error) {
-	pid, err := w.lab.RealNodes().PID(node)
+// nodeShell runs a shell script in a node's network namespace.
+func (env *testEnv) nodeShell(ctx context.Context, node, script string) (string, error) {
+	pid, err := env.lab.RealNodes().PID(node)
 	if err != nil {
 		return "", err
 	}
-	out, err := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(pid), "--net", "sh", "-c", line).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "nsenter", "-t", strconv.Itoa(pid), "--net", "sh", "-c", script).CombinedOutput()
 	return string(out), err
 }

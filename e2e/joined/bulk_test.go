@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	tryFor = 300 * time.Millisecond
-	// tryTimeout ends an attempt that is stuck, so that the caller can retry with a new connection.
-	tryTimeout = 10 * time.Second
+	bulkAttemptDuration = 300 * time.Millisecond
+	// bulkAttemptTimeout aborts a stuck attempt, so that the caller can retry with a new connection.
+	bulkAttemptTimeout = 10 * time.Second
 )
 
-// podPID is a process in the network namespace of a pod, as the machine sees it; 0 when there is none.
+// podPID returns the host PID of a process in a pod's network namespace, or 0 if there is none.
 func podPID(pod string) int {
-	for pid, command := range commands() {
+	for pid, command := range processCommandLines() {
 		environ, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 		if strings.Contains(string(environ), "HOSTNAME="+pod+"\x00") && strings.Contains(string(command), "\x00serve\x00") {
 			return pid
@@ -37,20 +37,20 @@ func podPID(pod string) int {
 	return 0
 }
 
-// bulkCommand is `spillwayd netbench` in the network namespace of a pod.
-func (w *world) bulkCommand(ctx context.Context, c *caller, args ...string) (*exec.Cmd, error) {
+// bulkCommand returns a command that runs `spillwayd netbench` in a pod's network namespace.
+func (env *testEnv) bulkCommand(ctx context.Context, c *caller, args ...string) (*exec.Cmd, error) {
 	pid := podPID(c.pod)
 	if pid == 0 {
-		return nil, fmt.Errorf("pod %s does not run", c.pod)
+		return nil, fmt.Errorf("pod %s is not running", c.pod)
 	}
-	words := append([]string{"-t", strconv.Itoa(pid), "--net", filepath.Join(w.bin, "spillwayd"), "netbench"}, args...)
-	return exec.CommandContext(ctx, "nsenter", words...), nil
+	nsenterArgs := append([]string{"-t", strconv.Itoa(pid), "--net", filepath.Join(env.bin, "spillwayd"), "netbench"}, args...)
+	return exec.CommandContext(ctx, "nsenter", nsenterArgs...), nil
 }
 
-// bulkServer makes a pod the passive end of bulk until the test ends.
-func (w *world) bulkServer(t testing.TB, c *caller) {
+// startBulkServer runs a netbench server in a pod until the test ends.
+func (env *testEnv) startBulkServer(t testing.TB, c *caller) {
 	t.Helper()
-	cmd, err := w.bulkCommand(t.Context(), c, "serve")
+	cmd, err := env.bulkCommand(t.Context(), c, "serve")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,20 +58,20 @@ func (w *world) bulkServer(t testing.TB, c *caller) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // t.Context has ended by then, and the process with it
+	t.Cleanup(func() { _ = cmd.Wait() }) // t.Context is canceled by then, which kills the process
 }
 
-// bulk sends as much as passes from a pod to one with a bulkServer, then the other way, each for that long: bytes of
-// payload per second. It ends with ctx, when that does not pass.
-func (w *world) bulk(ctx context.Context, from, to *caller, long time.Duration) (up, down float64, err error) {
-	cmd, err := w.bulkCommand(ctx, from, "run", "--target", to.addr.String(), "--count", "0", "--duration", long.String(), "--wait", "0s")
+// measureThroughput sends bulk TCP to a pod that runs startBulkServer, then in the other direction, each for duration.
+// It returns payload bytes per second. If no traffic passes, it blocks until ctx is done.
+func (env *testEnv) measureThroughput(ctx context.Context, from, to *caller, duration time.Duration) (up, down float64, err error) {
+	cmd, err := env.bulkCommand(ctx, from, "run", "--target", to.addr.String(), "--count", "0", "--duration", duration.String(), "--wait", "0s")
 	if err != nil {
 		return 0, 0, err
 	}
-	var out, words bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &words
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		return 0, 0, fmt.Errorf("bulk from %s to %s: %w: %s", from.pod, to.pod, errors.Join(err, ctx.Err()), words.String())
+		return 0, 0, fmt.Errorf("bulk transfer from %s to %s: %w: %s", from.pod, to.pod, errors.Join(err, ctx.Err()), stderr.String())
 	}
 	var r netbench.Result
 	if err := json.Unmarshal(out.Bytes(), &r); err != nil {
@@ -80,36 +80,36 @@ func (w *world) bulk(ctx context.Context, from, to *caller, long time.Duration) 
 	return r.UpBitsPerSecond / 8, r.DownBitsPerSecond / 8, nil
 }
 
-// tryBulk is bulk for a moment. An error: it did not pass within tryTimeout.
-func (w *world) tryBulk(ctx context.Context, from, to *caller) error {
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+// tryBulk runs a short bulk transfer. It returns an error if that does not complete within bulkAttemptTimeout.
+func (env *testEnv) tryBulk(ctx context.Context, from, to *caller) error {
+	ctx, cancel := context.WithTimeout(ctx, bulkAttemptTimeout)
 	defer cancel()
-	_, _, err := w.bulk(ctx, from, to, tryFor)
+	_, _, err := env.measureThroughput(ctx, from, to, bulkAttemptDuration)
 	return err
 }
 
-// router runs a shell line in the wide-area network.
-func (w *world) router(t testing.TB, line string) {
+// runOnRouter runs a shell script on the WAN router.
+func (env *testEnv) runOnRouter(t testing.TB, script string) {
 	t.Helper()
-	cmd, err := w.lab.RealNodes().RouterCommand(context.Background(), "sh", "-ec", line)
+	cmd, err := env.lab.RealNodes().RouterCommand(context.Background(), "sh", "-ec", script)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("in the router: %v: %s\n%s", err, out, line)
+		t.Fatalf("on the router: %v: %s\n%s", err, out, script)
 	}
 }
 
-// onNode is look for what has to succeed.
-func (w *world) onNode(t testing.TB, node, line string) {
+// mustNodeShell is like nodeShell, but fails the test on error.
+func (env *testEnv) mustNodeShell(t testing.TB, node, script string) {
 	t.Helper()
-	if out, err := w.look(context.Background(), node, line); err != nil {
-		t.Fatalf("on %s: %v: %s\n%s", node, err, out, line)
+	if out, err := env.nodeShell(context.Background(), node, script); err != nil {
+		t.Fatalf("on %s: %v: %s\n%s", node, err, out, script)
 	}
 }
 
-func (w *world) planOf(cluster string) realnode.ClusterPlan {
-	for _, c := range w.lab.RealNodes().Plan().Clusters {
+func (env *testEnv) clusterPlan(cluster string) realnode.ClusterPlan {
+	for _, c := range env.lab.RealNodes().Plan().Clusters {
 		if c.Name == cluster {
 			return c
 		}

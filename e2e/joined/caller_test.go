@@ -26,50 +26,50 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// The test binary runs itself again in the network namespaces of pods.
-const roleVariable = "SPILLWAY_JOINED_ROLE"
+// roleEnvVar selects what the test binary does when it re-executes itself in another network namespace.
+const roleEnvVar = "SPILLWAY_JOINED_ROLE"
 
-// call is what a pod is to try.
+// call is a request that a caller makes from its pod.
 type call struct {
-	Proto string // tcp, udp, icmp, stream, awaitstream and endstream: a long-lived TCP connection, flood: bytes of Size TCP connections at once
-	To    netip.AddrPort
-	Size  int
-	For   time.Duration // of a flood
-	Name  string        // to ask the DNS for; of api: the path; of idle: the step
-	Token string        // of api
-	CA    string        // of api, PEM
-	// Resolv is the resolver's configuration that lookup goes by, Kind the type it asks for.
-	Resolv string
-	Kind   uint16
-	// Brief tries once and not for long: nobody is expected to answer.
+	Proto    string // tcp, udp, icmp, flood (Size parallel TCP connections), or another case of do
+	To       netip.AddrPort
+	Size     int
+	Duration time.Duration // for flood
+	Name     string        // the DNS name; for api, the path; for idle, the step
+	Token    string        // for api
+	CA       string        // for api, in PEM
+	// ResolvConf is the path of the resolv.conf that lookup uses, and QType is its query type.
+	ResolvConf string
+	QType      uint16
+	// Brief makes a single, short attempt. Use it when no answer is expected.
 	Brief bool
 	// Timeout replaces the default of a few seconds, which suits a caller that polls.
 	Timeout time.Duration
 }
 
-// answered is what came of it.
-type answered struct {
+// callResult is the outcome of a call.
+type callResult struct {
 	Source string // as the server saw it; "echo" for icmp
 	Error  string
-	Stall  time.Duration // of a stream: its longest round trip
-	Outage time.Duration // of a stream: the longest time without a UDP reply
+	Stall  time.Duration // for a stream: its longest round trip
+	Outage time.Duration // for a stream: the longest time without a UDP reply
 	Bytes  int
 }
 
-// caller is a process in the network namespace of a pod: it serves on port 7000 and makes calls.
+// caller is a helper process in a pod's network namespace. It serves on podPort and makes calls on behalf of the test.
 type caller struct {
 	pod  string
 	addr netip.Addr
 	node string
-	pid  int // of the pod's own process, as the machine sees it
+	pid  int // host PID of the pod's own process
 	in   io.WriteCloser
 	out  *bufio.Reader
 }
 
 const podPort = 7000
 
-// briefly is how long a Brief call waits: hundreds of times as long as an answer takes.
-const briefly = 500 * time.Millisecond
+// briefTimeout is the timeout of a Brief call. It is hundreds of times the usual latency.
+const briefTimeout = 500 * time.Millisecond
 
 func podMain() int {
 	l, err := net.Listen("tcp4", fmt.Sprintf(":%d", podPort))
@@ -93,7 +93,7 @@ func podMain() int {
 		if in.Decode(&c) != nil {
 			return 0
 		}
-		var a answered
+		var a callResult
 		if c.Proto != "idle" {
 			a = c.do(&open)
 		} else if err := idle.do(c.Name, c.To); err != nil {
@@ -141,7 +141,7 @@ func serveUDP(u *net.UDPConn) {
 	}
 }
 
-func (c call) do(open *stream) answered {
+func (c call) do(open *stream) callResult {
 	switch c.Proto {
 	case "icmp":
 		return c.ping()
@@ -162,26 +162,26 @@ func (c call) do(open *stream) answered {
 	case "api":
 		return c.api()
 	}
-	dial, patience, tries := 2*time.Second, 700*time.Millisecond, 5
+	dialTimeout, ioTimeout, tries := 2*time.Second, 700*time.Millisecond, 5
 	if c.Proto == "tcp" {
-		patience = 5 * time.Second // it sends again itself
+		ioTimeout = 5 * time.Second // TCP retransmits by itself
 	}
 	if c.Brief {
-		dial, tries = briefly, 1
+		dialTimeout, tries = briefTimeout, 1
 	}
 	if c.Timeout > 0 {
-		dial, tries = c.Timeout, max(tries, int(c.Timeout/patience))
+		dialTimeout, tries = c.Timeout, max(tries, int(c.Timeout/ioTimeout))
 		if c.Proto == "tcp" {
-			patience = max(patience, c.Timeout)
+			ioTimeout = max(ioTimeout, c.Timeout)
 		}
 	}
-	conn, err := net.DialTimeout(c.Proto, c.To.String(), dial)
+	conn, err := net.DialTimeout(c.Proto, c.To.String(), dialTimeout)
 	if err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
 	defer conn.Close()
-	for range tries { // of UDP: the first large ones may be lost to path MTU discovery
-		_ = conn.SetDeadline(time.Now().Add(patience))
+	for range tries { // path MTU discovery may drop the first large UDP packets
+		_ = conn.SetDeadline(time.Now().Add(ioTimeout))
 		if _, err = conn.Write([]byte(strings.Repeat("x", c.Size))); err != nil {
 			continue
 		}
@@ -189,18 +189,18 @@ func (c call) do(open *stream) answered {
 		var source string
 		if source, err = reader.ReadString('\n'); err == nil {
 			if _, err = io.ReadFull(reader, make([]byte, c.Size)); err == nil {
-				return answered{Source: strings.TrimSpace(source)}
+				return callResult{Source: strings.TrimSpace(source)}
 			}
 		}
 		if c.Proto == "tcp" {
 			break
 		}
 	}
-	return answered{Error: err.Error()}
+	return callResult{Error: err.Error()}
 }
 
-// resolve asks the DNS server c.To.
-func (c call) resolve() answered {
+// resolve looks up c.Name at the DNS server c.To.
+func (c call) resolve() callResult {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
 	r := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -208,13 +208,13 @@ func (c call) resolve() answered {
 	}}
 	found, err := r.LookupHost(ctx, c.Name)
 	if err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
-	return answered{Source: strings.Join(found, " ")}
+	return callResult{Source: strings.Join(found, " ")}
 }
 
-// flood counts what arrives over all connections between one second after their begin and For later.
-func (c call) flood() answered {
+// flood counts the bytes received on c.Size connections during c.Duration, after a warm-up of one second.
+func (c call) flood() callResult {
 	var bytes atomic.Int64
 	var wg sync.WaitGroup
 	failed := make(chan error, c.Size)
@@ -227,7 +227,7 @@ func (c call) flood() answered {
 				return
 			}
 			defer conn.Close()
-			_ = conn.SetDeadline(begin.Add(c.For))
+			_ = conn.SetDeadline(begin.Add(c.Duration))
 			_, err = conn.Write([]byte("flood!"))
 			for buf := make([]byte, 65536); err == nil; {
 				var n int
@@ -241,23 +241,23 @@ func (c call) flood() answered {
 		})
 	}
 	wg.Wait()
-	a := answered{Bytes: int(bytes.Load())}
+	a := callResult{Bytes: int(bytes.Load())}
 	if len(failed) > 0 {
 		a.Error = (<-failed).Error()
 	}
 	return a
 }
 
-func (c call) ping() answered {
+func (c call) ping() callResult {
 	conn, err := icmp.ListenPacket("ip4:icmp", "")
 	if err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
 	defer conn.Close()
 	m := icmp.Message{Type: ipv4.ICMPTypeEcho, Body: &icmp.Echo{ID: os.Getpid() & 0xffff, Data: make([]byte, c.Size)}}
 	data, err := m.Marshal(nil)
 	if err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
 	const interval = 500 * time.Millisecond
 	tries := max(3, int(c.Timeout/interval))
@@ -276,18 +276,18 @@ func (c call) ping() answered {
 				break
 			}
 			if got, _ := icmp.ParseMessage(1, buf[:n]); got != nil && got.Type == ipv4.ICMPTypeEchoReply && from.String() == c.To.Addr().String() {
-				return answered{Source: "echo"}
+				return callResult{Source: "echo"}
 			}
 		}
 	}
-	return answered{Error: err.Error()}
+	return callResult{Error: err.Error()}
 }
 
-// enter starts a caller in the network namespace of a pod's process.
-func enter(t testing.TB, pod, node string, addr netip.Addr) *caller {
+// startCaller starts a caller in a pod's network namespace.
+func startCaller(t testing.TB, pod, node string, addr netip.Addr) *caller {
 	t.Helper()
 	pid := 0
-	framework.Eventually(t, soon, "the process of pod "+pod+" runs", func(context.Context) error {
+	framework.Eventually(t, waitTimeout, "the process of pod "+pod+" runs", func(context.Context) error {
 		if pid = podPID(pod); pid > 0 {
 			return nil
 		}
@@ -298,10 +298,10 @@ func enter(t testing.TB, pod, node string, addr netip.Addr) *caller {
 	return c
 }
 
-// start starts the caller by a command that runs this program elsewhere.
+// start runs cmd, which must re-execute the test binary, and waits until the caller is ready.
 func (c *caller) start(t testing.TB, cmd *exec.Cmd) {
 	t.Helper()
-	cmd.Env = append(os.Environ(), roleVariable+"=pod")
+	cmd.Env = append(os.Environ(), roleEnvVar+"=pod")
 	cmd.Stderr = os.Stderr
 	var err error
 	if c.in, err = cmd.StdinPipe(); err != nil {
@@ -324,10 +324,10 @@ func (c *caller) start(t testing.TB, cmd *exec.Cmd) {
 	}
 }
 
-func (c *caller) begin(what call) error { return json.NewEncoder(c.in).Encode(what) }
+func (c *caller) send(request call) error { return json.NewEncoder(c.in).Encode(request) }
 
-func (c *caller) result() (answered, error) {
-	var a answered
+func (c *caller) result() (callResult, error) {
+	var a callResult
 	line, err := c.out.ReadString('\n')
 	if err != nil {
 		return a, fmt.Errorf("caller in pod %s: %w", c.pod, err)
@@ -335,13 +335,13 @@ func (c *caller) result() (answered, error) {
 	return a, json.Unmarshal([]byte(line), &a)
 }
 
-func (c *caller) call(what call) answered {
-	if err := c.begin(what); err != nil {
-		return answered{Error: err.Error()}
+func (c *caller) call(request call) callResult {
+	if err := c.send(request); err != nil {
+		return callResult{Error: err.Error()}
 	}
 	a, err := c.result()
 	if err != nil {
-		return answered{Error: errors.Join(err, errors.New(a.Error)).Error()}
+		return callResult{Error: errors.Join(err, errors.New(a.Error)).Error()}
 	}
 	return a
 }

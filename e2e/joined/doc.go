@@ -1,7 +1,7 @@
-// Package joined holds the promises of docs/verification.md about the tunnel as tests on real nodes: three clusters of
-// which two have equal ranges and the third overlaps them in part, an agent on each node, real pods.
+// Package joined tests the tunnel claims of docs/verification.md on real nodes, with real pods and an agent on each
+// node. There are three clusters: two have the same CIDRs, and the third partly overlaps them.
 //
-// It is tests only. They share one lab, which the first test starts; root only.
+// The package contains only tests. They require root and share one lab, which the first test starts.
 //
 //	go test -v -run TestMatrix ./e2e/joined
 //

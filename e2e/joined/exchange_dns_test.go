@@ -20,8 +20,8 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// dnsEndpoints is the kind of ExternalDNS, without what it says of its fields.
-const dnsEndpoints = `
+// dnsEndpointCRD is ExternalDNS's CRD without its field schemas.
+const dnsEndpointCRD = `
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -44,18 +44,19 @@ spec:
             status: {type: object, x-kubernetes-preserve-unknown-fields: true}
 `
 
-// publicName: an exported Service with a public name has a DNSEndpoint that leads to this cluster, as heavy as it has pods. It ends with the export.
-func (x *exchange) publicName(t *testing.T) {
-	side := x.sides[east]
-	client, err := dynamic.NewForConfig(side.Config())
+// testPublicName checks that an exported Service with a public name gets a DNSEndpoint that points to this cluster and
+// is weighted by its number of pods. The DNSEndpoint is deleted with the export.
+func (x *exchange) testPublicName(t *testing.T) {
+	cluster := x.clusters[east]
+	client, err := dynamic.NewForConfig(cluster.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := side.Apply(t.Context(), []byte(dnsEndpoints)); err != nil {
+	if err := cluster.Apply(t.Context(), []byte(dnsEndpointCRD)); err != nil {
 		t.Fatal(err)
 	}
 	endpoints := client.Resource(clusterset.DNSEndpoints()).Namespace(x.ns)
-	framework.Eventually(t, soon, "the kind is served", func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, "the DNSEndpoint CRD is served", func(ctx context.Context) error {
 		_, err := endpoints.List(ctx, metav1.ListOptions{})
 		return err
 	})
@@ -63,43 +64,43 @@ func (x *exchange) publicName(t *testing.T) {
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "public"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}}, ExternalIPs: []string{address},
 	}}
-	if _, err := side.Kube.CoreV1().Services(x.ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
+	if _, err := cluster.Kube.CoreV1().Services(x.ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	exports := x.mcs[east].ServiceExports(x.ns)
-	wish := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "public", Annotations: map[string]string{v1alpha1.AnnotationDNSName: name}}}
-	if _, err := exports.Create(t.Context(), wish, metav1.CreateOptions{}); err != nil {
+	export := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "public", Annotations: map[string]string{v1alpha1.AnnotationDNSName: name}}}
+	if _, err := exports.Create(t.Context(), export, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	id, err := peeringclient.OwnID(t.Context(), side.Kube)
+	id, err := peeringclient.OwnID(t.Context(), cluster.Kube)
 	if err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, name+" leads to "+address, func(ctx context.Context) error {
-		have, err := endpoints.Get(ctx, "public", metav1.GetOptions{})
+	framework.Eventually(t, waitTimeout, name+" points to "+address, func(ctx context.Context) error {
+		endpoint, err := endpoints.Get(ctx, "public", metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		all := clusterset.RecordsOf(have)
-		if len(all) != 1 || all[0].DNSName != name || all[0].RecordType != "A" || !slices.Equal(all[0].Targets, []string{address}) ||
-			all[0].SetIdentifier != clusterset.Name(id) || clusterset.WeightOf(all) != 1 {
-			return fmt.Errorf("it has %+v", all)
+		records := clusterset.RecordsOf(endpoint)
+		if len(records) != 1 || records[0].DNSName != name || records[0].RecordType != "A" || !slices.Equal(records[0].Targets, []string{address}) ||
+			records[0].SetIdentifier != clusterset.Name(id) || clusterset.WeightOf(records) != 1 {
+			return fmt.Errorf("got records %+v", records)
 		}
 		return nil
 	})
-	if framework.Long() { // it compiles ExternalDNS
-		t.Run("ExternalDNS", func(t *testing.T) { x.readByExternalDNS(t, east, name, address, clusterset.Name(id)) })
+	if framework.Long() { // this subtest compiles ExternalDNS
+		t.Run("ExternalDNS", func(t *testing.T) { x.expectExternalDNSRecord(t, east, name, address, clusterset.Name(id)) })
 	}
 	if err := exports.Delete(t.Context(), "public", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the DNSEndpoint ends with the export", func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, "the DNSEndpoint is deleted with the export", func(ctx context.Context) error {
 		if _, err := endpoints.Get(ctx, "public", metav1.GetOptions{}); !apierrors.IsNotFound(err) {
-			return fmt.Errorf("it is still there: %v", err)
+			return fmt.Errorf("the DNSEndpoint still exists: %v", err)
 		}
 		return nil
 	})
-	if err := side.Kube.CoreV1().Services(x.ns).Delete(t.Context(), "public", metav1.DeleteOptions{}); err != nil {
+	if err := cluster.Kube.CoreV1().Services(x.ns).Delete(t.Context(), "public", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }

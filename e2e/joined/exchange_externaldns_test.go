@@ -14,20 +14,20 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// readByExternalDNS has ExternalDNS itself read the records of a cluster, once, for a provider in its memory. It is to make the record that has all
-// these words.
-func (x *exchange) readByExternalDNS(t *testing.T, cluster string, words ...string) {
+// expectExternalDNSRecord runs the real ExternalDNS once against a cluster, with its in-memory provider. It must create
+// a record that contains all strings in want.
+func (x *exchange) expectExternalDNSRecord(t *testing.T, cluster string, want ...string) {
 	program, err := lab.BuildExternalDNS(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	access, err := clientcmd.LoadFromFile(x.lab.Kubeconfig())
+	kubeconfig, err := clientcmd.LoadFromFile(x.lab.Kubeconfig())
 	if err != nil {
 		t.Fatal(err)
 	}
-	access.CurrentContext = cluster
+	kubeconfig.CurrentContext = cluster
 	config := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := clientcmd.WriteToFile(*access, config); err != nil {
+	if err := clientcmd.WriteToFile(*kubeconfig, config); err != nil {
 		t.Fatal(err)
 	}
 	run := exec.CommandContext(t.Context(), program, "--source=crd", "--provider=inmemory", "--inmemory-zone=example.com",
@@ -39,13 +39,13 @@ func (x *exchange) readByExternalDNS(t *testing.T, cluster string, words ...stri
 	}
 	for line := range strings.Lines(string(out)) {
 		found := strings.Contains(line, "CREATE")
-		for _, word := range words {
-			found = found && strings.Contains(line, word)
+		for _, part := range want {
+			found = found && strings.Contains(line, part)
 		}
 		if found {
 			t.Logf("%s", strings.TrimSpace(line))
 			return
 		}
 	}
-	t.Errorf("it makes no record with %q:\n%s", words, out)
+	t.Errorf("ExternalDNS created no record with %q:\n%s", want, out)
 }

@@ -21,47 +21,50 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// TestManyExports: each of many exports is imported as one EndpointSlice, and a changed endpoint arrives.
+// TestManyExports checks that each of many exports is imported as one EndpointSlice, and that an endpoint change
+// propagates.
 func TestManyExports(t *testing.T) {
-	newExchange(t, theWorld(t)).changeOneOfMany(t)
+	newExchange(t, sharedEnv(t)).changeOneOfMany(t)
 }
 
 // changeOneOfMany exports many Services from west and changes the endpoints of one. It returns how long the change took to reach east.
 func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
 	t.Helper()
-	exports, each := framework.Times(20, 1000), 20
+	exports, endpointsPerExport := framework.Times(20, 1000), 20
 	imported, arrived := x.watchImported(t, func(slice *discoveryv1.EndpointSlice) bool {
 		return slice.Labels[mcs.LabelServiceName] == "many-7" && len(slice.Endpoints) == 3
 	})
 	var g errgroup.Group
 	g.SetLimit(20)
 	for i := range exports {
-		g.Go(func() error { return x.exportMany(t.Context(), fmt.Sprintf("many-%d", i), i, each) })
+		g.Go(func() error {
+			return x.exportWithEndpoints(t.Context(), fmt.Sprintf("many-%d", i), i, endpointsPerExport)
+		})
 	}
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, framework.Times(soon, 15*time.Minute), "all are imported", func(context.Context) error {
+	framework.Eventually(t, framework.Times(waitTimeout, 15*time.Minute), "all exports are imported", func(context.Context) error {
 		if n := len(imported.ListKeys()); n < exports {
 			return fmt.Errorf("%d of %d", n, exports)
 		}
 		return nil
 	})
 
-	of := x.sides[west].Kube.DiscoveryV1().EndpointSlices(x.ns)
-	slice, err := of.Get(t.Context(), "many-7", metav1.GetOptions{})
+	endpointSlices := x.clusters[west].Kube.DiscoveryV1().EndpointSlices(x.ns)
+	slice, err := endpointSlices.Get(t.Context(), "many-7", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	slice.Endpoints = slice.Endpoints[:3]
 	changed := time.Now()
-	if _, err := of.Update(t.Context(), slice, metav1.UpdateOptions{}); err != nil {
+	if _, err := endpointSlices.Update(t.Context(), slice, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	select {
 	case <-arrived:
-	case <-time.After(soon):
-		t.Fatal("the change does not arrive")
+	case <-time.After(waitTimeout):
+		t.Fatal("timed out waiting for the change to reach east")
 	}
 	took := time.Since(changed)
 	if n := len(imported.ListKeys()); n != exports {
@@ -70,18 +73,18 @@ func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
 	return took
 }
 
-// watchImported has the EndpointSlices that east imports, and tells when one has changed as awaited. To list them again and again would
-// keep the API server busier than the import does.
-func (x *exchange) watchImported(t testing.TB, awaited func(*discoveryv1.EndpointSlice) bool) (cache.Store, <-chan struct{}) {
+// watchImported returns a store of the EndpointSlices that east imports, and a channel that is closed when an update
+// matches. Polling would put more load on the API server than the import does.
+func (x *exchange) watchImported(t testing.TB, matches func(*discoveryv1.EndpointSlice) bool) (cache.Store, <-chan struct{}) {
 	arrived := make(chan struct{})
-	tell := sync.OnceFunc(func() { close(arrived) })
+	notify := sync.OnceFunc(func() { close(arrived) })
 	store, informer := cache.NewInformerWithOptions(cache.InformerOptions{
-		ListerWatcher: cache.NewFilteredListWatchFromClient(x.sides[east].Kube.DiscoveryV1().RESTClient(), "endpointslices", x.ns,
+		ListerWatcher: cache.NewFilteredListWatchFromClient(x.clusters[east].Kube.DiscoveryV1().RESTClient(), "endpointslices", x.ns,
 			func(o *metav1.ListOptions) { o.LabelSelector = mcs.LabelSourceCluster }),
 		ObjectType: &discoveryv1.EndpointSlice{},
-		Handler: cache.ResourceEventHandlerFuncs{UpdateFunc: func(_, now any) {
-			if awaited(now.(*discoveryv1.EndpointSlice)) {
-				tell()
+		Handler: cache.ResourceEventHandlerFuncs{UpdateFunc: func(_, updated any) {
+			if matches(updated.(*discoveryv1.EndpointSlice)) {
+				notify()
 			}
 		}},
 	})
@@ -89,9 +92,9 @@ func (x *exchange) watchImported(t testing.TB, awaited func(*discoveryv1.Endpoin
 	return store, arrived
 }
 
-// exportMany makes a Service of west with endpoints that somebody has written, and exports it.
-func (x *exchange) exportMany(ctx context.Context, name string, number, endpoints int) error {
-	kube := x.sides[west].Kube
+// exportWithEndpoints creates and exports a Service in west that has a manually managed EndpointSlice.
+func (x *exchange) exportWithEndpoints(ctx context.Context, name string, number, endpoints int) error {
+	kube := x.clusters[west].Kube
 	slice := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: name}}, AddressType: discoveryv1.AddressTypeIPv4,
 		Ports: []discoveryv1.EndpointPort{{Name: ptr.To("http"), Port: ptr.To[int32](80), Protocol: ptr.To(corev1.ProtocolTCP)}},

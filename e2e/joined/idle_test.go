@@ -21,20 +21,20 @@ import (
 
 const idlePort = 7100
 
-// TestIdleConnections: with Services exchanged, idle connections through Services survive a restart of all agents of both clusters,
-// and the server can send first afterwards.
+// TestIdleConnections checks that, with Service exchange enabled, idle connections through Services survive a restart
+// of all agents in both clusters, and that the server can send first afterwards.
 func TestIdleConnections(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t)
-	x := &exchange{world: w}
-	x.peerWith(t, ns)
-	t.Cleanup(func() { x.peerWith(t, "none") })
-	home, away := w.pods(t, ns, "near", "", 2), w.pods(t, ns, "far", west, 1)
+	env := sharedEnv(t)
+	ns := env.createNamespace(t)
+	x := &exchange{testEnv: env}
+	x.setExchangedNamespaces(t, ns)
+	t.Cleanup(func() { x.setExchangedNamespaces(t, "none") })
+	home, away := env.createPods(t, ns, "near", "", 2), env.createPods(t, ns, "far", west, 1)
 	pods := slices.Concat(home, away)
-	framework.Eventually(t, soon, "west sees its own pods through east", func(ctx context.Context) error {
-		p, err := w.sides[east].Peerings.Get(ctx, west, metav1.GetOptions{})
+	framework.Eventually(t, waitTimeout, "west sees its own pods through east", func(ctx context.Context) error {
+		p, err := env.clusters[east].Peerings.Get(ctx, west, metav1.GetOptions{})
 		if err == nil && !slices.ContainsFunc(p.Spec.Tunnel.Remote.SeenRanges, func(r string) bool { return netip.MustParsePrefix(r).Contains(away[0].addr) }) {
-			err = fmt.Errorf("it sees %v", p.Spec.Tunnel.Remote.SeenRanges)
+			err = fmt.Errorf("the seen CIDRs are %v", p.Spec.Tunnel.Remote.SeenRanges)
 		}
 		return err
 	})
@@ -43,13 +43,13 @@ func TestIdleConnections(t *testing.T) {
 		service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: app}, Spec: corev1.ServiceSpec{
 			Selector: map[string]string{"app": app}, Ports: []corev1.ServicePort{{Port: idlePort}},
 		}}
-		service, err := w.sides[east].Kube.CoreV1().Services(ns).Create(t.Context(), service, metav1.CreateOptions{})
+		service, err := env.clusters[east].Kube.CoreV1().Services(ns).Create(t.Context(), service, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		to := netip.AddrPortFrom(netip.MustParseAddr(service.Spec.ClusterIP), idlePort)
 		for _, client := range slices.Repeat(clients, 4) { // to reach the pods of both nodes
-			framework.Eventually(t, soon, client.pod+" connects to Service "+app, func(context.Context) error {
+			framework.Eventually(t, waitTimeout, client.pod+" connects to Service "+app, func(context.Context) error {
 				if got := client.call(call{Proto: "idle", Name: "dial", To: to}); got.Error != "" {
 					return errors.New(got.Error)
 				}
@@ -58,14 +58,14 @@ func TestIdleConnections(t *testing.T) {
 		}
 	}
 	for _, cluster := range []string{east, west} {
-		for _, node := range w.sides[cluster].Nodes {
-			if err := errors.Join(w.agents[node].kill(t.Context()), w.agents[node].start(t.Context())); err != nil {
+		for _, node := range env.clusters[cluster].Nodes {
+			if err := errors.Join(env.agents[node].kill(t.Context()), env.agents[node].start(t.Context())); err != nil {
 				t.Fatal(err)
 			}
-			w.holder(t, cluster)
+			env.slotHolder(t, cluster)
 		}
 	}
-	framework.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
+	framework.Eventually(t, waitTimeout, "the tunnel is up", env.clusters[east].tunnelUpIs(true, west))
 	for _, step := range []string{"push", "reply", "confirm"} {
 		idleStep(t, step, pods...)
 	}
@@ -138,7 +138,7 @@ func sendByte(conns ...net.Conn) error {
 
 func receiveByte(conns ...net.Conn) error {
 	for _, conn := range conns {
-		_ = conn.SetReadDeadline(time.Now().Add(soon))
+		_ = conn.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.ReadFull(conn, make([]byte, 1)); err != nil {
 			return err
 		}

@@ -26,80 +26,81 @@ import (
 // TestIPTables runs the tunnel beside the iptables rules of other programs. It has its own lab, because its pods must run on nodes that are
 // not gateways.
 func TestIPTables(t *testing.T) {
-	w := newWorldWithWorkers(t)
-	w.simulateTailscale(t, west)
-	if out, err := w.peer(t.Context(), west); err != nil {
+	env := newEnvWithWorkers(t)
+	env.simulateTailscale(t, west)
+	if out, err := env.peer(t.Context(), west); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
-	provider, cordon := w.sides[west], []byte(`{"spec":{"unschedulable":true}}`)
+	provider, cordon := env.clusters[west], []byte(`{"spec":{"unschedulable":true}}`)
 	if _, err := provider.Kube.CoreV1().Nodes().Patch(t.Context(), provider.Nodes[0], types.MergePatchType, cordon, metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	ns := w.namespace(t, "home", "away")
-	home := w.pods(t, ns, "home", "", 1, func(pod *corev1.Pod) { pod.Spec.NodeName = w.sides[east].Nodes[2] })[0]
-	away := w.pods(t, ns, "away", west, 1)[0]
-	w.meet(t, home, away)
+	ns := env.createNamespace(t, "home", "away")
+	home := env.createPods(t, ns, "home", "", 1, func(pod *corev1.Pod) { pod.Spec.NodeName = env.clusters[east].Nodes[2] })[0]
+	away := env.createPods(t, ns, "away", west, 1)[0]
+	env.awaitBidirectional(t, home, away)
 
 	t.Run("Tailscale", func(t *testing.T) {
-		if alias := w.seen(t, west, east, home.addr); netip.MustParsePrefix(tailscaleCIDR).Contains(alias) {
+		if alias := env.aliasOf(t, west, east, home.addr); netip.MustParsePrefix(tailscaleCIDR).Contains(alias) {
 			t.Fatalf("west uses the alias %s, which Tailscale drops", alias)
 		}
-		w.awaitHealthy(t)
+		env.awaitHealthy(t)
 	})
 	t.Run("SlotReturns", func(t *testing.T) {
 		home.startStream(t, away)
 		for range 2 {
-			w.moveSlot(t)
+			env.moveSlot(t)
 			home.awaitStream(t)
 		}
 		home.endStream(t)
 	})
-	t.Run("ForwardPolicyDrop", func(t *testing.T) { w.forwardPolicyDrop(t, home, away) })
+	t.Run("ForwardPolicyDrop", func(t *testing.T) { env.forwardPolicyDrop(t, home, away) })
 }
 
-// newWorldWithWorkers starts east with two gateways and west with one. The last node of each is not a gateway. They are not peered yet.
-func newWorldWithWorkers(t *testing.T) *world {
+// newEnvWithWorkers starts east with two gateways and west with one, without peering them. The last node of each is not
+// a gateway.
+func newEnvWithWorkers(t *testing.T) *testEnv {
 	t.Helper()
 	framework.NeedsRealNodes(t)
-	w := &world{sides: map[string]*side{}, agents: map[string]*nodeAgent{}}
+	env := &testEnv{clusters: map[string]*testCluster{}, agents: map[string]*nodeAgent{}}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(w.explain())
+			t.Log(env.diagnostics())
 		}
-		if err := w.down(context.Background()); err != nil {
+		if err := env.down(context.Background()); err != nil {
 			t.Error(err)
 		}
 	})
 	var err error
-	if w.bin, err = lab.Programs(t.Context(), os.Stderr); err != nil {
+	if env.bin, err = lab.Programs(t.Context(), os.Stderr); err != nil {
 		t.Fatal(err)
 	}
 	clusters := []lab.ClusterOptions{{Name: east, Real: 3, PodCIDR: "10.1.0.0/16"}, {Name: west, Real: 2, PodCIDR: "10.1.0.0/16"}}
-	if w.lab, err = lab.Up(t.Context(), lab.Options{Progress: os.Stderr, Clusters: clusters}); err != nil {
+	if env.lab, err = lab.Up(t.Context(), lab.Options{Progress: os.Stderr, Clusters: clusters}); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.lab.StartSpillway(t.Context(), lab.SpillwayOptions{Binary: filepath.Join(w.bin, "spillwayd"), Services: true}); err != nil {
+	if err := env.lab.StartSpillway(t.Context(), lab.SpillwayOptions{Binary: filepath.Join(env.bin, "spillwayd"), Services: true}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range clusters {
-		if err := w.addSide(t.Context(), w.lab.Cluster(c.Name), c.Real-1); err != nil {
+		if err := env.addCluster(t.Context(), env.lab.Cluster(c.Name), c.Real-1); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return w
+	return env
 }
 
 const tailscaleCIDR = "100.64.0.0/10"
 
 // simulateTailscale gives the nodes of a cluster Tailscale's route and its anti-spoofing rule, and waits until the route is reported.
-func (w *world) simulateTailscale(t *testing.T, cluster string) {
+func (env *testEnv) simulateTailscale(t *testing.T, cluster string) {
 	t.Helper()
-	s := w.sides[cluster]
+	s := env.clusters[cluster]
 	for _, node := range s.Nodes {
-		w.runOnNode(t, node, "ip tuntap add tailscale0 mode tun; ip link set tailscale0 up; ip route add 100.100.100.100 dev tailscale0 table 52; "+
+		env.runOnNode(t, node, "ip tuntap add tailscale0 mode tun; ip link set tailscale0 up; ip route add 100.100.100.100 dev tailscale0 table 52; "+
 			"iptables -A INPUT ! -i tailscale0 -s "+tailscaleCIDR+" -j DROP")
 	}
-	framework.Eventually(t, soon, "the agents report Tailscale's route", func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, "the agents report Tailscale's route", func(ctx context.Context) error {
 		lease, err := s.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.RoutesLease, metav1.GetOptions{})
 		if err == nil && !slices.ContainsFunc(v1alpha1.ParseNodeRoutes(lease.Annotations).CIDRs(), netip.MustParsePrefix(tailscaleCIDR).Overlaps) {
 			err = fmt.Errorf("the Lease has %v", lease.Annotations)
@@ -109,57 +110,57 @@ func (w *world) simulateTailscale(t *testing.T, cluster string) {
 }
 
 // moveSlot restarts the agent of east's active gateway, as an upgrade does, and returns when the other gateway has the slot.
-func (w *world) moveSlot(t *testing.T) {
+func (env *testEnv) moveSlot(t *testing.T) {
 	t.Helper()
-	holder := w.holder(t, east)
-	if err := w.agents[holder].kill(t.Context()); err != nil {
+	holder := env.slotHolder(t, east)
+	if err := env.agents[holder].kill(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.awaitFailover(t, holder)
-	w.rejoin(t, holder)
+	env.awaitFailover(t, holder)
+	env.rejoin(t, holder)
 }
 
 // forwardPolicyDrop sets up west's gateway as Docker and Flannel do. Pods behind it are unreachable until doctor's commands have run.
-func (w *world) forwardPolicyDrop(t *testing.T, home, away *caller) {
-	gateway := w.sides[west].Nodes[0]
-	w.awaitHealthy(t)
-	w.runOnNode(t, gateway, "iptables -A FORWARD -s 10.1.0.0/16 -j ACCEPT; iptables -A FORWARD -d 10.1.0.0/16 -j ACCEPT; iptables -P FORWARD DROP")
+func (env *testEnv) forwardPolicyDrop(t *testing.T, home, away *caller) {
+	gateway := env.clusters[west].Nodes[0]
+	env.awaitHealthy(t)
+	env.runOnNode(t, gateway, "iptables -A FORWARD -s 10.1.0.0/16 -j ACCEPT; iptables -A FORWARD -d 10.1.0.0/16 -j ACCEPT; iptables -P FORWARD DROP")
 	if a := home.call(call{Proto: "tcp", To: netip.AddrPortFrom(away.addr, podPort), Size: 10, Brief: true}); a.Error == "" {
 		t.Fatal("a new connection passes the gateway despite the policy DROP")
 	}
 	advice := regexp.MustCompile(`(?s)fails at "forward policy".* on ` + gateway + " run `([^`]+)`")
 	var match []string
-	framework.Eventually(t, soon, "doctor names the node and the rules", func(ctx context.Context) error {
-		out, err := w.doctor(ctx)
+	framework.Eventually(t, waitTimeout, "doctor names the node and the rules", func(ctx context.Context) error {
+		out, err := env.doctor(ctx)
 		if match = advice.FindStringSubmatch(out); err == nil || match == nil {
 			return errors.New(out)
 		}
 		t.Log(out)
 		return nil
 	})
-	w.runOnNode(t, gateway, match[1])
-	w.meet(t, home, away)
-	w.awaitHealthy(t)
+	env.runOnNode(t, gateway, match[1])
+	env.awaitBidirectional(t, home, away)
+	env.awaitHealthy(t)
 }
 
-func (w *world) doctor(ctx context.Context) (string, error) {
-	return w.spillway(ctx, "doctor", west, "--context", east, "--remote-context", west)
+func (env *testEnv) doctor(ctx context.Context) (string, error) {
+	return env.spillway(ctx, "doctor", west, "--context", east, "--remote-context", west)
 }
 
 // awaitHealthy waits until doctor finds no problem. That includes probes between the nodes of both clusters.
-func (w *world) awaitHealthy(t *testing.T) {
+func (env *testEnv) awaitHealthy(t *testing.T) {
 	t.Helper()
-	framework.Eventually(t, soon, "doctor finds no problem", func(ctx context.Context) error {
-		if out, err := w.doctor(ctx); err != nil || strings.Contains(out, "has the policy DROP") {
+	framework.Eventually(t, waitTimeout, "doctor finds no problem", func(ctx context.Context) error {
+		if out, err := env.doctor(ctx); err != nil || strings.Contains(out, "has the policy DROP") {
 			return errors.Join(err, errors.New(out))
 		}
 		return nil
 	})
 }
 
-func (w *world) runOnNode(t *testing.T, node, script string) {
+func (env *testEnv) runOnNode(t *testing.T, node, script string) {
 	t.Helper()
-	cmd, err := w.lab.RealNodes().Command(t.Context(), node, "sh", "-ec", script)
+	cmd, err := env.lab.RealNodes().Command(t.Context(), node, "sh", "-ec", script)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,62 +19,63 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
-// TestMatrix: pods of three clusters with equal and partly overlapping ranges reach each other as far as they may, from
-// gateways and ordinary nodes, by TCP, UDP and ICMP, small and large, and each sees the other 1:1.
+// TestMatrix checks connectivity between pods of three clusters with equal and partly overlapping CIDRs: from gateways
+// and other nodes, over TCP, UDP and ICMP, with small and large payloads. Source addresses must be mapped 1:1.
 func TestMatrix(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t, "home", "west", "far", "late")
-	w.sources(t)
-	home := w.pods(t, ns, "home", "", 2)
-	cells := 0
+	env := sharedEnv(t)
+	ns := env.createNamespace(t, "home", "west", "far", "late")
+	env.expectPodSources(t)
+	home := env.createPods(t, ns, "home", "", 2)
+	checks := 0
 	for _, provider := range []string{west, far} {
-		away := w.pods(t, ns, provider, provider, 2)
-		w.hostIPs(t, ns, away)
+		away := env.createPods(t, ns, provider, provider, 2)
+		env.expectHostIPs(t, ns, away)
 		for _, h := range home {
 			for _, a := range away {
-				w.meet(t, h, a)
+				env.awaitBidirectional(t, h, a)
 				for _, proto := range []string{"tcp", "udp", "icmp"} {
 					for _, size := range []int{10, 3000} {
-						cells += 2
-						w.cell(t, h, call{Proto: proto, To: netip.AddrPortFrom(a.addr, podPort), Size: size}, w.seen(t, provider, east, h.addr))
-						w.cell(t, a, call{Proto: proto, To: netip.AddrPortFrom(w.seen(t, provider, east, h.addr), podPort), Size: size}, a.addr)
+						checks += 2
+						env.expectSource(t, h, call{Proto: proto, To: netip.AddrPortFrom(a.addr, podPort), Size: size}, env.aliasOf(t, provider, east, h.addr))
+						env.expectSource(t, a, call{Proto: proto, To: netip.AddrPortFrom(env.aliasOf(t, provider, east, h.addr), podPort), Size: size}, a.addr)
 					}
 				}
 			}
-			svc, err := w.sides[east].Kube.CoreV1().Services(ns).Get(t.Context(), provider, metav1.GetOptions{})
+			svc, err := env.clusters[east].Kube.CoreV1().Services(ns).Get(t.Context(), provider, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			cells += 2
+			checks += 2
 			service := call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(svc.Spec.ClusterIP), podPort), Size: 3000}
-			framework.Eventually(t, soon, "the Service has reached "+h.node, func(context.Context) error {
+			framework.Eventually(t, waitTimeout, "the Service has reached "+h.node, func(context.Context) error {
 				if a := h.call(service); a.Error != "" {
 					return errors.New(a.Error)
 				}
 				return nil
 			})
-			w.cell(t, h, service, w.seen(t, provider, east, h.addr))
-			w.apiServer(t, h, provider)
+			env.expectSource(t, h, service, env.aliasOf(t, provider, east, h.addr))
+			env.expectAPIServerReachable(t, h, provider)
 		}
-		if provider == west && network(0) == realnode.Blocks {
-			w.newBlock(t, ns, away[0])
+		if provider == west && podNetwork(0) == realnode.Blocks {
+			env.expectNewBlockReachable(t, ns, away[0])
 		}
 	}
-	t.Logf("%d cells over equal and partly overlapping ranges of three clusters", cells)
+	t.Logf("%d checks across three clusters with equal and partly overlapping CIDRs", checks)
 }
 
-// opened waits until all filters have heard of the pods: their addresses come by way of the API servers.
-func (w *world) opened(t testing.TB, home, away []*caller) {
+// awaitConnectivity waits until every pod in home reaches every pod in away. Packet filters learn pod IPs through the
+// API servers, which takes a moment.
+func (env *testEnv) awaitConnectivity(t testing.TB, home, away []*caller) {
 	t.Helper()
 	done := false
 	defer func() {
 		if !done {
-			t.Log(w.explain()) // while the pods are there
+			t.Log(env.diagnostics()) // before cleanup deletes the pods
 		}
 	}()
 	for _, h := range home {
 		for _, a := range away {
-			framework.Eventually(t, soon, h.pod+" on "+h.node+" reaches "+a.pod, func(context.Context) error {
+			framework.Eventually(t, waitTimeout, h.pod+" on "+h.node+" reaches "+a.pod, func(context.Context) error {
 				if r := h.call(call{Proto: "tcp", To: netip.AddrPortFrom(a.addr, podPort), Size: 10}); r.Error != "" {
 					return fmt.Errorf("%s → %s: %s", h.pod, a.pod, r.Error)
 				}
@@ -85,22 +86,22 @@ func (w *world) opened(t testing.TB, home, away []*caller) {
 	done = true
 }
 
-func (w *world) cell(t *testing.T, from *caller, what call, source netip.Addr) {
+func (env *testEnv) expectSource(t *testing.T, from *caller, request call, source netip.Addr) {
 	t.Helper()
-	what.Timeout = requestTimeout
+	request.Timeout = requestTimeout
 	want := source.String()
-	if what.Proto == "icmp" {
+	if request.Proto == "icmp" {
 		want = "echo"
 	}
-	if got := from.call(what); got.Source != want {
-		t.Errorf("%s on %s → %s by %s, %d bytes: %q %s, want %s", from.pod, from.node, what.To, what.Proto, what.Size, got.Source, got.Error, want)
+	if got := from.call(request); got.Source != want {
+		t.Errorf("%s on %s → %s by %s, %d bytes: %q %s, want %s", from.pod, from.node, request.To, request.Proto, request.Size, got.Source, got.Error, want)
 	}
 }
 
-// apiServer asks the peer's API server for its version, through the tunnel, from the network of a pod's node.
-func (w *world) apiServer(t *testing.T, from *caller, provider string) {
+// expectAPIServerReachable requests the version of the peer's API server from a pod, through the tunnel.
+func (env *testEnv) expectAPIServerReachable(t *testing.T, from *caller, provider string) {
 	t.Helper()
-	p, err := w.sides[east].Peerings.Get(t.Context(), provider, metav1.GetOptions{})
+	p, err := env.clusters[east].Peerings.Get(t.Context(), provider, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,42 +114,43 @@ func (w *world) apiServer(t *testing.T, from *caller, provider string) {
 	}
 }
 
-// https asks for /version; nobody's certificate is checked here.
-func (c call) https() answered {
+// https requests /version without verifying the server's certificate.
+func (c call) https() callResult {
 	client := http.Client{Timeout: requestTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	resp, err := client.Get("https://" + c.To.String() + "/version")
 	if err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
 	defer resp.Body.Close()
 	body := make([]byte, 4096)
 	n, _ := resp.Body.Read(body)
-	return answered{Source: string(body[:n])}
+	return callResult{Source: string(body[:n])}
 }
 
-// narrow opens a pod of home by a Service of one port: nothing else there answers a twin.
-func (w *world) narrow(t *testing.T, namespace string, twin *caller) {
+// expectOnlyServicePortOpen puts a pod of home behind a Service with one TCP port, and checks that a twin cannot reach
+// it over UDP.
+func (env *testEnv) expectOnlyServicePortOpen(t *testing.T, namespace string, twin *caller) {
 	t.Helper()
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "narrow"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "narrow"}, Ports: []corev1.ServicePort{{Port: podPort}},
 	}}
-	if _, err := w.sides[east].Kube.CoreV1().Services(namespace).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
+	if _, err := env.clusters[east].Kube.CoreV1().Services(namespace).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	home := w.pods(t, namespace, "narrow", "", 1)
-	w.opened(t, []*caller{twin}, []*caller{{pod: home[0].pod, addr: w.seen(t, west, east, home[0].addr)}})
-	if a := twin.call(call{Proto: "udp", To: netip.AddrPortFrom(w.seen(t, west, east, home[0].addr), podPort), Size: 10, Brief: true}); a.Error == "" {
-		t.Error("a twin reaches a port that no Service of home has")
+	home := env.createPods(t, namespace, "narrow", "", 1)
+	env.awaitConnectivity(t, []*caller{twin}, []*caller{{pod: home[0].pod, addr: env.aliasOf(t, west, east, home[0].addr)}})
+	if a := twin.call(call{Proto: "udp", To: netip.AddrPortFrom(env.aliasOf(t, west, east, home[0].addr), podPort), Size: 10, Brief: true}); a.Error == "" {
+		t.Error("a twin reaches a port that no Service at home exposes")
 	}
 }
 
-// TestIsolation: what is not opened does not answer, and is counted.
+// TestIsolation checks that traffic to anything that is not exposed is dropped and counted.
 func TestIsolation(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t, "away", "open")
-	home := w.pods(t, ns, "closed", "", 2) // endpoints of no Service
-	away := w.pods(t, ns, "away", west, 1)
-	w.opened(t, home, away)
+	env := sharedEnv(t)
+	ns := env.createNamespace(t, "away", "open")
+	home := env.createPods(t, ns, "closed", "", 2) // endpoints of no Service
+	away := env.createPods(t, ns, "away", west, 1)
+	env.awaitConnectivity(t, home, away)
 	var tried []string
 	try := func(from *caller, proto string, to netip.AddrPort) {
 		tried = append(tried, to.String())
@@ -156,29 +158,29 @@ func TestIsolation(t *testing.T) {
 			t.Errorf("%s reaches %s by %s", from.pod, to, proto)
 		}
 	}
-	for _, h := range home { // a pod of home that no Service names
+	for _, h := range home { // pods at home that no Service selects
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
-			try(away[0], proto, netip.AddrPortFrom(w.seen(t, west, east, h.addr), podPort))
+			try(away[0], proto, netip.AddrPortFrom(env.aliasOf(t, west, east, h.addr), podPort))
 		}
 	}
-	w.narrow(t, ns, away[0])
-	for _, node := range w.sides[west].Nodes { // the kubelets, SSH and agents of the provider's nodes
-		n, err := w.sides[west].Kube.CoreV1().Nodes().Get(t.Context(), node, metav1.GetOptions{})
+	env.expectOnlyServicePortOpen(t, ns, away[0])
+	for _, node := range env.clusters[west].Nodes { // the kubelets, SSH and agents of the provider's nodes
+		n, err := env.clusters[west].Kube.CoreV1().Nodes().Get(t.Context(), node, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, port := range []uint16{22, 10250, 9640} {
-			try(home[0], "tcp", netip.AddrPortFrom(w.seen(t, east, west, netip.MustParseAddr(n.Status.Addresses[0].Address)), port))
+			try(home[0], "tcp", netip.AddrPortFrom(env.aliasOf(t, east, west, netip.MustParseAddr(n.Status.Addresses[0].Address)), port))
 		}
 	}
-	first := away[0].addr // neighbours of the twin
+	neighbor := away[0].addr // addresses next to the twin's
 	for range 5 {
-		first = first.Next()
-		try(home[0], "icmp", netip.AddrPortFrom(first, 0))
+		neighbor = neighbor.Next()
+		try(home[0], "icmp", netip.AddrPortFrom(neighbor, 0))
 	}
 	refused := uint64(0)
-	for _, node := range append(w.sides[west].Nodes, w.sides[east].Nodes...) {
-		r, err := w.report(t.Context(), node)
+	for _, node := range append(env.clusters[west].Nodes, env.clusters[east].Nodes...) {
+		r, err := env.agentReport(t.Context(), node)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -187,7 +189,7 @@ func TestIsolation(t *testing.T) {
 		}
 	}
 	if refused == 0 {
-		t.Error("nothing was counted as refused")
+		t.Error("no packet was counted as refused")
 	}
 	t.Logf("%d closed addresses and ports tried, none answers; %d packets counted as refused", len(tried), refused)
 }

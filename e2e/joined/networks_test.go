@@ -19,36 +19,36 @@ import (
 	"github.com/spillway-dev/spillway/peering/podnet"
 )
 
-// networksVariable has the pod networks of the three clusters, if not all have the lab's usual one.
-const networksVariable = "SPILLWAY_JOINED_NETWORKS"
+// networksEnvVar overrides the pod networks of the three clusters, as a comma-separated list.
+const networksEnvVar = "SPILLWAY_JOINED_NETWORKS"
 
-// proxyVariable overrides the mode of kube-proxy in all clusters.
-const proxyVariable = "SPILLWAY_JOINED_KUBE_PROXY"
+// proxyModeEnvVar overrides the mode of kube-proxy in all clusters.
+const proxyModeEnvVar = "SPILLWAY_JOINED_KUBE_PROXY"
 
-// network is that of a cluster; empty: the usual one.
-func network(cluster int) realnode.Network {
-	if kinds := strings.Split(os.Getenv(networksVariable), ","); cluster < len(kinds) {
+// podNetwork returns the pod network of the cluster with the given index. Empty means the default.
+func podNetwork(cluster int) realnode.Network {
+	if kinds := strings.Split(os.Getenv(networksEnvVar), ","); cluster < len(kinds) {
 		return realnode.Network(kinds[cluster])
 	}
 	return ""
 }
 
-// TestNetworks: the matrix on the networks that people have, each with pods where Node.spec.podCIDRs do not say. Another process runs it, with a lab of
-// its own. The first set of networks runs kube-proxy in nftables mode.
+// TestNetworks reruns tests on common pod networks where Node.spec.podCIDRs does not say where pods are. Each set of
+// networks runs in a subprocess with its own lab. The first set runs kube-proxy in nftables mode.
 func TestNetworks(t *testing.T) {
 	framework.NeedsRealNodes(t)
 	tests := "TestMatrix|TestHomeAPI|TestPolicies"
 	sets := [][]string{{"blocks", "flat", "pools"}}
 	if framework.Long() {
-		tests += "|TestServices|TestIsolation|TestOpenByPolicy|TestNamesOfHome|TestFromOutside|TestAddressesOfHome"
+		tests += "|TestServices|TestIsolation|TestOpenByPolicy|TestHomeDNS|TestFromOutside|TestHomeAddresses"
 		sets = append(sets, []string{"blocks", "blocks", "blocks"}, []string{"pools", "pools", "pools"}, []string{"flat", "flat", "flat"})
 	}
 	for i, set := range sets {
 		t.Run(strings.Join(set, ","), func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^("+tests+")$")
-			cmd.Env = append(os.Environ(), networksVariable+"="+strings.Join(set, ","))
+			cmd.Env = append(os.Environ(), networksEnvVar+"="+strings.Join(set, ","))
 			if i == 0 {
-				cmd.Env = append(cmd.Env, proxyVariable+"="+string(realnode.NFTables))
+				cmd.Env = append(cmd.Env, proxyModeEnvVar+"="+string(realnode.NFTables))
 			}
 			out, err := cmd.CombinedOutput()
 			t.Logf("%s", out)
@@ -59,52 +59,54 @@ func TestNetworks(t *testing.T) {
 	}
 }
 
-// newBlock: the first pod of home in a block that is new to the gateways is reached from the peer.
-func (w *world) newBlock(t *testing.T, namespace string, from *caller) {
+// expectNewBlockReachable checks that the peer reaches the first pod in an IPAM block that home's gateways have not
+// seen before.
+func (env *testEnv) expectNewBlockReachable(t *testing.T, namespace string, from *caller) {
 	t.Helper()
-	ordinary := w.sides[east].Nodes[1]
-	block, err := w.lab.Cluster(east).AddBlock(t.Context(), ordinary)
+	worker := env.clusters[east].Nodes[1]
+	block, err := env.lab.Cluster(east).AddBlock(t.Context(), worker)
 	if err != nil {
 		t.Fatal(err)
 	}
-	pod := w.pods(t, namespace, "late", "", 1, func(pod *corev1.Pod) { pod.Spec.NodeName = ordinary })[0]
+	pod := env.createPods(t, namespace, "late", "", 1, func(pod *corev1.Pod) { pod.Spec.NodeName = worker })[0]
 	if !block.Contains(pod.addr) {
 		t.Fatalf("the pod has the address %s, and the new block is %s", pod.addr, block)
 	}
-	framework.Eventually(t, soon, "the peer reaches a pod in a new block", func(context.Context) error {
-		if a := from.call(call{Proto: "tcp", To: netip.AddrPortFrom(w.seen(t, west, east, pod.addr), podPort), Size: 10, Brief: true}); a.Error != "" {
+	framework.Eventually(t, waitTimeout, "the peer reaches a pod in a new block", func(context.Context) error {
+		if a := from.call(call{Proto: "tcp", To: netip.AddrPortFrom(env.aliasOf(t, west, east, pod.addr), podPort), Size: 10, Brief: true}); a.Error != "" {
 			return errors.New(a.Error)
 		}
 		return nil
 	})
 }
 
-// sources: each cluster knows who tells where its pods are.
-func (w *world) sources(t *testing.T) {
+// expectPodSources checks that each cluster detected the right source of pod locations for its network.
+func (env *testEnv) expectPodSources(t *testing.T) {
 	t.Helper()
-	told := map[realnode.Network]podnet.Source{"": podnet.PodCIDRs, realnode.Blocks: podnet.Calico, realnode.Pools: podnet.Cilium, realnode.Flat: podnet.Pods,
+	sources := map[realnode.Network]podnet.Source{"": podnet.PodCIDRs, realnode.Blocks: podnet.Calico, realnode.Pools: podnet.Cilium, realnode.Flat: podnet.Pods,
 		realnode.Flannel: podnet.PodCIDRs}
 	for i, c := range []struct{ cluster, peering string }{{east, west}, {west, east}, {far, east}} {
-		p, err := w.sides[c.cluster].Peerings.Get(t.Context(), c.peering, metav1.GetOptions{})
+		p, err := env.clusters[c.cluster].Peerings.Get(t.Context(), c.peering, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want := string(told[network(i)]); p.Status.Tunnel.PodSource != want {
-			t.Errorf("%s with network %q believes %s, want %s", c.cluster, network(i), p.Status.Tunnel.PodSource, want)
+		if want := string(sources[podNetwork(i)]); p.Status.Tunnel.PodSource != want {
+			t.Errorf("%s with network %q has pod source %s, want %s", c.cluster, podNetwork(i), p.Status.Tunnel.PodSource, want)
 		}
 	}
 }
 
-// hostIPs: pods in peers show the address of their virtual node, but with Cilium at home none: it would send their packets there.
-func (w *world) hostIPs(t *testing.T, namespace string, away []*caller) {
+// expectHostIPs checks that offloaded pods report the virtual node's address as their hostIP. With Cilium at home they
+// must report none, because Cilium would route their packets to it.
+func (env *testEnv) expectHostIPs(t *testing.T, namespace string, away []*caller) {
 	t.Helper()
 	for _, a := range away {
-		pod, err := w.sides[east].Kube.CoreV1().Pods(namespace).Get(t.Context(), a.pod, metav1.GetOptions{})
+		pod, err := env.clusters[east].Kube.CoreV1().Pods(namespace).Get(t.Context(), a.pod, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if shows, want := pod.Status.HostIP != "", network(0) != realnode.Pools; shows != want {
-			t.Errorf("%s shows the hostIP %q on network %q", a.pod, pod.Status.HostIP, network(0))
+		if hasHostIP, want := pod.Status.HostIP != "", podNetwork(0) != realnode.Pools; hasHostIP != want {
+			t.Errorf("%s shows the hostIP %q on network %q", a.pod, pod.Status.HostIP, podNetwork(0))
 		}
 	}
 }

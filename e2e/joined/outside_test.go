@@ -15,19 +15,19 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// TestFromOutside: who is in no cluster reaches pods in a peer by the ways into home: a NodePort of any node, with session affinity too, and an
-// external address.
+// TestFromOutside checks that a client outside all clusters reaches offloaded pods through home: by a NodePort of any
+// node, with and without session affinity, and by an external IP.
 func TestFromOutside(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t, "away")
-	w.pods(t, ns, "away", west, 1)
-	cmd, err := w.lab.RealNodes().RouterCommand(t.Context(), os.Args[0])
+	env := sharedEnv(t)
+	ns := env.createNamespace(t, "away")
+	env.createPods(t, ns, "away", west, 1)
+	cmd, err := env.lab.RealNodes().RouterCommand(t.Context(), os.Args[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	outside := &caller{pod: "the network outside"}
+	outside := &caller{pod: "the external client"}
 	outside.start(t, cmd)
-	nodes := w.planOf(east).Nodes
+	nodes := env.clusterPlan(east).Nodes
 	for name, change := range map[string]func(*corev1.ServiceSpec){
 		"node-port":   func(*corev1.ServiceSpec) {},
 		"affinity":    func(s *corev1.ServiceSpec) { s.SessionAffinity = corev1.ServiceAffinityClientIP },
@@ -37,18 +37,18 @@ func TestFromOutside(t *testing.T) {
 			Type: corev1.ServiceTypeNodePort, Selector: map[string]string{"app": "away"}, Ports: []corev1.ServicePort{{Port: podPort}},
 		}}
 		change(&svc.Spec)
-		if svc, err = w.sides[east].Kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
+		if svc, err = env.clusters[east].Kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		ways := map[string]netip.AddrPort{}
+		targets := map[string]netip.AddrPort{}
 		for _, n := range nodes {
-			ways[n.Name] = netip.AddrPortFrom(n.Addr, uint16(svc.Spec.Ports[0].NodePort))
+			targets[n.Name] = netip.AddrPortFrom(n.Addr, uint16(svc.Spec.Ports[0].NodePort))
 		}
 		if len(svc.Spec.ExternalIPs) > 0 {
-			ways["external"] = netip.AddrPortFrom(nodes[0].Addr, podPort)
+			targets["external"] = netip.AddrPortFrom(nodes[0].Addr, podPort)
 		}
-		for way, to := range ways {
-			framework.Eventually(t, soon, name+" by "+way, func(context.Context) error {
+		for via, to := range targets {
+			framework.Eventually(t, waitTimeout, name+" through "+via, func(context.Context) error {
 				if got := outside.call(call{Proto: "tcp", To: to, Size: 3000}); got.Error != "" {
 					return fmt.Errorf("%s: %s", to, got.Error)
 				}

@@ -18,34 +18,35 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// TestRebootEveryNode: each node of both clusters loses its power and boots again, one after the other; traffic returns by
-// itself. The short form takes the active gateway of one and another node of the other.
+// TestRebootEveryNode power-cycles each node of both clusters in turn, and checks that traffic resumes. The short form
+// reboots only east's active gateway and another node of west.
 func TestRebootEveryNode(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t, "home", "away")
-	home := w.pods(t, ns, "home", "", 2)
-	away := w.pods(t, ns, "away", west, 2)
-	w.opened(t, home, away)
+	env := sharedEnv(t)
+	ns := env.createNamespace(t, "home", "away")
+	home := env.createPods(t, ns, "home", "", 2)
+	away := env.createPods(t, ns, "away", west, 2)
+	env.awaitConnectivity(t, home, away)
 	for _, name := range []string{east, west} {
-		for _, node := range w.sides[name].Nodes {
-			active := w.holder(t, name) == node
+		for _, node := range env.clusters[name].Nodes {
+			active := env.slotHolder(t, name) == node
 			if active != (name == east) && !framework.Long() {
 				continue
 			}
-			w.reboot(t, name, node)
-			if err := w.agents[node].start(t.Context()); err != nil { // where it is a DaemonSet, the kubelet does that
+			env.reboot(t, name, node)
+			// in a real cluster, the kubelet restarts the DaemonSet's pod
+			if err := env.agents[node].start(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			framework.Eventually(t, soon, "the tunnel is up", func(ctx context.Context) error {
-				if err := w.sides[east].is(true, west)(ctx); err != nil {
+			framework.Eventually(t, waitTimeout, "the tunnel is up", func(ctx context.Context) error {
+				if err := env.clusters[east].tunnelUpIs(true, west)(ctx); err != nil {
 					return err
 				}
-				return w.sides[west].is(true, east)(ctx)
+				return env.clusters[west].tunnelUpIs(true, east)(ctx)
 			})
-			home, away = w.again(t, ns, home), w.again(t, ns, away)
+			home, away = env.reenterPods(t, ns, home), env.reenterPods(t, ns, away)
 			for _, h := range home {
 				for _, a := range away {
-					w.meet(t, h, a)
+					env.awaitBidirectional(t, h, a)
 				}
 			}
 			if !framework.Long() {
@@ -55,21 +56,21 @@ func TestRebootEveryNode(t *testing.T) {
 	}
 }
 
-// reboot returns when the node's kubelet has begun to renew its Lease again, and the node is Ready.
-func (w *world) reboot(t *testing.T, cluster, node string) {
+// reboot power-cycles a node, and waits until its kubelet renews its Lease and the node is Ready.
+func (env *testEnv) reboot(t *testing.T, cluster, node string) {
 	t.Helper()
-	kube := w.sides[cluster].Kube
-	if err := w.sides[cluster].Kill(t.Context(), node); err != nil {
+	kube := env.clusters[cluster].Kube
+	if err := env.clusters[cluster].Kill(t.Context(), node); err != nil {
 		t.Fatal(err)
 	}
 	before, err := kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(t.Context(), node, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := w.sides[cluster].Restart(t.Context(), node); err != nil {
+	if err := env.clusters[cluster].Restart(t.Context(), node); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, node+" is Ready", func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, node+" is Ready", func(ctx context.Context) error {
 		lease, err := kube.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, node, metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -90,8 +91,8 @@ func (w *world) reboot(t *testing.T, cluster, node string) {
 	})
 }
 
-// again enters pods anew whose processes went with their node, when they run again; their addresses are new.
-func (w *world) again(t *testing.T, namespace string, old []*caller) []*caller {
+// reenterPods replaces the callers of pods that a reboot killed, once those pods run again with their new IPs.
+func (env *testEnv) reenterPods(t *testing.T, namespace string, old []*caller) []*caller {
 	t.Helper()
 	out := make([]*caller, len(old))
 	for i, c := range old {
@@ -100,8 +101,8 @@ func (w *world) again(t *testing.T, namespace string, old []*caller) []*caller {
 			continue
 		}
 		var addr netip.Addr
-		framework.Eventually(t, soon, "pod "+c.pod+" runs again", func(ctx context.Context) error {
-			pod, err := w.sides[east].Kube.CoreV1().Pods(namespace).Get(ctx, c.pod, metav1.GetOptions{})
+		framework.Eventually(t, waitTimeout, "pod "+c.pod+" runs again", func(ctx context.Context) error {
+			pod, err := env.clusters[east].Kube.CoreV1().Pods(namespace).Get(ctx, c.pod, metav1.GetOptions{})
 			if err != nil {
 				return err
 			}
@@ -111,22 +112,22 @@ func (w *world) again(t *testing.T, namespace string, old []*caller) []*caller {
 				return fmt.Errorf("process %d: %v %s", pid, err, own)
 			}
 			if addr, err = netip.ParseAddr(pod.Status.PodIP); err == nil && !strings.Contains(string(own), fmt.Sprintf(".%d/", addr.As4()[3])) {
-				err = fmt.Errorf("status says %s, the pod has %s", addr, own) // the last byte is alike in every alias
+				err = fmt.Errorf("status says %s, the pod has %s", addr, own) // aliases preserve the last byte
 			}
 			return err
 		})
-		out[i] = enter(t, c.pod, c.node, addr)
+		out[i] = startCaller(t, c.pod, c.node, addr)
 	}
 	return out
 }
 
-// meet waits until two pods reach each other both ways.
-func (w *world) meet(t testing.TB, home, away *caller) {
+// awaitBidirectional waits until two pods reach each other in both directions.
+func (env *testEnv) awaitBidirectional(t testing.TB, home, away *caller) {
 	t.Helper()
-	w.opened(t, []*caller{home}, []*caller{away})
+	env.awaitConnectivity(t, []*caller{home}, []*caller{away})
 	provider := strings.TrimPrefix(away.node, "spillway-")
-	back := call{Proto: "tcp", To: netip.AddrPortFrom(w.seen(t, provider, east, home.addr), podPort), Size: 3000}
-	framework.Eventually(t, soon, "pods reach each other backwards", func(context.Context) error {
+	back := call{Proto: "tcp", To: netip.AddrPortFrom(env.aliasOf(t, provider, east, home.addr), podPort), Size: 3000}
+	framework.Eventually(t, waitTimeout, "the offloaded pod reaches the pod at home", func(context.Context) error {
 		if a := away.call(back); a.Error != "" {
 			return fmt.Errorf("%s → %s: %s", away.pod, home.pod, a.Error)
 		}

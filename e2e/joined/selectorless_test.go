@@ -21,15 +21,16 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// TestServicesWithoutSelector: clients at home and in both peers reach endpoints that an operator writes, wherever those pods run.
-// The clusters' pod CIDRs overlap, so an offloaded pod has another address at home than it knows itself.
+// TestServicesWithoutSelector checks that clients at home and in both peers reach endpoints that an operator writes,
+// wherever those pods run. The pod CIDRs overlap, so an offloaded pod's address at home differs from the one it sees
+// itself.
 func TestServicesWithoutSelector(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t)
-	home := w.pods(t, ns, "home", "", 2)
-	inWest, inFar := w.pods(t, ns, "west", west, 2), w.pods(t, ns, "far", far, 1)[0]
-	atHome := operator{t, w.sides[east].Kube, ns}
-	offloaded, ownIP := w.offloadedOperator(t, ns, inWest[0])
+	env := sharedEnv(t)
+	ns := env.createNamespace(t)
+	home := env.createPods(t, ns, "home", "", 2)
+	inWest, inFar := env.createPods(t, ns, "west", west, 2), env.createPods(t, ns, "far", far, 1)[0]
+	atHome := operator{t, env.clusters[east].Kube, ns}
+	offloaded, ownIP := env.offloadedOperator(t, ns, inWest[0])
 	ref := func(c *caller) *corev1.ObjectReference {
 		return &corev1.ObjectReference{Kind: "Pod", Namespace: ns, Name: c.pod}
 	}
@@ -43,7 +44,7 @@ func TestServicesWithoutSelector(t *testing.T) {
 
 	for _, service := range []string{"home-0", "home-1", "west", "far", "patroni", "self"} {
 		for _, client := range []*caller{home[0], inWest[1], inFar} {
-			framework.Eventually(t, soon, client.pod+" reaches Service "+service, func(context.Context) error {
+			framework.Eventually(t, waitTimeout, client.pod+" reaches Service "+service, func(context.Context) error {
 				_, err := client.callService(service, 0)
 				return err
 			})
@@ -60,7 +61,7 @@ func TestServicesWithoutSelector(t *testing.T) {
 			t.Errorf("Service %s sees the client as %q (%v), want %s", service, source, err, inWest[1].addr)
 		}
 	}
-	found := inWest[1].call(call{Proto: "lookup", Name: "self", Kind: dns.TypeA, Resolv: inWest[1].resolv(), Timeout: requestTimeout})
+	found := inWest[1].call(call{Proto: "lookup", Name: "self", QType: dns.TypeA, ResolvConf: inWest[1].resolvConf(), Timeout: requestTimeout})
 	addr, err := netip.ParseAddr(found.Source[strings.LastIndexByte(found.Source, ' ')+1:])
 	if err != nil {
 		t.Fatal(found)
@@ -112,12 +113,12 @@ func (o operator) writeEndpoints(service, clusterIP string, address corev1.Endpo
 	o.must(o.kube.CoreV1().RESTClient().Post().Namespace(o.namespace).Resource("endpoints").SetHeader("Content-Type", "application/json").Body(body).DoRaw(o.t.Context()))
 }
 
-// offloadedOperator writes with the token of a pod in west. It also returns the address that the pod has there.
-func (w *world) offloadedOperator(t *testing.T, ns string, pod *caller) (o operator, ownIP string) {
+// offloadedOperator returns an operator that uses the token of a pod offloaded to west, and that pod's address in west.
+func (env *testEnv) offloadedOperator(t *testing.T, ns string, pod *caller) (o operator, ownIP string) {
 	t.Helper()
 	o = operator{t: t, namespace: ns}
-	provider, remote := w.sides[west].Kube.CoreV1(), w.remoteNamespace(t, west, ns)
-	twin, config := running(t, provider.Pods(remote), pod.pod), rest.AnonymousClientConfig(w.sides[east].Config())
+	provider, remote := env.clusters[west].Kube.CoreV1(), env.remoteNamespace(t, west, ns)
+	twin, config := awaitRunning(t, provider.Pods(remote), pod.pod), rest.AnonymousClientConfig(env.clusters[east].Config())
 	for _, v := range twin.Spec.Volumes {
 		if v.Projected != nil && v.Projected.Sources[0].Secret != nil {
 			secret, err := provider.Secrets(remote).Get(t.Context(), v.Projected.Sources[0].Secret.Name, metav1.GetOptions{})
@@ -125,12 +126,12 @@ func (w *world) offloadedOperator(t *testing.T, ns string, pod *caller) (o opera
 			config.BearerToken = string(secret.Data["token-0"])
 		}
 	}
-	o.must(w.sides[east].Kube.RbacV1().RoleBindings(ns).Create(t.Context(), &rbacv1.RoleBinding{
+	o.must(env.clusters[east].Kube.RbacV1().RoleBindings(ns).Create(t.Context(), &rbacv1.RoleBinding{
 		ObjectMeta: metav1.ObjectMeta{Name: "operator"}, RoleRef: rbacv1.RoleRef{Kind: "ClusterRole", Name: "cluster-admin"},
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: ns, Name: "default"}},
 	}, metav1.CreateOptions{}))
 	o.kube = kubernetes.NewForConfigOrDie(config)
-	framework.Eventually(t, soon, "the pod's token may read Services", func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, "the pod's token may read Services", func(ctx context.Context) error {
 		if _, err := o.kube.CoreV1().Services(ns).List(ctx, metav1.ListOptions{}); err != nil {
 			return fmt.Errorf("list Services: %w", err)
 		}

@@ -19,10 +19,10 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// remoteNamespace is what a namespace of east is called at a provider.
-func (w *world) remoteNamespace(t testing.TB, provider, namespace string) string {
+// remoteNamespace returns the name of a provider's tenant namespace for a namespace of east.
+func (env *testEnv) remoteNamespace(t testing.TB, provider, namespace string) string {
 	t.Helper()
-	list, err := w.sides[provider].Kube.CoreV1().Namespaces().List(t.Context(), metav1.ListOptions{})
+	list, err := env.clusters[provider].Kube.CoreV1().Namespaces().List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,19 +35,19 @@ func (w *world) remoteNamespace(t testing.TB, provider, namespace string) string
 	return ""
 }
 
-// TestServices: from where a twin runs, a Service of home leads to the pods of home and to twins, under its name and under
-// an address of the provider; who answers sees the caller 1:1. It follows what becomes of the endpoints at home.
+// TestServices checks that a twin reaches home's Services by name and by the provider's cluster IP, whether their
+// backends run at home or are twins. Source addresses must be mapped 1:1, and endpoint changes at home must propagate.
 func TestServices(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t, "home", "away")
-	home := w.pods(t, ns, "home", "", 2)
-	away := w.pods(t, ns, "away", west, 2)
-	w.opened(t, home, away)
-	remote := w.remoteNamespace(t, west, ns)
+	env := sharedEnv(t)
+	ns := env.createNamespace(t, "home", "away")
+	home := env.createPods(t, ns, "home", "", 2)
+	away := env.createPods(t, ns, "away", west, 2)
+	env.awaitConnectivity(t, home, away)
+	remote := env.remoteNamespace(t, west, ns)
 	address := func(name string) netip.AddrPort {
 		var svc *corev1.Service
-		framework.Eventually(t, soon, "Service "+name+" is at "+west, func(ctx context.Context) (err error) {
-			svc, err = w.sides[west].Kube.CoreV1().Services(remote).Get(ctx, name, metav1.GetOptions{})
+		framework.Eventually(t, waitTimeout, "Service "+name+" exists in "+west, func(ctx context.Context) (err error) {
+			svc, err = env.clusters[west].Kube.CoreV1().Services(remote).Get(ctx, name, metav1.GetOptions{})
 			return err
 		})
 		return netip.AddrPortFrom(netip.MustParseAddr(svc.Spec.ClusterIP), podPort)
@@ -55,25 +55,25 @@ func TestServices(t *testing.T) {
 	for _, name := range []string{"home", "away"} {
 		to := address(name)
 		for _, a := range away {
-			framework.Eventually(t, soon, a.pod+" reaches Service "+name, func(context.Context) error {
+			framework.Eventually(t, waitTimeout, a.pod+" reaches Service "+name, func(context.Context) error {
 				if got := a.call(call{Proto: "tcp", To: to, Size: 3000}); got.Error != "" {
 					return fmt.Errorf("%s: %s", to, got.Error)
 				}
 				return nil
 			})
 		}
-		w.resolves(t, west, away[0], name+"."+remote+".svc.cluster.local.", to.Addr())
+		env.awaitClusterDNS(t, west, away[0], name+"."+remote+".svc.cluster.local.", to.Addr())
 	}
-	for range 8 { // both endpoints get some
-		w.cell(t, away[0], call{Proto: "tcp", To: address("home"), Size: 10}, away[0].addr)
+	for range 8 { // enough calls to hit both endpoints
+		env.expectSource(t, away[0], call{Proto: "tcp", To: address("home"), Size: 10}, away[0].addr)
 	}
-	nobody := []byte(`{"metadata":{"labels":{"app":"nobody"}}}`)
+	relabel := []byte(`{"metadata":{"labels":{"app":"nobody"}}}`)
 	for _, h := range home {
-		if _, err := w.sides[east].Kube.CoreV1().Pods(ns).Patch(t.Context(), h.pod, types.MergePatchType, nobody, metav1.PatchOptions{}); err != nil {
+		if _, err := env.clusters[east].Kube.CoreV1().Pods(ns).Patch(t.Context(), h.pod, types.MergePatchType, relabel, metav1.PatchOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	framework.Eventually(t, soon, "the Service has no endpoints left", func(context.Context) error {
+	framework.Eventually(t, waitTimeout, "the Service has no endpoints left", func(context.Context) error {
 		if got := away[0].call(call{Proto: "tcp", To: address("home"), Size: 10}); got.Error == "" {
 			return fmt.Errorf("%s still answers", address("home"))
 		}
@@ -81,16 +81,16 @@ func TestServices(t *testing.T) {
 	})
 }
 
-// TestOpenByPolicy: the packet filter opens a namespace to the peers that its OffloadPolicy names, and to no other. Without the policy it
-// stays open until the namespace's last pod in the peer is gone.
+// TestOpenByPolicy checks that the packet filter opens a namespace only to the peers that its OffloadPolicy names.
+// After the policy is deleted, the namespace stays open until its last pod in the peer is gone.
 func TestOpenByPolicy(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t, "home", "away")
+	env := sharedEnv(t)
+	ns := env.createNamespace(t, "home", "away")
 	unlabelled := []byte(`{"metadata":{"labels":{"` + v1alpha1.LabelOffload + `":null}}}`)
-	if _, err := w.sides[east].Kube.CoreV1().Namespaces().Patch(t.Context(), ns, types.MergePatchType, unlabelled, metav1.PatchOptions{}); err != nil {
+	if _, err := env.clusters[east].Kube.CoreV1().Namespaces().Patch(t.Context(), ns, types.MergePatchType, unlabelled, metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	policies, err := peeringclient.NewPolicies(w.sides[east].Config())
+	policies, err := peeringclient.NewPolicies(env.clusters[east].Config())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,22 +100,22 @@ func TestOpenByPolicy(t *testing.T) {
 	if _, err := policies(ns).Create(t.Context(), policy, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	home := w.pods(t, ns, "home", "", 1)
-	away := w.pods(t, ns, "away", west, 1)
+	home := env.createPods(t, ns, "home", "", 1)
+	away := env.createPods(t, ns, "away", west, 1)
 	reaches := func(from *caller, peer string, to *caller, want bool) func(context.Context) error {
-		ask := call{Proto: "tcp", To: netip.AddrPortFrom(w.seen(t, peer, east, to.addr), podPort), Size: 10, Brief: true}
+		request := call{Proto: "tcp", To: netip.AddrPortFrom(env.aliasOf(t, peer, east, to.addr), podPort), Size: 10, Brief: true}
 		return func(context.Context) error {
-			if got := from.call(ask); (got.Error == "") != want {
+			if got := from.call(request); (got.Error == "") != want {
 				return fmt.Errorf("%s calls %s: error %q", from.pod, to.pod, got.Error)
 			}
 			return nil
 		}
 	}
-	framework.Eventually(t, soon, "a pod in the peer reaches one at home, behind a Service", reaches(away[0], west, home[0], true))
+	framework.Eventually(t, waitTimeout, "a pod in the peer reaches one at home, behind a Service", reaches(away[0], west, home[0], true))
 	t.Run("Neighbours", func(t *testing.T) {
-		other := w.namespace(t, "home")
-		theirs, inWest, inFar := w.pods(t, other, "home", "", 1)[0], w.pods(t, other, "west", west, 1)[0], w.pods(t, other, "far", far, 1)[0]
-		framework.Eventually(t, soon, "the other peer reaches a namespace that is open to it", reaches(inFar, far, theirs, true))
+		other := env.createNamespace(t, "home")
+		otherHome, inWest, inFar := env.createPods(t, other, "home", "", 1)[0], env.createPods(t, other, "west", west, 1)[0], env.createPods(t, other, "far", far, 1)[0]
+		framework.Eventually(t, waitTimeout, "the other peer reaches a namespace that is open to it", reaches(inFar, far, otherHome, true))
 		if err := reaches(inFar, far, home[0], false)(t.Context()); err != nil {
 			t.Errorf("a peer that the policy does not name: %v", err)
 		}
@@ -123,31 +123,32 @@ func TestOpenByPolicy(t *testing.T) {
 			t.Fatal(err)
 		}
 		framework.Always(t, 3*time.Second, "the running pod keeps its access", reaches(away[0], west, home[0], true))
-		if err := w.sides[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away[0].pod, metav1.DeleteOptions{}); err != nil {
+		if err := env.clusters[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away[0].pod, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		framework.Eventually(t, soon, "without policy and pod the peer has none", reaches(inWest, west, home[0], false))
+		framework.Eventually(t, waitTimeout, "the peer loses access once the policy and the pod are gone", reaches(inWest, west, home[0], false))
 	})
 }
 
-// TestEndpointsOfALostPeer: where a twin runs, endpoints at a home that is cut off are not ready, and ready again when it is back.
-func TestEndpointsOfALostPeer(t *testing.T) {
-	theWorld(t).loseEndpoints(t)
+// TestLostPeerEndpoints checks that the provider marks home's endpoints not ready while home is unreachable, and ready
+// again afterwards.
+func TestLostPeerEndpoints(t *testing.T) {
+	sharedEnv(t).loseEndpoints(t)
 }
 
 // loseEndpoints cuts east off from west and restores the path. It returns how long the readiness of east's endpoints in west took to
 // follow each change.
-func (w *world) loseEndpoints(t testing.TB) (lost, back time.Duration) {
+func (env *testEnv) loseEndpoints(t testing.TB) (lost, back time.Duration) {
 	t.Helper()
-	defer w.heal(t)
-	ns := w.namespace(t, "home", "away")
-	home := w.pods(t, ns, "home", "", 2)
-	away := w.pods(t, ns, "away", west, 1)
-	w.opened(t, home, away)
-	remote := w.remoteNamespace(t, west, ns)
+	defer env.clearFaults(t)
+	ns := env.createNamespace(t, "home", "away")
+	home := env.createPods(t, ns, "home", "", 2)
+	away := env.createPods(t, ns, "away", west, 1)
+	env.awaitConnectivity(t, home, away)
+	remote := env.remoteNamespace(t, west, ns)
 	ready := func(want bool) func(context.Context) error {
 		return func(ctx context.Context) error {
-			list, err := w.sides[west].Kube.DiscoveryV1().EndpointSlices(remote).List(ctx, metav1.ListOptions{
+			list, err := env.clusters[west].Kube.DiscoveryV1().EndpointSlices(remote).List(ctx, metav1.ListOptions{
 				LabelSelector: discoveryv1.LabelServiceName + "=home," + discoveryv1.LabelManagedBy + "=" + v1alpha1.ManagedBySpillway,
 			})
 			if err != nil {
@@ -167,40 +168,41 @@ func (w *world) loseEndpoints(t testing.TB) (lost, back time.Duration) {
 			return nil
 		}
 	}
-	framework.Eventually(t, soon, "the endpoints are ready", ready(true))
-	framework.Eventually(t, soon, "the tunnel is up", w.sides[west].is(true, east))
-	if err := w.fault(t.Context(), w.between(east, west, "")...); err != nil {
+	framework.Eventually(t, waitTimeout, "the endpoints are ready", ready(true))
+	framework.Eventually(t, waitTimeout, "the tunnel is up", env.clusters[west].tunnelUpIs(true, east))
+	if err := env.setFaultRules(t.Context(), env.dropRules(east, west, "")...); err != nil {
 		t.Fatal(err)
 	}
-	lost = framework.Eventually(t, soon, "the endpoints are not ready", ready(false))
-	w.heal(t)
-	return lost, framework.Eventually(t, soon, "the endpoints are ready again", ready(true))
+	lost = framework.Eventually(t, waitTimeout, "the endpoints are not ready", ready(false))
+	env.clearFaults(t)
+	return lost, framework.Eventually(t, waitTimeout, "the endpoints are ready again", ready(true))
 }
 
-// TestNamesOfHome: where namespaces are called as at home, so are Services of other namespaces.
-func TestNamesOfHome(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t, "front")
-	away := w.pods(t, ns, "away", far, 1)[0]
-	if remote := w.remoteNamespace(t, far, ns); remote != ns {
+// TestHomeDNS checks that a twin resolves a Service by its full home name when the provider uses the same namespace
+// names.
+func TestHomeDNS(t *testing.T) {
+	env := sharedEnv(t)
+	ns := env.createNamespace(t, "front")
+	away := env.createPods(t, ns, "away", far, 1)[0]
+	if remote := env.remoteNamespace(t, far, ns); remote != ns {
 		t.Fatalf("namespace %s is called %s at %s", ns, remote, far)
 	}
-	svc, err := w.sides[far].Kube.CoreV1().Services(ns).Get(t.Context(), "front", metav1.GetOptions{})
+	svc, err := env.clusters[far].Kube.CoreV1().Services(ns).Get(t.Context(), "front", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.resolves(t, far, away, "front."+ns+".svc.cluster.local.", netip.MustParseAddr(svc.Spec.ClusterIP))
+	env.awaitClusterDNS(t, far, away, "front."+ns+".svc.cluster.local.", netip.MustParseAddr(svc.Spec.ClusterIP))
 }
 
-// resolves has a pod at a provider ask the DNS there.
-func (w *world) resolves(t *testing.T, provider string, from *caller, name string, want netip.Addr) {
+// awaitClusterDNS waits until the provider's DNS server resolves name to want for a pod.
+func (env *testEnv) awaitClusterDNS(t *testing.T, provider string, from *caller, name string, want netip.Addr) {
 	t.Helper()
-	dns, err := w.sides[provider].Kube.CoreV1().Services("kube-system").Get(t.Context(), "kube-dns", metav1.GetOptions{})
+	dns, err := env.clusters[provider].Kube.CoreV1().Services("kube-system").Get(t.Context(), "kube-dns", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	to := netip.AddrPortFrom(netip.MustParseAddr(dns.Spec.ClusterIP), 53)
-	framework.Eventually(t, soon, "the DNS of "+provider+" knows "+name, func(context.Context) error {
+	framework.Eventually(t, waitTimeout, "the DNS of "+provider+" resolves "+name, func(context.Context) error {
 		if got := from.call(call{Proto: "dns", To: to, Name: name}); got.Source != want.String() {
 			return fmt.Errorf("%s is %q, want %s: %s", name, got.Source, want, got.Error)
 		}

@@ -13,65 +13,66 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// Of each period a slow agent gets a twentieth, as on a machine whose cores are full.
+// A throttled agent runs for a twentieth of each period, as on a host with saturated CPUs.
 const (
-	slowPeriod = 100 * time.Millisecond
-	slowRuns   = slowPeriod / 20
+	throttlePeriod = 100 * time.Millisecond
+	throttleQuota  = throttlePeriod / 20
 )
 
-// TestSlowAgents: agents that get a twentieth of a core keep their gateway slots, and run on.
+// TestSlowAgents checks that agents throttled to a twentieth of a core keep their gateway slots and do not exit.
 func TestSlowAgents(t *testing.T) {
-	w := theWorld(t)
-	holder := w.holder(t, east)
+	env := sharedEnv(t)
+	holder := env.slotHolder(t, east)
 	pids := map[string]int{}
-	for _, node := range w.sides[east].Nodes {
-		pids[node] = w.agents[node].pid()
+	for _, node := range env.clusters[east].Nodes {
+		pids[node] = env.agents[node].pid()
 	}
-	ctx, end := context.WithTimeout(t.Context(), time.Duration(framework.Times(20, 180))*time.Second)
-	defer end()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(framework.Times(20, 180))*time.Second)
+	defer cancel()
 	for _, pid := range pids {
-		go starve(ctx, pid)
+		go throttle(ctx, pid)
 	}
 	var holders []string
-	again := time.NewTicker(slowPeriod)
-	defer again.Stop()
+	ticker := time.NewTicker(throttlePeriod)
+	defer ticker.Stop()
 	for ctx.Err() == nil {
-		for _, node := range w.sides[east].Nodes {
-			r, err := w.report(t.Context(), node)
+		for _, node := range env.clusters[east].Nodes {
+			r, err := env.agentReport(t.Context(), node)
 			if err == nil && len(r.Holders) == 1 && !slices.Contains(holders, r.Holders[0]) {
 				holders = append(holders, r.Holders[0])
 			}
 		}
-		<-again.C
+		<-ticker.C
 	}
 	if !slices.Equal(holders, []string{holder}) {
 		t.Errorf("slot 0 was held by %v, want %s alone", holders, holder)
 	}
 	for node, pid := range pids {
-		if now := w.agents[node].pid(); now != pid {
-			t.Errorf("the agent of %s is another process: %d, was %d", node, now, pid)
+		if now := env.agents[node].pid(); now != pid {
+			t.Errorf("the agent of %s has PID %d, want %d", node, now, pid)
 		}
 	}
-	framework.Eventually(t, soon, "the tunnel is up", w.sides[east].is(true, west))
-	wakeParents()
+	framework.Eventually(t, waitTimeout, "the tunnel is up", env.clusters[east].tunnelUpIs(true, west))
+	resumeAgentParents()
 }
 
-// wakeParents has the parents of agents run on: nsenter stops itself when its child is stopped, and would outlive the lab.
-func wakeParents() {
-	for pid, command := range commands() {
+// resumeAgentParents sends SIGCONT to the agents' parent processes. nsenter stops itself when its child is stopped, and
+// would outlive the lab.
+func resumeAgentParents() {
+	for pid, command := range processCommandLines() {
 		if bytes.HasPrefix(command, []byte("nsenter\x00")) && bytes.Contains(command, []byte("\x00/node/spillwayd\x00")) {
 			_ = syscall.Kill(pid, syscall.SIGCONT)
 		}
 	}
 }
 
-// starve lets a process run for a short part of each period, until ctx ends.
-func starve(ctx context.Context, pid int) {
+// throttle lets a process run for throttleQuota of each throttlePeriod, until ctx is done.
+func throttle(ctx context.Context, pid int) {
 	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }()
 	for ctx.Err() == nil {
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
-		<-time.After(slowPeriod - slowRuns)
+		<-time.After(throttlePeriod - throttleQuota)
 		_ = syscall.Kill(pid, syscall.SIGCONT)
-		<-time.After(slowRuns)
+		<-time.After(throttleQuota)
 	}
 }

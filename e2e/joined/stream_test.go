@@ -32,7 +32,7 @@ func (c *caller) awaitStream(t testing.TB) {
 }
 
 // endStream fails the test unless the connection still completes a round trip. The result has Stall and Outage.
-func (c *caller) endStream(t testing.TB) answered {
+func (c *caller) endStream(t testing.TB) callResult {
 	t.Helper()
 	a := c.call(call{Proto: "endstream"})
 	if a.Error != "" {
@@ -54,46 +54,46 @@ type stream struct {
 	err           error
 }
 
-func (s *stream) start(to netip.AddrPort) answered {
+func (s *stream) start(to netip.AddrPort) callResult {
 	*s = stream{trips: make(chan struct{})}
 	var err error
 	if s.tcp, err = net.DialTimeout("tcp", to.String(), requestTimeout); err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
 	if s.udp, err = net.Dial("udp", to.String()); err != nil {
-		return answered{Error: errors.Join(err, s.tcp.Close()).Error()}
+		return callResult{Error: errors.Join(err, s.tcp.Close()).Error()}
 	}
 	if err := errors.Join(s.skipLine(), s.roundTrip()); err != nil {
-		return answered{Error: errors.Join(err, s.tcp.Close(), s.udp.Close()).Error()}
+		return callResult{Error: errors.Join(err, s.tcp.Close(), s.udp.Close()).Error()}
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.workers.Go(func() { s.runTCP(ctx) })
 	s.workers.Go(s.sendUDP)
 	s.workers.Go(s.receiveUDP)
-	return answered{}
+	return callResult{}
 }
 
-func (s *stream) await() answered {
+func (s *stream) await() callResult {
 	<-s.trips
 	if _, ok := <-s.trips; !ok {
 		return s.end()
 	}
-	return answered{}
+	return callResult{}
 }
 
-func (s *stream) end() answered {
+func (s *stream) end() callResult {
 	s.stop()
 	s.workers.Wait()
 	if s.err != nil {
-		return answered{Error: s.err.Error()}
+		return callResult{Error: s.err.Error()}
 	}
-	return answered{Stall: s.stall, Outage: s.outage}
+	return callResult{Stall: s.stall, Outage: s.outage}
 }
 
 // skipLine reads the source address, which the server sends before it echoes.
 func (s *stream) skipLine() (err error) {
-	_ = s.tcp.SetDeadline(time.Now().Add(soon))
+	_ = s.tcp.SetDeadline(time.Now().Add(waitTimeout))
 	for b := make([]byte, 1); err == nil && b[0] != '\n'; {
 		_, err = s.tcp.Read(b)
 	}
@@ -101,7 +101,7 @@ func (s *stream) skipLine() (err error) {
 }
 
 func (s *stream) roundTrip() error {
-	_ = s.tcp.SetDeadline(time.Now().Add(soon))
+	_ = s.tcp.SetDeadline(time.Now().Add(waitTimeout))
 	message := make([]byte, 100)
 	if _, err := s.tcp.Write(message); err != nil {
 		return err

@@ -20,54 +20,55 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// TestHomeAPI: a twin has a token of home, and reaches home's API server with it, as a client in a cluster does.
+// TestHomeAPI checks that a twin has a token issued by home and can use it at home's API server, like an in-cluster
+// client.
 func TestHomeAPI(t *testing.T) {
-	w := theWorld(t)
-	ns := w.namespace(t)
-	away := w.pods(t, ns, "away", west, 1)[0]
-	remote := w.remoteNamespace(t, west, ns)
-	twin, err := w.sides[west].Kube.CoreV1().Pods(remote).Get(t.Context(), away.pod, metav1.GetOptions{})
+	env := sharedEnv(t)
+	ns := env.createNamespace(t)
+	away := env.createPods(t, ns, "away", west, 1)[0]
+	remote := env.remoteNamespace(t, west, ns)
+	twin, err := env.clusters[west].Kube.CoreV1().Pods(remote).Get(t.Context(), away.pod, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(twin.Spec.HostAliases) != 1 || !strings.Contains(fmt.Sprint(twin.Spec.Containers[0].Env), "KUBERNETES_SERVICE_HOST") {
 		t.Fatalf("the twin does not know where home's API server is: %v, %v", twin.Spec.HostAliases, twin.Spec.Containers[0].Env)
 	}
-	at := netip.AddrPortFrom(netip.MustParseAddr(twin.Spec.HostAliases[0].IP), 443)
+	server := netip.AddrPortFrom(netip.MustParseAddr(twin.Spec.HostAliases[0].IP), 443)
 	var secret *corev1.Secret
 	for _, v := range twin.Spec.Volumes {
 		if v.Projected == nil || v.Projected.Sources[0].Secret == nil {
 			continue
 		}
-		if secret, err = w.sides[west].Kube.CoreV1().Secrets(remote).Get(t.Context(), v.Projected.Sources[0].Secret.Name, metav1.GetOptions{}); err != nil {
+		if secret, err = env.clusters[west].Kube.CoreV1().Secrets(remote).Get(t.Context(), v.Projected.Sources[0].Secret.Name, metav1.GetOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if secret == nil {
 		t.Fatalf("no volume holds a token: %+v", twin.Spec.Volumes)
 	}
-	ask := call{Proto: "api", To: at, Name: "/api/v1/namespaces/" + ns + "/pods", Token: string(secret.Data["token-0"]), CA: string(secret.Data["ca.crt"])}
-	who := "system:serviceaccount:" + ns + ":default"
-	framework.Eventually(t, soon, "home's API server answers", func(context.Context) error {
-		if a := away.call(ask); !strings.Contains(a.Source, who) {
-			return fmt.Errorf("%s says %q %s", at, a.Source, a.Error)
+	request := call{Proto: "api", To: server, Name: "/api/v1/namespaces/" + ns + "/pods", Token: string(secret.Data["token-0"]), CA: string(secret.Data["ca.crt"])}
+	user := "system:serviceaccount:" + ns + ":default"
+	framework.Eventually(t, waitTimeout, "home's API server answers", func(context.Context) error {
+		if a := away.call(request); !strings.Contains(a.Source, user) {
+			return fmt.Errorf("%s returned %q %s", server, a.Source, a.Error)
 		}
 		return nil
 	})
-	if err := w.sides[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away.pod, metav1.DeleteOptions{}); err != nil {
+	if err := env.clusters[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away.pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the token goes with its pod", func(ctx context.Context) error {
-		if _, err := w.sides[west].Kube.CoreV1().Secrets(remote).Get(ctx, secret.Name, metav1.GetOptions{}); err == nil {
-			return fmt.Errorf("%s is still there", secret.Name)
+	framework.Eventually(t, waitTimeout, "the token is deleted with its pod", func(ctx context.Context) error {
+		if _, err := env.clusters[west].Kube.CoreV1().Secrets(remote).Get(ctx, secret.Name, metav1.GetOptions{}); err == nil {
+			return fmt.Errorf("%s still exists", secret.Name)
 		}
 		return nil
 	})
-	t.Logf("a twin asks home's API server at %s, and is %s there", at, who)
+	t.Logf("the twin reaches home's API server at %s as %s", server, user)
 }
 
-// api asks an API server as a client in a pod does: with a token, checking the certificate.
-func (c call) api() answered {
+// api calls an API server like an in-cluster client: with a token, and verifying the certificate.
+func (c call) api() callResult {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(c.CA))
 	client := http.Client{Timeout: requestTimeout, Transport: &http.Transport{
@@ -78,17 +79,17 @@ func (c call) api() answered {
 	}}
 	req, err := http.NewRequest(http.MethodGet, "https://kubernetes.default.svc"+c.Name, nil)
 	if err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	resp, err := client.Do(req)
 	if err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return answered{Error: err.Error()}
+		return callResult{Error: err.Error()}
 	}
-	return answered{Source: string(body)}
+	return callResult{Source: string(body)}
 }

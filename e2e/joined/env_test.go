@@ -29,105 +29,106 @@ import (
 )
 
 const (
-	root = "../.." // of the module
-	east = "east"  // the consumer
-	west = "west"  // a provider with the ranges of east
-	far  = "far"   // a provider whose pod range overlaps theirs in part
+	east = "east" // the consumer
+	west = "west" // a provider with the same CIDRs as east
+	far  = "far"  // a provider whose pod CIDR partly overlaps theirs
 
-	// soon is the deadline of a wait. It allows for saturated cores.
-	soon = 2 * time.Minute
+	// waitTimeout bounds every wait. It allows for saturated CPUs.
+	waitTimeout = 2 * time.Minute
 	// requestTimeout is the timeout of a request that has to succeed and is not retried.
 	requestTimeout = 30 * time.Second
 
 	labImage = "spillway.dev/lab/app:v1"
 )
 
-var shared = framework.Shared[*world]{
-	Start: newWorld, Down: func(ctx context.Context, w *world) error { return w.down(ctx) },
+var shared = framework.Shared[*testEnv]{
+	Start: startEnv, Down: func(ctx context.Context, env *testEnv) error { return env.down(ctx) },
 }
 
 func TestMain(m *testing.M) {
-	switch os.Getenv(roleVariable) {
+	switch os.Getenv(roleEnvVar) {
 	case "pod":
 		os.Exit(podMain())
 	case "forget":
-		os.Exit(forgetMain())
+		os.Exit(flushConntrackMain())
 	}
 	os.Exit(shared.Main(m))
 }
 
-type world struct {
-	lab    *lab.Lab
-	bin    string // folder with spillway and spillwayd
-	sides  map[string]*side
-	agents map[string]*nodeAgent // by node
+type testEnv struct {
+	lab      *lab.Lab
+	bin      string // directory with spillway and spillwayd
+	clusters map[string]*testCluster
+	agents   map[string]*nodeAgent // by node
 }
 
-type side struct {
+type testCluster struct {
 	*framework.Side
 }
 
-// theWorld starts the lab once: every node but that of far is a gateway, and each cluster has one slot.
-func theWorld(t testing.TB) *world {
+// sharedEnv returns the shared lab, starting it on first use. Each cluster has one gateway slot. With the default pod
+// network, every node is a gateway.
+func sharedEnv(t testing.TB) *testEnv {
 	t.Helper()
 	framework.NeedsRealNodes(t)
-	w := shared.Get(t)
+	env := shared.Get(t)
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(w.explain())
+			t.Log(env.diagnostics())
 		}
 	})
-	return w
+	return env
 }
 
-func newWorld(ctx context.Context) (w *world, err error) {
-	w = &world{sides: map[string]*side{}, agents: map[string]*nodeAgent{}}
+func startEnv(ctx context.Context) (env *testEnv, err error) {
+	env = &testEnv{clusters: map[string]*testCluster{}, agents: map[string]*nodeAgent{}}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, w.down(ctx))
-			w = nil
+			err = errors.Join(err, env.down(ctx))
+			env = nil
 		}
 	}()
-	if w.bin, err = lab.Programs(ctx, os.Stderr); err != nil {
-		return w, err
+	if env.bin, err = lab.Programs(ctx, os.Stderr); err != nil {
+		return env, err
 	}
 	clusters := []lab.ClusterOptions{
-		{Name: east, Real: 2, PodCIDR: "10.1.0.0/16", ServiceCIDR: "10.2.0.0/16", Network: network(0)},
-		{Name: west, Real: 2, PodCIDR: "10.1.0.0/16", ServiceCIDR: "10.2.0.0/16", Network: network(1)},
-		{Name: far, Real: 1, PodCIDR: "10.1.128.0/17", ServiceCIDR: "10.3.0.0/16", Network: cmp.Or(network(2), realnode.Flannel), Policies: network(2) != ""},
+		{Name: east, Real: 2, PodCIDR: "10.1.0.0/16", ServiceCIDR: "10.2.0.0/16", Network: podNetwork(0)},
+		{Name: west, Real: 2, PodCIDR: "10.1.0.0/16", ServiceCIDR: "10.2.0.0/16", Network: podNetwork(1)},
+		{Name: far, Real: 1, PodCIDR: "10.1.128.0/17", ServiceCIDR: "10.3.0.0/16", Network: cmp.Or(podNetwork(2), realnode.Flannel), Policies: podNetwork(2) != ""},
 	}
 	for i := range clusters {
-		clusters[i].KubeProxy = realnode.ProxyMode(os.Getenv(proxyVariable))
+		clusters[i].KubeProxy = realnode.ProxyMode(os.Getenv(proxyModeEnvVar))
 	}
-	if w.lab, err = lab.Up(ctx, lab.Options{Progress: os.Stderr, Clusters: clusters}); err != nil {
-		return w, err
+	if env.lab, err = lab.Up(ctx, lab.Options{Progress: os.Stderr, Clusters: clusters}); err != nil {
+		return env, err
 	}
 	options := lab.SpillwayOptions{
-		Binary: filepath.Join(w.bin, "spillwayd"), Services: true,
-		Args: []string{"--alias-pools", samePools()},
+		Binary: filepath.Join(env.bin, "spillwayd"), Services: true,
+		Args: []string{"--alias-pools", sharedAliasPools()},
 	}
-	if err := w.lab.StartSpillway(ctx, options); err != nil {
-		return w, err
+	if err := env.lab.StartSpillway(ctx, options); err != nil {
+		return env, err
 	}
 	gateways := 2
-	if network(0) != "" {
-		gateways = 1 // on other networks, ordinary nodes know less than gateways
+	if podNetwork(0) != "" {
+		gateways = 1 // cover non-gateway nodes, which know less about these pod networks
 	}
-	for _, c := range w.lab.Clusters() {
-		if err := w.addSide(ctx, c, gateways); err != nil {
-			return w, err
+	for _, c := range env.lab.Clusters() {
+		if err := env.addCluster(ctx, c, gateways); err != nil {
+			return env, err
 		}
 	}
 	for _, provider := range []string{west, far} {
-		if out, err := w.peer(ctx, provider); err != nil {
-			return w, fmt.Errorf("peer: %w\n%s\n%s", err, out, w.agentLogs())
+		if out, err := env.peer(ctx, provider); err != nil {
+			return env, fmt.Errorf("peer: %w\n%s\n%s", err, out, env.agentLogs())
 		}
 	}
-	return w, nil
+	return env, nil
 }
 
-// samePools have all clusters choose the same aliases at first, so that one has to give way, also for the pods of others.
-func samePools() string {
+// sharedAliasPools returns pools that make all clusters pick the same aliases at first. That forces conflicts, also for
+// transit CIDRs.
+func sharedAliasPools() string {
 	var pools []string
 	for i := range 12 {
 		pools = append(pools, fmt.Sprintf("100.%d.0.0/16", 64+i))
@@ -135,19 +136,19 @@ func samePools() string {
 	return strings.Join(append(pools, "100.64.0.0/10"), ",")
 }
 
-// peer joins east with a provider, which calls namespaces as home does if it is far.
-func (w *world) peer(ctx context.Context, provider string) (string, error) {
-	return w.spillway(ctx, "peer", "--context", east, "--remote-context", provider, "--timeout", soon.String(), fmt.Sprintf("--same-namespaces=%v", provider == far))
+// peer peers east with a provider. Only far uses the same namespace names as home.
+func (env *testEnv) peer(ctx context.Context, provider string) (string, error) {
+	return env.spillway(ctx, "peer", "--context", east, "--remote-context", provider, "--timeout", waitTimeout.String(), fmt.Sprintf("--same-namespaces=%v", provider == far))
 }
 
-// addSide labels the first nodes of a cluster as gateways, and starts an agent on every node.
-func (w *world) addSide(ctx context.Context, c *lab.Cluster, gateways int) error {
+// addCluster labels the first nodes of a cluster as gateways and starts an agent on every node.
+func (env *testEnv) addCluster(ctx context.Context, c *lab.Cluster, gateways int) error {
 	found, err := framework.NewSide(ctx, c, "joined")
 	if err != nil {
 		return err
 	}
-	s := &side{found}
-	w.sides[c.Name()] = s
+	s := &testCluster{found}
+	env.clusters[c.Name()] = s
 	for i, node := range s.Nodes {
 		label := []byte(`{"metadata":{"labels":{"spillway.dev/gateway":""}}}`)
 		if i >= gateways {
@@ -156,8 +157,8 @@ func (w *world) addSide(ctx context.Context, c *lab.Cluster, gateways int) error
 		if _, err := s.Kube.CoreV1().Nodes().Patch(ctx, node, types.MergePatchType, label, metav1.PatchOptions{}); err != nil {
 			return err
 		}
-		a := &nodeAgent{w: w, side: s, node: node}
-		w.agents[node] = a
+		a := &nodeAgent{env: env, side: s, node: node}
+		env.agents[node] = a
 		if err := errors.Join(a.install(ctx), a.start(ctx)); err != nil {
 			return fmt.Errorf("start the agent of %s: %w", node, err)
 		}
@@ -177,11 +178,11 @@ func neverFails(t testing.TB, during time.Duration, what string, request func(co
 	}
 }
 
-// explain says what agents see.
-func (w *world) explain() string {
-	text := w.agentLogs()
-	for node := range w.agents {
-		r, err := w.report(context.Background(), node)
+// diagnostics returns the logs and reports of all agents.
+func (env *testEnv) diagnostics() string {
+	text := env.agentLogs()
+	for node := range env.agents {
+		r, err := env.agentReport(context.Background(), node)
 		text += fmt.Sprintf("%s: routes %q, peers %+v, refused %v\n", node, r.Tunnel.Routes, r.Tunnel.Peers, r.Tunnel.Refused)
 		text += fmt.Sprintf("%s: %v offline %v slots %v of %v, members %v, reachable %d, problems %v, last error %q, missing %v, paths %+v, samples %+v\n",
 			node, err, r.Offline, r.Slots, r.Holders, r.Members, r.Tunnel.Reachable, r.Problems, r.Tunnel.LastError, r.Tunnel.Missing, r.Paths, r.Samples)
@@ -189,58 +190,58 @@ func (w *world) explain() string {
 	return text
 }
 
-// agentLogs are the last words of all agents.
-func (w *world) agentLogs() string {
+// agentLogs returns the tail of each agent's log.
+func (env *testEnv) agentLogs() string {
 	text := ""
-	for node := range w.agents {
-		data, _ := os.ReadFile(filepath.Join(w.lab.Dir(), "log", node+"-agent.log"))
+	for node := range env.agents {
+		data, _ := os.ReadFile(filepath.Join(env.lab.Dir(), "log", node+"-agent.log"))
 		text += node + ": " + string(data[max(0, len(data)-2500):]) + "\n"
 	}
 	return text
 }
 
-func (w *world) down(ctx context.Context) error {
-	if w.lab == nil {
+func (env *testEnv) down(ctx context.Context) error {
+	if env.lab == nil {
 		return nil
 	}
-	return w.lab.Down(ctx)
+	return env.lab.Down(ctx)
 }
 
-// spillway runs the command line.
-func (w *world) spillway(ctx context.Context, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(w.bin, "spillway"), args...)
-	cmd.Env = append(os.Environ(), "KUBECONFIG="+w.lab.Kubeconfig())
+// spillway runs the CLI and returns its combined output.
+func (env *testEnv) spillway(ctx context.Context, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, filepath.Join(env.bin, "spillway"), args...)
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+env.lab.Kubeconfig())
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-// up says whether the tunnel of a Peering is up, as its condition says.
-func (s *side) up(ctx context.Context, peering string) (bool, string, error) {
+// tunnelStatus returns the status of a Peering's TunnelUp condition, and its reason and message.
+func (s *testCluster) tunnelStatus(ctx context.Context, peering string) (bool, string, error) {
 	p, err := s.Peerings.Get(ctx, peering, metav1.GetOptions{})
 	if err != nil {
 		return false, "", err
 	}
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp)
 	if c == nil {
-		return false, "", errors.New("there is no condition TunnelUp")
+		return false, "", errors.New("the Peering has no TunnelUp condition")
 	}
 	return c.Status == metav1.ConditionTrue, c.Reason + ": " + c.Message, nil
 }
 
-func (s *side) is(want bool, peering string) func(context.Context) error {
+func (s *testCluster) tunnelUpIs(want bool, peering string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		up, words, err := s.up(ctx, peering)
+		up, message, err := s.tunnelStatus(ctx, peering)
 		if err == nil && up != want {
-			err = fmt.Errorf("TunnelUp is %v: %s", up, words)
+			err = fmt.Errorf("TunnelUp is %v: %s", up, message)
 		}
 		return err
 	}
 }
 
-// seen maps an address of one cluster to what another sees.
-func (w *world) seen(t testing.TB, by, of string, a netip.Addr) netip.Addr {
+// aliasOf returns the address under which the viewer cluster sees an address of the owner cluster.
+func (env *testEnv) aliasOf(t testing.TB, viewer, owner string, a netip.Addr) netip.Addr {
 	t.Helper()
-	p, err := w.sides[by].Peerings.Get(t.Context(), of, metav1.GetOptions{})
+	p, err := env.clusters[viewer].Peerings.Get(t.Context(), owner, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -253,11 +254,11 @@ func (w *world) seen(t testing.TB, by, of string, a netip.Addr) netip.Addr {
 	return a
 }
 
-// pods makes one pod per node of a cluster, or pods of east on the virtual node of a provider, each an endpoint of the
-// Service of its name, and enters them.
-func (w *world) pods(t testing.TB, namespace, name, provider string, count int, changes ...func(*corev1.Pod)) []*caller {
+// createPods creates pods in east and starts a caller in each. They run on the provider's virtual node or, if provider
+// is empty, one per node of east. Each is an endpoint of the Service called name.
+func (env *testEnv) createPods(t testing.TB, namespace, name, provider string, count int, changes ...func(*corev1.Pod)) []*caller {
 	t.Helper()
-	home := w.sides[east]
+	home := env.clusters[east]
 	var out []*caller
 	for i := range count {
 		pod := appPod(fmt.Sprintf("%s-%s-%d", namespace, name, i), name)
@@ -281,11 +282,11 @@ func (w *world) pods(t testing.TB, namespace, name, provider string, count int, 
 	return out
 }
 
-// running waits until a pod runs and has an address.
-func running(t testing.TB, pods typedcore.PodInterface, name string) *corev1.Pod {
+// awaitRunning waits until a pod is running and has an IP.
+func awaitRunning(t testing.TB, pods typedcore.PodInterface, name string) *corev1.Pod {
 	t.Helper()
 	var pod *corev1.Pod
-	framework.Eventually(t, soon, "pod "+name+" runs", func(ctx context.Context) (err error) {
+	framework.Eventually(t, waitTimeout, "pod "+name+" runs", func(ctx context.Context) (err error) {
 		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil && (pod.Status.PodIP == "" || pod.Status.Phase != corev1.PodRunning) {
 			err = fmt.Errorf("phase %s, address %q %s %s", pod.Status.Phase, pod.Status.PodIP, pod.Status.Reason, pod.Status.Message)
 		}
@@ -297,8 +298,8 @@ func running(t testing.TB, pods typedcore.PodInterface, name string) *corev1.Pod
 // enterPod waits until a pod runs, and starts a caller in it.
 func enterPod(t testing.TB, pods typedcore.PodInterface, name string) *caller {
 	t.Helper()
-	pod := running(t, pods, name)
-	return enter(t, name, pod.Spec.NodeName, netip.MustParseAddr(pod.Status.PodIP))
+	pod := awaitRunning(t, pods, name)
+	return startCaller(t, name, pod.Spec.NodeName, netip.MustParseAddr(pod.Status.PodIP))
 }
 
 func appPod(name, app string) *corev1.Pod {
@@ -311,13 +312,14 @@ func appPod(name, app string) *corev1.Pod {
 	}
 }
 
-// namespace makes one that may leave, with a Service per app, and takes it away at the end.
-func (w *world) namespace(t testing.TB, apps ...string) string {
+// createNamespace creates a namespace in east with offloading enabled and one Service per app. It is deleted when the
+// test ends.
+func (env *testEnv) createNamespace(t testing.TB, apps ...string) string {
 	t.Helper()
-	kube := w.sides[east].Kube
+	kube := env.clusters[east].Kube
 	name := strings.ToLower(strings.ReplaceAll(t.Name(), "/", "-"))
-	if network(0) != "" {
-		name += "-other" // pods are found by their names among all of the machine, and another lab may run
+	if podNetwork(0) != "" {
+		name += "-other" // podPID finds pods by name across the whole host, where another lab may be running
 	}
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	if _, err := kube.CoreV1().Namespaces().Create(t.Context(), ns, metav1.CreateOptions{}); err != nil {
@@ -333,7 +335,7 @@ func (w *world) namespace(t testing.TB, apps ...string) string {
 			t.Fatal(err)
 		}
 	}
-	framework.Eventually(t, soon, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, "the ServiceAccount of namespace "+name, func(ctx context.Context) error {
 		_, err := kube.CoreV1().ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
