@@ -18,11 +18,11 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// figuresAskWhoReads: from another node, nobody reads what Spillway says of pods and gateways without a token that may; who is on the node does,
-// and so does the command line.
-func (w *world) figuresAskWhoReads(t *testing.T) {
-	here, there := w.home.Nodes[0], w.home.Nodes[1]
-	node, err := w.home.Kube.CoreV1().Nodes().Get(t.Context(), there, metav1.GetOptions{})
+// metricsRequireAuth checks that reading /metrics and /report from another node needs an authorized token. Requests
+// from the node itself, health checks and the CLI must still work.
+func (env *testEnv) metricsRequireAuth(t *testing.T) {
+	clientNode, agentNode := env.home.Nodes[0], env.home.Nodes[1]
+	node, err := env.home.Kube.CoreV1().Nodes().Get(t.Context(), agentNode, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,58 +33,58 @@ func (w *world) figuresAskWhoReads(t *testing.T) {
 		}
 	}
 	agent := net.JoinHostPort(address, "9640")
-	pods, err := w.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
+	pods, err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 	if err != nil || len(pods.Items) == 0 {
-		t.Fatalf("no pod of the controller: %v", err)
+		t.Fatalf("no controller pod: %v", err)
 	}
 	controller := net.JoinHostPort(pods.Items[0].Status.PodIP, "9641")
-	reader, stranger := w.tokenOf(t, lab.AgentNamespace, "spillway-report"), w.tokenOf(t, metav1.NamespaceDefault, "default")
+	reader, unauthorized := env.serviceAccountToken(t, lab.AgentNamespace, "spillway-report"), env.serviceAccountToken(t, metav1.NamespaceDefault, "default")
 	for name, row := range map[string]struct {
 		from, url, token string
 		want             int
 	}{
-		"a report, by nobody":                       {here, "https://" + agent + "/report", "", http.StatusUnauthorized},
-		"a report without TLS, by nobody":           {here, "http://" + agent + "/report", "", http.StatusUnauthorized},
-		"figures of an agent, by nobody":            {here, "http://" + agent + "/metrics", "", http.StatusUnauthorized},
-		"figures of the controller, by nobody":      {here, "https://" + controller + "/metrics", "", http.StatusUnauthorized},
-		"a report, by an account without the right": {here, "https://" + agent + "/report", stranger, http.StatusForbidden},
-		"a report, by one with the right":           {here, "https://" + agent + "/report", reader, http.StatusOK},
-		"a report, on the node itself":              {there, "http://127.0.0.1:9640/report", "", http.StatusOK},
-		"health, by nobody":                         {here, "http://" + agent + "/healthz", "", http.StatusOK},
-		"health of the controller, by nobody":       {here, "http://" + controller + "/healthz", "", http.StatusOK},
+		"report, anonymous":             {clientNode, "https://" + agent + "/report", "", http.StatusUnauthorized},
+		"report without TLS, anonymous": {clientNode, "http://" + agent + "/report", "", http.StatusUnauthorized},
+		"agent metrics, anonymous":      {clientNode, "http://" + agent + "/metrics", "", http.StatusUnauthorized},
+		"controller metrics, anonymous": {clientNode, "https://" + controller + "/metrics", "", http.StatusUnauthorized},
+		"report, without permission":    {clientNode, "https://" + agent + "/report", unauthorized, http.StatusForbidden},
+		"report, with permission":       {clientNode, "https://" + agent + "/report", reader, http.StatusOK},
+		"report, from localhost":        {agentNode, "http://127.0.0.1:9640/report", "", http.StatusOK},
+		"agent health, anonymous":       {clientNode, "http://" + agent + "/healthz", "", http.StatusOK},
+		"controller health, anonymous":  {clientNode, "http://" + controller + "/healthz", "", http.StatusOK},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if status, text := w.get(t, row.from, row.url, row.token); status != row.want {
-				t.Errorf("%d, want %d: %.200s", status, row.want, text)
+			if status, text := env.getFromNode(t, row.from, row.url, row.token); status != row.want {
+				t.Errorf("got status %d, want %d: %.200s", status, row.want, text)
 			}
 		})
 	}
-	out := w.spillway(t, "doctor", awayName, "--context", homeName, "--remote-context", awayName)
+	out := env.spillway(t, "doctor", awayName, "--context", homeName, "--remote-context", awayName)
 	if !strings.Contains(out, "✓ agents") || !strings.Contains(out, "All checked hops work.") {
-		t.Errorf("doctor says:\n%s", out)
+		t.Errorf("unexpected doctor output:\n%s", out)
 	}
-	if out := w.spillway(t, "status", "--context", homeName); strings.Contains(out, "metrics.access") {
-		t.Errorf("status calls a new installation open:\n%s", out)
+	if out := env.spillway(t, "status", "--context", homeName); strings.Contains(out, "metrics.access") {
+		t.Errorf("status warns about open metrics on a new installation:\n%s", out)
 	}
 }
 
-// tokenOf is a token of a ServiceAccount at home, for the API server.
-func (w *world) tokenOf(t *testing.T, namespace, name string) string {
+// serviceAccountToken returns an API server token for a ServiceAccount at home.
+func (env *testEnv) serviceAccountToken(t *testing.T, namespace, name string) string {
 	t.Helper()
-	answer, err := w.home.Kube.CoreV1().ServiceAccounts(namespace).CreateToken(t.Context(), name, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})
+	response, err := env.home.Kube.CoreV1().ServiceAccounts(namespace).CreateToken(t.Context(), name, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer.Status.Token
+	return response.Status.Token
 }
 
-// get asks from a node, with a token if there is one.
-func (w *world) get(t *testing.T, node, url, token string) (status int, text string) {
+// getFromNode sends a GET request from a node, with a bearer token unless token is empty.
+func (env *testEnv) getFromNode(t *testing.T, node, url, token string) (status int, text string) {
 	t.Helper()
-	client := http.Client{Timeout: soon, Transport: &http.Transport{
+	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			return w.lab.RealNodes().Dial(ctx, node, address)
+			return env.lab.RealNodes().Dial(ctx, node, address)
 		},
 	}}
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
@@ -94,14 +94,14 @@ func (w *world) get(t *testing.T, node, url, token string) (status int, text str
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
-	answer, err := client.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = answer.Body.Close() }()
-	body, err := io.ReadAll(answer.Body)
+	defer func() { _ = response.Body.Close() }()
+	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer.StatusCode, string(body)
+	return response.StatusCode, string(body)
 }

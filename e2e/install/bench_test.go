@@ -16,7 +16,7 @@ import (
 //
 //	go test -run '^$' -bench . -benchtime 1x -p 1 ./e2e/install
 //
-// Those with clusters of their own come first, so that the shared clusters do not run beside them.
+// Those with a dedicated lab come first, so that the shared lab is not running yet.
 
 // BenchmarkIdle measures the resource usage of Spillway in a consumer with 100 offloaded pods and a tunnel.
 func BenchmarkIdle(b *testing.B) {
@@ -29,15 +29,15 @@ func BenchmarkManyPods(b *testing.B) {
 }
 
 // reportUsage reports the mean CPU usage of each of Spillway's containers at home over an interval, and its working set at the end.
-func (w *world) reportUsage(b *testing.B) {
-	leader, pods := w.leader(b).Name, map[string]corev1.Pod{}
-	for _, pod := range w.home.realPods(b) {
+func (env *testEnv) reportUsage(b *testing.B) {
+	leader, pods := env.leader(b).Name, map[string]corev1.Pod{}
+	for _, pod := range env.home.realPods(b) {
 		switch {
 		case pod.Name == leader:
 			pods["leader"] = pod
 		case pod.Namespace == lab.SpillwayNamespace:
 			pods["standby"] = pod
-		case pod.Spec.NodeName == w.home.Nodes[0]:
+		case pod.Spec.NodeName == env.home.Nodes[0]:
 			pods["gateway"] = pod
 		default:
 			pods["agent"] = pod
@@ -47,7 +47,7 @@ func (w *world) reportUsage(b *testing.B) {
 		usage := map[string]lab.ContainerUsage{}
 		for role, pod := range pods {
 			var err error
-			if usage[role], err = w.home.ContainerUsage(b.Context(), pod.Namespace, pod.Name); err != nil {
+			if usage[role], err = env.home.ContainerUsage(b.Context(), pod.Namespace, pod.Name); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -66,19 +66,19 @@ func (w *world) reportUsage(b *testing.B) {
 // BenchmarkInstall measures the time from two clusters without Spillway, whose nodes have the image, until it is installed in both,
 // until they are peered, and until an offloaded pod is Ready.
 func BenchmarkInstall(b *testing.B) {
-	w := newWorld(b)
-	w.arrive(b)
+	env := sharedEnv(b)
+	env.ensurePeered(b)
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(w.took.installed.Seconds(), "installed-s")
-	b.ReportMetric(w.took.peered.Seconds(), "peered-s")
-	b.ReportMetric(w.took.ready.Seconds(), "pod-ready-s")
+	b.ReportMetric(env.firstSetup.installed.Seconds(), "installed-s")
+	b.ReportMetric(env.firstSetup.peered.Seconds(), "peered-s")
+	b.ReportMetric(env.firstSetup.ready.Seconds(), "pod-ready-s")
 }
 
 // BenchmarkLeaderKilled measures the time from the kill of the leader until the standby holds the Lease.
 func BenchmarkLeaderKilled(b *testing.B) {
-	w := newWorld(b)
-	w.arrive(b)
-	takeover, _ := w.killLeader(b)
+	env := sharedEnv(b)
+	env.ensurePeered(b)
+	takeover, _ := env.killLeader(b)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(takeover.Seconds(), "takeover-s")
 }

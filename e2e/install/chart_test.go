@@ -30,15 +30,16 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// chartWorld is a cluster without nodes: an API server that says what it thinks of the chart.
-type chartWorld struct {
+// chartEnv is a cluster without nodes, whose API server validates the chart.
+type chartEnv struct {
 	*lab.Cluster
 	kube    kubernetes.Interface
 	objects dynamic.Interface
 	mapper  *restmapper.DeferredDiscoveryRESTMapper
 }
 
-// namespaces of the release, the first as `spillway install` makes it. Dry runs do not make what later ones need.
+// chartNamespaces are the release's namespaces, the first as `spillway install` creates it. They must exist beforehand,
+// because a dry run does not create them.
 const chartNamespaces = `
 apiVersion: v1
 kind: Namespace
@@ -49,8 +50,8 @@ kind: Namespace
 metadata: {name: spillway-node, labels: {pod-security.kubernetes.io/enforce: privileged}}
 `
 
-// operatorKinds stand for those of the Prometheus operator, which not every cluster has.
-const operatorKinds = `
+// operatorCRDTemplate is a stub for a CRD of the Prometheus operator.
+const operatorCRDTemplate = `
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: PLURAL.monitoring.coreos.com, annotations: {api-approved.kubernetes.io: unapproved}}
@@ -62,7 +63,7 @@ spec:
     - {name: VERSION, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
 `
 
-func newChartWorld(t *testing.T) *chartWorld {
+func newChartEnv(t *testing.T) *chartEnv {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts an API server")
@@ -76,42 +77,43 @@ func newChartWorld(t *testing.T) *chartWorld {
 			t.Error(err)
 		}
 	})
-	w := &chartWorld{Cluster: l.Cluster("bare")}
-	config := w.Config()
+	env := &chartEnv{Cluster: l.Cluster("bare")}
+	config := env.Config()
 	disco, err := discovery.NewDiscoveryClientForConfig(config)
 	if err == nil {
-		w.mapper = restmapper.NewDeferredDiscoveryRESTMapper(memory.NewMemCacheClient(disco))
-		w.kube, err = kubernetes.NewForConfig(config)
+		env.mapper = restmapper.NewDeferredDiscoveryRESTMapper(memory.NewMemCacheClient(disco))
+		env.kube, err = kubernetes.NewForConfig(config)
 	}
 	if err == nil {
-		w.objects, err = dynamic.NewForConfig(config)
+		env.objects, err = dynamic.NewForConfig(config)
 	}
 	if err == nil {
-		err = w.Apply(t.Context(), []byte(chartNamespaces))
+		err = env.Apply(t.Context(), []byte(chartNamespaces))
 	}
 	for kind, version := range map[string]string{"ServiceMonitor": "v1", "PodMonitor": "v1", "PrometheusRule": "v1", "ScrapeConfig": "v1alpha1"} {
 		if err == nil {
-			kinds := strings.NewReplacer("PLURAL", strings.ToLower(kind)+"s", "KIND", kind, "VERSION", version).Replace(operatorKinds)
-			err = w.Apply(t.Context(), []byte(kinds))
+			kinds := strings.NewReplacer("PLURAL", strings.ToLower(kind)+"s", "KIND", kind, "VERSION", version).Replace(operatorCRDTemplate)
+			err = env.Apply(t.Context(), []byte(kinds))
 		}
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return w
+	return env
 }
 
-// TestChart: the API server takes what the chart gives, and the levels of pod security hold what they promise.
+// TestChart checks that the API server accepts the rendered chart, and that the namespaces enforce their Pod Security
+// levels.
 func TestChart(t *testing.T) {
-	w := newChartWorld(t)
+	env := newChartEnv(t)
 	for name, values := range valueSets(t) {
-		t.Run(name, func(t *testing.T) { w.takes(t, values) })
+		t.Run(name, func(t *testing.T) { env.expectAccepted(t, values) })
 	}
-	t.Run("ControllerIsAdmitted", w.controllerIsAdmitted)
-	t.Run("AgentsAreAdmittedInTheirNamespaceOnly", w.agentsAreAdmitted)
+	t.Run("ControllerIsAdmitted", env.controllerIsAdmitted)
+	t.Run("AgentsAreAdmittedInTheirNamespaceOnly", env.agentsAreAdmitted)
 }
 
-// valueSets are the documented ones, and the defaults.
+// valueSets returns the default values and those of each example in the chart.
 func valueSets(t *testing.T) map[string]map[string]any {
 	t.Helper()
 	chart, err := charts.Load()
@@ -147,13 +149,14 @@ func render(t *testing.T, values map[string]any) []charts.Manifest {
 	return all
 }
 
-// takes applies everything as a dry run, with unknown fields being errors. A kind that was just made may not be served for a moment.
-func (w *chartWorld) takes(t *testing.T, values map[string]any) {
+// expectAccepted applies the rendered chart as a dry run with strict field validation. It retries while a new CRD is
+// not served yet.
+func (env *chartEnv) expectAccepted(t *testing.T, values map[string]any) {
 	for _, m := range render(t, values) {
 		var last error
-		err := wait.PollUntilContextTimeout(t.Context(), 100*time.Millisecond, soon, true, func(ctx context.Context) (bool, error) {
-			if last = w.dryRun(ctx, m); meta.IsNoMatchError(last) {
-				w.mapper.Reset()
+		err := wait.PollUntilContextTimeout(t.Context(), 100*time.Millisecond, waitTimeout, true, func(ctx context.Context) (bool, error) {
+			if last = env.dryRun(ctx, m); meta.IsNoMatchError(last) {
+				env.mapper.Reset()
 				return false, nil
 			}
 			return true, nil
@@ -164,15 +167,15 @@ func (w *chartWorld) takes(t *testing.T, values map[string]any) {
 	}
 }
 
-func (w *chartWorld) dryRun(ctx context.Context, m charts.Manifest) error {
+func (env *chartEnv) dryRun(ctx context.Context, m charts.Manifest) error {
 	gvk := schema.FromAPIVersionAndKind(m.APIVersion, m.Kind)
-	mapping, err := w.mapper.RESTMapping(gvk.GroupKind(), gvk.Version)
+	mapping, err := env.mapper.RESTMapping(gvk.GroupKind(), gvk.Version)
 	if err != nil {
 		return err
 	}
-	resource := dynamic.ResourceInterface(w.objects.Resource(mapping.Resource))
+	resource := dynamic.ResourceInterface(env.objects.Resource(mapping.Resource))
 	if mapping.Scope.Name() == meta.RESTScopeNameNamespace {
-		resource = w.objects.Resource(mapping.Resource).Namespace(m.Namespace)
+		resource = env.objects.Resource(mapping.Resource).Namespace(m.Namespace)
 	}
 	force := true
 	_, err = resource.Patch(ctx, m.Name, types.ApplyPatchType, []byte(m.Text), metav1.PatchOptions{
@@ -181,22 +184,23 @@ func (w *chartWorld) dryRun(ctx context.Context, m charts.Manifest) error {
 	return err
 }
 
-// controllerIsAdmitted: with the whole chart applied, the ReplicaSet gets its pods into the namespace that takes restricted ones only.
-func (w *chartWorld) controllerIsAdmitted(t *testing.T) {
-	if err := w.Apply(t.Context(), charts.Join(render(t, nil))); err != nil {
+// controllerIsAdmitted applies the chart and checks that the controller's pods are admitted to their restricted
+// namespace.
+func (env *chartEnv) controllerIsAdmitted(t *testing.T) {
+	if err := env.Apply(t.Context(), charts.Join(render(t, nil))); err != nil {
 		t.Fatal(err)
 	}
-	err := wait.PollUntilContextTimeout(t.Context(), 100*time.Millisecond, soon, true, func(ctx context.Context) (bool, error) {
-		pods, err := w.kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
+	err := wait.PollUntilContextTimeout(t.Context(), 100*time.Millisecond, waitTimeout, true, func(ctx context.Context) (bool, error) {
+		pods, err := env.kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 		return err == nil && len(pods.Items) == 2, err
 	})
 	if err != nil {
-		deployment, _ := w.kube.AppsV1().Deployments(lab.SpillwayNamespace).Get(t.Context(), "spillway-controller", metav1.GetOptions{})
-		t.Errorf("the controller has no two pods: %v\n%+v", err, deployment.Status.Conditions)
+		deployment, _ := env.kube.AppsV1().Deployments(lab.SpillwayNamespace).Get(t.Context(), "spillway-controller", metav1.GetOptions{})
+		t.Errorf("the controller does not have two pods: %v\n%+v", err, deployment.Status.Conditions)
 	}
 }
 
-func (w *chartWorld) agentsAreAdmitted(t *testing.T) {
+func (env *chartEnv) agentsAreAdmitted(t *testing.T) {
 	var agents appsv1.DaemonSet
 	for _, m := range render(t, nil) {
 		if m.Kind == "DaemonSet" {
@@ -208,23 +212,24 @@ func (w *chartWorld) agentsAreAdmitted(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: agents.Spec.Template.ObjectMeta, Spec: agents.Spec.Template.Spec}
 	pod.Name = "agent"
 	dry := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
-	if _, err := w.kube.CoreV1().Pods(lab.AgentNamespace).Create(t.Context(), pod, dry); err != nil {
-		t.Errorf("the namespace of agents does not take one: %v", err)
+	if _, err := env.kube.CoreV1().Pods(lab.AgentNamespace).Create(t.Context(), pod, dry); err != nil {
+		t.Errorf("the agent namespace rejects an agent pod: %v", err)
 	}
 	pod.Spec.ServiceAccountName = "spillwayd"
-	_, err := w.kube.CoreV1().Pods(lab.SpillwayNamespace).Create(t.Context(), pod, dry)
+	_, err := env.kube.CoreV1().Pods(lab.SpillwayNamespace).Create(t.Context(), pod, dry)
 	if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), `violates PodSecurity "restricted`) {
-		t.Errorf("the namespace of the controller takes an agent: %v", err)
+		t.Errorf("create an agent pod in the controller's namespace: got %v, want a PodSecurity violation", err)
 	}
 }
 
-// TestChart_ProgramsKnowTheirFlags: a flag that was renamed would show as pods that do not start.
-func TestChart_ProgramsKnowTheirFlags(t *testing.T) {
-	folder, err := lab.Programs(t.Context(), os.Stderr)
+// TestChart_FlagsExist checks that spillwayd accepts every flag that the chart passes. A renamed flag would keep pods
+// from starting.
+func TestChart_FlagsExist(t *testing.T) {
+	dir, err := lab.Programs(t.Context(), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(folder, "spillwayd")
+	program := filepath.Join(dir, "spillwayd")
 	sets := valueSets(t)
 	sets["cleaning"] = map[string]any{"node": map[string]any{"clean": true}}
 	for name, values := range sets {
@@ -232,13 +237,13 @@ func TestChart_ProgramsKnowTheirFlags(t *testing.T) {
 			if m.Kind != "Deployment" && m.Kind != "DaemonSet" {
 				continue
 			}
-			var w struct {
+			var workload struct {
 				Spec struct{ Template corev1.PodTemplateSpec }
 			}
-			if err := yaml.Unmarshal([]byte(m.Text), &w); err != nil {
+			if err := yaml.Unmarshal([]byte(m.Text), &workload); err != nil {
 				t.Fatal(err)
 			}
-			args := append(w.Spec.Template.Spec.Containers[0].Args, "--help")
+			args := append(workload.Spec.Template.Spec.Containers[0].Args, "--help")
 			if out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput(); err != nil {
 				t.Errorf("%s: spillwayd %s: %s", name, strings.Join(args, " "), out)
 			}

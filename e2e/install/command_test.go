@@ -22,17 +22,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// bed is one cluster with simulated nodes and the command line: enough for what install, upgrade, rollback and uninstall write.
-type bed struct {
+// cliFixture is the CLI and one cluster with simulated nodes, which is enough to check what install, upgrade, rollback
+// and uninstall write.
+type cliFixture struct {
 	t       *testing.T
 	cluster *lab.Cluster
 	program string
-	config  string // the kubeconfig
+	config  string // path of the kubeconfig
 	kube    kubernetes.Interface
 }
 
-// said is what the commands print with -o json.
-type said struct {
+// commandResult is the output of a command with -o json.
+type commandResult struct {
 	OK       bool
 	Changed  bool
 	Revision int
@@ -41,12 +42,12 @@ type said struct {
 	Error    struct{ Message, Action string }
 }
 
-func newBed(t *testing.T) *bed {
+func newCLIFixture(t *testing.T) *cliFixture {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
-	folder, err := lab.Programs(t.Context(), os.Stderr)
+	dir, err := lab.Programs(t.Context(), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,15 +60,15 @@ func newBed(t *testing.T) *bed {
 			t.Error(err)
 		}
 	})
-	b := &bed{t: t, cluster: l.Cluster("east"), program: filepath.Join(folder, "spillway"), config: l.Kubeconfig()}
+	b := &cliFixture{t: t, cluster: l.Cluster("east"), program: filepath.Join(dir, "spillway"), config: l.Kubeconfig()}
 	if b.kube, err = kubernetes.NewForConfig(b.cluster.Config()); err != nil {
 		t.Fatal(err)
 	}
 	return b
 }
 
-// run runs a command with -o json and gives what it printed.
-func (b *bed) run(args ...string) (result said, steps string) {
+// run runs a command with -o json, and returns its parsed stdout and its stderr.
+func (b *cliFixture) run(args ...string) (result commandResult, stderr string) {
 	b.t.Helper()
 	var out, errs bytes.Buffer
 	args = append(args, "-o", "json", "--kubeconfig", b.config, "--context", b.cluster.Name())
@@ -85,17 +86,17 @@ func (b *bed) run(args ...string) (result said, steps string) {
 	return result, errs.String()
 }
 
-// must is run for what has to succeed.
-func (b *bed) must(args ...string) said {
+// mustRun is like run, but fails the test if the command fails.
+func (b *cliFixture) mustRun(args ...string) commandResult {
 	b.t.Helper()
-	result, steps := b.run(args...)
+	result, stderr := b.run(args...)
 	if !result.OK {
-		b.t.Fatalf("spillway %s:\n%s", args, steps)
+		b.t.Fatalf("spillway %s:\n%s", args, stderr)
 	}
 	return result
 }
 
-func (b *bed) objects() footprint.Footprint {
+func (b *cliFixture) objects() footprint.Footprint {
 	b.t.Helper()
 	f, err := footprint.OfCluster(b.t.Context(), b.cluster.Config())
 	if err != nil {
@@ -104,101 +105,101 @@ func (b *bed) objects() footprint.Footprint {
 	return f
 }
 
-// versions are the resource versions of what install writes: to write nothing leaves them as they are.
-func (b *bed) versions() map[string]string {
+// resourceVersions returns the resource versions of objects that install writes, to detect writes.
+func (b *cliFixture) resourceVersions() map[string]string {
 	b.t.Helper()
 	versions := map[string]string{}
-	note := func(kind string, list metav1.ObjectMeta) { versions[kind+" "+list.Name] = list.ResourceVersion }
+	record := func(kind string, object metav1.ObjectMeta) { versions[kind+" "+object.Name] = object.ResourceVersion }
 	ctx, all := b.t.Context(), metav1.ListOptions{}
 	secrets, err := b.kube.CoreV1().Secrets("spillway-system").List(ctx, all)
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	for _, o := range secrets.Items {
-		note("secret", o.ObjectMeta)
+		record("secret", o.ObjectMeta)
 	}
 	roles, err := b.kube.RbacV1().ClusterRoles().List(ctx, all)
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	for _, o := range roles.Items {
-		note("clusterrole", o.ObjectMeta)
+		record("clusterrole", o.ObjectMeta)
 	}
 	classes, err := b.kube.StorageV1().StorageClasses().List(ctx, all)
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	for _, o := range classes.Items {
-		note("storageclass", o.ObjectMeta)
+		record("storageclass", o.ObjectMeta)
 	}
 	return versions
 }
 
-// TestCommand goes through the life of an installation at a real API server.
+// TestCommand runs the lifecycle of an installation against a real API server.
 func TestCommand(t *testing.T) {
-	b := newBed(t)
+	b := newCLIFixture(t)
 	before := b.objects()
-	if result := b.must("uninstall", "--yes"); result.Changed {
-		t.Error("uninstalling nothing changed something")
+	if result := b.mustRun("uninstall", "--yes"); result.Changed {
+		t.Error("uninstall without an installation reported a change")
 	}
-	if first := b.must("install", "--dry-run"); first.Changed || len(footprint.Diff(before, b.objects())) > 0 {
+	if first := b.mustRun("install", "--dry-run"); first.Changed || len(footprint.Diff(before, b.objects())) > 0 {
 		t.Errorf("the dry run changed something: %v", footprint.Diff(before, b.objects()))
 	}
-	first := b.must("install", "--no-wait")
+	first := b.mustRun("install", "--no-wait")
 	if !first.Changed || first.Revision != 1 || len(first.Gateways) != 2 {
 		t.Errorf("first installation: %+v", first)
 	}
-	t.Run("SecondChangesNothing", b.secondChangesNothing)
-	t.Run("MendsWhatIsMissing", b.mendsWhatIsMissing)
-	t.Run("RefusesWrongValues", b.refusesWrongValues)
-	t.Run("UpgradeAndBack", b.upgradeAndBack)
+	t.Run("Idempotent", b.installIsIdempotent)
+	t.Run("RestoresMissingObjects", b.installRestoresMissingObjects)
+	t.Run("RejectsInvalidValues", b.rejectsInvalidValues)
+	t.Run("UpgradeAndRollBack", b.upgradeAndRollBack)
 	t.Run("UninstallLeavesNothing", func(t *testing.T) { b.uninstallLeavesNothing(t, before) })
-	b.must("install", "--no-wait", "--no-tunnel")
-	t.Run("UninstallOfHalf", func(t *testing.T) { b.uninstallOfHalf(t, before) })
+	b.mustRun("install", "--no-wait", "--no-tunnel")
+	t.Run("UninstallPartial", func(t *testing.T) { b.uninstallPartial(t, before) })
 	t.Run("CoreDNSKeepsRBACWhileNeeded", b.coreDNSKeepsRBACWhileNeeded)
 }
 
-func (b *bed) secondChangesNothing(t *testing.T) {
-	had := b.versions()
-	second := b.must("install", "--no-wait")
+func (b *cliFixture) installIsIdempotent(t *testing.T) {
+	before := b.resourceVersions()
+	second := b.mustRun("install", "--no-wait")
 	if second.Changed || second.Revision != 1 || len(second.Gateways) != 0 {
 		t.Errorf("second installation: %+v", second)
 	}
-	for name, version := range b.versions() {
-		if had[name] != version {
-			t.Errorf("%s was written: %s, then %s", name, had[name], version)
+	for name, version := range b.resourceVersions() {
+		if before[name] != version {
+			t.Errorf("%s was written: %s, then %s", name, before[name], version)
 		}
 	}
 }
 
-func (b *bed) mendsWhatIsMissing(t *testing.T) {
+func (b *cliFixture) installRestoresMissingObjects(t *testing.T) {
 	if err := b.kube.RbacV1().ClusterRoles().Delete(t.Context(), "spillway-tenant", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if again := b.must("install", "--no-wait"); !again.Changed || again.Revision != 2 {
-		t.Errorf("mending: %+v", again)
+	if again := b.mustRun("install", "--no-wait"); !again.Changed || again.Revision != 2 {
+		t.Errorf("install after deleting a ClusterRole: %+v", again)
 	}
 	if _, err := b.kube.RbacV1().ClusterRoles().Get(t.Context(), "spillway-tenant", metav1.GetOptions{}); err != nil {
 		t.Error(err)
 	}
 }
 
-func (b *bed) refusesWrongValues(t *testing.T) {
-	had := b.versions()
-	_, words := b.run("upgrade", "--no-wait", "--set", "node.enabled=perhaps", "--set", "controller.replicaz=3")
+func (b *cliFixture) rejectsInvalidValues(t *testing.T) {
+	before := b.resourceVersions()
+	_, stderr := b.run("upgrade", "--no-wait", "--set", "node.enabled=perhaps", "--set", "controller.replicaz=3")
 	for _, want := range []string{"2 values", "node.enabled: ", "controller: ", "replicaz"} {
-		if !strings.Contains(words, want) {
-			t.Errorf("%q is not said:\n%s", want, words)
+		if !strings.Contains(stderr, want) {
+			t.Errorf("the output lacks %q:\n%s", want, stderr)
 		}
 	}
-	if len(b.versions()) != len(had) {
-		t.Error("something was made")
+	if len(b.resourceVersions()) != len(before) {
+		t.Error("the rejected upgrade created objects")
 	}
 }
 
-func (b *bed) upgradeAndBack(t *testing.T) {
-	b.must("upgrade", "--no-wait", "--set", "controller.replicas=3")
-	b.must("upgrade", "--no-wait", "--set", "node.httpPort=9641", "--set", "crds.install=true")
+func (b *cliFixture) upgradeAndRollBack(t *testing.T) {
+	b.mustRun("upgrade", "--no-wait", "--set", "controller.replicas=3")
+	b.mustRun("upgrade", "--no-wait", "--set", "node.httpPort=9641", "--set", "crds.install=true")
 	replicas := func() int32 {
 		d, err := b.kube.AppsV1().Deployments("spillway-system").Get(t.Context(), "spillway-controller", metav1.GetOptions{})
 		if err != nil {
@@ -207,29 +208,29 @@ func (b *bed) upgradeAndBack(t *testing.T) {
 		return *d.Spec.Replicas
 	}
 	if n := replicas(); n != 3 {
-		t.Errorf("an upgrade forgot a value of the release: %d replicas", n)
+		t.Errorf("an upgrade lost a value of the release: %d replicas", n)
 	}
-	b.must("rollback", "--no-wait", "--revision", "1")
+	b.mustRun("rollback", "--no-wait", "--revision", "1")
 	if n := replicas(); n != 2 {
-		t.Errorf("after going back to revision 1: %d replicas", n)
+		t.Errorf("after rolling back to revision 1: %d replicas", n)
 	}
 }
 
-func (b *bed) uninstallLeavesNothing(t *testing.T, before footprint.Footprint) {
-	b.exchangeServices(t)
-	if result := b.must("uninstall", "--yes"); !result.Changed {
+func (b *cliFixture) uninstallLeavesNothing(t *testing.T, before footprint.Footprint) {
+	b.createImportedService(t)
+	if result := b.mustRun("uninstall", "--yes"); !result.Changed {
 		t.Errorf("uninstall: %+v", result)
 	}
-	for _, words := range footprint.Diff(before, b.objects()) {
-		t.Error(words)
+	for _, diff := range footprint.Diff(before, b.objects()) {
+		t.Error(diff)
 	}
-	if result := b.must("uninstall", "--yes"); result.Changed {
+	if result := b.mustRun("uninstall", "--yes"); result.Changed {
 		t.Error("the second run changed something")
 	}
 }
 
-// exchangeServices creates what a controller does for a Service that a peer exports.
-func (b *bed) exchangeServices(t *testing.T) {
+// createImportedService creates the objects that the controller would create for a Service exported by a peer.
+func (b *cliFixture) createImportedService(t *testing.T) {
 	labels := map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "derived", Labels: labels}, Spec: corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone}}
 	if _, err := b.kube.CoreV1().Services(metav1.NamespaceDefault).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
@@ -242,8 +243,8 @@ func (b *bed) exchangeServices(t *testing.T) {
 	}
 }
 
-// uninstallOfHalf: Helm's own record is gone, and so are a kind and some objects.
-func (b *bed) uninstallOfHalf(t *testing.T, before footprint.Footprint) {
+// uninstallPartial uninstalls after Helm's release record, a CRD and a ClusterRole have been deleted.
+func (b *cliFixture) uninstallPartial(t *testing.T, before footprint.Footprint) {
 	ctx := t.Context()
 	if err := b.kube.CoreV1().Secrets("spillway-system").DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{LabelSelector: "owner=helm"}); err != nil {
 		t.Fatal(err)
@@ -254,8 +255,8 @@ func (b *bed) uninstallOfHalf(t *testing.T, before footprint.Footprint) {
 	if err := b.kube.RbacV1().ClusterRoles().Delete(ctx, "spillwayd", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	b.must("uninstall", "--yes")
-	for _, words := range footprint.Diff(before, b.objects()) {
-		t.Error(words)
+	b.mustRun("uninstall", "--yes")
+	for _, diff := range footprint.Diff(before, b.objects()) {
+		t.Error(diff)
 	}
 }

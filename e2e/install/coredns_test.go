@@ -12,7 +12,7 @@ import (
 )
 
 // coreDNSKeepsRBACWhileNeeded starts from the Corefile of an earlier version, with which CoreDNS needs the chart's RBAC to become ready.
-func (b *bed) coreDNSKeepsRBACWhileNeeded(t *testing.T) {
+func (b *cliFixture) coreDNSKeepsRBACWhileNeeded(t *testing.T) {
 	const (
 		edited = ".:53 {\n  kubernetes cluster.local clusterset.local {\n    multicluster clusterset.local\n  }\n}\n"
 		want   = ".:53 {\n  kubernetes cluster.local {\n  }\n}\n"
@@ -23,20 +23,20 @@ func (b *bed) coreDNSKeepsRBACWhileNeeded(t *testing.T) {
 	if _, err := configMaps.Create(t.Context(), config, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	b.must("install", "--no-wait", "--no-tunnel", "--set", "services.enabled=true")
+	b.mustRun("install", "--no-wait", "--no-tunnel", "--set", "services.enabled=true")
 	// Earlier versions did not ask Helm to keep the RBAC.
 	roles, patch := b.kube.RbacV1().ClusterRoles(), []byte(`{"metadata":{"annotations":{"helm.sh/resource-policy":null}}}`)
 	_, roleErr := roles.Patch(t.Context(), role, types.MergePatchType, patch, metav1.PatchOptions{})
 	if _, err := bindings.Patch(t.Context(), role, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil || roleErr != nil {
 		t.Fatal(roleErr, err)
 	}
-	b.must("upgrade", "--no-wait", "--set", "services.enabled=false")
+	b.mustRun("upgrade", "--no-wait", "--set", "services.enabled=false")
 	_, roleErr = roles.Get(t.Context(), role, metav1.GetOptions{})
 	binding, err := bindings.Get(t.Context(), role, metav1.GetOptions{})
 	if err != nil || roleErr != nil || binding.Annotations["helm.sh/resource-policy"] != "keep" {
 		t.Errorf("with Services off: ClusterRole: %v; binding: %v, annotations %v", roleErr, err, binding.Annotations)
 	}
-	b.must("uninstall", "--yes")
+	b.mustRun("uninstall", "--yes")
 	if got, err := configMaps.Get(t.Context(), config.Name, metav1.GetOptions{}); err != nil || got.Data["Corefile"] != want {
 		t.Errorf("after uninstall: %v, error %v; want the Corefile %q", got, err, want)
 	}

@@ -23,40 +23,41 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// TestGatewayKeys: an agent reads the keys of the gateways while its node is one, and not otherwise; no node makes itself a gateway, neither by its
-// label nor in what peers are told; and a node that has just become a gateway takes over from the one that ends.
+// TestGatewayKeys checks that an agent can read the gateway keys only while its node is a gateway, that a node cannot
+// make itself a gateway through its label or the Peering's status, and that a new gateway takes over from one that
+// terminates.
 func TestGatewayKeys(t *testing.T) {
-	w := newWorld(t)
-	w.arrive(t)
-	w.tunnelIsUp(t)
-	active := w.activeGateway(t)
-	other := w.home.Nodes[0]
+	env := sharedEnv(t)
+	env.ensurePeered(t)
+	env.tunnelIsUp(t)
+	active := env.activeGateway(t)
+	other := env.home.Nodes[0]
 	if other == active {
-		other = w.home.Nodes[1]
+		other = env.home.Nodes[1]
 	}
-	if err := w.mayRead(t, active); err != nil {
-		t.Errorf("the agent of a gateway does not get the keys: %v", err)
+	if err := env.readGatewayKeys(t, active); err != nil {
+		t.Errorf("a gateway's agent cannot read the keys: %v", err)
 	}
 
-	w.label(t, other, "null")
-	t.Cleanup(func() { w.label(t, other, `""`) })
-	framework.Eventually(t, soon, "a node that is no gateway any more gets no keys", func(context.Context) error {
-		if err := w.mayRead(t, other); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "is no gateway") {
-			return fmt.Errorf("the answer is %w", errors.Join(err, errors.New("that is not the refusal of the policy")))
+	env.setGatewayLabel(t, other, "null")
+	t.Cleanup(func() { env.setGatewayLabel(t, other, `""`) })
+	framework.Eventually(t, waitTimeout, "a former gateway cannot read the keys", func(context.Context) error {
+		if err := env.readGatewayKeys(t, other); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "is no gateway") {
+			return fmt.Errorf("got %w", errors.Join(err, errors.New("want a denial by the admission policy")))
 		}
 		return nil
 	})
-	framework.Eventually(t, soon, "it keeps none", func(ctx context.Context) error { return w.keeps(ctx, other, 0) })
-	if _, err := w.agent(t, other).CoreV1().Secrets(lab.SpillwayNamespace).Get(t.Context(), v1alpha1.GatewaySecret, metav1.GetOptions{}); !apierrors.IsForbidden(err) {
-		t.Errorf("its agent reads the keys itself: %v", err)
+	framework.Eventually(t, waitTimeout, "the former gateway stores no keys", func(ctx context.Context) error { return env.hasStoredKeys(ctx, other, 0) })
+	if _, err := env.agentClient(t, other).CoreV1().Secrets(lab.SpillwayNamespace).Get(t.Context(), v1alpha1.GatewaySecret, metav1.GetOptions{}); !apierrors.IsForbidden(err) {
+		t.Errorf("get the Secret with the agent's own token: got %v, want Forbidden", err)
 	}
-	w.refusals(t, other)
+	env.expectSelfPromotionDenied(t, other)
 
-	w.label(t, other, `""`)
-	framework.Eventually(t, soon, "a new gateway has the keys", func(ctx context.Context) error { return w.keeps(ctx, other, v1alpha1.MaxSlots) })
-	w.kube(t, "--context", homeName, "-n", lab.AgentNamespace, "delete", "pod", "--field-selector", "spec.nodeName="+active, "--wait=false")
-	framework.Eventually(t, soon, "the other gateway takes over, and packets pass", func(ctx context.Context) error {
-		p, err := w.home.Peerings.Get(ctx, awayName, metav1.GetOptions{})
+	env.setGatewayLabel(t, other, `""`)
+	framework.Eventually(t, waitTimeout, "a new gateway has the keys", func(ctx context.Context) error { return env.hasStoredKeys(ctx, other, v1alpha1.MaxSlots) })
+	env.mustKubectl(t, "--context", homeName, "-n", lab.AgentNamespace, "delete", "pod", "--field-selector", "spec.nodeName="+active, "--wait=false")
+	framework.Eventually(t, waitTimeout, "the other gateway takes over, and packets pass", func(ctx context.Context) error {
+		p, err := env.home.Peerings.Get(ctx, awayName, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
@@ -67,10 +68,10 @@ func TestGatewayKeys(t *testing.T) {
 	})
 }
 
-// refusals: neither the kubelet of a node nor its agent makes it a gateway.
-func (w *world) refusals(t *testing.T, node string) {
+// expectSelfPromotionDenied checks that neither a node's kubelet nor its agent can make the node a gateway.
+func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 	t.Helper()
-	kubelet := rest.CopyConfig(w.home.Config())
+	kubelet := rest.CopyConfig(env.home.Config())
 	kubelet.Impersonate = rest.ImpersonationConfig{UserName: "system:node:" + node, Groups: []string{"system:nodes", "system:authenticated"}}
 	client, err := kubernetes.NewForConfig(kubelet)
 	if err != nil {
@@ -89,7 +90,7 @@ func (w *world) refusals(t *testing.T, node string) {
 			t.Errorf("a kubelet makes its node a gateway %v: %v", subresources, err)
 		}
 	}
-	peerings, err := peeringclient.New(w.agentConfig(t, node))
+	peerings, err := peeringclient.New(env.agentConfig(t, node))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,61 +106,61 @@ func (w *world) refusals(t *testing.T, node string) {
 	}
 }
 
-// activeGateway is the node at home that holds the first slot.
-func (w *world) activeGateway(t *testing.T) string {
+// activeGateway returns the node at home that holds slot 0.
+func (env *testEnv) activeGateway(t *testing.T) string {
 	t.Helper()
-	lease, err := w.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(t.Context(), v1alpha1.GatewayPrefix+"0", metav1.GetOptions{})
+	lease, err := env.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(t.Context(), v1alpha1.GatewayPrefix+"0", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return *lease.Spec.HolderIdentity
 }
 
-// label gives a node of home the label of gateways; null takes it away.
-func (w *world) label(t testing.TB, node, value string) {
+// setGatewayLabel sets the gateway label of a node at home to a JSON value. "null" removes it.
+func (env *testEnv) setGatewayLabel(t testing.TB, node, value string) {
 	t.Helper()
 	data := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, v1alpha1.LabelGateway, value)
-	if _, err := w.home.Kube.CoreV1().Nodes().Patch(context.WithoutCancel(t.Context()), node, types.MergePatchType, data, metav1.PatchOptions{}); err != nil {
+	if _, err := env.home.Kube.CoreV1().Nodes().Patch(context.WithoutCancel(t.Context()), node, types.MergePatchType, data, metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// agentConfig reaches home as the agent of a node, with a token like that of its pod.
-func (w *world) agentConfig(t *testing.T, node string) *rest.Config {
+// agentConfig returns a config for home with a token that is bound to the agent pod of a node.
+func (env *testEnv) agentConfig(t *testing.T, node string) *rest.Config {
 	t.Helper()
-	pods, err := w.home.Kube.CoreV1().Pods(lab.AgentNamespace).List(t.Context(), metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
+	pods, err := env.home.Kube.CoreV1().Pods(lab.AgentNamespace).List(t.Context(), metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
 	if err != nil || len(pods.Items) == 0 {
 		t.Fatalf("no agent is on %s: %v", node, err)
 	}
-	token, err := w.home.Kube.CoreV1().ServiceAccounts(lab.AgentNamespace).CreateToken(t.Context(), "spillway-node", &authenticationv1.TokenRequest{
+	token, err := env.home.Kube.CoreV1().ServiceAccounts(lab.AgentNamespace).CreateToken(t.Context(), "spillway-node", &authenticationv1.TokenRequest{
 		Spec: authenticationv1.TokenRequestSpec{BoundObjectRef: &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Pod", Name: pods.Items[0].Name}},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := rest.AnonymousClientConfig(w.home.Config())
+	config := rest.AnonymousClientConfig(env.home.Config())
 	config.BearerToken = token.Status.Token
 	return config
 }
 
-func (w *world) agent(t *testing.T, node string) kubernetes.Interface {
+func (env *testEnv) agentClient(t *testing.T, node string) kubernetes.Interface {
 	t.Helper()
-	client, err := kubernetes.NewForConfig(w.agentConfig(t, node))
+	client, err := kubernetes.NewForConfig(env.agentConfig(t, node))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return client
 }
 
-// mayRead reads the keys as the agent of a node does, and gives the refusal.
-func (w *world) mayRead(t *testing.T, node string) error {
+// readGatewayKeys reads the gateway Secret the way a node's agent does, and returns the error.
+func (env *testEnv) readGatewayKeys(t *testing.T, node string) error {
 	t.Helper()
-	token, err := w.agent(t, node).CoreV1().ServiceAccounts(lab.AgentNamespace).CreateToken(t.Context(), v1alpha1.GatewayAccount,
+	token, err := env.agentClient(t, node).CoreV1().ServiceAccounts(lab.AgentNamespace).CreateToken(t.Context(), v1alpha1.GatewayAccount,
 		&authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	if err != nil {
 		return err
 	}
-	config := rest.AnonymousClientConfig(w.home.Config())
+	config := rest.AnonymousClientConfig(env.home.Config())
 	config.BearerToken = token.Status.Token
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
@@ -169,22 +170,22 @@ func (w *world) mayRead(t *testing.T, node string) error {
 	return err
 }
 
-// keeps is an error unless the agent of a node keeps that many private keys for its next start.
-func (w *world) keeps(ctx context.Context, node string, want int) error {
-	cmd, err := w.lab.RealNodes().Command(ctx, node, "cat", "/var/lib/spillway/node.json")
+// hasStoredKeys returns an error unless the state file of a node's agent holds want private keys.
+func (env *testEnv) hasStoredKeys(ctx context.Context, node string, want int) error {
+	cmd, err := env.lab.RealNodes().Command(ctx, node, "cat", "/var/lib/spillway/node.json")
 	if err != nil {
 		return err
 	}
 	out, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("read what the agent of %s keeps: %w", node, err)
+		return fmt.Errorf("read the agent's state file on %s: %w", node, err)
 	}
-	var kept struct{ Keys []string }
-	if err := json.Unmarshal(out, &kept); err != nil {
+	var state struct{ Keys []string }
+	if err := json.Unmarshal(out, &state); err != nil {
 		return err
 	}
-	if len(kept.Keys) != want {
-		return fmt.Errorf("the agent of %s keeps %d keys, not %d", node, len(kept.Keys), want)
+	if len(state.Keys) != want {
+		return fmt.Errorf("the agent of %s stores %d keys, want %d", node, len(state.Keys), want)
 	}
 	return nil
 }

@@ -21,70 +21,71 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// TestInstall: two fresh clusters, two commands, and everything works.
+// TestInstall installs Spillway in two fresh clusters, peers them, and checks the main features.
 func TestInstall(t *testing.T) {
-	w := newWorld(t)
-	w.arrive(t)
+	env := sharedEnv(t)
+	env.ensurePeered(t)
 	t.Run("Again", func(t *testing.T) {
-		for _, s := range w.sides() {
-			t.Log(w.spillway(t, "install", "--context", s.Name()))
+		for _, s := range env.clusters() {
+			t.Log(env.spillway(t, "install", "--context", s.Name()))
 		}
 	})
-	t.Run("Tunnel", w.tunnelIsUp)
-	t.Run("FreePodCIDRs", w.freePodCIDRsHaveNoAlias)
-	t.Run("Offloaded", w.offloadedPodServes)
-	t.Run("Steered", w.policySteers)
-	t.Run("Security", w.podsAreConfined)
-	t.Run("Access", w.figuresAskWhoReads)
-	t.Run("OnePort", w.onePortServesAll)
-	t.Run("InterruptedPeer", w.interruptedPeerResumes)
-	t.Run("TLSServerName", w.tlsServerNameIsUsed)
+	t.Run("Tunnel", env.tunnelIsUp)
+	t.Run("FreePodCIDRs", env.freePodCIDRsHaveNoAlias)
+	t.Run("Offloaded", env.offloadedPodServes)
+	t.Run("Steered", env.policyOffloadsPod)
+	t.Run("Security", env.podsAreConfined)
+	t.Run("Access", env.metricsRequireAuth)
+	t.Run("OnePort", env.onePortServesAll)
+	t.Run("InterruptedPeer", env.interruptedPeerResumes)
+	t.Run("TLSServerName", env.tlsServerNameIsUsed)
 }
 
-// onePortServesAll: with one port for everything that API servers ask, logs, exec, figures and policies work as before, and again after the way back.
-func (w *world) onePortServesAll(t *testing.T) {
+// onePortServesAll checks that logs, exec, metrics and policies work with controller.onePort set, and that offloading
+// still works after it is unset.
+func (env *testEnv) onePortServesAll(t *testing.T) {
 	const port = 10250
 	set := func(t *testing.T, value int, more ...string) {
-		for _, s := range w.sides() {
-			w.spillway(t, append([]string{"upgrade", "--context", s.Name(), "--set", fmt.Sprintf("controller.onePort=%d", value)}, more...)...)
+		for _, s := range env.clusters() {
+			env.spillway(t, append([]string{"upgrade", "--context", s.Name(), "--set", fmt.Sprintf("controller.onePort=%d", value)}, more...)...)
 		}
 	}
 	set(t, port, "--set", "services.enabled=true", "--edit-coredns")
-	framework.Eventually(t, soon, "the virtual node is at the one port", func(ctx context.Context) error {
-		node, err := w.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
+	framework.Eventually(t, waitTimeout, "the virtual node advertises the single port", func(ctx context.Context) error {
+		node, err := env.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		at, path := node.Status.DaemonEndpoints.KubeletEndpoint.Port, node.Annotations["metrics.k8s.io/resource-metrics-path"]
-		if at != port || path != "/nodes/"+virtualNode+"/metrics/resource" {
-			return fmt.Errorf("it is at port %d, and its figures at %q", at, path)
+		gotPort, path := node.Status.DaemonEndpoints.KubeletEndpoint.Port, node.Annotations["metrics.k8s.io/resource-metrics-path"]
+		if gotPort != port || path != "/nodes/"+virtualNode+"/metrics/resource" {
+			return fmt.Errorf("got port %d and metrics path %q", gotPort, path)
 		}
 		return nil
 	})
-	t.Run("Offloaded", w.offloadedPodServes)
-	t.Run("Steered", w.policySteers)
-	t.Run("Services", w.servicesAreExchanged)
+	t.Run("Offloaded", env.offloadedPodServes)
+	t.Run("Steered", env.policyOffloadsPod)
+	t.Run("Services", env.servicesAreExchanged)
 	set(t, 0)
-	framework.Eventually(t, soon, "metrics-server is told no path any more", func(ctx context.Context) error {
-		node, err := w.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
-		if path, there := node.GetAnnotations()["metrics.k8s.io/resource-metrics-path"]; err == nil && there {
-			err = fmt.Errorf("it is told %s", path)
+	framework.Eventually(t, waitTimeout, "the metrics path annotation is removed", func(ctx context.Context) error {
+		node, err := env.home.Kube.CoreV1().Nodes().Get(ctx, virtualNode, metav1.GetOptions{})
+		if path, ok := node.GetAnnotations()["metrics.k8s.io/resource-metrics-path"]; err == nil && ok {
+			err = fmt.Errorf("the annotation is still %s", path)
 		}
 		return err
 	})
-	t.Run("Back", w.offloadedPodServes)
+	t.Run("Back", env.offloadedPodServes)
 }
 
-// tunnelIsUp waits until both sides say so.
-func (w *world) tunnelIsUp(t *testing.T) {
-	w.tunnelIsUpWith(t)
+// tunnelIsUp waits until both clusters report TunnelUp.
+func (env *testEnv) tunnelIsUp(t *testing.T) {
+	env.tunnelIsUpWithLegacy(t)
 }
 
-// tunnelIsUpWith is tunnelIsUp while some sides run the first version. Its controller can leave TunnelUp false after a path was down for a moment,
-// so there the word of the gateway counts.
-func (w *world) tunnelIsUpWith(t *testing.T, first ...*side) {
-	for peer, s := range map[string]*side{awayName: w.home, homeName: w.away} {
-		framework.Eventually(t, soon, "the tunnel of "+s.Name()+" is up", func(ctx context.Context) error {
+// tunnelIsUpWithLegacy is like tunnelIsUp while the legacy clusters run the first release. That release's controller
+// can leave TunnelUp false after a brief outage, so the gateway's path status counts instead.
+func (env *testEnv) tunnelIsUpWithLegacy(t *testing.T, legacy ...*testCluster) {
+	for peer, s := range map[string]*testCluster{awayName: env.home, homeName: env.away} {
+		framework.Eventually(t, waitTimeout, "the tunnel of "+s.Name()+" is up", func(ctx context.Context) error {
 			p, err := s.Peerings.Get(ctx, peer, metav1.GetOptions{})
 			if err != nil {
 				return err
@@ -94,8 +95,8 @@ func (w *world) tunnelIsUpWith(t *testing.T, first ...*side) {
 			case c == nil:
 			case c.Status == metav1.ConditionTrue:
 				return nil
-			case slices.Contains(first, s) && c.Reason == v1alpha1.ReasonProbesLost && len(paths) == 1 && paths[0].Up:
-				t.Logf("%s, of the first version, says %q although its gateway says that the path is up", s.Name(), c.Message)
+			case slices.Contains(legacy, s) && c.Reason == v1alpha1.ReasonProbesLost && len(paths) == 1 && paths[0].Up:
+				t.Logf("%s runs the first release and reports %q, although its gateway reports the path as up", s.Name(), c.Message)
 				return nil
 			}
 			return fmt.Errorf("TunnelUp: %+v; paths: %+v", c, paths)
@@ -103,46 +104,46 @@ func (w *world) tunnelIsUpWith(t *testing.T, first ...*side) {
 	}
 }
 
-// offloadedPodServes: a pod of home asks the Service of one that runs away, whose log is read and in which a command is run, all at
-// home.
-func (w *world) offloadedPodServes(t *testing.T) {
-	ns := w.namespace(t, offloadable())
+// offloadedPodServes checks from home that an offloaded pod is reachable through its Service, and that logs, exec and
+// stats work.
+func (env *testEnv) offloadedPodServes(t *testing.T) {
+	ns := env.testNamespace(t, offloadLabels())
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromInt32(8080)}},
 	}}
-	if _, err := w.home.Kube.CoreV1().Services(ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
+	if _, err := env.home.Kube.CoreV1().Services(ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	w.start(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: w.home.Nodes[0]}))
-	w.start(t, ns, offloadedPod("web"))
-	framework.Eventually(t, soon, "the Service answers at home", func(ctx context.Context) error {
-		out, err := w.command(ctx, w.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get", "http://web."+ns+"/")
+	env.startPod(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: env.home.Nodes[0]}))
+	env.startPod(t, ns, offloadedPod("web"))
+	framework.Eventually(t, waitTimeout, "the Service answers at home", func(ctx context.Context) error {
+		out, err := env.command(ctx, env.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get", "http://web."+ns+"/")
 		if err == nil && !strings.Contains(out, "web") {
-			err = fmt.Errorf("somebody else answers: %s", out)
+			err = fmt.Errorf("unexpected response: %s", out)
 		}
 		return err
 	})
-	if out := w.kube(t, "--context", homeName, "-n", ns, "logs", "web"); !strings.Contains(out, "serving on") {
+	if out := env.mustKubectl(t, "--context", homeName, "-n", ns, "logs", "web"); !strings.Contains(out, "serving on") {
 		t.Errorf("kubectl logs: %q", out)
 	}
-	if out := w.kube(t, "--context", homeName, "-n", ns, "exec", "web", "--", "/app", "say", "hello", "", "0"); !strings.Contains(out, "hello") {
+	if out := env.mustKubectl(t, "--context", homeName, "-n", ns, "exec", "web", "--", "/app", "say", "hello", "", "0"); !strings.Contains(out, "hello") {
 		t.Errorf("kubectl exec: %q", out)
 	}
-	// The way of this is the longest: home's API server asks the virtual node, which asks a Service of the other cluster through the
-	// API server there.
-	framework.Eventually(t, soon, "what the pod uses is told", func(ctx context.Context) error {
-		out, err := w.command(ctx, w.kubectl, "--context", homeName, "get", "--raw", "/api/v1/nodes/"+virtualNode+"/proxy/stats/summary")
+	// Stats take the longest route: home's API server calls the virtual node, which calls a Service in the provider
+	// through the provider's API server.
+	framework.Eventually(t, waitTimeout, "the pod's resource usage is reported", func(ctx context.Context) error {
+		out, err := env.command(ctx, env.kubectl, "--context", homeName, "get", "--raw", "/api/v1/nodes/"+virtualNode+"/proxy/stats/summary")
 		if err == nil && !strings.Contains(out, `"namespace": "`+ns+`"`) && !strings.Contains(out, `"namespace":"`+ns+`"`) {
-			err = fmt.Errorf("nothing of %s in %d bytes", ns, len(out))
+			err = fmt.Errorf("namespace %s is missing from the summary of %d bytes", ns, len(out))
 		}
 		return err
 	})
 }
 
-// policySteers: a pod that knows nothing of Spillway leaves, because an OffloadPolicy says so: the API server has asked the webhook.
-func (w *world) policySteers(t *testing.T) {
-	ns := w.namespace(t, nil)
-	policies, err := peeringclient.NewPolicies(w.home.Config())
+// policyOffloadsPod checks that the webhook offloads an unmodified pod because of an OffloadPolicy.
+func (env *testEnv) policyOffloadsPod(t *testing.T) {
+	ns := env.testNamespace(t, nil)
+	policies, err := peeringclient.NewPolicies(env.home.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,22 +151,23 @@ func (w *world) policySteers(t *testing.T) {
 	if _, err := policies(ns).Create(t.Context(), policy, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	// The API server asks a moment after the webhook is registered: a pod that comes too early stays.
-	framework.Eventually(t, soon, "a pod leaves", func(ctx context.Context) error {
-		pods := w.home.Kube.CoreV1().Pods(ns)
+	// The API server starts calling the webhook shortly after it is registered. A pod created before that stays at
+	// home, so recreate it.
+	framework.Eventually(t, waitTimeout, "a pod is offloaded", func(ctx context.Context) error {
+		pods := env.home.Kube.CoreV1().Pods(ns)
 		pod, err := pods.Get(ctx, "plain", metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):
 			_, err = pods.Create(ctx, appPod("plain", nil), metav1.CreateOptions{})
 		case err != nil:
 		case pod.Spec.NodeName == virtualNode:
-			_, err = readyPod(ctx, w.home.Kube, ns, "plain")
+			_, err = readyPod(ctx, env.home.Kube, ns, "plain")
 			return err
 		case pod.Spec.NodeName != "" && pod.DeletionTimestamp == nil:
 			err = pods.Delete(ctx, "plain", metav1.DeleteOptions{})
 		}
 		if err == nil {
-			err = fmt.Errorf("the pod has not left")
+			err = fmt.Errorf("the pod is not offloaded yet")
 		}
 		return err
 	})

@@ -25,48 +25,48 @@ import (
 )
 
 const (
-	// askedEvery is how often a pod is made, which the API server asks about; startedEvery is how often one is made that starts, each
-	// of which is a container on this machine.
-	askedEvery, startedEvery = 100 * time.Millisecond, 2 * time.Second
+	// Dry-run pods only exercise the webhook. Real pods are rarer, because each starts a container on this host.
+	dryRunInterval, realPodInterval = 100 * time.Millisecond, 2 * time.Second
 )
 
-// TestLeader_Killed: the leader's process is killed and its pod deleted by force. Another replica takes over without waiting for the
-// Lease to expire, no virtual node is lost, and new pods start.
+// TestLeader_Killed kills the leader's process and force-deletes its pod. Another replica must take over without
+// waiting for the Lease to expire, the virtual node must stay Ready, and new pods must start.
 func TestLeader_Killed(t *testing.T) {
-	w := newWorld(t)
-	w.arrive(t)
-	ns := w.strictNamespace(t)
-	node := w.watchNode(t)
-	if _, released := w.killLeader(t); !released {
+	env := sharedEnv(t)
+	env.ensurePeered(t)
+	ns := env.strictNamespace(t)
+	node := env.watchNode(t)
+	if _, released := env.killLeader(t); !released {
 		t.Error("the Lease went to the next leader without being released: the standby waited for it to expire")
 	}
 	after := offloadedPod("after")
-	framework.Eventually(t, soon, "a new pod is admitted", func(ctx context.Context) error { // for a moment the webhook Service has the dead replica
-		_, err := w.home.Kube.CoreV1().Pods(ns).Create(ctx, after, metav1.CreateOptions{})
+	// the webhook Service briefly still lists the dead replica
+	framework.Eventually(t, waitTimeout, "a new pod is admitted", func(ctx context.Context) error {
+		_, err := env.home.Kube.CoreV1().Pods(ns).Create(ctx, after, metav1.CreateOptions{})
 		return err
 	})
-	w.started(t, ns, after.Name)
-	node.neverLost(t)
-	w.twoReplicas(t)
+	env.awaitReady(t, ns, after.Name)
+	node.expectAlwaysReady(t)
+	env.awaitTwoReplicas(t)
 }
 
 // killLeader kills the leader's process, deletes its pod by force, and returns the time until another replica holds the Lease.
 // released reports whether the Lease had no holder in between. An expired Lease goes directly from one holder to the next.
-func (w *world) killLeader(t testing.TB) (takeover time.Duration, released bool) {
+func (env *testEnv) killLeader(t testing.TB) (takeover time.Duration, released bool) {
 	t.Helper()
-	w.twoReplicas(t)
-	leader := w.leader(t)
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	env.awaitTwoReplicas(t)
+	leader := env.leader(t)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	leases, err := w.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + v1alpha1.ControllerLease})
+	leases, err := env.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + v1alpha1.ControllerLease})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer leases.Stop()
 	<-leases.ResultChan() // the current state: the watch is established
 	began := time.Now()
-	w.kill(t, leader)
-	if err := w.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Delete(ctx, leader.Name, *metav1.NewDeleteOptions(0)); err != nil {
+	env.killController(t, leader)
+	if err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Delete(ctx, leader.Name, *metav1.NewDeleteOptions(0)); err != nil {
 		t.Fatal(err)
 	}
 	for event := range leases.ResultChan() {
@@ -86,33 +86,33 @@ func (w *world) killLeader(t testing.TB) (takeover time.Duration, released bool)
 	return 0, false
 }
 
-// TestLeader_Stopped: the leader's pod is deleted, and then all replicas are exchanged. Meanwhile the API server asks about new pods up to ten
-// times a second, and is always answered; pods that are to run away start, and no virtual node is lost.
+// TestLeader_Stopped deletes the leader's pod and then restarts all replicas, while the webhook is called up to ten
+// times a second. Every call must succeed, offloaded pods must start, and the virtual node must stay Ready.
 func TestLeader_Stopped(t *testing.T) {
-	w := newWorld(t)
-	w.arrive(t)
-	ns := w.strictNamespace(t)
-	w.twoReplicas(t)
-	node := w.watchNode(t)
-	made := w.makePods(t, ns)
+	env := sharedEnv(t)
+	env.ensurePeered(t)
+	ns := env.strictNamespace(t)
+	env.awaitTwoReplicas(t)
+	node := env.watchNode(t)
+	creator := env.startPodCreator(t, ns)
 
-	leader := w.leader(t)
-	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "delete", "pod", leader.Name, "--wait=false")
-	framework.Eventually(t, soon, "another replica leads", func(ctx context.Context) error { return w.another(ctx, leader.Name) })
-	w.twoReplicas(t)
+	leader := env.leader(t)
+	env.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "delete", "pod", leader.Name, "--wait=false")
+	framework.Eventually(t, waitTimeout, "another replica leads", func(ctx context.Context) error { return env.checkLeaderChanged(ctx, leader.Name) })
+	env.awaitTwoReplicas(t)
 
-	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "restart", "deployment/spillway-controller")
-	w.kube(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "status", "deployment/spillway-controller", "--timeout", "5m")
-	w.twoReplicas(t)
-	made.noneMissed(t)
-	node.neverLost(t)
+	env.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "restart", "deployment/spillway-controller")
+	env.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "status", "deployment/spillway-controller", "--timeout", "5m")
+	env.awaitTwoReplicas(t)
+	creator.stopAndVerify(t)
+	node.expectAlwaysReady(t)
 }
 
-// strictNamespace has a policy without whose webhook no pod is made.
-func (w *world) strictNamespace(t *testing.T) string {
+// strictNamespace creates a namespace whose OffloadPolicy rejects pods while the webhook is unavailable.
+func (env *testEnv) strictNamespace(t *testing.T) string {
 	t.Helper()
-	ns := w.namespace(t, offloadable())
-	policies, err := peeringclient.NewPolicies(w.home.Config())
+	ns := env.testNamespace(t, offloadLabels())
+	policies, err := peeringclient.NewPolicies(env.home.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,34 +123,34 @@ func (w *world) strictNamespace(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.start(t, ns, offloadedPod("before"))
+	env.startPod(t, ns, offloadedPod("before"))
 	return ns
 }
 
-// twoReplicas waits until two replicas are ready and the third of an exchange is gone.
-func (w *world) twoReplicas(t testing.TB) {
+// awaitTwoReplicas waits until there are exactly two controller replicas, both are Ready, and one leads.
+func (env *testEnv) awaitTwoReplicas(t testing.TB) {
 	t.Helper()
-	framework.Eventually(t, soon, "two replicas are ready", func(ctx context.Context) error {
-		list, err := w.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
+	framework.Eventually(t, waitTimeout, "two replicas are ready", func(ctx context.Context) error {
+		list, err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 		if err != nil {
 			return err
 		}
 		for _, pod := range list.Items {
-			if _, err := readyPod(ctx, w.home.Kube, pod.Namespace, pod.Name); err != nil {
+			if _, err := readyPod(ctx, env.home.Kube, pod.Namespace, pod.Name); err != nil {
 				return err
 			}
 		}
 		if len(list.Items) != 2 {
 			return fmt.Errorf("%d replicas", len(list.Items))
 		}
-		_, err = w.holder(ctx)
+		_, err = env.leaseHolder(ctx)
 		return err
 	})
 }
 
-// holder is the replica that leads; none is an error.
-func (w *world) holder(ctx context.Context) (string, error) {
-	lease, err := w.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
+// leaseHolder returns the name of the leader, or an error if there is none.
+func (env *testEnv) leaseHolder(ctx context.Context) (string, error) {
+	lease, err := env.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
 	if err != nil {
 		return "", err
 	}
@@ -160,34 +160,34 @@ func (w *world) holder(ctx context.Context) (string, error) {
 	return *lease.Spec.HolderIdentity, nil
 }
 
-func (w *world) another(ctx context.Context, than string) error {
-	now, err := w.holder(ctx)
-	if err == nil && now == than {
-		err = fmt.Errorf("%s leads", now)
+func (env *testEnv) checkLeaderChanged(ctx context.Context, previous string) error {
+	current, err := env.leaseHolder(ctx)
+	if err == nil && current == previous {
+		err = fmt.Errorf("%s is still the leader", current)
 	}
 	return err
 }
 
-func (w *world) leader(t testing.TB) *corev1.Pod {
+func (env *testEnv) leader(t testing.TB) *corev1.Pod {
 	t.Helper()
-	name, err := w.holder(t.Context())
+	name, err := env.leaseHolder(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	pod, err := w.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Get(t.Context(), name, metav1.GetOptions{})
+	pod, err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Get(t.Context(), name, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return pod
 }
 
-// kill ends the process of a replica at once.
-func (w *world) kill(t testing.TB, pod *corev1.Pod) {
+// killController sends SIGKILL to the process of a controller replica.
+func (env *testEnv) killController(t testing.TB, pod *corev1.Pod) {
 	t.Helper()
 	const script = `for p in /proc/[0-9]*; do
   case "$(tr '\0' ' ' <$p/cmdline 2>/dev/null)" in "/spillwayd controller"*) tr '\0' '\n' <$p/environ | grep -qx "POD_NAME=$0" && kill -9 ${p#/proc/} && exit 0;; esac
 done; exit 1`
-	cmd, err := w.lab.RealNodes().Command(t.Context(), pod.Spec.NodeName, "sh", "-c", script, pod.Name)
+	cmd, err := env.lab.RealNodes().Command(t.Context(), pod.Spec.NodeName, "sh", "-c", script, pod.Name)
 	if err == nil {
 		_, err = cmd.Output()
 	}
@@ -196,24 +196,24 @@ done; exit 1`
 	}
 }
 
-// nodeWatch remembers when the virtual node was not Ready.
+// nodeWatch records when the virtual node was not Ready.
 type nodeWatch struct {
-	mu   sync.Mutex
-	lost []string // guarded by mu
-	seen int      // guarded by mu
+	mu       sync.Mutex
+	notReady []string // guarded by mu
+	seen     int      // guarded by mu
 }
 
-// watchNode looks at the virtual node until the test ends.
-func (w *world) watchNode(t *testing.T) *nodeWatch {
+// watchNode watches the virtual node until the test ends.
+func (env *testEnv) watchNode(t *testing.T) *nodeWatch {
 	t.Helper()
-	found, err := w.home.Kube.CoreV1().Nodes().Watch(t.Context(), metav1.ListOptions{FieldSelector: "metadata.name=" + virtualNode})
+	watcher, err := env.home.Kube.CoreV1().Nodes().Watch(t.Context(), metav1.ListOptions{FieldSelector: "metadata.name=" + virtualNode})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(found.Stop)
+	t.Cleanup(watcher.Stop)
 	n := &nodeWatch{}
 	go func() {
-		for event := range found.ResultChan() {
+		for event := range watcher.ResultChan() {
 			node, ok := event.Object.(*corev1.Node)
 			if !ok {
 				continue
@@ -221,7 +221,7 @@ func (w *world) watchNode(t *testing.T) *nodeWatch {
 			n.mu.Lock()
 			n.seen++
 			if i := slices.IndexFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == corev1.NodeReady }); i < 0 || node.Status.Conditions[i].Status != corev1.ConditionTrue {
-				n.lost = append(n.lost, fmt.Sprintf("%s: %+v", time.Now().Format(time.TimeOnly), node.Status.Conditions))
+				n.notReady = append(n.notReady, fmt.Sprintf("%s: %+v", time.Now().Format(time.TimeOnly), node.Status.Conditions))
 			}
 			n.mu.Unlock()
 		}
@@ -229,87 +229,88 @@ func (w *world) watchNode(t *testing.T) *nodeWatch {
 	return n
 }
 
-func (n *nodeWatch) neverLost(t *testing.T) {
+func (n *nodeWatch) expectAlwaysReady(t *testing.T) {
 	t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.seen == 0 || len(n.lost) > 0 {
-		t.Errorf("the virtual node was seen %d times, and not Ready %d times: %s", n.seen, len(n.lost), strings.Join(n.lost, "; "))
+	if n.seen == 0 || len(n.notReady) > 0 {
+		t.Errorf("the virtual node was seen %d times, and not Ready %d times: %s", n.seen, len(n.notReady), strings.Join(n.notReady, "; "))
 	}
 }
 
-// made are pods that are made without a pause.
-type made struct {
-	w     *world
+// podCreator creates pods continuously and records the results.
+type podCreator struct {
+	env   *testEnv
 	ns    string
 	stop  context.CancelFunc
 	loops sync.WaitGroup
 
-	mu      sync.Mutex
-	asked   int      // guarded by mu
-	refused []string // guarded by mu
-	created []string // guarded by mu
+	mu       sync.Mutex
+	attempts int      // guarded by mu
+	rejected []string // guarded by mu
+	created  []string // guarded by mu
 }
 
-// makePods creates pods until noneMissed is called: dry-run pods at most every askedEvery, and real pods at most every startedEvery.
-// Each loop waits for its previous pod, so that the load adapts to the machine.
-func (w *world) makePods(t *testing.T, ns string) *made {
+// startPodCreator creates pods until stopAndVerify is called: dry-run pods at most every dryRunInterval, and real pods
+// at most every realPodInterval. Each loop waits for its previous pod, so that the load adapts to the machine.
+func (env *testEnv) startPodCreator(t *testing.T, ns string) *podCreator {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
-	m := &made{w: w, ns: ns, stop: stop}
+	c := &podCreator{env: env, ns: ns, stop: stop}
 	t.Cleanup(stop)
-	m.loops.Go(func() {
-		wait.NonSlidingUntil(func() { m.make(t.Context(), "dry-run", false) }, askedEvery, ctx.Done())
+	c.loops.Go(func() {
+		wait.NonSlidingUntil(func() { c.create(t.Context(), "dry-run", false) }, dryRunInterval, ctx.Done())
 	})
-	m.loops.Go(func() {
+	c.loops.Go(func() {
 		wait.NonSlidingUntil(func() {
 			name := "made-" + rand.String(5)
-			m.make(t.Context(), name, true)
-			_ = framework.Until(ctx, soon, func(ctx context.Context) error { // noneMissed reports a pod that does not start
-				_, err := readyPod(ctx, w.home.Kube, ns, name)
+			c.create(t.Context(), name, true)
+			// stopAndVerify reports a pod that does not start
+			_ = framework.Until(ctx, waitTimeout, func(ctx context.Context) error {
+				_, err := readyPod(ctx, env.home.Kube, ns, name)
 				return err
 			})
-		}, startedEvery, ctx.Done())
+		}, realPodInterval, ctx.Done())
 	})
-	return m
+	return c
 }
 
-func (m *made) make(ctx context.Context, name string, start bool) {
+func (c *podCreator) create(ctx context.Context, name string, start bool) {
 	o := metav1.CreateOptions{}
 	if !start {
 		o.DryRun = []string{metav1.DryRunAll}
 	}
 	began := time.Now()
-	_, err := m.w.home.Kube.CoreV1().Pods(m.ns).Create(ctx, offloadedPod(name), o)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.asked++
+	_, err := c.env.home.Kube.CoreV1().Pods(c.ns).Create(ctx, offloadedPod(name), o)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.attempts++
 	switch {
 	case err != nil:
-		m.refused = append(m.refused, fmt.Sprintf("%s: %v", began.Format(time.TimeOnly), err))
+		c.rejected = append(c.rejected, fmt.Sprintf("%s: %v", began.Format(time.TimeOnly), err))
 	case start:
-		m.created = append(m.created, name)
+		c.created = append(c.created, name)
 	}
 }
 
-// noneMissed stops, and fails the test when one was refused or does not start.
-func (m *made) noneMissed(t *testing.T) {
+// stopAndVerify stops creating pods, and fails the test if any was rejected, does not start or has restarted.
+func (c *podCreator) stopAndVerify(t *testing.T) {
 	t.Helper()
-	m.stop()
-	m.loops.Wait()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	t.Logf("%d pods were asked for, %d of them to start", m.asked, len(m.created))
-	if len(m.refused) > 0 {
-		t.Errorf("%d pods were refused:\n%s", len(m.refused), strings.Join(m.refused, "\n"))
+	c.stop()
+	c.loops.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t.Logf("%d create requests, %d real pods created", c.attempts, len(c.created))
+	if len(c.rejected) > 0 {
+		t.Errorf("%d pods were rejected:\n%s", len(c.rejected), strings.Join(c.rejected, "\n"))
 	}
-	for _, name := range m.created {
+	for _, name := range c.created {
 		var pod *corev1.Pod
-		framework.Eventually(t, soon, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
-			pod, err = readyPod(ctx, m.w.home.Kube, m.ns, name)
+		framework.Eventually(t, waitTimeout, "pod "+name+" is Ready", func(ctx context.Context) (err error) {
+			pod, err = readyPod(ctx, c.env.home.Kube, c.ns, name)
 			return err
 		})
-		if n := restarts(pod); n > 0 {
+		if n := restartCount(pod); n > 0 {
 			t.Errorf("pod %s was restarted %d times", name, n)
 		}
 	}

@@ -14,10 +14,10 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// podsAreConfined: the namespace of the controller takes restricted pods only, and the processes have the rights that the chart lists
-// and no others.
-func (w *world) podsAreConfined(t *testing.T) {
-	for _, s := range w.sides() {
+// podsAreConfined checks that the controller's namespace enforces the restricted Pod Security level, and that each
+// process has exactly the capabilities that the chart lists.
+func (env *testEnv) podsAreConfined(t *testing.T) {
+	for _, s := range env.clusters() {
 		ns, err := s.Kube.CoreV1().Namespaces().Get(t.Context(), lab.SpillwayNamespace, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -34,18 +34,18 @@ func (w *world) podsAreConfined(t *testing.T) {
 				t.Errorf("%s: no pod of Spillway is in %s", s.Name(), namespace)
 			}
 			for i := range pods.Items {
-				w.checkProcesses(t, s, &pods.Items[i])
+				env.checkProcesses(t, s, &pods.Items[i])
 			}
 		}
 	}
 }
 
-// checkProcesses compares the processes of a pod with what its containers ask for.
-func (w *world) checkProcesses(t *testing.T, s *side, pod *corev1.Pod) {
+// checkProcesses compares the privileges of a pod's processes with its containers' security contexts.
+func (env *testEnv) checkProcesses(t *testing.T, s *testCluster, pod *corev1.Pod) {
 	for i := range pod.Spec.Containers {
 		container := &pod.Spec.Containers[i]
 		command := container.Args[0] // controller or node
-		found, err := w.processes(t, pod.Spec.NodeName, command)
+		found, err := env.processes(t, pod.Spec.NodeName, command)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +55,7 @@ func (w *world) checkProcesses(t *testing.T, s *side, pod *corev1.Pod) {
 		for _, p := range found {
 			t.Logf("%s: %s/%s runs as %s with capabilities %s, no new privileges %s", s.Name(), pod.Name, container.Name, p.uid, p.capabilities, p.noNewPrivs)
 			if command == "controller" && (p.uid == "0" || strings.Trim(p.capabilities, "0") != "" || p.noNewPrivs != "1") {
-				t.Errorf("%s: the controller has more rights than it needs: %+v", s.Name(), p)
+				t.Errorf("%s: the controller has more privileges than it needs: %+v", s.Name(), p)
 			}
 			if want := capabilityMask(container.SecurityContext); want != "" && want != p.capabilities {
 				t.Errorf("%s: %s/%s has the capabilities %s, the chart says %s", s.Name(), pod.Name, container.Name, p.capabilities, want)
@@ -64,42 +64,42 @@ func (w *world) checkProcesses(t *testing.T, s *side, pod *corev1.Pod) {
 	}
 }
 
-// rights are what the kernel says of a process.
-type rights struct{ uid, capabilities, noNewPrivs string }
+// privileges holds fields of /proc/PID/status.
+type privileges struct{ uid, capabilities, noNewPrivs string }
 
-// processes finds those of spillwayd with that command on a node.
-func (w *world) processes(t *testing.T, node, command string) ([]rights, error) {
+// processes returns the privileges of each spillwayd process on a node that runs the given subcommand.
+func (env *testEnv) processes(t *testing.T, node, command string) ([]privileges, error) {
 	const script = `for p in /proc/[0-9]*; do
   case "$(tr '\0' ' ' <$p/cmdline 2>/dev/null)" in "/spillwayd $0"*) grep -hE '^(Uid|CapEff|NoNewPrivs):' $p/status; echo .;; esac
 done`
-	cmd, err := w.lab.RealNodes().Command(t.Context(), node, "sh", "-c", script, command)
+	cmd, err := env.lab.RealNodes().Command(t.Context(), node, "sh", "-c", script, command)
 	if err != nil {
 		return nil, err
 	}
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("look at the processes of %s: %w", node, err)
+		return nil, fmt.Errorf("list the processes of %s: %w", node, err)
 	}
-	var found []rights
-	var now rights
+	var found []privileges
+	var current privileges
 	for line := range strings.Lines(string(out)) {
 		f := strings.Fields(line)
 		switch f[0] {
 		case "Uid:":
-			now.uid = f[2] // the effective one
+			current.uid = f[2] // the effective UID
 		case "CapEff:":
-			now.capabilities = f[1]
+			current.capabilities = f[1]
 		case "NoNewPrivs:":
-			now.noNewPrivs = f[1]
+			current.noNewPrivs = f[1]
 		case ".":
-			found, now = append(found, now), rights{}
+			found, current = append(found, current), privileges{}
 		}
 	}
 	return found, nil
 }
 
-// capabilityMask is what the kernel shows for capabilities that are dropped all but the added ones; empty when the container says
-// nothing of that kind, or has all of them.
+// capabilityMask returns the CapEff value expected for a container that drops ALL and adds some capabilities. It
+// returns "" for a container that is privileged or does not drop ALL.
 func capabilityMask(c *corev1.SecurityContext) string {
 	if c == nil || c.Capabilities == nil || (c.Privileged != nil && *c.Privileged) || !slices.Contains(c.Capabilities.Drop, "ALL") {
 		return ""

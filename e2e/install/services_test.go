@@ -16,10 +16,11 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// servicesAreExchanged: with what docs/services.md says, a pod of home finds a Service of the other cluster by its name.
-func (w *world) servicesAreExchanged(t *testing.T) {
-	ns := w.namespace(t, nil)
-	away := w.away.Kube.CoreV1()
+// servicesAreExchanged follows docs/services.md, and checks that a pod at home reaches a Service of the other cluster
+// by name.
+func (env *testEnv) servicesAreExchanged(t *testing.T) {
+	ns := env.testNamespace(t, nil)
+	away := env.away.Kube.CoreV1()
 	if _, err := away.Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -30,24 +31,25 @@ func (w *world) servicesAreExchanged(t *testing.T) {
 	if _, err := away.Services(ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the pod is made", func(ctx context.Context) error {
-		_, err := away.Pods(ns).Create(ctx, appPod("web", nil), metav1.CreateOptions{}) // its ServiceAccount comes a moment after the namespace
+	framework.Eventually(t, waitTimeout, "the pod is created", func(ctx context.Context) error {
+		// fails until the namespace has its ServiceAccount
+		_, err := away.Pods(ns).Create(ctx, appPod("web", nil), metav1.CreateOptions{})
 		if apierrors.IsAlreadyExists(err) {
 			return nil
 		}
 		return err
 	})
-	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", ns, "--timeout", soon.String())
-	out := w.spillway(t, "export", "web", "-n", ns, "--context", awayName, "--timeout", soon.String())
+	env.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", ns, "--timeout", waitTimeout.String())
+	out := env.spillway(t, "export", "web", "-n", ns, "--context", awayName, "--timeout", waitTimeout.String())
 	name := "web." + ns + ".svc.clusterset.local"
 	if !strings.Contains(out, name) {
 		t.Errorf("export does not name %s:\n%s", name, out)
 	}
-	w.start(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: w.home.Nodes[0]}))
-	framework.Eventually(t, soon, "the Service of the other cluster answers at home", func(ctx context.Context) error {
-		out, err := w.command(ctx, w.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get", "http://"+name+"/")
+	env.startPod(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: env.home.Nodes[0]}))
+	framework.Eventually(t, waitTimeout, "the Service of the other cluster answers at home", func(ctx context.Context) error {
+		out, err := env.command(ctx, env.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get", "http://"+name+"/")
 		if err == nil && !strings.Contains(out, "web") {
-			err = fmt.Errorf("somebody else answers: %s", out)
+			err = fmt.Errorf("unexpected response: %s", out)
 		}
 		return err
 	})
@@ -55,9 +57,9 @@ func (w *world) servicesAreExchanged(t *testing.T) {
 		"1 import (" + ns + "/web)":         {"status"},
 		"will stop working: " + ns + "/web": {"unpeer", awayName, "--dry-run"},
 	} {
-		if out := w.spillway(t, append(args, "--context", homeName)...); !strings.Contains(out, want) {
+		if out := env.spillway(t, append(args, "--context", homeName)...); !strings.Contains(out, want) {
 			t.Errorf("the output of %q lacks %q:\n%s", args, want, out)
 		}
 	}
-	w.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", "none", "--timeout", soon.String())
+	env.spillway(t, "peer", "--context", homeName, "--remote-context", awayName, "--services", "none", "--timeout", waitTimeout.String())
 }

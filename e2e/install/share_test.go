@@ -17,18 +17,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestShare_AnyReplica: the provider's API server asks about a tenant's pods through a Service that leads to two replicas, of which one keeps the
-// books. All questions are judged, whichever replica gets them.
+// TestShare_AnyReplica checks that the provider's quota webhook evaluates every request, whichever of the two replicas
+// receives it. Only one replica tracks usage.
 func TestShare_AnyReplica(t *testing.T) {
-	w := newWorld(t)
-	w.arrive(t)
-	const questions = 30 // at once, so that each has a connection of its own
-	ns := w.namespace(t, offloadable())
-	w.createNamespace(t, ns+"-second", offloadable()) // the API server does not ask about a tenant with one namespace
-	t.Cleanup(func() { w.deleteNamespace(ns + "-second") })
+	env := sharedEnv(t)
+	env.ensurePeered(t)
+	const requests = 30 // concurrent, so that each has its own connection
+	ns := env.testNamespace(t, offloadLabels())
+	env.createNamespace(t, ns+"-second", offloadLabels()) // the webhook is not called for a tenant with a single namespace
+	t.Cleanup(func() { env.deleteNamespace(ns + "-second") })
 	var remote string
-	framework.Eventually(t, soon, "the namespace is at the provider", func(ctx context.Context) error {
-		list, err := w.away.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
+	framework.Eventually(t, waitTimeout, "the tenant namespace exists", func(ctx context.Context) error {
+		list, err := env.away.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 		if err != nil {
 			return err
 		}
@@ -38,10 +38,10 @@ func TestShare_AnyReplica(t *testing.T) {
 				return nil
 			}
 		}
-		return fmt.Errorf("it is none of %d", len(list.Items))
+		return fmt.Errorf("not among the %d tenant namespaces", len(list.Items))
 	})
-	framework.Eventually(t, soon, "both replicas are asked", func(ctx context.Context) error {
-		controller, err := w.away.Kube.AppsV1().Deployments(lab.SpillwayNamespace).Get(ctx, "spillway-controller", metav1.GetOptions{})
+	framework.Eventually(t, waitTimeout, "both replicas are ready", func(ctx context.Context) error {
+		controller, err := env.away.Kube.AppsV1().Deployments(lab.SpillwayNamespace).Get(ctx, "spillway-controller", metav1.GetOptions{})
 		if err == nil && controller.Status.ReadyReplicas != 2 {
 			err = fmt.Errorf("%d are ready", controller.Status.ReadyReplicas)
 		}
@@ -50,20 +50,20 @@ func TestShare_AnyReplica(t *testing.T) {
 	no, pod := false, appPod("large", nil)
 	pod.Spec.PriorityClassName, pod.Spec.AutomountServiceAccountToken = "spillway-tenant", &no
 	pod.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("5k")}
-	framework.Eventually(t, soon, "every question is judged", func(ctx context.Context) error {
-		answers := make(chan error, questions)
-		for range questions {
+	framework.Eventually(t, waitTimeout, "every request is denied by the quota", func(ctx context.Context) error {
+		results := make(chan error, requests)
+		for range requests {
 			go func() {
-				_, err := w.away.Kube.CoreV1().Pods(remote).Create(ctx, pod.DeepCopy(), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
-				answers <- err
+				_, err := env.away.Kube.CoreV1().Pods(remote).Create(ctx, pod.DeepCopy(), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+				results <- err
 			}()
 		}
-		var unjudged error
-		for range questions {
-			if err := <-answers; err == nil || !strings.Contains(err.Error(), "denied the request: exceeded quota: spillway, requested: requests.cpu=5k") {
-				unjudged = fmt.Errorf("an answer was: %w", err)
+		var unexpected error
+		for range requests {
+			if err := <-results; err == nil || !strings.Contains(err.Error(), "denied the request: exceeded quota: spillway, requested: requests.cpu=5k") {
+				unexpected = fmt.Errorf("unexpected result: %w", err)
 			}
 		}
-		return unjudged
+		return unexpected
 	})
 }

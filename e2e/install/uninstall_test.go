@@ -20,39 +20,39 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// TestUninstall: what runs elsewhere is named and uninstalling refused, until it is said that pods come home; then they do, and
-// clusters and nodes are as they were before: objects, kernel, files. Spillway can be installed again, and also be removed while the
-// peer does not answer.
+// TestUninstall checks that uninstall refuses, and lists the offloaded pods, unless it is told to bring them home.
+// Afterwards the objects, kernel state and files of clusters and nodes must match the baseline. Spillway is then
+// reinstalled, and uninstalled while the peer is unreachable.
 func TestUninstall(t *testing.T) {
-	w := newWorld(t)
-	w.arrive(t)
-	w.joined(t)
-	for _, s := range w.sides() {
-		now, err := w.look(t.Context(), s)
+	env := sharedEnv(t)
+	env.ensurePeered(t)
+	env.awaitTunnels(t)
+	for _, s := range env.clusters() {
+		now, err := env.snapshot(t.Context(), s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for name, before := range w.before[s.Name()] {
-			if d := differences(traces{name: before}, traces{name: now[name]}); len(d) == 0 {
-				t.Errorf("%s: %s is as before, with Spillway installed: this shows nothing", s.Name(), name)
+		for name, before := range env.baseline[s.Name()] {
+			if d := differences(footprints{name: before}, footprints{name: now[name]}); len(d) == 0 {
+				t.Errorf("%s: %s matches the baseline with Spillway installed, so the comparison proves nothing", s.Name(), name)
 			} else {
 				t.Logf("%s: %s has %d differences with Spillway installed", s.Name(), name, len(d))
 			}
 		}
 	}
-	t.Run("HelmRefuses", w.helmRefuses)
-	t.Run("ComesHome", w.uninstallBringsHome)
+	t.Run("HelmRefuses", env.helmRefuses)
+	t.Run("PodsHome", env.uninstallRepatriatesPods)
 	if t.Failed() {
 		t.FailNow()
 	}
-	t.Run("PeerDead", w.uninstallWithoutPeer)
+	t.Run("PeerDead", env.uninstallWithoutPeer)
 }
 
-// joined waits until both sides say that the tunnel is up.
-func (w *world) joined(t testing.TB) {
+// awaitTunnels waits until each cluster has exactly one Peering and reports TunnelUp.
+func (env *testEnv) awaitTunnels(t testing.TB) {
 	t.Helper()
-	for _, s := range w.sides() {
-		framework.Eventually(t, soon, "the tunnel of "+s.Name(), func(ctx context.Context) error {
+	for _, s := range env.clusters() {
+		framework.Eventually(t, waitTimeout, "the tunnel of "+s.Name(), func(ctx context.Context) error {
 			list, err := s.Peerings.List(ctx, metav1.ListOptions{})
 			if err != nil || len(list.Items) != 1 {
 				return errors.Join(err, fmt.Errorf("%d Peerings", len(list.Items)))
@@ -66,16 +66,16 @@ func (w *world) joined(t testing.TB) {
 	}
 }
 
-func (w *world) uninstallBringsHome(t *testing.T) {
+func (env *testEnv) uninstallRepatriatesPods(t *testing.T) {
 	t.Run("Offloaded", func(t *testing.T) {
-		ns := w.namespace(t, offloadable())
-		w.leaves(t, ns, "web", 2)
-		w.steered(t, ns, "steered")
-		out, err := w.run(t.Context(), "uninstall", "--context", homeName, "--yes")
+		ns := env.testNamespace(t, offloadLabels())
+		env.deployPreferringPeer(t, ns, "web", 2)
+		env.deployWithOffloadPolicy(t, ns, "steered")
+		out, err := env.run(t.Context(), "uninstall", "--context", homeName, "--yes")
 		if err == nil {
 			t.Fatalf("uninstall does not refuse:\n%s", out)
 		}
-		for _, pod := range w.podsOf(t, ns, "web") {
+		for _, pod := range env.podsOf(t, ns, "web") {
 			if !strings.Contains(out, ns+"/"+pod.Name) {
 				t.Errorf("the refusal does not name pod %s/%s:\n%s", ns, pod.Name, out)
 			}
@@ -83,11 +83,11 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 				t.Errorf("pod %s is on %s: the refusal moved it", pod.Name, pod.Spec.NodeName)
 			}
 		}
-		t.Log(w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes"))
-		w.left()
-		framework.Eventually(t, soon, "the pods serve at home", func(ctx context.Context) error {
+		t.Log(env.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes"))
+		env.markUnpeered()
+		framework.Eventually(t, waitTimeout, "the pods serve at home", func(ctx context.Context) error {
 			for name, replicas := range map[string]int32{"web": 2, "steered": 1} {
-				d, err := w.home.Kube.AppsV1().Deployments(ns).Get(ctx, name, metav1.GetOptions{})
+				d, err := env.home.Kube.AppsV1().Deployments(ns).Get(ctx, name, metav1.GetOptions{})
 				if err != nil || d.Status.ReadyReplicas != replicas {
 					return errors.Join(err, fmt.Errorf("%d pods of %s are Ready", d.Status.ReadyReplicas, name))
 				}
@@ -95,40 +95,40 @@ func (w *world) uninstallBringsHome(t *testing.T) {
 			return nil
 		})
 	})
-	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
-	for _, s := range w.sides() {
-		w.asBefore(t, s, w.before[s.Name()])
+	t.Log(env.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
+	for _, s := range env.clusters() {
+		env.awaitBaseline(t, s, env.baseline[s.Name()])
 	}
 }
 
-// uninstallWithoutPeer installs again, and removes Spillway at home while nobody answers away.
-func (w *world) uninstallWithoutPeer(t *testing.T) {
-	w.arrive(t)
-	w.joined(t)
+// uninstallWithoutPeer reinstalls Spillway, and uninstalls it at home while the provider is unreachable.
+func (env *testEnv) uninstallWithoutPeer(t *testing.T) {
+	env.ensurePeered(t)
+	env.awaitTunnels(t)
 	t.Run("Offloaded", func(t *testing.T) {
-		w.leaves(t, w.namespace(t, offloadable()), "web", 1)
-		if err := w.away.Link().Cut(lab.Refuse); err != nil {
+		env.deployPreferringPeer(t, env.testNamespace(t, offloadLabels()), "web", 1)
+		if err := env.away.Link().Cut(lab.Refuse); err != nil {
 			t.Fatal(err)
 		}
 		defer func() {
-			if err := w.away.Link().Restore(); err != nil {
+			if err := env.away.Link().Restore(); err != nil {
 				t.Error(err)
 			}
 		}()
-		out := w.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes")
-		w.left()
+		out := env.spillway(t, "uninstall", "--context", homeName, "--pods", "home", "--yes")
+		env.markUnpeered()
 		if !strings.Contains(out, awayName) {
-			t.Errorf("nothing is said of what stays at %s:\n%s", awayName, out)
+			t.Errorf("the output does not mention what remains in %s:\n%s", awayName, out)
 		}
 		t.Log(out)
 	})
-	w.asBefore(t, w.home, w.before[homeName])
-	t.Log(w.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
-	w.asBefore(t, w.away, w.before[awayName])
+	env.awaitBaseline(t, env.home, env.baseline[homeName])
+	t.Log(env.spillway(t, "uninstall", "--context", awayName, "--evict-tenants", "--yes"))
+	env.awaitBaseline(t, env.away, env.baseline[awayName])
 }
 
-// leaves makes a Deployment whose pods run away as long as they can, and waits until they do.
-func (w *world) leaves(t *testing.T, namespace, name string, replicas int32) {
+// deployPreferringPeer creates a Deployment whose pods prefer a virtual node, and waits until they run there.
+func (env *testEnv) deployPreferringPeer(t *testing.T, namespace, name string, replicas int32) {
 	t.Helper()
 	pod := offloadedPod(name)
 	pod.Spec.NodeSelector = nil
@@ -142,11 +142,11 @@ func (w *world) leaves(t *testing.T, namespace, name string, replicas int32) {
 		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: pod.Labels}, Spec: pod.Spec},
 	}}
 	deployment.Spec.Template.Spec.TerminationGracePeriodSeconds = pod.Spec.TerminationGracePeriodSeconds
-	if _, err := w.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(), deployment, metav1.CreateOptions{}); err != nil {
+	if _, err := env.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(), deployment, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the pods run away", func(ctx context.Context) error {
-		pods, err := w.home.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
+	framework.Eventually(t, waitTimeout, "the pods run on the virtual node", func(ctx context.Context) error {
+		pods, err := env.home.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil || len(pods.Items) != int(replicas) {
 			return errors.Join(err, fmt.Errorf("%d pods", len(pods.Items)))
 		}
@@ -159,10 +159,11 @@ func (w *world) leaves(t *testing.T, namespace, name string, replicas int32) {
 	})
 }
 
-// steered makes a Deployment of one pod that runs away because a policy lets it run nowhere else.
-func (w *world) steered(t *testing.T, namespace, name string) {
+// deployWithOffloadPolicy creates a Deployment of one pod and an OffloadPolicy that requires offloading it, and waits
+// until the pod runs on the virtual node.
+func (env *testEnv) deployWithOffloadPolicy(t *testing.T, namespace, name string) {
 	t.Helper()
-	policies, err := peeringclient.NewPolicies(w.home.Config())
+	policies, err := peeringclient.NewPolicies(env.home.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,28 +173,29 @@ func (w *world) steered(t *testing.T, namespace, name string) {
 	}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(), &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DeploymentSpec{
+	if _, err := env.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(), &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DeploymentSpec{
 		Selector: &metav1.LabelSelector{MatchLabels: pod.Labels},
 		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: pod.Labels}, Spec: pod.Spec},
 	}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the policy sends a pod away", func(ctx context.Context) error {
-		for _, p := range w.podsOf(t, namespace, name) {
+	framework.Eventually(t, waitTimeout, "the policy offloads a pod", func(ctx context.Context) error {
+		for _, p := range env.podsOf(t, namespace, name) {
 			switch {
 			case p.Spec.NodeName == virtualNode && p.Status.Phase == corev1.PodRunning:
 				return nil
 			case p.Spec.NodeName != virtualNode && p.Spec.NodeName != "" && p.DeletionTimestamp == nil:
-				_ = w.home.Kube.CoreV1().Pods(namespace).Delete(ctx, p.Name, metav1.DeleteOptions{}) // it came before the webhook was asked
+				// created before the webhook took effect
+				_ = env.home.Kube.CoreV1().Pods(namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})
 			}
 		}
-		return errors.New("none runs there")
+		return errors.New("no pod runs on the virtual node")
 	})
 }
 
-func (w *world) podsOf(t *testing.T, namespace, app string) []corev1.Pod {
+func (env *testEnv) podsOf(t *testing.T, namespace, app string) []corev1.Pod {
 	t.Helper()
-	pods, err := w.home.Kube.CoreV1().Pods(namespace).List(t.Context(), metav1.ListOptions{LabelSelector: "app=" + app})
+	pods, err := env.home.Kube.CoreV1().Pods(namespace).List(t.Context(), metav1.ListOptions{LabelSelector: "app=" + app})
 	if err != nil {
 		t.Fatal(err)
 	}

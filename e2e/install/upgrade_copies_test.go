@@ -17,13 +17,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestUpgradeRemovesCopies: the previous release copied a namespace to every peer. The upgrade announces and removes the copies in a peer
-// that no policy names. Services stay there while that peer runs other pods, until the administrator opts in to the stricter rule.
+// TestUpgradeRemovesCopies starts from the previous release, which copied a namespace to every peer. The upgrade must
+// announce and remove the copies in a peer that no policy names. Services stay while that peer runs other pods, until
+// the administrator opts in to the stricter rule.
 func TestUpgradeRemovesCopies(t *testing.T) {
 	t.Parallel()
 	const edge = "edge"
 	u := newUpgradeLab(t, lab.PreviousRelease(), awayName, edge)
-	home := u.sides[homeName]
+	home := u.clusters[homeName]
 	shop, blog := u.createWorkload("shop", awayName), u.createWorkload("blog", edge)
 	u.check(home.Apply(t.Context(), []byte(`{"apiVersion": "spillway.dev/v1alpha1", "kind": "OffloadPolicy", "metadata": {"name": "secrets", "namespace": "shop"},
 		"spec": {"peers": [{"name": "`+awayName+`"}], "reflect": {"secrets": "All"}}}`)))
@@ -53,8 +54,8 @@ func TestUpgradeRemovesCopies(t *testing.T) {
 // awaitCopies waits until a provider has exactly these Secrets and Services of a namespace, and returns their UIDs.
 func (u *upgradeLab) awaitCopies(provider, namespace string, want ...string) (uids map[string]types.UID) {
 	u.t.Helper()
-	core, ours := u.sides[provider].Kube.CoreV1(), metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin}
-	framework.Eventually(u.t, soon, fmt.Sprintf("%s has %v of %s", provider, want, namespace), func(ctx context.Context) error {
+	core, ours := u.clusters[provider].Kube.CoreV1(), metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin}
+	framework.Eventually(u.t, waitTimeout, fmt.Sprintf("%s has %v of %s", provider, want, namespace), func(ctx context.Context) error {
 		var has []string
 		uids = map[string]types.UID{}
 		add := func(kind string, o metav1.ObjectMeta) {
@@ -77,7 +78,7 @@ func (u *upgradeLab) awaitCopies(provider, namespace string, want ...string) (ui
 			add("Service", o.ObjectMeta)
 		}
 		if !slices.Equal(has, want) {
-			return fmt.Errorf("it has %v", has)
+			return fmt.Errorf("got %v", has)
 		}
 		return nil
 	})

@@ -32,28 +32,28 @@ const (
 
 // upgradeAndRollBackAgents upgrades home from the previous release under an open connection, and rolls it back as
 // docs/operations.md describes.
-func (w *world) upgradeAndRollBackAgents(t *testing.T) {
-	w.installRelease(t, lab.PreviousRelease())
-	ns := w.namespace(t, offloadable())
-	url := w.offloadedService(t, ns, 1)
-	client := w.start(t, ns, appPod("asks", framework.On(w.home.Nodes[0])))
-	w.reaches(t, ns, url, "a pod reaches the peer")
-	stillOpen := w.holdConnection(t, client, url)
-	w.spillway(t, "upgrade", "--chart", w.chart, "--context", homeName)
-	w.expectLinks(t, w.home, currentLinks, legacyLinks)
-	stillOpen("the upgrade")
-	w.spillway(t, "upgrade", "--chart", w.chart, "--context", homeName, "--set", "node.clean=true")
-	w.spillway(t, "rollback", "--context", homeName, "--revision", "1")
-	w.expectLinks(t, w.home, legacyLinks, currentLinks)
-	w.reaches(t, ns, url, "a pod reaches the peer after the rollback")
+func (env *testEnv) upgradeAndRollBackAgents(t *testing.T) {
+	env.installRelease(t, lab.PreviousRelease())
+	ns := env.testNamespace(t, offloadLabels())
+	url := env.createOffloadedService(t, ns, 1)
+	client := env.startPod(t, ns, appPod("asks", framework.On(env.home.Nodes[0])))
+	env.awaitReachable(t, ns, url, "a pod reaches the peer")
+	expectStillOpen := env.holdConnection(t, client, url)
+	env.spillway(t, "upgrade", "--chart", env.chart, "--context", homeName)
+	env.expectLinks(t, env.home, currentLinks, legacyLinks)
+	expectStillOpen("the upgrade")
+	env.spillway(t, "upgrade", "--chart", env.chart, "--context", homeName, "--set", "node.clean=true")
+	env.spillway(t, "rollback", "--context", homeName, "--revision", "1")
+	env.expectLinks(t, env.home, legacyLinks, currentLinks)
+	env.awaitReachable(t, ns, url, "a pod reaches the peer after the rollback")
 }
 
 // expectLinks waits until each node's links and routing rules match want, and none matches gone.
-func (w *world) expectLinks(t *testing.T, s *side, want, gone string) {
+func (env *testEnv) expectLinks(t *testing.T, s *testCluster, want, gone string) {
 	t.Helper()
 	for _, node := range s.Nodes {
-		framework.Eventually(t, soon, "the links of "+node+" match "+want, func(ctx context.Context) error {
-			out, err := w.nodeShell(ctx, node, "ip link && ip rule && ip -6 rule")
+		framework.Eventually(t, waitTimeout, "the links of "+node+" match "+want, func(ctx context.Context) error {
+			out, err := env.nodeShell(ctx, node, "ip link && ip rule && ip -6 rule")
 			if err == nil && (!regexp.MustCompile(want).MatchString(out) || regexp.MustCompile(gone).MatchString(out)) {
 				err = errors.New(out)
 			}
@@ -62,8 +62,8 @@ func (w *world) expectLinks(t *testing.T, s *side, want, gone string) {
 	}
 }
 
-func (w *world) nodeShell(ctx context.Context, node, script string) (string, error) {
-	cmd, err := w.lab.RealNodes().Command(ctx, node, "sh", "-c", script)
+func (env *testEnv) nodeShell(ctx context.Context, node, script string) (string, error) {
+	cmd, err := env.lab.RealNodes().Command(ctx, node, "sh", "-c", script)
 	if err != nil {
 		return "", err
 	}
@@ -73,13 +73,13 @@ func (w *world) nodeShell(ctx context.Context, node, script string) (string, err
 
 // holdConnection sends requests from a pod over a single TCP connection until the test ends. The function that it returns fails
 // the test unless all of them have succeeded, including one that began after the call.
-func (w *world) holdConnection(t *testing.T, pod *corev1.Pod, url string) func(step string) {
+func (env *testEnv) holdConnection(t *testing.T, pod *corev1.Pod, url string) func(step string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := w.dialFromPod(t.Context(), pod, net.JoinHostPort(request.URL.Hostname(), "80"))
+	conn, err := env.dialFromPod(t.Context(), pod, net.JoinHostPort(request.URL.Hostname(), "80"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func (w *world) holdConnection(t *testing.T, pod *corev1.Pod, url string) func(s
 }
 
 func sendRequest(conn net.Conn, request *http.Request) error {
-	_ = conn.SetDeadline(time.Now().Add(soon))
+	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 	if err := request.Write(conn); err != nil {
 		return err
 	}
@@ -122,13 +122,13 @@ func sendRequest(conn net.Conn, request *http.Request) error {
 }
 
 // dialFromPod opens a TCP connection in the network namespace of a pod.
-func (w *world) dialFromPod(ctx context.Context, pod *corev1.Pod, address string) (net.Conn, error) {
+func (env *testEnv) dialFromPod(ctx context.Context, pod *corev1.Pod, address string) (net.Conn, error) {
 	const find = `for ns in /run/netns/*; do nsenter --net=$ns ip -o address | grep -qF ' %s/' && echo $ns && exit; done; exit 1`
-	path, err := w.nodeShell(ctx, pod.Spec.NodeName, fmt.Sprintf(find, pod.Status.PodIP))
+	path, err := env.nodeShell(ctx, pod.Spec.NodeName, fmt.Sprintf(find, pod.Status.PodIP))
 	if err != nil {
 		return nil, fmt.Errorf("find the network namespace of pod %s: %w", pod.Name, err)
 	}
-	pid, err := w.lab.RealNodes().PID(pod.Spec.NodeName)
+	pid, err := env.lab.RealNodes().PID(pod.Spec.NodeName)
 	if err != nil {
 		return nil, err
 	}
@@ -147,6 +147,6 @@ func (w *world) dialFromPod(ctx context.Context, pod *corev1.Pod, address string
 	if err := netns.Set(ns); err != nil {
 		return nil, err
 	}
-	conn, err := (&net.Dialer{Timeout: soon}).DialContext(ctx, "tcp", address)
+	conn, err := (&net.Dialer{Timeout: waitTimeout}).DialContext(ctx, "tcp", address)
 	return conn, errors.Join(err, netns.Set(own))
 }

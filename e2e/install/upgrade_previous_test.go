@@ -20,8 +20,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestUpgradeFromPreviousRelease: a peering of the previous release keeps working, whichever cluster is upgraded first. Offloaded pods,
-// their twins and the copies of their Secret, ConfigMap, Service and PVC keep their UIDs, and new pods and namespaces work in each mixed state.
+// TestUpgradeFromPreviousRelease checks that a peering of the previous release keeps working, whichever cluster is
+// upgraded first. Offloaded pods, their twins and the copies of their Secret, ConfigMap, Service and PVC must keep
+// their UIDs, and new pods and namespaces must work with mixed versions.
 func TestUpgradeFromPreviousRelease(t *testing.T) {
 	for name, order := range map[string][]string{"ConsumerFirst": {homeName, awayName}, "ProviderFirst": {awayName, homeName}} {
 		t.Run(name, func(t *testing.T) {
@@ -46,15 +47,15 @@ func TestUpgradeFromPreviousRelease(t *testing.T) {
 type upgradeLab struct {
 	t           *testing.T
 	lab         *lab.Lab
-	current     string // the folder with the programs of the checkout
-	sides       map[string]*framework.Side
+	current     string // directory with the binaries built from this checkout
+	clusters    map[string]*framework.Side
 	controllers map[string]*lab.Proc
 }
 
 // newUpgradeLab installs a release in all clusters, and peers the consumer with each provider.
 func newUpgradeLab(t *testing.T, from lab.Release, providers ...string) *upgradeLab {
 	t.Helper()
-	u := &upgradeLab{t: t, sides: map[string]*framework.Side{}, controllers: map[string]*lab.Proc{}}
+	u := &upgradeLab{t: t, clusters: map[string]*framework.Side{}, controllers: map[string]*lab.Proc{}}
 	released, err := from.Build(t.Context())
 	u.check(err)
 	u.current, err = lab.Programs(t.Context(), os.Stderr)
@@ -67,13 +68,13 @@ func newUpgradeLab(t *testing.T, from lab.Release, providers ...string) *upgrade
 	u.check(err)
 	t.Cleanup(u.down)
 	for _, c := range u.lab.Clusters() {
-		u.sides[c.Name()], err = framework.NewSide(t.Context(), c, "upgrade-test")
+		u.clusters[c.Name()], err = framework.NewSide(t.Context(), c, "upgrade-test")
 		u.check(err)
 		u.spillway(released, "install", "--context", c.Name(), "--no-wait", "--no-tunnel", "--set", "controller.enabled=false")
 		u.startController(c.Name(), released)
 	}
 	for _, provider := range providers {
-		u.spillway(released, "peer", "--context", homeName, "--remote-context", provider, "--timeout", soon.String())
+		u.spillway(released, "peer", "--context", homeName, "--remote-context", provider, "--timeout", waitTimeout.String())
 	}
 	return u
 }
@@ -97,10 +98,10 @@ func (u *upgradeLab) down() {
 	}
 }
 
-// spillway runs the CLI in a folder of programs, which has to succeed, and returns its standard output.
-func (u *upgradeLab) spillway(programs string, args ...string) string {
+// spillway runs the CLI from a directory of binaries and returns its stdout. It fails the test on error.
+func (u *upgradeLab) spillway(binDir string, args ...string) string {
 	u.t.Helper()
-	cmd := exec.CommandContext(u.t.Context(), filepath.Join(programs, "spillway"), args...)
+	cmd := exec.CommandContext(u.t.Context(), filepath.Join(binDir, "spillway"), args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+u.lab.Kubeconfig())
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
@@ -119,18 +120,18 @@ func (u *upgradeLab) upgrade(cluster string) {
 	u.startController(cluster, u.current)
 }
 
-// startController starts the spillwayd in a folder of programs, and waits until it leads.
-func (u *upgradeLab) startController(cluster, programs string) {
+// startController starts the spillwayd in binDir, and waits until it is the leader.
+func (u *upgradeLab) startController(cluster, binDir string) {
 	u.t.Helper()
-	s, started := u.sides[cluster], metav1.NowMicro()
+	s, started := u.clusters[cluster], metav1.NowMicro()
 	kubeconfig, err := s.SpillwaydKubeconfig(u.t.Context())
 	u.check(err)
 	u.controllers[cluster], err = u.lab.Start(u.t.Context(), lab.Process{
-		Name: cluster + "-" + filepath.Base(programs), Path: filepath.Join(programs, lab.Spillwayd),
+		Name: cluster + "-" + filepath.Base(binDir), Path: filepath.Join(binDir, lab.Spillwayd),
 		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", cluster, "--webhook-address", "127.0.0.1:0"},
 	})
 	u.check(err)
-	framework.Eventually(u.t, soon, "the controller of "+cluster+" leads", func(ctx context.Context) error {
+	framework.Eventually(u.t, waitTimeout, "the controller of "+cluster+" leads", func(ctx context.Context) error {
 		lease, err := s.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
 		if err == nil && !started.Before(lease.Spec.RenewTime) {
 			err = fmt.Errorf("the Lease was renewed at %v", lease.Spec.RenewTime)
@@ -142,7 +143,7 @@ func (u *upgradeLab) startController(cluster, programs string) {
 // peeringsReady returns an error for each Peering that is not Ready, in any cluster.
 func (u *upgradeLab) peeringsReady(ctx context.Context) error {
 	var errs []error
-	for name, s := range u.sides {
+	for name, s := range u.clusters {
 		list, err := s.Peerings.List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err

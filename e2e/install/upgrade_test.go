@@ -25,44 +25,44 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// TestUpgrade: while 200 requests per second (120 in the short form) go from a pod at home to a Service whose pods run away, Spillway is upgraded in one cluster
-// after the other and then rolled back in both. No request fails, no offloaded pod is restarted, and all of Spillway's pods are new each
-// time. The short form does so at home only.
+// TestUpgrade upgrades one cluster after the other and then rolls both back, while a pod at home sends 200 requests per
+// second to a Service whose pods are offloaded. No request may fail, no offloaded pod may restart, and each step must
+// replace all of Spillway's pods. The short form sends 120 requests per second and changes only home.
 //
-// Both versions are made of this checkout: what the test shows is that the exchange itself hurts nobody, and that clusters of two
-// versions talk to each other. What differs between releases it cannot show.
+// Both versions are built from this checkout. The test shows that a rollout is not disruptive and that clusters with
+// different version numbers interoperate. It cannot catch incompatibilities between releases.
 func TestUpgrade(t *testing.T) {
-	w := newWorld(t)
-	w.arrive(t)
-	next := w.release(t)
-	ns := w.namespace(t, offloadable())
-	url := w.offloadedService(t, ns, 3)
-	twins := w.twins(t, ns)
-	asked := w.ask(t, ns, url)
+	env := sharedEnv(t)
+	env.ensurePeered(t)
+	next := env.buildNextRelease(t)
+	ns := env.testNamespace(t, offloadLabels())
+	url := env.createOffloadedService(t, ns, 3)
+	twins := env.podIdentities(t, ns)
+	client := env.startLoad(t, ns, url)
 	for _, step := range []struct {
-		of   *side
-		to   string
-		args []string
+		cluster *testCluster
+		to      string
+		args    []string
 	}{
-		{w.home, next.version, []string{"upgrade", "--chart", next.chart}},
-		{w.away, next.version, []string{"upgrade", "--chart", next.chart}},
-		{w.away, w.version, []string{"rollback"}},
-		{w.home, w.version, []string{"rollback"}},
+		{env.home, next.version, []string{"upgrade", "--chart", next.chart}},
+		{env.away, next.version, []string{"upgrade", "--chart", next.chart}},
+		{env.away, env.version, []string{"rollback"}},
+		{env.home, env.version, []string{"rollback"}},
 	} {
-		if step.of == w.away && !framework.Long() {
+		if step.cluster == env.away && !framework.Long() {
 			continue
 		}
-		what := fmt.Sprintf("%s of %s to %s", step.args[0], step.of.Name(), step.to)
-		old, began := step.of.spillwayPods(t), time.Now()
-		out, err := w.command(t.Context(), next.cli, append(step.args, "--context", step.of.Name())...)
+		what := fmt.Sprintf("%s of %s to %s", step.args[0], step.cluster.Name(), step.to)
+		old, began := step.cluster.spillwayPods(t), time.Now()
+		out, err := env.command(t.Context(), next.cli, append(step.args, "--context", step.cluster.Name())...)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%s:\n%s", what, out)
-		step.of.allRun(t, step.to, old)
-		w.tunnelIsUp(t)
-		asked.noneFailed(t, what, began)
-		if now := w.twins(t, ns); !maps.Equal(now, twins) {
+		step.cluster.awaitRollout(t, step.to, old)
+		env.tunnelIsUp(t)
+		client.expectNoFailures(t, what, began)
+		if now := env.podIdentities(t, ns); !maps.Equal(now, twins) {
 			t.Errorf("%s: the offloaded pods were %v and are %v", what, twins, now)
 		}
 	}
@@ -71,24 +71,24 @@ func TestUpgrade(t *testing.T) {
 // release is a version of Spillway that can be installed.
 type release struct {
 	version string
-	cli     string // the program
-	chart   string // folder
+	cli     string // path of the binary
+	chart   string // directory
 }
 
-// release makes the version after the world's: the programs of this checkout, built with that version, and its chart, which says so.
-// The image is on all nodes.
-func (w *world) release(t *testing.T) release {
+// buildNextRelease builds the binaries and the chart of this checkout under the next minor version, and imports the
+// image on all nodes.
+func (env *testEnv) buildNextRelease(t *testing.T) release {
 	t.Helper()
-	now, err := version.ParseSemantic(w.version)
+	now, err := version.ParseSemantic(env.version)
 	if err != nil {
 		t.Fatal(err)
 	}
 	next := now.WithMinor(now.Minor() + 1).WithPatch(0).String()
-	folder, err := lab.ProgramsAs(t.Context(), next)
+	dir, err := lab.ProgramsAs(t.Context(), next)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := w.lab.LoadSpillwayd(t.Context(), filepath.Join(folder, "spillwayd"), next); err != nil {
+	if err := env.lab.LoadSpillwayd(t.Context(), filepath.Join(dir, "spillwayd"), next); err != nil {
 		t.Fatal(err)
 	}
 	chart := filepath.Join(t.TempDir(), "chart")
@@ -103,14 +103,14 @@ func (w *world) release(t *testing.T) release {
 	if err := os.WriteFile(filepath.Join(chart, "Chart.yaml"), text, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	return release{version: next, cli: filepath.Join(folder, "spillway"), chart: chart}
+	return release{version: next, cli: filepath.Join(dir, "spillway"), chart: chart}
 }
 
-// podsOfSpillway has the pods of the controller and of the agents in one cluster, by UID.
-type podsOfSpillway map[types.UID]corev1.Pod
+// podsByUID holds the controller and agent pods of one cluster.
+type podsByUID map[types.UID]corev1.Pod
 
-func (s *side) listSpillwayPods(ctx context.Context) (podsOfSpillway, error) {
-	found := podsOfSpillway{}
+func (s *testCluster) listSpillwayPods(ctx context.Context) (podsByUID, error) {
+	found := podsByUID{}
 	for _, namespace := range []string{lab.SpillwayNamespace, lab.AgentNamespace} {
 		list, err := s.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=spillway"})
 		if err != nil {
@@ -123,7 +123,7 @@ func (s *side) listSpillwayPods(ctx context.Context) (podsOfSpillway, error) {
 	return found, nil
 }
 
-func (s *side) spillwayPods(t testing.TB) podsOfSpillway {
+func (s *testCluster) spillwayPods(t testing.TB) podsByUID {
 	t.Helper()
 	found, err := s.listSpillwayPods(t.Context())
 	if err != nil {
@@ -132,17 +132,17 @@ func (s *side) spillwayPods(t testing.TB) podsOfSpillway {
 	return found
 }
 
-// allRun waits until the old pods are gone, and fails the test unless the new ones are of this version.
-func (s *side) allRun(t *testing.T, want string, old podsOfSpillway) {
+// awaitRollout waits until the old pods are gone, and fails the test unless the new ones run the wanted version.
+func (s *testCluster) awaitRollout(t *testing.T, want string, old podsByUID) {
 	t.Helper()
-	var now podsOfSpillway
-	framework.Eventually(t, soon, "the pods of Spillway before are gone from "+s.Name(), func(ctx context.Context) (err error) {
+	var now podsByUID
+	framework.Eventually(t, waitTimeout, "the old Spillway pods are gone from "+s.Name(), func(ctx context.Context) (err error) {
 		if now, err = s.listSpillwayPods(ctx); err != nil {
 			return err
 		}
 		for uid, pod := range now {
 			if _, was := old[uid]; was {
-				return fmt.Errorf("pod %s is still there", pod.Name)
+				return fmt.Errorf("pod %s still exists", pod.Name)
 			}
 		}
 		return nil
@@ -154,40 +154,40 @@ func (s *side) allRun(t *testing.T, want string, old podsOfSpillway) {
 		if image := pod.Spec.Containers[0].Image; !strings.HasSuffix(image, ":"+want) {
 			t.Errorf("pod %s of %s runs %s, want version %s", pod.Name, s.Name(), image, want)
 		}
-		if n := restarts(&pod); n > 0 {
+		if n := restartCount(&pod); n > 0 {
 			t.Errorf("pod %s of %s was restarted %d times", pod.Name, s.Name(), n)
 		}
 	}
 }
 
-func restarts(pod *corev1.Pod) (n int32) {
+func restartCount(pod *corev1.Pod) (n int32) {
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		n += c.RestartCount
 	}
 	return n
 }
 
-// life tells an offloaded pod from one that took its place, at home or away, and from itself before a restart.
-type life struct {
+// podIdentity changes when an offloaded pod or its twin is replaced or restarted.
+type podIdentity struct {
 	home, away types.UID
-	node       string // at away
+	node       string // in the provider
 	restarts   int32
 }
 
-// twins has the offloaded pods of a namespace by name.
-func (w *world) twins(t *testing.T, namespace string) map[string]life {
+// podIdentities returns the identity of each offloaded pod in a namespace, by name.
+func (env *testEnv) podIdentities(t *testing.T, namespace string) map[string]podIdentity {
 	t.Helper()
-	away, err := w.away.Kube.CoreV1().Pods(w.remote(t, namespace)).List(t.Context(), metav1.ListOptions{})
+	away, err := env.away.Kube.CoreV1().Pods(env.remoteNamespace(t, namespace)).List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := map[string]life{}
+	found := map[string]podIdentity{}
 	for _, pod := range away.Items {
-		local, err := w.home.Kube.CoreV1().Pods(namespace).Get(t.Context(), pod.Name, metav1.GetOptions{})
+		local, err := env.home.Kube.CoreV1().Pods(namespace).Get(t.Context(), pod.Name, metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		found[pod.Name] = life{local.UID, pod.UID, pod.Spec.NodeName, restarts(&pod)}
+		found[pod.Name] = podIdentity{local.UID, pod.UID, pod.Spec.NodeName, restartCount(&pod)}
 	}
 	return found
 }

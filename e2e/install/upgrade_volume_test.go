@@ -23,19 +23,19 @@ spec: {storageClassName: spillway, accessModes: [ReadWriteOnce], resources: {req
 
 // mountVolume creates a pod that mounts the workload's PVC, waits for the pod's twin, and returns the UID of the PVC that the
 // twin mounts. The provider has no storage, so the twin stays Pending.
-func (u *upgradeLab) mountVolume(w *workload, name string) (twinPVC types.UID) {
+func (u *upgradeLab) mountVolume(wl *workload, name string) (twinPVC types.UID) {
 	u.t.Helper()
-	home, provider := u.sides[homeName], u.sides[w.provider].Kube.CoreV1()
-	u.check(home.Apply(u.t.Context(), fmt.Appendf(nil, volumeManifest, w.namespace)))
+	home, provider := u.clusters[homeName], u.clusters[wl.provider].Kube.CoreV1()
+	u.check(home.Apply(u.t.Context(), fmt.Appendf(nil, volumeManifest, wl.namespace)))
 	pod := offloadedPod("mounts-" + name)
-	pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: w.provider}
+	pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: wl.provider}
 	pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
 	}}}
-	_, err := home.Kube.CoreV1().Pods(w.namespace).Create(u.t.Context(), pod, metav1.CreateOptions{})
+	_, err := home.Kube.CoreV1().Pods(wl.namespace).Create(u.t.Context(), pod, metav1.CreateOptions{})
 	u.check(err)
-	framework.Eventually(u.t, soon, "pod "+pod.Name+" has a twin with a PVC", func(ctx context.Context) error {
-		ns, err := u.tenantNamespace(ctx, w.provider, w.namespace)
+	framework.Eventually(u.t, waitTimeout, "pod "+pod.Name+" has a twin with a PVC", func(ctx context.Context) error {
+		ns, err := u.tenantNamespace(ctx, wl.provider, wl.namespace)
 		if err != nil {
 			return err
 		}

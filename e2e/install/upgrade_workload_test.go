@@ -54,54 +54,54 @@ type workload struct {
 // createWorkload creates a workload with one pod, and waits until it runs.
 func (u *upgradeLab) createWorkload(namespace, provider string) *workload {
 	u.t.Helper()
-	w := &workload{namespace: namespace, provider: provider}
-	u.addPod(w, "first")
-	return w
+	wl := &workload{namespace: namespace, provider: provider}
+	u.addPod(wl, "first")
+	return wl
 }
 
 // keepsWorking checks that a workload gets a new pod and new data, that none of its objects was replaced, and that all Peerings are Ready.
-func (u *upgradeLab) keepsWorking(w *workload, stage string) {
+func (u *upgradeLab) keepsWorking(wl *workload, stage string) {
 	u.t.Helper()
-	before := w.uids
-	u.addPod(w, stage)
+	before := wl.uids
+	u.addPod(wl, stage)
 	for name, uid := range before {
-		if w.uids[name] != uid {
-			u.t.Errorf("%s: %s had the UID %s, and has %q", stage, name, uid, w.uids[name])
+		if wl.uids[name] != uid {
+			u.t.Errorf("%s: %s had the UID %s, and has %q", stage, name, uid, wl.uids[name])
 		}
 	}
-	framework.Eventually(u.t, soon, stage+": all Peerings are Ready", u.peeringsReady)
+	framework.Eventually(u.t, waitTimeout, stage+": all Peerings are Ready", u.peeringsReady)
 }
 
 // addPod writes name into the workload's Secret and ConfigMap, and creates a pod of that name that uses both. It waits until all pods
 // run and the copies are up to date.
-func (u *upgradeLab) addPod(w *workload, name string) {
+func (u *upgradeLab) addPod(wl *workload, name string) {
 	u.t.Helper()
-	home := u.sides[homeName]
-	u.check(home.Apply(u.t.Context(), fmt.Appendf(nil, workloadManifests, w.namespace, w.provider, name)))
+	home := u.clusters[homeName]
+	u.check(home.Apply(u.t.Context(), fmt.Appendf(nil, workloadManifests, wl.namespace, wl.provider, name)))
 	pod := offloadedPod(name)
-	pod.Labels["app"], pod.Spec.NodeSelector = "web", map[string]string{v1alpha1.LabelPeer: w.provider}
+	pod.Labels["app"], pod.Spec.NodeSelector = "web", map[string]string{v1alpha1.LabelPeer: wl.provider}
 	pod.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{
 		{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "key"}}},
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}},
 	}
-	framework.Eventually(u.t, soon, "pod "+name+" is accepted", func(ctx context.Context) error { // a new namespace has no ServiceAccount at first
-		_, err := home.Kube.CoreV1().Pods(w.namespace).Create(ctx, pod, metav1.CreateOptions{})
+	framework.Eventually(u.t, waitTimeout, "pod "+name+" is accepted", func(ctx context.Context) error { // a new namespace has no ServiceAccount at first
+		_, err := home.Kube.CoreV1().Pods(wl.namespace).Create(ctx, pod, metav1.CreateOptions{})
 		return err
 	})
-	w.pods = append(w.pods, name)
-	framework.Eventually(u.t, soon, "namespace "+w.namespace+" runs with pod "+name, func(ctx context.Context) error {
-		uids, err := u.copiesAt(ctx, w.provider, w.namespace, name)
+	wl.pods = append(wl.pods, name)
+	framework.Eventually(u.t, waitTimeout, "namespace "+wl.namespace+" runs with pod "+name, func(ctx context.Context) error {
+		uids, err := u.copiesAt(ctx, wl.provider, wl.namespace, name)
 		if err != nil {
 			return err
 		}
-		w.uids = uids
-		return errors.Join(u.recordPods(ctx, w, homeName, w.namespace), u.recordTwins(ctx, w))
+		wl.uids = uids
+		return errors.Join(u.recordPods(ctx, wl, homeName, wl.namespace), u.recordTwins(ctx, wl))
 	})
 }
 
 // tenantNamespace returns the provider's namespace for one of the consumer.
 func (u *upgradeLab) tenantNamespace(ctx context.Context, provider, namespace string) (*corev1.Namespace, error) {
-	list, err := u.sides[provider].Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
+	list, err := u.clusters[provider].Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (u *upgradeLab) copiesAt(ctx context.Context, provider, namespace, value st
 	if err != nil {
 		return nil, err
 	}
-	core := u.sides[provider].Kube.CoreV1()
+	core := u.clusters[provider].Kube.CoreV1()
 	secret, secretErr := core.Secrets(ns.Name).Get(ctx, "key", metav1.GetOptions{})
 	settings, settingsErr := core.ConfigMaps(ns.Name).Get(ctx, "settings", metav1.GetOptions{})
 	service, serviceErr := core.Services(ns.Name).Get(ctx, "web", metav1.GetOptions{})
@@ -134,18 +134,18 @@ func (u *upgradeLab) copiesAt(ctx context.Context, provider, namespace, value st
 }
 
 // recordTwins is recordPods for the provider.
-func (u *upgradeLab) recordTwins(ctx context.Context, w *workload) error {
-	ns, err := u.tenantNamespace(ctx, w.provider, w.namespace)
+func (u *upgradeLab) recordTwins(ctx context.Context, wl *workload) error {
+	ns, err := u.tenantNamespace(ctx, wl.provider, wl.namespace)
 	if err != nil {
 		return err
 	}
-	return u.recordPods(ctx, w, w.provider, ns.Name)
+	return u.recordPods(ctx, wl, wl.provider, ns.Name)
 }
 
 // recordPods adds the UIDs of the workload's pods in one cluster to w.uids. It returns an error unless all are Ready.
-func (u *upgradeLab) recordPods(ctx context.Context, w *workload, cluster, namespace string) error {
-	for _, name := range w.pods {
-		pod, err := u.sides[cluster].Kube.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
+func (u *upgradeLab) recordPods(ctx context.Context, wl *workload, cluster, namespace string) error {
+	for _, name := range wl.pods {
+		pod, err := u.clusters[cluster].Kube.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (u *upgradeLab) recordPods(ctx context.Context, w *workload, cluster, names
 		if pod.DeletionTimestamp != nil || !slices.ContainsFunc(pod.Status.Conditions, isReady) {
 			return fmt.Errorf("pod %s in %s is not Ready, or is terminating: %v", name, cluster, pod.Status.Conditions)
 		}
-		w.uids[cluster+" Pod "+name] = pod.UID
+		wl.uids[cluster+" Pod "+name] = pod.UID
 	}
 	return nil
 }
