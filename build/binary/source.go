@@ -1,7 +1,7 @@
 // Package binary builds Spillway's release binaries reproducibly.
 //
 //	src, err := binary.ReadSource(ctx, ".")
-//	path, err := binary.Compilation{Folder: ".", Package: "./cmd/spillway", OS: "linux", Arch: "amd64", Out: dir, Version: "0.2.0", Commit: src.Revision}.Run(ctx)
+//	path, err := binary.Compilation{Dir: ".", Package: "./cmd/spillway", OS: "linux", Arch: "amd64", Out: dir, Version: "0.2.0", Commit: src.Revision}.Run(ctx)
 package binary
 
 import (
@@ -27,7 +27,7 @@ func ReadSource(ctx context.Context, dir string) (Source, error) {
 	if out, err := git(ctx, dir, "log", "-1", "--format=%H %ct"); err == nil {
 		revision, seconds, _ := strings.Cut(out, " ")
 		if s.Created, err = parseUnixTime(seconds); err != nil {
-			return Source{}, fmt.Errorf("read the time of commit %s: %w", revision, err)
+			return Source{}, fmt.Errorf("read timestamp of commit %s: %w", revision, err)
 		}
 		changed, err := git(ctx, dir, "status", "--porcelain", "--untracked-files=no")
 		if err != nil {

@@ -21,7 +21,7 @@ func commandsPage(ctx context.Context) (string, error) {
 	for _, program := range []string{"spillway", "spillwayd"} {
 		text, err := exec.CommandContext(ctx, "go", "run", "./cmd/"+program, "docs").Output()
 		if err != nil {
-			return "", fmt.Errorf("ask %s for its commands: %w", program, err)
+			return "", fmt.Errorf("list commands of %s: %w", program, err)
 		}
 		fmt.Fprintf(&b, "\n## %s\n\n%s", program, text)
 	}

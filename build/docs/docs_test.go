@@ -64,7 +64,7 @@ func TestFieldsPage(t *testing.T) {
 		"| `percent` | integer | `100` | 1 – 100 | percent of all. |\n",
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("there is no %q in\n%s", want, text)
+			t.Errorf("missing %q in\n%s", want, text)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func parseManifest(t *testing.T, kind, namespace, name, text string) object {
 	return objects[0]
 }
 
-func TestRights_ReasonsAreComments(t *testing.T) {
+func TestRBAC_ReasonsComeFromComments(t *testing.T) {
 	role := parseManifest(t, "ClusterRole", "", "reader", "kind: ClusterRole\nrules:\n  # to read\n  # pods\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get, list]}\n"+
 		"  - {apiGroups: [apps], resources: [deployments], resourceNames: [web], verbs: [get]}\n")
 	binding := parseManifest(t, "RoleBinding", "shop", "reader", "kind: RoleBinding\nroleRef: {kind: ClusterRole, name: reader}\nsubjects:\n  - {kind: ServiceAccount, name: bob, namespace: team}\n")
@@ -93,10 +93,10 @@ func TestRights_ReasonsAreComments(t *testing.T) {
 	}
 }
 
-func TestRights_EachHasAReason(t *testing.T) {
+func TestRBAC_EveryRuleNeedsAReason(t *testing.T) {
 	role := parseManifest(t, "ClusterRole", "", "reader", "kind: ClusterRole\nrules:\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get]}\n")
 	if _, err := roleGrants(role, "the cluster"); err == nil || !strings.Contains(err.Error(), "without a comment") {
-		t.Errorf("a rule that nobody explains was taken: %v", err)
+		t.Errorf("a rule without a comment was accepted: %v", err)
 	}
 }
 
@@ -133,10 +133,10 @@ spec:
 		"| Deployment `n/plain` | nothing beyond the level restricted | |\n",
 	} {
 		if !strings.Contains(text, want) {
-			t.Errorf("there is no %q in\n%s", want, text)
+			t.Errorf("missing %q in\n%s", want, text)
 		}
 	}
 	if _, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent", strings.Replace(pod, " # it is about that", "", 1))}); err == nil {
-		t.Error("a privilege that nobody explains was taken")
+		t.Error("a privilege without a comment was accepted")
 	}
 }

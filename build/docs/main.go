@@ -22,7 +22,7 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	check := flag.Bool("check", false, "write nothing; fail when a page is not as it would be written")
+	check := flag.Bool("check", false, "do not write; fail if a page is out of date")
 	flag.Parse()
 	err := run(ctx, *check)
 	stop()
@@ -70,7 +70,7 @@ func run(ctx context.Context, check bool) error {
 		}
 	}
 	if len(stale) > 0 {
-		return fmt.Errorf("these pages do not belong to the code: run make generate and commit the result\n%s", strings.Join(stale, "\n"))
+		return fmt.Errorf("these pages are out of date: run make generate and commit the result\n%s", strings.Join(stale, "\n"))
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func firstDifference(old, text string) string {
 	oldLines, newLines := strings.Split(old, "\n"), strings.Split(text, "\n")
 	for i := 0; i < max(len(oldLines), len(newLines)); i++ {
 		if a, b := lineAt(oldLines, i), lineAt(newLines, i); a != b {
-			return fmt.Sprintf("line %d is %q, would be %q", i+1, a, b)
+			return fmt.Sprintf("line %d is %q, want %q", i+1, a, b)
 		}
 	}
 	return "no difference"
@@ -99,7 +99,7 @@ func replaceSection(page, name, text string) (string, error) {
 	head, rest, found := strings.Cut(page, begin)
 	_, tail, closed := strings.Cut(rest, end)
 	if !found || !closed {
-		return "", fmt.Errorf("there is no part %s...%s", strings.TrimSpace(begin), end)
+		return "", fmt.Errorf("section %s...%s not found", strings.TrimSpace(begin), end)
 	}
 	return head + begin + strings.TrimRight(text, "\n") + "\n" + end + tail, nil
 }

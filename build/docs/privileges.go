@@ -26,7 +26,7 @@ func renderPrivileges(objects []object) (string, error) {
 		}
 		for _, p := range found {
 			if p.reason == "" {
-				return "", fmt.Errorf("%s has %s, and no comment says why", workload, p.setting)
+				return "", fmt.Errorf("%s has %s, but no comment explains why", workload, p.setting)
 			}
 			fmt.Fprintf(&b, "| %s | %s | %s |\n", workload, p.setting, clidoc.Cell(p.reason))
 		}

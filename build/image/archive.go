@@ -35,7 +35,7 @@ func Index(images []v1.Image, annotations map[string]string) (v1.ImageIndex, err
 	for _, img := range images {
 		config, err := img.ConfigFile()
 		if err != nil {
-			return nil, fmt.Errorf("read the platform of an image: %w", err)
+			return nil, fmt.Errorf("read image platform: %w", err)
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
 			Add:        img,
@@ -44,7 +44,7 @@ func Index(images []v1.Image, annotations map[string]string) (v1.ImageIndex, err
 	}
 	annotated, ok := mutate.Annotations(index, annotations).(v1.ImageIndex)
 	if !ok {
-		return nil, fmt.Errorf("annotate the index: it is no index any more")
+		return nil, fmt.Errorf("annotate index: the result is not an image index")
 	}
 	return annotated, nil
 }

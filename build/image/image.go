@@ -54,7 +54,7 @@ type Spec struct {
 func (s Spec) Build() (v1.Image, error) {
 	layer, err := s.layer()
 	if err != nil {
-		return nil, fmt.Errorf("make an image of %s: %w", s.Program, err)
+		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
 	img := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	created := s.created()
@@ -63,11 +63,11 @@ func (s Spec) Build() (v1.Image, error) {
 		History: v1.History{Created: created, CreatedBy: "spillway build/image " + s.entrypoint()},
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make an image of %s: %w", s.Program, err)
+		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
 	config, err := img.ConfigFile()
 	if err != nil {
-		return nil, fmt.Errorf("make an image of %s: %w", s.Program, err)
+		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
 	config = config.DeepCopy()
 	config.OS, config.Architecture, config.Created = "linux", s.Arch, created
@@ -76,7 +76,7 @@ func (s Spec) Build() (v1.Image, error) {
 		User: s.User, Labels: s.Labels,
 	}
 	if img, err = mutate.ConfigFile(img, config); err != nil {
-		return nil, fmt.Errorf("make an image of %s: %w", s.Program, err)
+		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
 	return img, nil
 }

@@ -85,7 +85,7 @@ func layerFiles(t *testing.T, img v1.Image) map[string]tarEntry {
 	return readTar(t, r)
 }
 
-func TestBuild_StoredLayerIsNotCompressed(t *testing.T) {
+func TestBuild_UncompressedLayer(t *testing.T) {
 	spec := testSpec(t)
 	spec.Stored = true
 	layers, err := mustBuild(t, spec).Layers()
@@ -114,7 +114,7 @@ func TestBuild_Config(t *testing.T) {
 		t.Errorf("config: -want +got:\n%s", diff)
 	}
 	if config.OS != "linux" || config.Architecture != "arm64" || config.Created.Unix() != 1_800_000_000 {
-		t.Errorf("made for %s/%s at %v", config.OS, config.Architecture, config.Created)
+		t.Errorf("built for %s/%s at %v", config.OS, config.Architecture, config.Created)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestBuild_Files(t *testing.T) {
 		t.Errorf("%d certificate authorities", n)
 	}
 	if block, _ := pem.Decode([]byte(roots)); block == nil {
-		t.Error("the certificate authorities are no PEM")
+		t.Error("the root CAs are not valid PEM")
 	}
 }
 
@@ -215,7 +215,7 @@ func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 	}
 }
 
-func TestWrite_SameBytesTwice(t *testing.T) {
+func TestWrite_IsReproducible(t *testing.T) {
 	spec := testSpec(t)
 	for name, write := range map[string]func(io.Writer) error{
 		"docker": func(w io.Writer) error { return WriteDocker(w, tag, mustBuild(t, spec)) },

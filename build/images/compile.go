@@ -9,7 +9,7 @@ import (
 func readBuildInfo(program, arch string) (*buildinfo.BuildInfo, error) {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
-		return nil, fmt.Errorf("read how %s was built: %w", program, err)
+		return nil, fmt.Errorf("read build info of %s: %w", program, err)
 	}
 	settings := map[string]string{}
 	for _, s := range info.Settings {

@@ -25,14 +25,14 @@ func TestParse(t *testing.T) {
 		args []string
 		want string // part of the error
 	}{
-		"two platforms":        {[]string{"--version", "1.2.3", "--platforms", "linux/amd64,linux/arm64"}, ""},
-		"a program":            {[]string{"--version", "1.2.3", "--platforms", "linux/arm64", "--program", "x"}, ""},
-		"no version":           {nil, "--version is missing"},
-		"a v in front":         {[]string{"--version", "v1.2.3"}, "leave out the v"},
-		"another system":       {[]string{"--version", "1.2.3", "--platforms", "windows/amd64"}, `"windows/amd64" is not linux/ARCHITECTURE`},
-		"a variant":            {[]string{"--version", "1.2.3", "--platforms", "linux/arm/v7"}, `"linux/arm/v7" is not linux/ARCHITECTURE`},
-		"one program for two":  {[]string{"--version", "1.2.3", "--platforms", "linux/amd64,linux/arm64", "--program", "x"}, "one platform"},
-		"something that rests": {[]string{"--version", "1.2.3", "all"}, `"all"`},
+		"two platforms":                 {[]string{"--version", "1.2.3", "--platforms", "linux/amd64,linux/arm64"}, ""},
+		"a program":                     {[]string{"--version", "1.2.3", "--platforms", "linux/arm64", "--program", "x"}, ""},
+		"no version":                    {nil, "--version is missing"},
+		"leading v":                     {[]string{"--version", "v1.2.3"}, "omit the leading v"},
+		"another system":                {[]string{"--version", "1.2.3", "--platforms", "windows/amd64"}, `"windows/amd64" is not linux/ARCHITECTURE`},
+		"a variant":                     {[]string{"--version", "1.2.3", "--platforms", "linux/arm/v7"}, `"linux/arm/v7" is not linux/ARCHITECTURE`},
+		"one program for two platforms": {[]string{"--version", "1.2.3", "--platforms", "linux/amd64,linux/arm64", "--program", "x"}, "single platform"},
+		"extra argument":                {[]string{"--version", "1.2.3", "all"}, `"all"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := parseFlags(row.args, io.Discard)
@@ -87,7 +87,7 @@ func buildImage(t *testing.T, arch string) []byte {
 }
 
 // The binary, the images and the SBOM must not depend on the build directory or the time.
-func TestImages_TwoFoldersGiveTheSameDigests(t *testing.T) {
+func TestImages_DigestsAreReproducible(t *testing.T) {
 	first, second := buildImage(t, runtime.GOARCH), buildImage(t, runtime.GOARCH)
 	if diff := cmp.Diff(string(first), string(second)); diff != "" {
 		t.Errorf("digests differ: -first +second:\n%s", diff)
@@ -104,7 +104,7 @@ func TestImages_TwoFoldersGiveTheSameDigests(t *testing.T) {
 	}
 }
 
-func TestReadProgram_Refuses(t *testing.T) {
+func TestReadBuildInfo_RejectsInvalidBinaries(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -113,11 +113,11 @@ func TestReadProgram_Refuses(t *testing.T) {
 		t.Errorf("a program of another platform: %v", err)
 	}
 	if _, err := readBuildInfo("images_test.go", "amd64"); err == nil {
-		t.Error("a text file passes for a program")
+		t.Error("a text file was accepted as a binary")
 	}
 }
 
-func TestReadSource_TimeFromOutside(t *testing.T) {
+func TestReadSource_SourceDateEpoch(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1800000000")
 	got, err := binary.ReadSource(t.Context(), t.TempDir())
 	if err != nil {
@@ -128,7 +128,7 @@ func TestReadSource_TimeFromOutside(t *testing.T) {
 	}
 	t.Setenv("SOURCE_DATE_EPOCH", "yesterday")
 	if _, err := binary.ReadSource(t.Context(), t.TempDir()); err == nil {
-		t.Error("a time that is no number is accepted")
+		t.Error("a non-numeric time was accepted")
 	}
 }
 
@@ -147,7 +147,7 @@ func TestWriteSBOM(t *testing.T) {
 	}
 	first := write(program(both), program(both, replaced))
 	if !bytes.Equal(first, write(program(replaced, both), program(both))) {
-		t.Error("the bill depends on the order of the modules")
+		t.Error("the SBOM depends on the order of the modules")
 	}
 	bom := new(cdx.BOM)
 	if err := cdx.NewBOMDecoder(bytes.NewReader(first), cdx.BOMFileFormatJSON).Decode(bom); err != nil {

@@ -55,11 +55,11 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("images", flag.ContinueOnError)
 	flags.SetOutput(out)
-	platforms := flags.String("platforms", "linux/"+runtime.GOARCH, "`platforms` to build for, with commas between them, such as linux/amd64,linux/arm64")
-	flags.StringVar(&o.out, "out", "bin/images", "`folder` to write to")
+	platforms := flags.String("platforms", "linux/"+runtime.GOARCH, "comma-separated `platforms` to build for, such as linux/amd64,linux/arm64")
+	flags.StringVar(&o.out, "out", "bin/images", "output `directory`")
 	flags.StringVar(&o.version, "version", "", "semantic `version` without a leading v; the tag of the image")
 	flags.StringVar(&o.repository, "repository", image.Repository, "`name` of the image, without a tag")
-	flags.StringVar(&o.program, "program", "", "pack this `file`, which is built already, for the one platform it was built for")
+	flags.StringVar(&o.program, "program", "", "package this prebuilt binary `file`; requires a single platform")
 	if err := flags.Parse(args); err != nil {
 		return options{}, err
 	}
@@ -70,13 +70,13 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 func (o options) validate(args []string) error {
 	switch {
 	case len(args) > 0:
-		return fmt.Errorf("do not know what to do with %q: there are only flags", args[0])
+		return fmt.Errorf("unexpected argument %q: only flags are accepted", args[0])
 	case o.version == "":
-		return errors.New("--version is missing: the version that the image gets as its tag")
+		return errors.New("--version is missing: it sets the image tag")
 	case strings.HasPrefix(o.version, "v"):
-		return fmt.Errorf("--version %s: leave out the v in front", o.version)
+		return fmt.Errorf("--version %s: omit the leading v", o.version)
 	case o.program != "" && len(o.platforms) > 1:
-		return errors.New("--program is built for one platform: give one with --platforms")
+		return errors.New("--program requires a single platform: specify one with --platforms")
 	}
 	for _, platform := range o.platforms {
 		if goos, arch, ok := strings.Cut(platform, "/"); !ok || goos != "linux" || arch == "" || strings.Contains(arch, "/") {

@@ -56,11 +56,11 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("release", flag.ContinueOnError)
 	flags.SetOutput(out)
-	platforms := flags.String("platforms", supportedPlatforms, "`platforms` of the command line, with commas between them")
-	flags.StringVar(&o.out, "out", "bin/release", "`folder` to write to")
+	platforms := flags.String("platforms", supportedPlatforms, "comma-separated `platforms` to build the CLI for")
+	flags.StringVar(&o.out, "out", "bin/release", "output `directory`")
 	flags.StringVar(&o.version, "version", "", "semantic `version` without a leading v")
-	flags.StringVar(&o.program, "program", "", "pack this `file`, which is built already, for the one platform it was built for")
-	flags.StringVar(&o.baseURL, "from", "https://github.com/spillway-dev/spillway/releases/download", "`address` below which the release will be found")
+	flags.StringVar(&o.program, "program", "", "package this prebuilt binary `file`; requires a single platform")
+	flags.StringVar(&o.baseURL, "from", "https://github.com/spillway-dev/spillway/releases/download", "base `URL` of the published release")
 	if err := flags.Parse(args); err != nil {
 		return options{}, err
 	}
@@ -72,15 +72,15 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 func (o options) validate(args []string) error {
 	switch {
 	case len(args) > 0:
-		return fmt.Errorf("do not know what to do with %q: there are only flags", args[0])
+		return fmt.Errorf("unexpected argument %q: only flags are accepted", args[0])
 	case o.version == "" || strings.HasPrefix(o.version, "v"):
-		return fmt.Errorf("--version %q: give a version such as 0.3.0", o.version)
+		return fmt.Errorf("--version %q: specify a version such as 0.3.0", o.version)
 	case o.program != "" && len(o.platforms) > 1:
-		return errors.New("--program is built for one platform: give one with --platforms")
+		return errors.New("--program requires a single platform: specify one with --platforms")
 	}
 	for _, platform := range o.platforms {
 		if !slices.Contains(strings.Split(supportedPlatforms, ","), platform) {
-			return fmt.Errorf("--platforms: %q is none of %s", platform, supportedPlatforms)
+			return fmt.Errorf("--platforms: %q is not one of %s", platform, supportedPlatforms)
 		}
 	}
 	return nil

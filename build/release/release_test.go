@@ -48,7 +48,7 @@ func TestWrite(t *testing.T) {
 		t.Errorf("two releases of one commit differ:\n%s", diff)
 	}
 	if _, err := parseFlags([]string{"--version", "v1"}, io.Discard); err == nil {
-		t.Error("a version with a v in front passes")
+		t.Error("a version with a leading v was accepted")
 	}
 }
 

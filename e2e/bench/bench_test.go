@@ -27,35 +27,35 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "update the golden files")
 
 func TestParse(t *testing.T) {
 	for name, row := range map[string]struct {
 		args       string
 		wantOutput string // substring of the error output; empty if the arguments are valid
 	}{
-		"nothing":                  {"", ""},
-		"other numbers":            {"-n 5,7 -rounds 1 -rtt 20ms", ""},
-		"clusters that exist":      {"-consumer-context a -provider-context b -node n", ""},
-		"no number":                {"-n ten", "give numbers of pods"},
-		"no pods":                  {"-n 0,10", "give numbers of pods"},
-		"no time":                  {"-rtt 50", "give times like"},
-		"no rounds":                {"-rounds 0", "at least 1"},
-		"a node but no clusters":   {"-node n", "give -consumer-context"},
-		"an argument":              {"now", "too much"},
-		"a flag that is not there": {"-fast", "not defined"},
+		"nothing":                {"", ""},
+		"other numbers":          {"-n 5,7 -rounds 1 -rtt 20ms", ""},
+		"existing clusters":      {"-consumer-context a -provider-context b -node n", ""},
+		"no number":              {"-n ten", "specify pod counts"},
+		"no pods":                {"-n 0,10", "specify pod counts"},
+		"no time":                {"-rtt 50", "specify durations such as"},
+		"no rounds":              {"-rounds 0", "at least 1"},
+		"a node but no clusters": {"-node n", "specify -consumer-context"},
+		"an argument":            {"now", "unexpected argument"},
+		"unknown flag":           {"-fast", "not defined"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var output bytes.Buffer
 			_, err := parseFlags(strings.Fields(row.args), &output)
 			if (err != nil) != (row.wantOutput != "") || !strings.Contains(output.String(), row.wantOutput) {
-				t.Errorf("error %v, said %q, want %q", err, output.String(), row.wantOutput)
+				t.Errorf("error %v, output %q, want %q", err, output.String(), row.wantOutput)
 			}
 		})
 	}
 }
 
-func TestParse_QuickYieldsToWhatIsGiven(t *testing.T) {
+func TestParseFlags_ExplicitFlagsOverrideQuick(t *testing.T) {
 	o, err := parseFlags([]string{"-quick", "-n", "1000,3"}, io.Discard)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ func TestParse_QuickYieldsToWhatIsGiven(t *testing.T) {
 	}
 }
 
-func TestJobs_TakeTurns(t *testing.T) {
+func TestJobs_Alternate(t *testing.T) {
 	o := options{pods: []int{10, 100}, rtts: []time.Duration{0, time.Second}}
 	for round, want := range [][]job{
 		{{loadPlain, 10, 0}, {loadFloor, 10, 0}, {loadSpillway, 10, 0}, {loadPlain, 100, 0}, {loadFloor, 100, 0}, {loadSpillway, 100, 0}, {loadSpillway, 100, time.Second}},
@@ -89,7 +89,7 @@ func testPod(uid types.UID, load, node string, ready bool) *corev1.Pod {
 	return pod
 }
 
-func TestTally_WaitsForOneTokenPerBoundPod(t *testing.T) {
+func TestPodTracker_WaitsForOneTokenPerBoundPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker, results := newTestTracker(), make(chan error)
 		var requests atomic.Int32
@@ -140,14 +140,14 @@ func TestReadTokenSecret(t *testing.T) {
 	}
 }
 
-func TestTally_WaitsForItsOwnLoad(t *testing.T) {
+func TestPodTracker_WaitsForItsOwnLoad(t *testing.T) {
 	tracker := newTestTracker()
 	tracker.onPodUpdate(t.Context(), testPod("1", loadPlain, "node", true))
 	tracker.onPodUpdate(t.Context(), testPod("2", loadFloor, "node", true))
 	tracker.onPodUpdate(t.Context(), testPod("3", loadPlain, "node", false))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := tracker.waitReady(ctx, loadPlain, 2); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "2 pods of the load plain are there, 1 of them Ready") {
+	if _, err := tracker.waitReady(ctx, loadPlain, 2); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "2 pods of load plain exist, 1 of them Ready") {
 		t.Errorf("a pod that is not Ready was counted: %v", err)
 	}
 	tracker.onPodUpdate(t.Context(), testPod("3", loadPlain, "node", true))
@@ -156,7 +156,7 @@ func TestTally_WaitsForItsOwnLoad(t *testing.T) {
 	}
 	tracker.onPodUpdate(t.Context(), testPod("3", loadPlain, "node", false))
 	if tracker.ready[loadPlain] != 1 || tracker.present[loadPlain] != 2 {
-		t.Errorf("a pod that is Ready no more is still counted: %v", tracker.ready)
+		t.Errorf("a pod that is no longer Ready is still counted: %v", tracker.ready)
 	}
 }
 
@@ -190,12 +190,12 @@ func TestReplaceBlock(t *testing.T) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 	if _, err := replaceBlock([]byte("# A\n"), "new"); err == nil {
-		t.Error("a page without the marks was taken")
+		t.Error("a page without markers was accepted")
 	}
 }
 
-// TestDocsPage_HasTheMarks checks that the page has the markers that -write-docs needs.
-func TestDocsPage_HasTheMarks(t *testing.T) {
+// TestDocsPage_HasMarkers checks that the page has the markers that -write-docs needs.
+func TestDocsPage_HasMarkers(t *testing.T) {
 	page, err := os.ReadFile("../../" + docsPath)
 	if err != nil {
 		t.Fatal(err)
@@ -218,7 +218,7 @@ func TestRender_Golden(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("report (-want +got), -update writes it anew:\n%s", diff)
+		t.Errorf("report (-want +got), run with -update to regenerate:\n%s", diff)
 	}
 }
 

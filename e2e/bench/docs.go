@@ -38,7 +38,7 @@ func replaceBlock(page []byte, report string) ([]byte, error) {
 	before, rest, ok := strings.Cut(string(page), docsBegin)
 	_, after, ok2 := strings.Cut(rest, docsEnd)
 	if !ok || !ok2 {
-		return nil, fmt.Errorf("the marks %s and %s are not there", docsBegin, docsEnd)
+		return nil, fmt.Errorf("markers %s and %s not found", docsBegin, docsEnd)
 	}
 	return []byte(before + docsBegin + "\n```\n" + strings.TrimRight(report, "\n") + "\n```\n" + docsEnd + after), nil
 }

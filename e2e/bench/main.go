@@ -44,7 +44,7 @@ func main() {
 	case errors.Is(err, errUsage):
 		os.Exit(2)
 	case errors.Is(err, context.Canceled):
-		fmt.Fprintln(os.Stderr, "Stopped; nothing is left.")
+		fmt.Fprintln(os.Stderr, "Stopped and cleaned up.")
 		os.Exit(130)
 	default:
 		fmt.Fprintf(os.Stderr, "bench: %v\n", err)
@@ -82,7 +82,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if err := benchutil.Write(o.jsonPath, result); err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "All figures are in %s.\n", o.jsonPath)
+	fmt.Fprintf(progress, "Results are in %s.\n", o.jsonPath)
 	if !o.writeDocs {
 		return nil
 	}

@@ -44,18 +44,18 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	var quick bool
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.SetOutput(w)
-	f.StringVar(&pods, "n", "10,100,1000", "numbers of pods")
-	f.IntVar(&o.rounds, "rounds", 3, "how often each load is measured")
-	f.StringVar(&rtts, "rtt", "0,50ms,200ms", "round trips to the provider's API server, for the largest number of pods, in the first round")
-	f.IntVar(&o.singlePods, "single", 20, "pods made one after another, of either kind")
-	f.BoolVar(&o.audit, "audit", true, "count what spillwayd alone writes, in a separate pass that is not timed")
-	f.BoolVar(&o.waitForIdle, "calm", false, "wait until other programs are at rest, and repeat (twice at most) what they disturbed")
-	f.StringVar(&o.jsonPath, "json", "bin/bench.json", "file for all figures")
+	f.StringVar(&pods, "n", "10,100,1000", "comma-separated pod counts")
+	f.IntVar(&o.rounds, "rounds", 3, "number of measurements per load")
+	f.StringVar(&rtts, "rtt", "0,50ms,200ms", "round-trip times to the provider's API server, for the largest number of pods, in the first round")
+	f.IntVar(&o.singlePods, "single", 20, "number of pods of each kind to create sequentially")
+	f.BoolVar(&o.audit, "audit", true, "count spillwayd's API writes in a separate, untimed pass")
+	f.BoolVar(&o.waitForIdle, "calm", false, "wait until other programs are idle, and repeat disturbed measurements at most twice")
+	f.StringVar(&o.jsonPath, "json", "bin/bench.json", "output file for the results")
 	f.BoolVar(&quick, "quick", false, "one round of 10 and 100 pods, without delays")
-	f.BoolVar(&o.writeDocs, "write-docs", false, "put the table into "+docsPath)
-	f.StringVar(&o.kubeconfig, "kubeconfig", "", "measure clusters that exist already: their kubeconfig")
-	f.StringVar(&o.consumer, "consumer-context", "", "context of the consumer in it")
-	f.StringVar(&o.provider, "provider-context", "", "context of the provider in it")
+	f.BoolVar(&o.writeDocs, "write-docs", false, "write the table to "+docsPath)
+	f.StringVar(&o.kubeconfig, "kubeconfig", "", "kubeconfig of existing clusters to measure")
+	f.StringVar(&o.consumer, "consumer-context", "", "kubeconfig context of the consumer")
+	f.StringVar(&o.provider, "provider-context", "", "kubeconfig context of the provider")
 	f.StringVar(&o.node, "node", "", "name of the consumer's virtual node")
 	f.StringVar(&o.image, "image", "registry.k8s.io/pause:3.10", "image of the pods; simulated nodes do not pull it")
 	if err := f.Parse(args); err != nil {
@@ -83,25 +83,25 @@ func setFlagDefaults(f *flag.FlagSet, values map[string]string) {
 
 func (o *options) complete(pods, rtts string, rest []string) (err error) {
 	if len(rest) > 0 {
-		return fmt.Errorf("there is an argument too much: %q", rest[0])
+		return fmt.Errorf("unexpected argument %q", rest[0])
 	}
 	if o.pods, err = parseList(pods, strconv.Atoi); err != nil || o.pods[0] < 1 {
-		return fmt.Errorf("-n %s: give numbers of pods like 10,100,1000", pods)
+		return fmt.Errorf("-n %s: specify pod counts such as 10,100,1000", pods)
 	}
 	if o.rtts, err = parseList(rtts, time.ParseDuration); err != nil || o.rtts[0] < 0 {
-		return fmt.Errorf("-rtt %s: give times like 0,50ms,200ms", rtts)
+		return fmt.Errorf("-rtt %s: specify durations such as 0,50ms,200ms", rtts)
 	}
 	if o.rtts[0] != 0 {
 		o.rtts = slices.Insert(o.rtts, 0, 0) // the baseline for the other values
 	}
 	if o.rounds < 1 || o.singlePods < 0 {
-		return errors.New("-rounds is at least 1, -single at least 0")
+		return errors.New("-rounds must be at least 1 and -single at least 0")
 	}
 	if !o.isExternal() && o.provider == "" && o.node == "" && o.kubeconfig == "" {
 		return nil
 	}
 	if o.consumer == "" || o.provider == "" || o.node == "" {
-		return errors.New("to measure clusters that exist already, give -consumer-context, -provider-context and -node (and -kubeconfig)")
+		return errors.New("to measure existing clusters, specify -consumer-context, -provider-context and -node (and -kubeconfig)")
 	}
 	o.rtts = o.rtts[:1] // latency can be added only in a lab
 	return nil

@@ -94,7 +94,7 @@ func (m machine) busyWarning() string {
 	if m.LoadAtRun < 0.5 {
 		return ""
 	}
-	return fmt.Sprintf("The machine is not quiet (load %.1f in the last minute): the figures will be worse than they are.", m.LoadAtRun)
+	return fmt.Sprintf("The machine is busy (load %.1f in the last minute), which will skew the results.", m.LoadAtRun)
 }
 
 func (m machine) String() string {

@@ -9,7 +9,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
 )
 
-func TestSpreadOf(t *testing.T) {
+func TestSummarize(t *testing.T) {
 	for name, row := range map[string]struct {
 		values []float64
 		want   summary
@@ -29,7 +29,7 @@ func TestSpreadOf(t *testing.T) {
 	}
 }
 
-func TestMedian_LeavesItsArgumentAlone(t *testing.T) {
+func TestMedian_DoesNotModifyInput(t *testing.T) {
 	values := []float64{3, 1, 2}
 	benchutil.Median(values)
 	if values[0] != 3 {
@@ -46,7 +46,7 @@ func TestRatio(t *testing.T) {
 		"no round in common":              {map[int]float64{1: 2}, map[int]float64{2: 1}, math.NaN()},
 		"one round":                       {map[int]float64{1: 3}, map[int]float64{1: 2}, 1.5},
 		"a disturbed round disturbs both": {map[int]float64{1: 2, 2: 20, 3: 2.2}, map[int]float64{1: 1, 2: 10, 3: 1}, 2},
-		"a zero is no measurement":        {map[int]float64{1: 2, 2: 2}, map[int]float64{1: 0, 2: 1}, 2},
+		"zero is not a measurement":       {map[int]float64{1: 2, 2: 2}, map[int]float64{1: 0, 2: 1}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := medianRatio(row.numerators, row.denominators)
@@ -57,16 +57,16 @@ func TestRatio(t *testing.T) {
 	}
 }
 
-func TestVerdict_JudgesWhatIsPrinted(t *testing.T) {
+func TestVerdict_UsesRoundedValue(t *testing.T) {
 	for name, row := range map[string]struct {
 		value, limit float64
 		want         string
 	}{
-		"below":                   {1.1, 1.25, "met"},
-		"exactly":                 {1.25, 1.25, "met"},
-		"above":                   {1.26, 1.25, "missed"},
-		"above, but not in print": {1.002, 1, "met"},
-		"more than nothing":       {0.01, 0, "missed"},
+		"below":                      {1.1, 1.25, "met"},
+		"exactly":                    {1.25, 1.25, "met"},
+		"above":                      {1.26, 1.25, "missed"},
+		"above only before rounding": {1.002, 1, "met"},
+		"above zero":                 {0.01, 0, "missed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := (verdict{value: row.value, limit: row.limit}).status(); got != row.want {

@@ -67,11 +67,11 @@ type cluster struct {
 func (d *demo) prepare(ctx context.Context) ([]stage, error) {
 	out, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
 	if err != nil || strings.TrimSpace(string(out)) == os.DevNull {
-		return nil, errors.New("this is no checkout of Spillway: run make demo in one")
+		return nil, errors.New("not a Spillway checkout: run make demo in one")
 	}
 	d.root = filepath.Dir(strings.TrimSpace(string(out)))
 	if _, err := lab.ReadState(keptLabName); d.keep && err == nil && lab.Alive(keptLabName) {
-		return nil, errors.New("the clusters of an earlier make demo KEEP=1 still run: take them away with make lab-down, then try again")
+		return nil, errors.New("the clusters of an earlier make demo KEEP=1 are still running: remove them with make lab-down, then try again")
 	}
 	host := d.inspectHost(ctx)
 	stages, why := host.stages()
@@ -152,7 +152,7 @@ func openCluster(kubeconfig, name string) (*cluster, error) {
 	config.WarningHandler = rest.NoWarnings{}
 	kube, err := kubernetes.NewForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make a client for %s: %w", name, err)
+		return nil, fmt.Errorf("create client for %s: %w", name, err)
 	}
 	return &cluster{name: name, config: config, kube: kube}, nil
 }
@@ -165,9 +165,9 @@ func (d *demo) tearDown(ctx context.Context) error {
 	if _, err := lab.ReadState(d.name); errors.Is(err, lab.ErrNotFound) {
 		return nil
 	}
-	d.out.line("\nTaking the clusters away …")
+	d.out.line("\nRemoving the clusters …")
 	if err := lab.DownNamed(ctx, d.name, true); err != nil {
-		err = fmt.Errorf("the clusters could not be taken away: %w (make lab-down tries again)", err)
+		err = fmt.Errorf("remove the clusters: %w (make lab-down tries again)", err)
 		d.out.failed(err)
 		return err
 	}
@@ -202,7 +202,7 @@ func (d *demo) runCommandWithInput(ctx context.Context, input string, argv ...st
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+d.kubeconfig)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), out, out
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%s did not succeed: %w", strings.Join(argv[:2], " "), err)
+		return fmt.Errorf("%s failed: %w", strings.Join(argv[:2], " "), err)
 	}
 	return nil
 }
@@ -226,8 +226,8 @@ The clusters stay, un-peered, with the Deployment shop/web at home. In a shell:
   %[3]s --context home -n shop get pods -o wide
   %[3]s --context cloud get pods -A -l spillway.dev/origin -o wide      # the twins
   spillway status --context home
-  lab slow cloud --rtt 200ms; lab cut cloud; lab restore cloud        # the way to the cloud's API server
+  lab slow cloud --rtt 200ms; lab cut cloud; lab restore cloud        # the link to the cloud's API server
   spillway unpeer cloud --context home
 
-The contexts are home and cloud. Take everything away with: make lab-down`, d.kubeconfig, filepath.Join(d.root, "bin"), kubectlCommand)
+The contexts are home and cloud. Remove everything with: make lab-down`, d.kubeconfig, filepath.Join(d.root, "bin"), kubectlCommand)
 }

@@ -36,20 +36,20 @@ func twin(mutators ...func(*corev1.Pod)) *corev1.Pod {
 	return &t
 }
 
-func TestJudge(t *testing.T) {
+func TestCheckPods(t *testing.T) {
 	for name, row := range map[string]struct {
 		all   []podPair
 		twins int
 		want  string // substring of the error; empty if none is expected
 	}{
-		"one here, one away":       {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 1, ""},
-		"one is missing":           {[]podPair{{pod("a", "home-node-1"), nil}}, 0, "there are 1"},
-		"one is on no node":        {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", ""), nil}}, 0, "on no node"},
-		"no twin":                  {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), nil}}, 0, "no twin"},
-		"not Ready at home":        {[]podPair{{pod("a", "home-node-1", unready), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
-		"ending at home":           {[]podPair{{pod("a", "home-node-1", terminating), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
-		"twin not Ready":           {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin(unready)}}, 1, "the twin of pod b"},
-		"a twin that nobody needs": {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 2, "1 pods have 2 twins"},
+		"one at home, one offloaded": {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 1, ""},
+		"one is missing":             {[]podPair{{pod("a", "home-node-1"), nil}}, 0, "there are 1"},
+		"one is on no node":          {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", ""), nil}}, 0, "on no node"},
+		"no twin":                    {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), nil}}, 0, "no twin"},
+		"not Ready at home":          {[]podPair{{pod("a", "home-node-1", unready), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
+		"terminating at home":        {[]podPair{{pod("a", "home-node-1", terminating), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
+		"twin not Ready":             {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin(unready)}}, 1, "the twin of pod b"},
+		"orphaned twin":              {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 2, "1 pods have 2 twins"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := checkPods(row.all, row.twins, 2)
@@ -60,7 +60,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestTwinOf_GoesByUIDNotByName(t *testing.T) {
+func TestTwinOf_MatchesByUID(t *testing.T) {
 	p := pod("a", virtualNode)
 	origin := func(uid string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Annotations = map[string]string{v1alpha1.AnnotationOriginUID: uid} }
@@ -70,11 +70,11 @@ func TestTwinOf_GoesByUIDNotByName(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	if got := twinOf(&p, twins[:1]); got != nil {
-		t.Errorf("took the twin of another pod: %v", got)
+		t.Errorf("matched the twin of another pod: %v", got)
 	}
 }
 
-func TestDifference(t *testing.T) {
+func TestDiffInventories(t *testing.T) {
 	before, now := inventory{objects: map[string]string{}}, inventory{objects: map[string]string{}}
 	item := func(ns, name, uid string) metav1.PartialObjectMetadata {
 		return metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: name, UID: types.UID(uid)}}
@@ -93,7 +93,7 @@ func TestDifference(t *testing.T) {
 
 // The baseline inventory must wait for all objects that spillwayd creates at startup, or they would be mistaken for
 // leftovers of the peering.
-func TestBegun(t *testing.T) {
+func TestHasStartupObjects(t *testing.T) {
 	own := []string{
 		"leases spillway-system/spillwayd", "secrets spillway-system/spillway-webhook", "certificatesigningrequests csr-x7z",
 		"endpointslices spillway-system/spillway-usage-kpwb2",
@@ -104,7 +104,7 @@ func TestBegun(t *testing.T) {
 			now.objects[name] = "uid"
 		}
 		if real, simulated := hasStartupObjects(now, true), hasStartupObjects(now, false); real != (n == 4) || simulated != (n >= 3) {
-			t.Errorf("%d of them there: begun %t with real nodes, %t with simulated ones", n, real, simulated)
+			t.Errorf("%d objects exist: started %t with real nodes, %t with simulated ones", n, real, simulated)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestRequests(t *testing.T) {
 	second := load.Second{OK: 200, Failed: 1, Nodes: map[string]int{"home-real-1": 150, "spillway-cloud": 30, "cloud-real-2": 20}}
 	r := &requestStats{}
 	if line := r.add(second); line != "" {
-		t.Errorf("told before anything moves: %q", line)
+		t.Errorf("reported before the migration: %q", line)
 	}
 	r.setReporting(true)
 	reported := []string{}
@@ -128,11 +128,11 @@ func TestRequests(t *testing.T) {
 	var none *requestStats
 	none.setReporting(true) // nil on simulated nodes
 	if got := rateLine([]load.Second{{}}); !strings.Contains(got, "0 requests/s") {
-		t.Errorf("a second without answers: %q", got)
+		t.Errorf("a second without responses: %q", got)
 	}
 }
 
-func TestLines_HandsOnWholeLines(t *testing.T) {
+func TestLineWriter_EmitsCompleteLines(t *testing.T) {
 	var got []string
 	l := &lineWriter{onLine: func(line string) { got = append(got, line) }}
 	for _, part := range []string{"one\ntw", "o\n", "\nthree"} {
@@ -147,7 +147,7 @@ func TestLines_HandsOnWholeLines(t *testing.T) {
 	}
 }
 
-func TestShow_PlainUnlessOnATerminal(t *testing.T) {
+func TestPrinter_ColorOnlyOnTerminal(t *testing.T) {
 	var b strings.Builder
 	s := &printer{w: &b, start: time.Now()}
 	s.heading("Do it", "Because.\nReally.")
@@ -157,7 +157,7 @@ func TestShow_PlainUnlessOnATerminal(t *testing.T) {
 	}
 	s.color = true
 	if got := s.green("x"); got == "x" {
-		t.Error("no colour on a terminal")
+		t.Error("no color on a terminal")
 	}
 }
 
@@ -178,7 +178,7 @@ func TestSeconds(t *testing.T) {
 }
 
 // An inventory with terminating objects must be flagged, because it cannot serve as the baseline.
-func TestInventory_Ending(t *testing.T) {
+func TestInventory_HasTerminating(t *testing.T) {
 	inv := inventory{objects: map[string]string{}}
 	inv.add("pods", []metav1.PartialObjectMetadata{{ObjectMeta: metav1.ObjectMeta{Name: "new"}}})
 	if inv.hasTerminating {

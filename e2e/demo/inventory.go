@@ -31,16 +31,16 @@ func (c *cluster) takeInventory(ctx context.Context) (inventory, error) {
 	out := inventory{objects: map[string]string{}}
 	client, err := metadata.NewForConfig(c.config)
 	if err != nil {
-		return out, fmt.Errorf("make a client for %s: %w", c.name, err)
+		return out, fmt.Errorf("create client for %s: %w", c.name, err)
 	}
 	all, err := discovery.ServerPreferredResources(c.kube.Discovery())
 	if err != nil {
-		return out, fmt.Errorf("ask %s which kinds it knows: %w", c.name, err)
+		return out, fmt.Errorf("discover API resources of %s: %w", c.name, err)
 	}
 	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list"}}, all) {
 		group, err := schema.ParseGroupVersion(list.GroupVersion)
 		if err != nil {
-			return out, fmt.Errorf("ask %s which kinds it knows: %w", c.name, err)
+			return out, fmt.Errorf("discover API resources of %s: %w", c.name, err)
 		}
 		for _, resource := range list.APIResources {
 			if resource.Name == "events" || resource.Name == "componentstatuses" {

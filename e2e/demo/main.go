@@ -41,7 +41,7 @@ func run(ctx context.Context, args []string) int {
 	klog.LogToStderr(false)
 	klog.SetOutput(io.Discard) // client-go logs connection errors during teardown
 	f := flag.NewFlagSet("demo", flag.ContinueOnError)
-	simulated := f.Bool("simulated", false, "simulated nodes, even where real ones would work")
+	simulated := f.Bool("simulated", false, "use simulated nodes even if real ones are available")
 	if err := f.Parse(args); err != nil || f.NArg() > 0 {
 		return exitUsage
 	}

@@ -118,7 +118,7 @@ func (d *demo) expectNoFailedRequests(ctx context.Context, stats *requestStats, 
 	now := time.Now()
 	err := d.poll(ctx, func(context.Context) (bool, error) { return stats.tally.Last().After(now.Add(2 * time.Second)), nil })
 	if err != nil {
-		return fmt.Errorf("the requests are not counted any more: %w", err)
+		return fmt.Errorf("the load generator stopped reporting: %w", err)
 	}
 	sum := stats.tally.Since(start)
 	if sum.Failed > 0 || sum.OK == 0 {
@@ -217,7 +217,7 @@ func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(),
 		return err == nil && isReady(pod), err
 	})
 	if err != nil {
-		return nil, nil, fmt.Errorf("pod %s does not run: %w", client, err)
+		return nil, nil, fmt.Errorf("pod %s is not running: %w", client, err)
 	}
 	lines, err := kube.CoreV1().Pods(namespace).GetLogs(client, &corev1.PodLogOptions{Follow: true}).Stream(ctx)
 	if err != nil {
@@ -235,7 +235,7 @@ func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(),
 	err = d.poll(ctx, func(context.Context) (bool, error) { return stats.tally.Since(time.Time{}).OK > 0, nil })
 	if err != nil {
 		stop()
-		return nil, nil, errors.Join(fmt.Errorf("no request is answered: %s", stats.tally.Since(time.Time{})), err)
+		return nil, nil, errors.Join(fmt.Errorf("no request succeeded: %s", stats.tally.Since(time.Time{})), err)
 	}
 	return stats, stop, nil
 }

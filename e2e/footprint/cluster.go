@@ -16,7 +16,7 @@ import (
 // pageSize is the limit of each list request.
 const pageSize = 500
 
-// OfCluster snapshots every object of every listable resource, keyed by "resource[.group] [namespace/]name". It skips
+// SnapshotCluster snapshots every object of every listable resource, keyed by "resource[.group] [namespace/]name". It skips
 // Events and metrics, and requires admin permissions.
 func OfCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 	config = rest.CopyConfig(config)
@@ -24,21 +24,21 @@ func OfCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 	config.QPS, config.Burst = 200, 200       // one list per resource
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make a client for %s: %w", config.Host, err)
+		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)
 	}
 	discoveryClient, err := discovery.NewDiscoveryClientForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make a client for %s: %w", config.Host, err)
+		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)
 	}
 	all, err := discoveryClient.ServerPreferredResources()
 	if err != nil {
-		return nil, fmt.Errorf("ask %s which kinds it knows: %w", config.Host, err)
+		return nil, fmt.Errorf("discover API resources of %s: %w", config.Host, err)
 	}
 	out := Footprint{}
 	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list"}}, all) {
 		group, err := schema.ParseGroupVersion(list.GroupVersion)
 		if err != nil {
-			return nil, fmt.Errorf("read which kinds %s knows: %w", config.Host, err)
+			return nil, fmt.Errorf("parse API resources of %s: %w", config.Host, err)
 		}
 		for _, r := range list.APIResources {
 			if isVolatileResource(group.Group, r.Name) {

@@ -5,9 +5,9 @@
 // resource versions). Everything else counts, including an object recreated under the same name. Secret data is
 // compared by hash and never shown.
 //
-//	before, err := footprint.OfCluster(ctx, config)
+//	before, err := footprint.SnapshotCluster(ctx, config)
 //	…
-//	now, err := footprint.OfCluster(ctx, config)
+//	now, err := footprint.SnapshotCluster(ctx, config)
 //	for _, diff := range footprint.Diff(before, now) { … }   // "+ secrets spillway-system/spillway-tunnel"
 //
 //suite:needs cores=0.15 memory=1GiB takes=70s

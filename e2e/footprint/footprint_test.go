@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-func TestDiff_TellsWhatCameWentAndChanged(t *testing.T) {
+func TestDiff_ReportsAddedRemovedAndChanged(t *testing.T) {
 	before := Footprint{"link eth0": {"mtu 1500", "up"}, "link spillway0": {"mtu 1420"}, "route -4 default": nil}
 	now := Footprint{"link eth0": {"up", "mtu 1400"}, "route -4 default": nil, "file /etc/x": {"f 644"}}
 	want := []string{"- link spillway0", "+ file /etc/x", "~ link eth0: was mtu 1500", "~ link eth0: now mtu 1400"}
@@ -19,7 +19,7 @@ func TestDiff_TellsWhatCameWentAndChanged(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 	if got := Diff(before, before); got != nil {
-		t.Errorf("of the same: %q", got)
+		t.Errorf("diff of equal footprints: %q", got)
 	}
 }
 
@@ -34,7 +34,7 @@ status:
   images: [{names: [i]}]
 `
 
-func TestObjects_WhatChangesByItselfIsLeftOut(t *testing.T) {
+func TestObjects_OmitsVolatileFields(t *testing.T) {
 	f := Footprint{}
 	f.addObject("nodes", parse(t, nodeYAML))
 	want := Footprint{"nodes a": {
@@ -46,18 +46,18 @@ func TestObjects_WhatChangesByItselfIsLeftOut(t *testing.T) {
 	}
 }
 
-func TestObjects_WhatCounts(t *testing.T) {
+func TestObjects_DetectsChanges(t *testing.T) {
 	for name, row := range map[string]struct {
 		kind, before, now string
 		want              []string
 	}{
-		"another of the same name": {"configmaps", "metadata: {name: a, uid: u}", "metadata: {name: a, uid: v}",
+		"recreated with the same name": {"configmaps", "metadata: {name: a, uid: u}", "metadata: {name: a, uid: v}",
 			[]string{`~ configmaps a: was metadata.uid = "u"`, `~ configmaps a: now metadata.uid = "v"`}},
 		"a label": {"nodes", "metadata: {name: a}", "metadata: {name: a, labels: {spillway.dev/gateway: ''}}",
 			[]string{`~ nodes a: now metadata.labels.spillway.dev/gateway = ""`}},
 		"a Lease is renewed": {"leases.coordination.k8s.io", "metadata: {name: a}\nspec: {holderIdentity: x, renewTime: t}",
 			"metadata: {name: a}\nspec: {holderIdentity: y, renewTime: u}", nil},
-		"an endpoint is noted": {"endpointslices.discovery.k8s.io", "metadata: {name: a, annotations: {endpoints.kubernetes.io/last-change-trigger-time: t}}",
+		"endpoints trigger time changes": {"endpointslices.discovery.k8s.io", "metadata: {name: a, annotations: {endpoints.kubernetes.io/last-change-trigger-time: t}}",
 			"metadata: {name: a, annotations: {endpoints.kubernetes.io/last-change-trigger-time: u}}", nil},
 		"it is being deleted": {"namespaces", "metadata: {name: a}", "metadata: {name: a, deletionTimestamp: t}",
 			[]string{`~ namespaces a: now metadata.deletionTimestamp = "t"`}},

@@ -58,12 +58,12 @@ func TestLab(t *testing.T) {
 		return cluster, node
 	}
 	cluster, node := snapshot()
-	t.Logf("%d objects; %d things on the node", len(cluster), len(node))
+	t.Logf("%d objects; %d items on the node", len(cluster), len(node))
 	grace := int64(0)
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "guest"}, Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace,
 		Containers: []corev1.Container{{Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"serve"}}}}}
 	pods := kube.CoreV1().Pods("default")
-	framework.Eventually(t, 3*time.Minute, "the ServiceAccount is there", func(ctx context.Context) error {
+	framework.Eventually(t, 3*time.Minute, "the ServiceAccount exists", func(ctx context.Context) error {
 		_, err := pods.Create(ctx, pod, metav1.CreateOptions{})
 		return err
 	})
@@ -82,7 +82,7 @@ func TestLab(t *testing.T) {
 	if err := pods.Delete(t.Context(), "guest", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, 3*time.Minute, "all is as before", func(context.Context) error {
+	framework.Eventually(t, 3*time.Minute, "the footprint is restored", func(context.Context) error {
 		nowCluster, nowNode := snapshot()
 		if d := append(footprint.Diff(cluster, nowCluster), footprint.Diff(node, nowNode)...); len(d) > 0 {
 			return errors.New(strings.Join(d, "\n"))

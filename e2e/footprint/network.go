@@ -122,7 +122,7 @@ func (f Footprint) addRuleset(text string) error {
 		}
 	}
 	if table != "" {
-		return fmt.Errorf("%s does not end", table)
+		return fmt.Errorf("%s is not terminated", table)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func OfNode(ctx context.Context, command Command) (Footprint, error) {
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("look at a node: %w: %s", err, stderr.String())
+		return nil, fmt.Errorf("inspect node: %w: %s", err, stderr.String())
 	}
 	return parseNode(string(out))
 }
@@ -73,7 +73,7 @@ func parseNode(text string) (Footprint, error) {
 		}
 		read := lineParsers[name]
 		if read == nil {
-			return nil, fmt.Errorf("read a node: what is %q?", name)
+			return nil, fmt.Errorf("parse node state: unknown section %q", name)
 		}
 		for line := range strings.Lines(body) {
 			if line = strings.TrimSpace(line); line != "" {

@@ -71,7 +71,7 @@ l 777 /etc/y z
 sh -c whatever 
 `
 
-func TestNode_IsReadFromWhatItsProgramsPrint(t *testing.T) {
+func TestParseNode(t *testing.T) {
 	got, err := parseNode(sampleOutput)
 	if err != nil {
 		t.Fatal(err)
@@ -107,12 +107,12 @@ func TestNode_IsReadFromWhatItsProgramsPrint(t *testing.T) {
 	}
 }
 
-func TestNode_WhatItCannotReadItSays(t *testing.T) {
+func TestParseNode_RejectsInvalidOutput(t *testing.T) {
 	for name, text := range map[string]string{
-		"a cut ruleset":     "### nftables\ntable ip nat {\n",
-		"no list of links":  "### links\nDevice does not exist\n",
-		"another section":   "### phase of the moon\nfull\n",
-		"half an addresses": "### addresses\n[{\n",
+		"truncated ruleset":   "### nftables\ntable ip nat {\n",
+		"no list of links":    "### links\nDevice does not exist\n",
+		"another section":     "### phase of the moon\nfull\n",
+		"truncated addresses": "### addresses\n[{\n",
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, err := parseNode(text); err == nil {

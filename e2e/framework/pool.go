@@ -15,20 +15,20 @@ import (
 
 // Pool provides fixtures to disruptive tests so that they can run in parallel. A test has exclusive use of its fixture
 // and must leave it as it found it. Pool is safe for concurrent use.
-type Pool[World any] struct {
+type Pool[T any] struct {
 	// Size is the maximum number of fixtures, and thus of parallel tests.
 	Size int
 	// Start creates a fixture and Down tears it down.
-	Start func(context.Context) (World, error)
-	Down  func(context.Context, World) error
+	Start func(context.Context) (T, error)
+	Down  func(context.Context, T) error
 
 	mu   sync.Mutex
-	free []World // guarded by mu
+	free []T // guarded by mu
 }
 
 // Take reserves a fixture for a test or benchmark until its cleanups have run. If the test fails, the fixture is torn
-// down because its state is unknown. Take marks the test as parallel, see Main.
-func (p *Pool[World]) Take(t testing.TB) World {
+// down because its state is unknown. Acquire marks the test as parallel, see Main.
+func (p *Pool[T]) Take(t testing.TB) T {
 	t.Helper()
 	if test, ok := t.(*testing.T); ok {
 		test.Parallel()
@@ -51,7 +51,7 @@ func (p *Pool[World]) Take(t testing.TB) World {
 	return w
 }
 
-func (p *Pool[World]) take(ctx context.Context) (World, error) {
+func (p *Pool[T]) take(ctx context.Context) (T, error) {
 	p.mu.Lock()
 	if n := len(p.free); n > 0 {
 		defer p.mu.Unlock()
@@ -64,7 +64,7 @@ func (p *Pool[World]) take(ctx context.Context) (World, error) {
 }
 
 // Main runs the tests, Size at a time unless -parallel is set, and then tears down all fixtures.
-func (p *Pool[World]) Main(m *testing.M) int {
+func (p *Pool[T]) Main(m *testing.M) int {
 	if err := flag.Set("test.parallel", strconv.Itoa(p.Size)); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// QueueMetric is the name of the external metric that a Queue serves.
+	// QueueMetric is the name of the external metric that a QueueMetricServer serves.
 	QueueMetric = "queue"
 
 	queueService    = "queue"

@@ -23,26 +23,26 @@ const (
 	pollCostFactor = 3
 	// maxPollCostDelay caps that delay: a slow poll has mostly waited for a response, not used CPU.
 	maxPollCostDelay = time.Second
-	// maxPollInterval caps the backoff of Until, and maxAlwaysInterval that of Always.
-	maxPollInterval, maxAlwaysInterval = 500 * time.Millisecond, 200 * time.Millisecond
+	// maxPollInterval caps the backoff of PollUntil, and maxConsistentlyInterval that of Consistently.
+	maxPollInterval, maxConsistentlyInterval = 500 * time.Millisecond, 200 * time.Millisecond
 )
 
 // backoffDivisor returns the divisor that turns the time waited so far into the poll interval, which limits the load on
 // API servers. The long form polls more often because measurements are taken from it.
 func backoffDivisor() time.Duration { return Times[time.Duration](8, 40) }
 
-// Until polls condition until it returns nil. On timeout, it returns the last error from before the context expired.
+// PollUntil polls condition until it returns nil. On timeout, it returns the last error from before the context expired.
 func Until(ctx context.Context, timeout time.Duration, condition func(context.Context) error) error {
 	return until(ctx, timeout, maxPollInterval, condition)
 }
 
-// until implements Until. The poll interval grows with the time waited, up to maxInterval, or with the duration of a
+// until implements PollUntil. The poll interval grows with the time waited, up to maxInterval, or with the duration of a
 // poll.
 func until(ctx context.Context, timeout, maxInterval time.Duration, condition func(context.Context) error) error {
 	started := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	last := errors.New("there was no time to look")
+	last := errors.New("timed out before the first poll")
 	for {
 		start := time.Now()
 		err := condition(ctx)
@@ -72,7 +72,7 @@ func Eventually(t testing.TB, timeout time.Duration, description string, conditi
 		t.Fatalf("%s: %v", description, err)
 	}
 	if elapsed > timeout/2 {
-		t.Logf("near its limit: %s, after %s of %s", description, elapsed.Round(time.Millisecond), timeout)
+		t.Logf("close to its timeout: %s, after %s of %s", description, elapsed.Round(time.Millisecond), timeout)
 	}
 	return elapsed
 }
@@ -82,7 +82,7 @@ func Always(t testing.TB, duration time.Duration, description string, condition 
 	t.Helper()
 	var violation error
 	_, _ = recordWait(t, func() error {
-		return until(context.WithoutCancel(t.Context()), duration, Times(maxAlwaysInterval, minPollInterval), func(ctx context.Context) error {
+		return until(context.WithoutCancel(t.Context()), duration, Times(maxConsistentlyInterval, minPollInterval), func(ctx context.Context) error {
 			if violation = condition(ctx); violation != nil && ctx.Err() == nil {
 				return nil
 			}

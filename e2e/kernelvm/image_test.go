@@ -31,7 +31,7 @@ func fetchKernel(t *testing.T) kernel {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
-		t.Fatalf("no cache folder: %v", err)
+		t.Fatalf("no cache directory: %v", err)
 	}
 	dir := filepath.Join(cache, "spillway-lab", "kernelvm")
 	if k, ok := findKernel(dir); ok {

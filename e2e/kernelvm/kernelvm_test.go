@@ -58,7 +58,7 @@ func TestKernelWireGuard(t *testing.T) {
 		results++
 	}
 	if results < 2 || !strings.Contains(console, "vm-end") {
-		t.Error("the guest did not come to its end")
+		t.Error("the guest did not finish")
 	}
 	if t.Failed() {
 		t.Logf("console:\n%s", console)
@@ -88,7 +88,7 @@ func boot(t *testing.T, qemu, kernel, initrd string) string {
 		text.WriteString(lines.Text() + "\n")
 	}
 	if err := vm.Wait(); err != nil {
-		t.Errorf("the machine ended after %v: %v", time.Since(start), err)
+		t.Errorf("the VM exited after %v: %v", time.Since(start), err)
 	}
 	t.Logf("the machine ran for %v", time.Since(start).Round(time.Second))
 	return text.String()

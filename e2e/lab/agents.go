@@ -41,7 +41,7 @@ func (c *Cluster) startAgents(ctx context.Context, binary string) error {
 	for _, node := range c.lab.real.names(c.index) {
 		label := fmt.Appendf(nil, `{"metadata":{"labels":{%q:""}}}`, gatewayLabel)
 		if _, err := c.client().CoreV1().Nodes().Patch(ctx, node, types.MergePatchType, label, metav1.PatchOptions{}); err != nil {
-			return fmt.Errorf("make node %s a gateway: %w", node, err)
+			return fmt.Errorf("label node %s as a gateway: %w", node, err)
 		}
 		if err := c.InstallAgent(ctx, node, binary); err != nil {
 			return err
@@ -49,7 +49,7 @@ func (c *Cluster) startAgents(ctx context.Context, binary string) error {
 		if err := c.StartAgent(ctx, node); err != nil {
 			return err
 		}
-		c.lab.progress("cluster %s: the agent of node %s runs", c.Name(), node)
+		c.lab.progress("cluster %s: the agent of node %s is running", c.Name(), node)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (c *Cluster) InstallAgent(ctx context.Context, node, binary string) error {
 	dir := c.lab.RealNodes().Dir(node)
 	program, err := os.ReadFile(binary)
 	if err != nil {
-		return fmt.Errorf("read the program of agents: %w", err)
+		return fmt.Errorf("read agent binary: %w", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, agentProgram), program, 0o755); err != nil {
 		return fmt.Errorf("install the agent of node %s: %w", node, err)
@@ -112,7 +112,7 @@ func (l *Lab) waitForAgentBinary(ctx context.Context, node string) error {
 		return last == nil, nil
 	})
 	if err != nil {
-		return fmt.Errorf("node %s does not show its program: %w", node, errors.Join(err, last))
+		return fmt.Errorf("wait for the agent binary on node %s: %w", node, errors.Join(err, last))
 	}
 	return nil
 }

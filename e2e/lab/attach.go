@@ -28,7 +28,7 @@ func Attach(name string) (*Lab, error) {
 		return nil, err
 	}
 	if !state.Ready || !Alive(name) {
-		return nil, fmt.Errorf("use lab %s: it is starting or ending, or its owner is dead; see `lab status`", name)
+		return nil, fmt.Errorf("use lab %s: it is starting or stopping, or its owner has exited; see `lab status`", name)
 	}
 	l := &Lab{opts: Options{Name: name, Serve: true}, dir: Dir(name), startedAt: time.Now(), out: io.Discard, state: state, attached: true}
 	for i := range state.Clusters {
@@ -91,7 +91,7 @@ func readAuthority(certFile, keyFile string) (*authority, error) {
 	cert, _ := pem.Decode(a.certPEM)
 	key, _ := pem.Decode(a.keyPEM)
 	if cert == nil || key == nil {
-		return nil, fmt.Errorf("%s or %s is no PEM", certFile, keyFile)
+		return nil, fmt.Errorf("%s or %s is not valid PEM", certFile, keyFile)
 	}
 	if a.cert, err = x509.ParseCertificate(cert.Bytes); err != nil {
 		return nil, fmt.Errorf("read %s: %w", certFile, err)

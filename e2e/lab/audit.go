@@ -52,7 +52,7 @@ func (a *auditCounter) read(ctx context.Context, c *Cluster) ([]RequestCount, er
 	config.UserAgent = marker
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make a client for %s: %w", c.Name(), err)
+		return nil, fmt.Errorf("create client for %s: %w", c.Name(), err)
 	}
 	if err := client.Discovery().RESTClient().Get().AbsPath("/version").Do(ctx).Error(); err != nil {
 		return nil, fmt.Errorf("mark the audit log of %s: %w", c.Name(), err)
@@ -82,7 +82,7 @@ func (a *auditCounter) readToMarkerLocked(path, marker string) (bool, error) {
 	for {
 		line, err := lines.ReadBytes('\n')
 		if errors.Is(err, io.EOF) {
-			return false, errors.New("the mark is not there yet")
+			return false, errors.New("the marker has not been logged yet")
 		}
 		if err != nil {
 			return false, err

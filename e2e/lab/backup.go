@@ -62,7 +62,7 @@ func (c *Cluster) replaceDir(from, to string) error {
 		return err
 	}
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
-		return fmt.Errorf("copy what cluster %s has stored: %w", c.Name(), err)
+		return fmt.Errorf("copy etcd data of cluster %s: %w", c.Name(), err)
 	}
 	return nil
 }

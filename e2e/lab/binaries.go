@@ -54,7 +54,7 @@ func Binaries(ctx context.Context, progress io.Writer, names ...string) (map[str
 		return nil, err
 	}
 	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return paths[name] != "" })
-	reason := "no release has these with a checksum, so they are built: " + strings.Join(others, ", ")
+	reason := "building these because no release publishes them with a checksum: " + strings.Join(others, ", ")
 	built, err := build(ctx, &headerWriter{progress, reason}, others)
 	maps.Copy(paths, built)
 	return paths, err

@@ -40,12 +40,12 @@ func openCache(ctx context.Context, m module, progress io.Writer) (*cache, error
 	}
 	version, err := exec.CommandContext(ctx, "go", "env", "GOVERSION").Output()
 	if err != nil {
-		return nil, fmt.Errorf("ask Go for its version (the lab builds Kubernetes from source, so it needs Go in the PATH): %w", err)
+		return nil, fmt.Errorf("get Go version (the lab builds Kubernetes from source, so it needs Go in the PATH): %w", err)
 	}
 	key := cacheKey(m.files, m.groups, strings.TrimSpace(string(version))+" "+runtime.GOOS+"/"+runtime.GOARCH)
 	c := &cache{module: m, dir: filepath.Join(base, key), progress: progress}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make the cache folder: %w", err)
+		return nil, fmt.Errorf("create cache directory: %w", err)
 	}
 	return c, nil
 }
@@ -57,7 +57,7 @@ func cacheBase() (string, error) {
 	}
 	user, err := os.UserCacheDir()
 	if err != nil {
-		return "", fmt.Errorf("find the cache folder (set %s): %w", cacheEnv, err)
+		return "", fmt.Errorf("find cache directory (set %s): %w", cacheEnv, err)
 	}
 	return filepath.Join(user, "spillway-lab"), nil
 }
@@ -121,7 +121,7 @@ func (c *cache) lock(ctx context.Context) (*os.File, error) {
 		lock, err = tryLock(filepath.Join(c.dir, "lock"))
 		if errors.Is(err, errLocked) && !logged {
 			logged = true
-			fmt.Fprintln(c.progress, "another process makes the programs: waiting for it")
+			fmt.Fprintln(c.progress, "waiting for another process that is building the binaries")
 		}
 		return err == nil, err
 	})

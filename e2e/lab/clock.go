@@ -57,7 +57,7 @@ func BuildWithClock(ctx context.Context) (program string, err error) {
 	cmd := exec.CommandContext(ctx, "go", "build", gobuild.QuickLink, "-overlay", list, "-o", program, "./cmd/"+Spillwayd)
 	cmd.Dir, cmd.Env = root, gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build spillwayd with another clock: %w\n%s", err, out)
+		return "", fmt.Errorf("build spillwayd with a clock offset: %w\n%s", err, out)
 	}
 	return program, nil
 }

@@ -88,7 +88,7 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 		podCIDR: opts.PodCIDR, serviceCIDR: opts.ServiceCIDR, advertise: address, egress: l.opts.InCluster,
 	}}
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return c, fmt.Errorf("make the folder of cluster %s: %w", opts.Name, err)
+		return c, fmt.Errorf("create directory of cluster %s: %w", opts.Name, err)
 	}
 	address = cmp.Or(address, "127.0.0.1")
 	var err error

@@ -194,7 +194,7 @@ func callControl(ctx context.Context, name string, path []string, request, resul
 	}
 	response, err := client.Do(r)
 	if err != nil {
-		return fmt.Errorf("the owner of lab %s does not answer (%w): is it a test's lab, or has it died? See `lab status`", name, err)
+		return fmt.Errorf("the owner of lab %s does not respond (%w): is it a test's lab, or has it died? See `lab status`", name, err)
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)

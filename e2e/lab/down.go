@@ -36,7 +36,7 @@ func (l *Lab) Down(ctx context.Context) error {
 		c.close()
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("take lab %s down: %w", l.Name(), err)
+		return fmt.Errorf("tear down lab %s: %w", l.Name(), err)
 	}
 	l.mu.Lock()
 	l.down = true
@@ -64,7 +64,7 @@ func sweep(ctx context.Context, name string) error {
 		return nil // still owned, or already removed
 	}
 	if err != nil {
-		return fmt.Errorf("look at lab %s: %w", name, err)
+		return fmt.Errorf("inspect lab %s: %w", name, err)
 	}
 	defer lock.Close()
 	return removeLab(ctx, name)
@@ -138,7 +138,7 @@ func terminateOwner(ctx context.Context, name string, force bool) error {
 		return err
 	}
 	if !s.Serve && !force {
-		return fmt.Errorf("%w: lab %s belongs to process %s, which still runs; end that first, or force it", ErrInUse, name, s.Owner)
+		return fmt.Errorf("%w: lab %s belongs to process %s, which is still running; stop it first, or force the removal", ErrInUse, name, s.Owner)
 	}
 	if !s.Owner.running() {
 		return nil
@@ -148,7 +148,7 @@ func terminateOwner(ctx context.Context, name string, force bool) error {
 		signal = syscall.SIGKILL
 	}
 	if err := syscall.Kill(s.Owner.PID, signal); err != nil && !errors.Is(err, syscall.ESRCH) {
-		return fmt.Errorf("end the owner of lab %s, process %s: %w", name, s.Owner, err)
+		return fmt.Errorf("terminate the owner of lab %s, process %s: %w", name, s.Owner, err)
 	}
 	wait, cancel := context.WithTimeout(ctx, ownerShutdownTimeout)
 	defer cancel()

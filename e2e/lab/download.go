@@ -94,7 +94,7 @@ func openDownloads(source *release.Source, files []release.File, progress io.Wri
 	}
 	c := &cache{dir: filepath.Join(base, "release-"+hex.EncodeToString(h.Sum(nil))[:16]), progress: progress}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make the cache folder: %w", err)
+		return nil, fmt.Errorf("create cache directory: %w", err)
 	}
 	return c, nil
 }

@@ -98,7 +98,7 @@ func TestDownload(t *testing.T) {
 	}
 	requests.Range(func(path, n any) bool {
 		if n := n.(*atomic.Int64).Load(); n != 1 {
-			t.Errorf("%s was asked for %d times", path, n)
+			t.Errorf("%s was requested %d times", path, n)
 		}
 		return true
 	})
@@ -106,7 +106,7 @@ func TestDownload(t *testing.T) {
 		t.Errorf("the cache has %v, %v: was something built?", entries, err)
 	}
 	if _, err := os.Stat(left); !os.IsNotExist(err) {
-		t.Errorf("%s is still there: %v", left, err)
+		t.Errorf("%s still exists: %v", left, err)
 	}
 }
 
@@ -114,8 +114,8 @@ func TestDownload(t *testing.T) {
 func TestDownload_Refused(t *testing.T) {
 	useMirror(t, t.TempDir())
 	_, err := Binary(t.Context(), Kwok+"ctl", nil)
-	if err == nil || !strings.Contains(err.Error(), "the lab builds no") {
-		t.Errorf("a program that nobody has: %v", err)
+	if err == nil || !strings.Contains(err.Error(), "unknown binary") {
+		t.Errorf("unknown binary: %v", err)
 	}
 	_, err = Binary(t.Context(), "kubectl", nil)
 	if err == nil || !strings.Contains(err.Error(), "404") || !strings.Contains(err.Error(), "without DOWNLOAD=1") {
@@ -144,7 +144,7 @@ func TestDownload_Versions(t *testing.T) {
 	}
 	others := slices.DeleteFunc(AllBinaryNames(), func(name string) bool { return published[name] })
 	if diff := cmp.Diff([]string{Kwok, MetricsServer, Karpenter, VictoriaLogs, "flannel", realnode.Policies, CSIProvisioner, CSIResizer}, others); diff != "" {
-		t.Errorf("built all the same (-want +got):\n%s", diff)
+		t.Errorf("built anyway (-want +got):\n%s", diff)
 	}
 }
 

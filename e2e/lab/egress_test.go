@@ -37,7 +37,7 @@ func TestEgress(t *testing.T) {
 	asked := make(chan string, 1)
 	e, err := serveEgress(t.Context(), socket, func(_ context.Context, address string) (net.Conn, error) {
 		if address != "10.0.0.1:443" {
-			return nil, errors.New("nobody is there")
+			return nil, errors.New("no listener")
 		}
 		asked <- address
 		return end, nil
@@ -47,8 +47,8 @@ func TestEgress(t *testing.T) {
 	}
 	if _, answer := connect(t, socket, "10.0.0.2:443"); answer.StatusCode != http.StatusBadGateway {
 		t.Errorf("an address that cannot be dialled: %s", answer.Status)
-	} else if words, _ := io.ReadAll(answer.Body); !strings.Contains(string(words), "nobody is there") {
-		t.Errorf("the reason is not told: %q", words)
+	} else if words, _ := io.ReadAll(answer.Body); !strings.Contains(string(words), "no listener") {
+		t.Errorf("the reason is missing: %q", words)
 	}
 	conn, answer := connect(t, socket, "10.0.0.1:443")
 	if answer.StatusCode != http.StatusOK || <-asked != "10.0.0.1:443" {

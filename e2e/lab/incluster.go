@@ -103,7 +103,7 @@ func PackSpillwayd(ctx context.Context, binary, version, folder string) (archive
 // installAll installs Spillway in all clusters with the CLI.
 func (l *Lab) installAll(ctx context.Context, o SpillwayOptions) error {
 	if !l.opts.InCluster {
-		return invalid("Spillway can run in the clusters only if Options.InCluster says so from the start")
+		return invalid("running Spillway in pods requires a lab started with Options.InCluster")
 	}
 	if err := l.LoadSpillway(ctx, o); err != nil {
 		return err

@@ -54,7 +54,7 @@ func resolveVersion(version string) (string, error) {
 	case version == "":
 		return "", nil
 	case parts == nil:
-		return "", invalid("Kubernetes %q: give a version such as 1.34 or 1.34.4", version)
+		return "", invalid("Kubernetes %q: specify a version such as 1.34 or 1.34.4", version)
 	case strings.HasPrefix(kubernetesVersion+".", "v"+parts[1]+parts[2]+"."):
 		return "", nil
 	case parts[2] != "":
@@ -63,7 +63,7 @@ func resolveVersion(version string) (string, error) {
 		return patchReleases[parts[1]], nil
 	}
 	minors := slices.Sorted(maps.Keys(patchReleases))
-	return "", invalid("Kubernetes %q: give a whole version such as %s.0, or one of %s", version, parts[1], strings.Join(minors, ", "))
+	return "", invalid("Kubernetes %q: specify a full version such as %s.0, or one of %s", version, parts[1], strings.Join(minors, ", "))
 }
 
 // versionedPrograms returns the binaries that depend on a cluster's version. All others are shared by every cluster.

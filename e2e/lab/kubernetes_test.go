@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestReleaseOf(t *testing.T) {
+func TestResolveVersion(t *testing.T) {
 	minor, _, _ := strings.Cut(strings.TrimPrefix(kubernetesVersion, "v1."), ".")
 	for version, want := range map[string]string{
 		"": "", kubernetesVersion: "", "1." + minor: "", // the default one is in binaries
@@ -21,7 +21,7 @@ func TestReleaseOf(t *testing.T) {
 			t.Errorf("%q is %q, %v; want %q", version, got, err, want)
 		}
 	}
-	for version, want := range map[string]string{"34": "such as 1.34", "1.34.2-rc.0": "such as 1.34", "latest": "such as 1.34", "1.3": "give a whole version such as 1.3.0"} {
+	for version, want := range map[string]string{"34": "such as 1.34", "1.34.2-rc.0": "such as 1.34", "latest": "such as 1.34", "1.3": "specify a full version such as 1.3.0"} {
 		if _, err := resolveVersion(version); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", version, err, want)
 		}
@@ -64,8 +64,8 @@ func TestOtherVersions(t *testing.T) {
 	}
 }
 
-// TestReadyPrograms checks that prebuilt binaries are used instead of being built.
-func TestReadyPrograms(t *testing.T) {
+// TestPrebuiltBinary checks that prebuilt binaries are used instead of being built.
+func TestPrebuiltBinary(t *testing.T) {
 	base := t.TempDir()
 	want := map[string]string{}
 	for _, file := range []string{"1.34/kube-apiserver", "1.34.4/kubelet", "1.34/kubelet"} {
@@ -84,6 +84,6 @@ func TestReadyPrograms(t *testing.T) {
 		}
 	}
 	if got := prebuiltBinary("kube-scheduler", "v1.34.4"); got != "" {
-		t.Errorf("found %s, which is not there", got)
+		t.Errorf("found %s, which does not exist", got)
 	}
 }

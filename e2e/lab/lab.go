@@ -51,7 +51,7 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 		return nil, err
 	}
 	if err := Sweep(ctx); err != nil {
-		fmt.Fprintf(o.Progress, "a former lab could not be removed wholly: %v\n", err)
+		fmt.Fprintf(o.Progress, "failed to remove an orphaned lab: %v\n", err)
 	}
 	binaries, err := Binaries(ctx, o.Progress, neededBinaries(o)...)
 	if err != nil {

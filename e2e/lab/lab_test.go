@@ -105,7 +105,7 @@ func (s *scenario) nameIsTaken() {
 		s.Errorf("second lab of the same name: got %v, want ErrExists", err)
 	}
 	if err := DownNamed(s.Context(), s.lab.Name(), false); !errors.Is(err, ErrInUse) {
-		s.Errorf("down of another's lab: got %v, want ErrInUse", err)
+		s.Errorf("down of another process's lab: got %v, want ErrInUse", err)
 	}
 	s.must(Sweep(s.Context()))
 }
@@ -122,7 +122,7 @@ func (s *scenario) nodesReady() {
 			s.Errorf("context %s: %d nodes, %d Ready, want 3", name, len(nodes.Items), countReady(nodes.Items))
 		}
 		if got := nodes.Items[1].Spec.PodCIDR; !strings.HasSuffix(got, ".1.0/24") {
-			s.Errorf("context %s: range of node %s is %q", name, nodes.Items[1].Name, got)
+			s.Errorf("context %s: podCIDR of node %s is %q", name, nodes.Items[1].Name, got)
 		}
 	}
 }
@@ -313,7 +313,7 @@ func (s *scenario) killAndRestart() {
 	s.must(s.east.Kill(s.Context(), "east-node-2"))
 	s.must(s.east.Restart(s.Context(), "east-node-2"))
 	if err := s.east.Kill(s.Context(), "nonesuch"); err == nil || !strings.Contains(err.Error(), "east-node-3") {
-		s.Errorf("kill of an unknown node: %v, want the names there are", err)
+		s.Errorf("kill of an unknown node: %v, want the known names", err)
 	}
 }
 

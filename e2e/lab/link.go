@@ -93,7 +93,7 @@ func (l *Link) Cut(mode CutMode) error {
 			l.open = make(chan struct{})
 		}
 	default:
-		return fmt.Errorf("unknown way to cut a link %q: use %q or %q", mode, Refuse, Blackhole)
+		return fmt.Errorf("unknown cut mode %q: use %q or %q", mode, Refuse, Blackhole)
 	}
 	l.cut = mode
 	return nil

@@ -87,13 +87,13 @@ func TestLink_Slow(t *testing.T) {
 		t.Errorf("restored: %v", err)
 	}
 	if err := l.Slow(-1); err == nil {
-		t.Error("a negative round trip time was taken")
+		t.Error("a negative round trip time was accepted")
 	}
 }
 
-// TestLink_SlowIsWide checks that delay does not limit bandwidth. Delaying the 512 chunks sequentially would take over
+// TestLink_SlowDoesNotLimitBandwidth checks that delay does not limit bandwidth. Delaying the 512 chunks sequentially would take over
 // two minutes.
-func TestLink_SlowIsWide(t *testing.T) {
+func TestLink_SlowDoesNotLimitBandwidth(t *testing.T) {
 	l := echo(t)
 	if err := l.Slow(500 * time.Millisecond); err != nil {
 		t.Fatal(err)
@@ -124,7 +124,7 @@ func TestLink_Refuse(t *testing.T) {
 		t.Errorf("open connection: %v, want it closed", err)
 	}
 	if _, err := net.Dial("tcp", l.Addr()); err == nil {
-		t.Error("a new connection was taken")
+		t.Error("a new connection was accepted")
 	}
 	if got := l.State().Cut; got != Refuse {
 		t.Errorf("state: %q", got)
@@ -148,7 +148,7 @@ func TestLink_Blackhole(t *testing.T) {
 	}
 	for name, conn := range map[string]net.Conn{"open": c, "new": dial(t, l)} {
 		if _, err := roundTrip(conn, 100*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s connection: %v, want nothing to come", name, err)
+			t.Errorf("%s connection: %v, want no data", name, err)
 		}
 	}
 	if err := l.Restore(); err != nil {
@@ -156,10 +156,10 @@ func TestLink_Blackhole(t *testing.T) {
 	}
 	_ = c.SetDeadline(time.Now().Add(roundTripTimeout))
 	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-		t.Errorf("what was sent into the black hole: %v, want it to come after all", err)
+		t.Errorf("data sent during the blackhole: %v, want it delivered after Restore", err)
 	}
 	if err := l.Cut("half"); err == nil {
-		t.Error("an unknown way to cut was taken")
+		t.Error("an unknown cut mode was accepted")
 	}
 }
 

@@ -131,5 +131,5 @@ func findProgram(name string) (module, error) {
 		}
 		all = append(all, m.programs()...)
 	}
-	return module{}, fmt.Errorf("the lab builds no %q, only %s", name, strings.Join(all, ", "))
+	return module{}, fmt.Errorf("unknown binary %q: the lab builds %s", name, strings.Join(all, ", "))
 }

@@ -133,7 +133,7 @@ func checkNamespacesInitialized(ctx context.Context, client kubernetes.Interface
 		return err
 	}
 	if len(namespaces.Items) < 4 {
-		return fmt.Errorf("%d of Kubernetes' four namespaces are there", len(namespaces.Items))
+		return fmt.Errorf("%d of the four system namespaces exist", len(namespaces.Items))
 	}
 	for _, ns := range namespaces.Items {
 		if _, err := client.CoreV1().ServiceAccounts(ns.Name).Get(ctx, "default", metav1.GetOptions{}); err != nil {

@@ -97,7 +97,7 @@ var (
 	// ErrInvalid is wrapped by every error about invalid options. Nothing was created.
 	ErrInvalid = errors.New("invalid lab options")
 	// ErrExists means that a lab with this name is already running.
-	ErrExists = errors.New("a lab of this name runs already")
+	ErrExists = errors.New("a lab with this name is already running")
 	// ErrNotFound means that there is no lab with this name.
 	ErrNotFound = errors.New("no such lab")
 
@@ -164,7 +164,7 @@ func (c ClusterOptions) withDefaults(i int) (ClusterOptions, error) {
 	}
 	for _, cidr := range []string{c.PodCIDR, c.ServiceCIDR} {
 		if p, err := netip.ParsePrefix(cidr); err != nil || !p.Addr().Is4() || p != p.Masked() {
-			return c, invalid("cluster %s: %q is not an IPv4 range such as 10.100.0.0/16", c.Name, cidr)
+			return c, invalid("cluster %s: %q is not an IPv4 CIDR such as 10.100.0.0/16", c.Name, cidr)
 		}
 	}
 	if c.Real < 0 {

@@ -48,11 +48,11 @@ func newAuthority(name string) (*authority, error) {
 	template.ExtKeyUsage = nil
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make certificate authority %s: %w", name, err)
+		return nil, fmt.Errorf("create certificate authority %s: %w", name, err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("make certificate authority %s: %w", name, err)
+		return nil, fmt.Errorf("create certificate authority %s: %w", name, err)
 	}
 	return &authority{cert: cert, key: key, certPEM: certPEM(der), keyPEM: keyPEM}, nil
 }
@@ -65,7 +65,7 @@ func (a *authority) issue(s subject) (cert, key []byte, err error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, newTemplate(s), a.cert, k.Public(), a.key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make certificate for %s: %w", s.name, err)
+		return nil, nil, fmt.Errorf("create certificate for %s: %w", s.name, err)
 	}
 	return certPEM(der), key, nil
 }
@@ -96,11 +96,11 @@ func newTemplate(s subject) *x509.Certificate {
 func newKey() (crypto.Signer, []byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make key: %w", err)
+		return nil, nil, fmt.Errorf("generate key: %w", err)
 	}
 	der, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
-		return nil, nil, fmt.Errorf("make key: %w", err)
+		return nil, nil, fmt.Errorf("generate key: %w", err)
 	}
 	return key, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}), nil
 }

@@ -24,12 +24,12 @@ type port struct {
 func reservePort(ip string) (*port, error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("hold a port: %w", err)
+		return nil, fmt.Errorf("reserve port: %w", err)
 	}
 	p := &port{fd: fd, ip: ip}
 	if err := p.bind(); err != nil {
 		p.Close()
-		return nil, fmt.Errorf("hold a port: %w", err)
+		return nil, fmt.Errorf("reserve port: %w", err)
 	}
 	return p, nil
 }

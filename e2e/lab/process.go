@@ -239,7 +239,7 @@ func (p *Proc) Usage() (Usage, error) {
 		}
 	}
 	if r.cmd == nil {
-		return Usage{}, fmt.Errorf("%s has ended: only who has started it knows what it has used", p.spec.Name)
+		return Usage{}, fmt.Errorf("%s has exited: its usage is available only to the process that started it", p.spec.Name)
 	}
 	<-r.done // the process may have just exited
 	state := r.cmd.ProcessState
@@ -252,7 +252,7 @@ func (p *Proc) Usage() (Usage, error) {
 
 // exitError describes an unexpected exit, with the tail of the log.
 func (p *Proc) exitError() error {
-	return fmt.Errorf("%s ended (%s); the end of %s:\n%s",
+	return fmt.Errorf("%s exited (%s); last lines of %s:\n%s",
 		p.spec.Name, p.current().cmd.ProcessState, p.log, tail(p.log, 10))
 }
 

@@ -47,7 +47,7 @@ func Programs(ctx context.Context, progress io.Writer) (folder string, err error
 	return folder, buildWithLock(ctx, version, folder, progress)
 }
 
-// ProgramsAs is Programs with another version, for upgrades.
+// ProgramsAs is BuildSpillway with another version, for upgrades.
 func ProgramsAs(ctx context.Context, version string) (folder string, err error) {
 	if folder, err = programFolder("programs-" + version); err != nil {
 		return "", err
@@ -80,7 +80,7 @@ func programFolder(name string) (string, error) {
 	}
 	folder := filepath.Join(root, "bin", name)
 	if err := os.MkdirAll(folder, 0o755); err != nil {
-		return "", fmt.Errorf("make a folder for programs: %w", err)
+		return "", fmt.Errorf("create directory for binaries: %w", err)
 	}
 	return folder, nil
 }

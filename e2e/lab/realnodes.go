@@ -90,7 +90,7 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 		})
 	}
 	if err := os.MkdirAll(r.tools.Cache, 0o755); err != nil {
-		return nil, fmt.Errorf("make the cache folder: %w", err)
+		return nil, fmt.Errorf("create cache directory: %w", err)
 	}
 	if err := realnode.Prepare(ctx, r.tools); err != nil {
 		return nil, fmt.Errorf("prepare the real nodes: %w", err)

@@ -49,11 +49,11 @@ func (r Release) Build(ctx context.Context) (folder string, err error) {
 		return "", fmt.Errorf("build release %s: %w", r.Commit, errors.Join(ErrNoHistory, ctx.Err()))
 	}
 	if err := os.MkdirAll(cache, 0o755); err != nil {
-		return "", fmt.Errorf("make the cache folder: %w", err)
+		return "", fmt.Errorf("create cache directory: %w", err)
 	}
 	work, err := os.MkdirTemp(cache, ".build-") // renamed when complete, so that other processes never see a partial build
 	if err != nil {
-		return "", fmt.Errorf("create a folder for release %s: %w", r.Commit, err)
+		return "", fmt.Errorf("create directory for release %s: %w", r.Commit, err)
 	}
 	defer os.RemoveAll(work)
 	archive, built := filepath.Join(work, "source.tar"), filepath.Join(work, "built")

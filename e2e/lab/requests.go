@@ -177,7 +177,7 @@ func parseSample(s string) (map[string]string, float64, error) {
 		for !strings.HasPrefix(s, "}") {
 			name, rest, ok := strings.Cut(s, "=")
 			if !ok {
-				return nil, 0, fmt.Errorf("no end of the labels")
+				return nil, 0, fmt.Errorf("unterminated label set")
 			}
 			quoted, err := strconv.QuotedPrefix(rest)
 			if err != nil {

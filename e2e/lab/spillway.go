@@ -35,7 +35,7 @@ type SpillwayOptions struct {
 	Args []string
 	// Env is added to the environment.
 	Env []string
-	// ArgsOf, if set, returns per-cluster arguments that follow Args, such as an address.
+	// ArgsFor, if set, returns per-cluster arguments that follow Args, such as an address.
 	ArgsOf func(cluster string) []string
 	// Services enables the exchange of exported Services between clusters whose Peerings allow it.
 	Services bool
@@ -43,7 +43,7 @@ type SpillwayOptions struct {
 	// (`spillwayd node`) on it.
 	Agents bool
 	// InCluster runs Spillway in pods, using `spillway install`, instead of as local processes. It requires
-	// Options.InCluster. Args, Env and ArgsOf are ignored.
+	// Options.InCluster. Args, Env and ArgsFor are ignored.
 	InCluster bool
 	// CLI is the path of spillway, for InCluster. If empty, it is built from the checkout.
 	CLI string
@@ -76,7 +76,7 @@ func checkoutRoot() (string, error) {
 	_, file, _, _ := runtime.Caller(0)
 	root := filepath.Join(filepath.Dir(file), "..", "..")
 	if _, err := os.Stat(filepath.Join(root, "cmd", Spillwayd)); err != nil {
-		return "", fmt.Errorf("the checkout that this program was built from is gone (say where spillwayd is): %w", err)
+		return "", fmt.Errorf("the checkout that this program was built from no longer exists (specify the path of spillwayd): %w", err)
 	}
 	return root, nil
 }
@@ -99,7 +99,7 @@ func (l *Lab) StartSpillway(ctx context.Context, o SpillwayOptions) error {
 			if err := c.startSpillway(ctx, o); err != nil {
 				return fmt.Errorf("start Spillway in cluster %s: %w", c.Name(), err)
 			}
-			l.progress("cluster %s: spillwayd runs", c.Name())
+			l.progress("cluster %s: spillwayd is running", c.Name())
 			return nil
 		})
 	}

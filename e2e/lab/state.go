@@ -90,15 +90,15 @@ func newTempDir() (string, error) {
 // ensureRoot creates Root, private to this user.
 func ensureRoot() error {
 	if err := os.MkdirAll(Root(), 0o700); err != nil {
-		return fmt.Errorf("make the labs' folder: %w", err)
+		return fmt.Errorf("create lab root directory: %w", err)
 	}
 	info, err := os.Lstat(Root())
 	if err != nil {
-		return fmt.Errorf("look at the labs' folder: %w", err)
+		return fmt.Errorf("stat lab root directory: %w", err)
 	}
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !info.IsDir() || !ok || int(st.Uid) != os.Getuid() {
-		return fmt.Errorf("%s is not a folder of this user: remove it, or set %s to another", Root(), rootEnv)
+		return fmt.Errorf("%s is not a directory owned by this user: remove it, or set %s to another", Root(), rootEnv)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func ensureRoot() error {
 func createStateDir(s State) (*os.File, error) {
 	tmp, err := newTempDir()
 	if err != nil {
-		return nil, fmt.Errorf("make the state directory: %w", err)
+		return nil, fmt.Errorf("create state directory: %w", err)
 	}
 	lock, err := initStateDir(tmp, s)
 	if err == nil {
@@ -124,7 +124,7 @@ func createStateDir(s State) (*os.File, error) {
 	if errors.Is(err, syscall.ENOTEMPTY) || errors.Is(err, os.ErrExist) {
 		return nil, fmt.Errorf("%w: %s", ErrExists, s.Name)
 	}
-	return nil, fmt.Errorf("make the state directory of lab %s: %w", s.Name, err)
+	return nil, fmt.Errorf("create state directory of lab %s: %w", s.Name, err)
 }
 
 // removeDir renames the state directory before removing it, because concurrent readers would recreate its lock file. If

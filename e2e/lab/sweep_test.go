@@ -74,7 +74,7 @@ func startOwner(t *testing.T, name, message string) *owner {
 	if said {
 		return o
 	}
-	t.Fatalf("the owner ended without saying %q", message)
+	t.Fatalf("the owner exited without printing %q", message)
 	return nil
 }
 
@@ -118,7 +118,7 @@ func TestDownNamed(t *testing.T) {
 	}
 	assertGone(t, name)
 	if err := DownNamed(t.Context(), name, true); !errors.Is(err, ErrNotFound) {
-		t.Errorf("what is gone: got %v, want ErrNotFound", err)
+		t.Errorf("removed lab: got %v, want ErrNotFound", err)
 	}
 }
 
@@ -141,21 +141,21 @@ func TestDownNamed_FilesGone(t *testing.T) {
 	}
 }
 
-func TestClaim(t *testing.T) {
+func TestCreateStateDir(t *testing.T) {
 	t.Setenv(rootEnv, t.TempDir())
 	lock, err := createStateDir(State{Name: "claimed"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := createStateDir(State{Name: "claimed"}); !errors.Is(err, ErrExists) {
-		t.Errorf("second claim: %v", err)
+		t.Errorf("second createStateDir: %v", err)
 	}
 	if !Alive("claimed") {
 		t.Error("not alive while the lock is held")
 	}
 	_ = lock.Close()
 	if Alive("claimed") {
-		t.Error("alive though nobody holds the lock")
+		t.Error("alive although the lock is not held")
 	}
 	names, err := Names()
 	if err != nil || len(names) != 1 || names[0] != "claimed" {
@@ -169,8 +169,8 @@ func TestClaim(t *testing.T) {
 	}
 }
 
-// TestRemoveDir_WhileOthersLook covers the race with Alive, which recreates a missing lock file.
-func TestRemoveDir_WhileOthersLook(t *testing.T) {
+// TestRemoveDir_WithConcurrentReaders covers the race with IsAlive, which recreates a missing lock file.
+func TestRemoveDir_WithConcurrentReaders(t *testing.T) {
 	t.Setenv(rootEnv, t.TempDir())
 	const name = "looked-at"
 	var looking sync.WaitGroup

@@ -113,8 +113,8 @@ func TestCacheKey(t *testing.T) {
 	}
 }
 
-// TestTogether checks that binaries with the same flags are built together and are all found by name.
-func TestTogether(t *testing.T) {
+// TestMergeGroups checks that binaries with the same flags are built together and are all found by name.
+func TestMergeGroups(t *testing.T) {
 	kube := kubernetesFlags(kubernetesVersion)
 	got := mergeGroups([]buildGroup{
 		{packages: []string{"go.etcd.io/etcd/server/v3"}}, {packages: []string{"a/b"}, tags: "x"}, {packages: []string{"k8s.io/x", "k8s.io/y"}, ldflags: kube},
@@ -144,7 +144,7 @@ func TestModules(t *testing.T) {
 				t.Fatal(err)
 			}
 			if !bytes.Equal(file, embedded) {
-				t.Errorf("the copy of %s/%s in modules is another: run go generate", m.folder, name)
+				t.Errorf("the copy of %s/%s in modules is stale: run go generate", m.folder, name)
 			}
 		}
 		for _, g := range m.groups {
@@ -172,11 +172,11 @@ func TestOptions(t *testing.T) {
 		{"long name", Options{Name: strings.Repeat("a", 21)}, "at most 20"},
 		{"bad cluster", Options{Clusters: []ClusterOptions{{Name: "East"}}}, "cluster name"},
 		{"twice", Options{Clusters: []ClusterOptions{{Name: "a"}, {Name: "a"}}}, "two clusters"},
-		{"bad range", Options{Clusters: []ClusterOptions{{PodCIDR: "10.0.0.1/16"}}}, "IPv4 range"},
+		{"bad range", Options{Clusters: []ClusterOptions{{PodCIDR: "10.0.0.1/16"}}}, "IPv4 CIDR"},
 		{"negative", Options{Clusters: []ClusterOptions{{Simulated: []NodeGroup{{Count: -1}}}}}, "nodes"},
 		{"unknown network", Options{Clusters: []ClusterOptions{{Real: 1, Network: "calico"}}}, `no network "calico"`},
-		{"network of no nodes", Options{Clusters: []ClusterOptions{{Network: "flat"}}}, "needs real nodes"},
-		{"policies of no nodes", Options{Clusters: []ClusterOptions{{Policies: true}}}, "only real nodes"},
+		{"network without real nodes", Options{Clusters: []ClusterOptions{{Network: "flat"}}}, "needs real nodes"},
+		{"policies without real nodes", Options{Clusters: []ClusterOptions{{Policies: true}}}, "only real nodes"},
 		{"storage without real nodes", Options{Clusters: []ClusterOptions{{Storage: true}}}, "CSI driver needs real nodes"},
 		{"too many", Options{Clusters: make([]ClusterOptions, maxClusters+1)}, "at most"},
 	}
@@ -230,6 +230,6 @@ func TestMetricsObjects(t *testing.T) {
 		t.Error(args)
 	}
 	if l.metrics = nil; !strings.Contains(strings.Join(l.controllerManagerArgs(), " "), "autoscaler-sync-period="+AutoscalerPeriod.String()) {
-		t.Error("autoscalers that follow other figures than metrics-server's look seldom")
+		t.Error("autoscalers need the short sync period without metrics-server too")
 	}
 }

@@ -21,7 +21,7 @@ func (c *Cluster) usageArgs(ctx context.Context) ([]string, error) {
 	}
 	address := c.lab.real.apiAddress(c.index)
 	if err := c.createPlaceholderPod(ctx, address); err != nil {
-		return nil, fmt.Errorf("make a pod that stands for spillwayd: %w", err)
+		return nil, fmt.Errorf("create placeholder pod for spillwayd: %w", err)
 	}
 	return []string{"--usage-address", net.JoinHostPort(address, "0"), "--usage-pod", Spillwayd}, nil
 }

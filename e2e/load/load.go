@@ -3,7 +3,7 @@
 //
 //	err := load.Run(ctx, load.Options{URL: "http://10.2.0.7/", Rate: 200, Timeout: 2 * time.Second}, os.Stdout) // one line per second
 //
-// A Tally parses the output.
+// A Collector parses the output.
 package load
 
 import (

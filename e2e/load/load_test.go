@@ -37,10 +37,10 @@ func TestRun(t *testing.T) {
 	}
 	sum := tally.Since(start)
 	if total := int(requests.Load()); sum.OK+sum.Failed != total || sum.Failed != 1 || lines < 2 {
-		t.Errorf("the server was asked %d times; %d lines say: %s", total, lines, sum)
+		t.Errorf("the server got %d requests; %d lines report: %s", total, lines, sum)
 	}
 	if sum.Nodes["n-0"] == 0 || sum.Nodes["n-0"]+sum.Nodes["n-1"] != sum.OK || sum.Pods["p"] != sum.OK {
-		t.Errorf("who answered: %v %v", sum.Nodes, sum.Pods)
+		t.Errorf("responses by backend: %v %v", sum.Nodes, sum.Pods)
 	}
 	if len(sum.Errors) != 1 || !strings.Contains(sum.Errors[0], "503") {
 		t.Errorf("errors %q", sum.Errors)
@@ -77,7 +77,7 @@ func TestRun_Settled(t *testing.T) {
 	}
 }
 
-func TestTally_RefusesOtherLines(t *testing.T) {
+func TestCollector_RejectsInvalidLines(t *testing.T) {
 	var tally Tally
 	if _, err := tally.Write([]byte("{\"ok\":1}\napp: cannot\n")); err == nil || !strings.Contains(err.Error(), "app: cannot") {
 		t.Errorf("got %v", err)

@@ -83,7 +83,7 @@ func (r *result) read(events io.Reader, log io.Writer) error {
 		if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
-			return fmt.Errorf("read what the tests say: %w", err)
+			return fmt.Errorf("read test output: %w", err)
 		}
 		if _, err := io.WriteString(log, e.Output); err != nil {
 			return fmt.Errorf("write the log: %w", err)

@@ -71,11 +71,11 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.run, "run", "", "run only tests whose names match this `pattern`")
 	flags.StringVar(&o.tier, "tier", tierAll, "run only the scenarios of this `tier`: main (no root needed), e2e (all others) or all")
 	flags.BoolVar(&o.strict, "strict", false, "fail if a test or subtest is skipped, for example for lack of root")
-	flags.BoolVar(&o.long, "long", false, "run everything that is repeated many times in full")
-	flags.StringVar(&o.logs, "logs", filepath.Join("bin", "test-logs"), "`folder` that gets a log of each package")
-	flags.DurationVar(&o.timeout, "timeout", 0, "how long one package may take (default 40m, and 1h with -long)")
+	flags.BoolVar(&o.long, "long", false, "use the full repetition counts and durations")
+	flags.StringVar(&o.logs, "logs", filepath.Join("bin", "test-logs"), "`directory` for the log of each package")
+	flags.DurationVar(&o.timeout, "timeout", 0, "timeout per package (default 40m, and 1h with -long)")
 	flags.Usage = func() {
-		fmt.Fprintln(out, "Runs the scenarios side by side: as many packages at a time as fit the machine.\n\n"+
+		fmt.Fprintln(out, "Runs the scenarios in parallel: as many packages at a time as fit the machine.\n\n"+
 			"  go run ./e2e/suite [flags] [packages, ./e2e/... and ./tunnel/... by default]\n\nExamples:\n"+
 			"  go run ./e2e/suite -run TestPeer\n  go run ./e2e/suite -long ./e2e/joined\n\nFlags:")
 		flags.PrintDefaults()
@@ -107,15 +107,15 @@ func runCommand(ctx context.Context, args []string, out io.Writer) error {
 	}
 	work, err := filepath.Abs(filepath.Join("bin", "tests"))
 	if err != nil {
-		return fmt.Errorf("find the folder for the tests' programs: %w", err)
+		return fmt.Errorf("find directory for test binaries: %w", err)
 	}
 	if err := os.MkdirAll(o.logs, 0o755); err != nil {
-		return fmt.Errorf("make the folder for logs: %w", err)
+		return fmt.Errorf("create log directory: %w", err)
 	}
 	r := &runner{options: o, work: work, reporter: newReporter(out), pair: newSharedPair(o.logs)}
 	defer func() {
 		if err := r.pair.down(context.WithoutCancel(ctx)); err != nil {
-			r.reporter.logf("what packages share could not be removed wholly: %v", err)
+			r.reporter.logf("failed to remove the shared clusters: %v", err)
 		}
 	}()
 	if err := os.Setenv(tuning.Variable, "1"); err != nil {
@@ -157,7 +157,7 @@ func (r *runner) buildAndRun(ctx context.Context, out io.Writer) error {
 	results, missed := r.runAll(ctx, packages, capacity)
 	if ctx.Err() != nil { // killed tests could not clean up
 		if err := lab.Sweep(context.WithoutCancel(ctx)); err != nil {
-			r.reporter.logf("what killed tests left could not be removed wholly: %v", err)
+			r.reporter.logf("failed to clean up after killed tests: %v", err)
 		}
 	}
 	return r.reporter.summarize(results, missed)

@@ -65,7 +65,7 @@ func (p *sharedPair) acquire(ctx context.Context, n requirements) (environment [
 		err = p.clusters.Join(ctx)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("start the clusters that packages share: %w", err)
+		return nil, fmt.Errorf("start the shared clusters: %w", err)
 	}
 	if p.before, err = p.snapshotLocked(ctx); err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func (p *sharedPair) snapshotLocked(ctx context.Context) (map[string]footprint.F
 	for _, c := range p.clusters.Lab.Clusters() {
 		found, err := footprint.OfCluster(ctx, c.Config())
 		if err != nil {
-			return nil, fmt.Errorf("look at cluster %s: %w", c.Name(), err)
+			return nil, fmt.Errorf("snapshot cluster %s: %w", c.Name(), err)
 		}
 		out[c.Name()] = found
 	}
@@ -146,7 +146,7 @@ func (p *sharedPair) checkUnchangedLocked(ctx context.Context) error {
 	}
 	slices.Sort(diffs)
 	const maxDiffs = 30
-	return fmt.Errorf("the clusters are not as the package found them:\n%s", strings.Join(diffs[:min(maxDiffs, len(diffs))], "\n"))
+	return fmt.Errorf("the package did not restore the shared clusters:\n%s", strings.Join(diffs[:min(maxDiffs, len(diffs))], "\n"))
 }
 
 // isExpectedDiff reports whether a difference results from unpeering and peering again, or just from the passage of

@@ -123,7 +123,7 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 	if ctx.Err() != nil { // wait for the killed processes to exit: until then their labs count as in use
 		_ = framework.Until(context.WithoutCancel(ctx), 10*time.Second, func(context.Context) error {
 			if err := syscall.Kill(-cmd.Process.Pid, 0); err == nil {
-				return errors.New("it is still there")
+				return errors.New("still running")
 			}
 			return nil
 		})

@@ -26,14 +26,14 @@ func TestParseNeeds(t *testing.T) {
 			t.Errorf("%s: got %+v, %v, want %+v", text, got, err, want)
 		}
 	}
-	for text, want := range map[string]string{"cpus=1": "the words are", "memory=lots": "memory=lots", "pair=of socks": "without one", "takes=4": "takes=4", "main pair": "real nodes"} {
+	for text, want := range map[string]string{"cpus=1": "valid keys are", "memory=lots": "memory=lots", "pair=of socks": "for one without", "takes=4": "takes=4", "main pair": "real nodes"} {
 		if _, err := parseNeeds(text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want a word about %q", text, err, want)
+			t.Errorf("%s: got %v, want an error containing %q", text, err, want)
 		}
 	}
 }
 
-func TestNeedsOf_SaidInAnyFile(t *testing.T) {
+func TestReadRequirements_FromAnyFile(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"a.go": "package x\n", "b.go": "// Package x.\n//\n//suite:needs cores=1\r\npackage x\n", "c.go": "//suite:needs main\npackage x\n",
@@ -47,11 +47,11 @@ func TestNeedsOf_SaidInAnyFile(t *testing.T) {
 		t.Errorf("got %+v, %v", all, err)
 	}
 	if _, err := readRequirements(dir, []string{"a.go"}); err != errNoRequirements {
-		t.Errorf("a package that says nothing: %v", err)
+		t.Errorf("a package without requirements: %v", err)
 	}
-	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only what a part": {"a.go", "d.go"}} {
+	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only some tests": {"a.go", "d.go"}} {
 		if _, err := readRequirements(dir, files); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: got %v, want a word about %q", files, err, want)
+			t.Errorf("%v: got %v, want an error containing %q", files, err, want)
 		}
 	}
 	all, err := readRequirements(dir, []string{"d.go", "b.go"})
@@ -105,8 +105,8 @@ func TestSkipError(t *testing.T) {
 	}
 }
 
-// TestNext checks the start order on two cores. Whenever no package can start, the oldest running one finishes.
-func TestNext(t *testing.T) {
+// TestNextRunnable checks the start order on two cores. Whenever no package can start, the oldest running one finishes.
+func TestNextRunnable(t *testing.T) {
 	pkg := func(path string, n requirements) testPackage { return testPackage{path: path, requirements: n} }
 	waiting := []testPackage{
 		pkg("small", requirements{cores: 0.2, takes: time.Second}),
@@ -132,12 +132,12 @@ func TestNext(t *testing.T) {
 	}
 	want := []string{"long", "long large", "long large small", "small wide", "greedy"}
 	if d := cmp.Diff(want, steps); d != "" {
-		t.Errorf("what runs together (-want +got):\n%s", d)
+		t.Errorf("concurrent packages (-want +got):\n%s", d)
 	}
 }
 
-// TestNext_Pair checks that one package at a time uses the shared pair, and that those with a tunnel go last.
-func TestNext_Pair(t *testing.T) {
+// TestNextRunnable_Pair checks that one package at a time uses the shared pair, and that those with a tunnel go last.
+func TestNextRunnable_Pair(t *testing.T) {
 	joined, plain := testPackage{requirements: requirements{pair: true, tunnel: true}}, testPackage{requirements: requirements{pair: true}}
 	capacity := requirements{cores: 2}
 	if i := nextRunnable([]testPackage{joined, plain}, nil, capacity); i != 1 {
@@ -193,19 +193,19 @@ func TestRead(t *testing.T) {
 	err := rep.summarize([]result{r}, []string{"e2e/y"})
 	for _, want := range []string{"TestC was skipped: c_test.go:7: needs root", "it is wrong", "panic: no", "1 passed, 2 failed, 1 skipped\n", "waiting for     2s  e2e/x TestA"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("it does not say %q:\n%s", want, out.String())
+			t.Errorf("output lacks %q:\n%s", want, out.String())
 		}
 	}
 	if _, end, _ := strings.Cut(out.String(), "the slowest tests"); !strings.Contains(end, "b_test.go:7: it is wrong\nTestD failed") {
-		t.Errorf("its end does not say what failed, and why:\n%s", end)
+		t.Errorf("the summary lacks the failed tests and their reasons:\n%s", end)
 	}
 	if err == nil || !strings.Contains(err.Error(), "not reached: e2e/y") {
 		t.Errorf("got %v", err)
 	}
 }
 
-// TestOne checks that tests run as under `go test`, and that their child processes do not ignore SIGINT.
-func TestOne(t *testing.T) {
+// TestRunTests checks that tests run as under `go test`, and that their child processes do not ignore SIGINT.
+func TestRunTests(t *testing.T) {
 	const script = `#!/bin/sh
 echo "=== RUN   TestX"
 echo "    x_test.go:1: $(grep SigIgn /proc/self/status) $SPILLWAY_X $1"
@@ -231,6 +231,6 @@ exit 1
 	}
 	ignored := regexp.MustCompile(`SigIgn:\s*\w+`).FindString(string(own))
 	if said := got.tests[0].output(); !strings.Contains(said, ignored+" y -test.v=test2json") {
-		t.Errorf("it says %q, want %q", said, ignored)
+		t.Errorf("got %q, want %q", said, ignored)
 	}
 }

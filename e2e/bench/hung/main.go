@@ -59,8 +59,8 @@ type testbed struct {
 
 func run(ctx context.Context, args []string) (err error) {
 	f := flag.NewFlagSet("hung", flag.ContinueOnError)
-	pods := f.Int("n", 300, "pods for each peer")
-	rounds := f.Int("rounds", 5, "how often each is measured")
+	pods := f.Int("n", 300, "number of pods per peer")
+	rounds := f.Int("rounds", 5, "number of measurements per case")
 	if err := f.Parse(args); err != nil {
 		return err
 	}

@@ -52,8 +52,8 @@ type options struct {
 func run(ctx context.Context, args []string) (err error) {
 	f := flag.NewFlagSet("services", flag.ContinueOnError)
 	var o options
-	f.IntVar(&o.count, "count", 200, "Services made one by one, and as many under load")
-	f.IntVar(&o.rate, "rate", 50, "Services a second under load")
+	f.IntVar(&o.count, "count", 200, "number of Services to create sequentially, and again under load")
+	f.IntVar(&o.rate, "rate", 50, "Services created per second under load")
 	f.IntVar(&o.largeCount, "many", 20, "Services of 1000 endpoints")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -127,7 +127,7 @@ func (b *testbed) waitReady(ctx context.Context) error {
 	timeoutCtx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
 	if _, err := b.measureService(timeoutCtx, "first", 1); err != nil {
-		return fmt.Errorf("the first Service does not follow: %w", err)
+		return fmt.Errorf("wait for the first Service to be reflected: %w", err)
 	}
 	return nil
 }

@@ -53,15 +53,15 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	var o options
 	f := flag.NewFlagSet("streams", flag.ContinueOnError)
 	f.SetOutput(w)
-	f.IntVar(&o.rounds, "rounds", 9, "how often the log is read each way")
-	f.IntVar(&o.lines, "lines", 600000, "of the log, 100 bytes each")
-	f.IntVar(&o.execs, "execs", 50, "how often a program is run each way")
-	f.StringVar(&o.jsonPath, "json", "bin/bench-streams.json", "file for all figures")
+	f.IntVar(&o.rounds, "rounds", 9, "number of log reads per path")
+	f.IntVar(&o.lines, "lines", 600000, "number of log lines, 100 bytes each")
+	f.IntVar(&o.execs, "execs", 50, "number of execs per path")
+	f.StringVar(&o.jsonPath, "json", "bin/bench-streams.json", "output file for the results")
 	if err := f.Parse(args); err != nil {
 		return o, errUsage
 	}
 	if len(f.Args()) > 0 || o.rounds < 1 || o.lines < 1 || o.execs < 1 {
-		fmt.Fprintln(w, "That cannot be measured. See -help.")
+		fmt.Fprintln(w, "Invalid arguments. See -help.")
 		return o, errUsage
 	}
 	return o, nil
@@ -94,6 +94,6 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 	if err := benchutil.Write(o.jsonPath, r); err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "All figures are in %s.\n", o.jsonPath)
+	fmt.Fprintf(progress, "Results are in %s.\n", o.jsonPath)
 	return nil
 }

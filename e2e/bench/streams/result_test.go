@@ -23,7 +23,7 @@ func TestRender(t *testing.T) {
 	}
 }
 
-func TestInTurn_TheOtherOneFirst(t *testing.T) {
+func TestMeasureBoth_AlternatesOrder(t *testing.T) {
 	var order []bool
 	for i := range 2 {
 		home, provider, err := measureBoth(i, func(home bool) (float64, error) {

@@ -60,10 +60,10 @@ func scenarioTitles(peers int) []string {
 	return out
 }
 
-func TestParse_RefusesWhatCannotBeMeasured(t *testing.T) {
+func TestParseFlags_RejectsInvalidValues(t *testing.T) {
 	for _, args := range [][]string{{"-peers", "0"}, {"-peers", "251"}, {"-idle-peers", "300"}, {"-rounds", "-1"}, {"more"}, {"-what"}} {
 		if _, err := parseFlags(args, io.Discard); err == nil {
-			t.Errorf("%v is taken", args)
+			t.Errorf("%v was accepted", args)
 		}
 	}
 	o, err := parseFlags([]string{"-quick", "-rounds", "2"}, io.Discard)
@@ -89,7 +89,7 @@ func TestRatio_IsTheMedianOfRounds(t *testing.T) {
 	}
 }
 
-func TestVerdict_JudgesWhatIsPrinted(t *testing.T) {
+func TestVerdict_UsesRoundedValue(t *testing.T) {
 	for _, row := range []struct {
 		v    verdict
 		want string
@@ -109,6 +109,6 @@ func TestReplaceBlock(t *testing.T) {
 		t.Errorf("error %v, page %q, want %q", err, got, want)
 	}
 	if _, err := replaceBlock([]byte("no marks"), ""); err == nil {
-		t.Error("no error without marks")
+		t.Error("no error without markers")
 	}
 }

@@ -60,7 +60,7 @@ func startChild(ctx context.Context) (*child, error) {
 	}
 	if err != nil {
 		c.stop()
-		return nil, fmt.Errorf("enter the network of a node: %w", err)
+		return nil, fmt.Errorf("enter network namespace of node: %w", err)
 	}
 	return c, nil
 }
@@ -84,10 +84,10 @@ func (c *child) thaw() error   { return c.cmd.Process.Signal(syscall.SIGCONT) }
 func (c *child) call(req request) (response, error) {
 	var resp response
 	if err := json.NewEncoder(c.in).Encode(req); err != nil {
-		return resp, fmt.Errorf("give an order to a node: %w", err)
+		return resp, fmt.Errorf("send request to node: %w", err)
 	}
 	if err := c.out.Decode(&resp); err != nil {
-		return resp, fmt.Errorf("read the answer of a node: %w", err)
+		return resp, fmt.Errorf("read response from node: %w", err)
 	}
 	if resp.Error != "" {
 		return resp, errors.New(resp.Error)
@@ -115,7 +115,7 @@ func (c *child) addAddress(name string, p netip.Prefix) error {
 	}
 	a.Flags = unix.IFA_F_NODAD
 	if err := c.handle.AddrAdd(l, a); err != nil {
-		return fmt.Errorf("give %s to %s: %w", p, name, err)
+		return fmt.Errorf("add address %s to %s: %w", p, name, err)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func (c *child) addRoute(p route) error {
 func addVethPair(a *child, nameA string, b *child, nameB string) error {
 	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: nameA, MTU: underlayMTU}, PeerName: nameB, PeerNamespace: netlink.NsPid(b.pid())}
 	if err := a.handle.LinkAdd(v); err != nil {
-		return fmt.Errorf("join two nodes: %w", err)
+		return fmt.Errorf("connect two nodes: %w", err)
 	}
 	return errors.Join(a.setLinkUp(nameA), b.setLinkUp(nameB))
 }

@@ -99,7 +99,7 @@ func (p *testbed) startIdle(peers int) error {
 	for i := range peerConfigs {
 		key, err := wgtypes.GeneratePrivateKey()
 		if err != nil {
-			return fmt.Errorf("make a key: %w", err)
+			return fmt.Errorf("generate key: %w", err)
 		}
 		peerConfigs[i].Slots[0].PublicKey = key.PublicKey()
 		remoteAddr := tunnel.SlotAddr(peerConfigs[i].ClusterID, 0)

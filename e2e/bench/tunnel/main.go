@@ -38,7 +38,7 @@ func main() {
 	case errors.Is(err, errUsage):
 		os.Exit(2)
 	case errors.Is(err, context.Canceled):
-		fmt.Fprintln(os.Stderr, "Stopped; nothing is left.")
+		fmt.Fprintln(os.Stderr, "Stopped and cleaned up.")
 		os.Exit(130)
 	default:
 		fmt.Fprintf(os.Stderr, "bench tunnel: %v\n", err)
@@ -63,7 +63,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	}
 	if o.profileDir != "" {
 		if err := os.MkdirAll(o.profileDir, 0o755); err != nil {
-			return fmt.Errorf("make the folder for profiles: %w", err)
+			return fmt.Errorf("create profile directory: %w", err)
 		}
 	}
 	if err := measure(ctx, o, result, logger); err != nil {
@@ -75,7 +75,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if err := benchutil.Write(o.jsonPath, result); err != nil {
 		return err
 	}
-	fmt.Fprintf(progress, "All figures are in %s.\n", o.jsonPath)
+	fmt.Fprintf(progress, "Results are in %s.\n", o.jsonPath)
 	if !o.writeDocs {
 		return nil
 	}

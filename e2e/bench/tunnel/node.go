@@ -96,7 +96,7 @@ func childMain() int {
 		var req request
 		if err := in.Decode(&req); err != nil {
 			if !errors.Is(err, io.EOF) {
-				fmt.Fprintf(os.Stderr, "read an order: %v\n", err)
+				fmt.Fprintf(os.Stderr, "read request: %v\n", err)
 			}
 			return 0
 		}
@@ -158,7 +158,7 @@ func (n *node) serve() error {
 	}
 	go func() {
 		if err := server.Serve(n.ctx); err != nil {
-			n.log.Error("the server of a node ended", zap.Error(err))
+			n.log.Error("node server exited", zap.Error(err))
 		}
 	}()
 	return nil
@@ -168,7 +168,7 @@ func (n *node) serve() error {
 func (n *node) openBare(b bareDevice) error {
 	t, err := tun.CreateTUN(bareLink, b.MTU)
 	if err != nil {
-		return fmt.Errorf("make device %s: %w", bareLink, err)
+		return fmt.Errorf("create device %s: %w", bareLink, err)
 	}
 	n.bare = device.NewDevice(t, conn.NewDefaultBind(), device.NewLogger(device.LogLevelError, ""))
 	return configureDevice(n.bare, b, wireguardPort, 0)
@@ -206,7 +206,7 @@ func (n *node) applyTopology(t tunnel.Topology) error {
 		}
 		go func() {
 			if err := n.engine.Run(n.ctx); err != nil {
-				n.log.Error("the engine of a node ended", zap.Error(err))
+				n.log.Error("node engine exited", zap.Error(err))
 			}
 		}()
 	}
@@ -216,7 +216,7 @@ func (n *node) applyTopology(t tunnel.Topology) error {
 		select {
 		case <-n.changed:
 		case <-timeout:
-			return fmt.Errorf("the engine is not done after %s: %s", startupTimeout, n.engine.Report().LastError)
+			return fmt.Errorf("the engine has not converged after %s: %s", startupTimeout, n.engine.Report().LastError)
 		}
 		if r := n.engine.Report(); r.LastError == "" && len(r.Missing) == 0 {
 			return nil
@@ -230,7 +230,7 @@ func (n *node) probe(targets []probe.Target) error {
 	n.prober.Set(targets)
 	go func() {
 		if err := n.prober.Run(n.ctx); err != nil {
-			n.log.Error("the prober of a node ended", zap.Error(err))
+			n.log.Error("node prober exited", zap.Error(err))
 		}
 	}()
 	if !targets[0].Initiate {

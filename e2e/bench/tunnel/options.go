@@ -32,16 +32,16 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	var quick bool
 	f := flag.NewFlagSet("tunnel", flag.ContinueOnError)
 	f.SetOutput(w)
-	f.IntVar(&o.rounds, "rounds", 3, "how often each way is measured; 0: not at all")
-	f.DurationVar(&o.duration, "duration", 5*time.Second, "of each measurement of throughput, each way")
-	f.IntVar(&o.count, "count", 2000, "round trips of TCP and of UDP in each measurement")
-	f.IntVar(&o.peers, "peers", 250, "peers of the gateways that have many, at most 250")
-	f.IntVar(&o.idlePeers, "idle-peers", 100, "peers of the idle gateway, at most 250")
-	f.DurationVar(&o.idleDuration, "idle", 30*time.Second, "how long the idle gateway is watched; 0: not at all")
-	f.StringVar(&o.jsonPath, "json", "bin/bench-tunnel.json", "file for all figures")
-	f.StringVar(&o.profileDir, "profiles", "", "folder for processor profiles of the gateways; they cost a little")
+	f.IntVar(&o.rounds, "rounds", 3, "number of measurements per scenario; 0 skips them")
+	f.DurationVar(&o.duration, "duration", 5*time.Second, "duration of each throughput measurement, per direction")
+	f.IntVar(&o.count, "count", 2000, "number of TCP and of UDP round trips per measurement")
+	f.IntVar(&o.peers, "peers", 250, "number of peers in the many-peers scenario, at most 250")
+	f.IntVar(&o.idlePeers, "idle-peers", 100, "number of peers of the idle gateway, at most 250")
+	f.DurationVar(&o.idleDuration, "idle", 30*time.Second, "how long to observe the idle gateway; 0 skips it")
+	f.StringVar(&o.jsonPath, "json", "bin/bench-tunnel.json", "output file for the results")
+	f.StringVar(&o.profileDir, "profiles", "", "directory for CPU profiles of the gateways; profiling adds some overhead")
 	f.BoolVar(&quick, "quick", false, "one round of short measurements")
-	f.BoolVar(&o.writeDocs, "write-docs", false, "put the table into "+docsPath)
+	f.BoolVar(&o.writeDocs, "write-docs", false, "write the table to "+docsPath)
 	if err := f.Parse(args); err != nil {
 		return o, errUsage
 	}
@@ -50,7 +50,7 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	}
 	const maxPeers = 250
 	if len(f.Args()) > 0 || o.rounds < 0 || o.peers < 1 || o.peers > maxPeers || o.idlePeers < 1 || o.idlePeers > maxPeers {
-		fmt.Fprintf(w, "That cannot be measured. See -help.\n")
+		fmt.Fprintf(w, "Invalid arguments. See -help.\n")
 		return o, errUsage
 	}
 	return o, nil

@@ -38,7 +38,7 @@ func newClusters(overlap bool) ([2]cluster, error) {
 	for i := range out {
 		key, err := wgtypes.GeneratePrivateKey()
 		if err != nil {
-			return out, fmt.Errorf("make a key: %w", err)
+			return out, fmt.Errorf("generate key: %w", err)
 		}
 		c := cluster{
 			id: fmt.Sprintf("cluster-%d", i), key: key,
@@ -111,7 +111,7 @@ func (c cluster) inactivePeers(n int) ([]tunnel.Peer, error) {
 	for i := range n {
 		key, err := wgtypes.GeneratePrivateKey()
 		if err != nil {
-			return nil, fmt.Errorf("make a key: %w", err)
+			return nil, fmt.Errorf("generate key: %w", err)
 		}
 		id := fmt.Sprintf("silent-%d", i)
 		p := tunnel.Peer{

@@ -25,13 +25,13 @@ type process struct {
 func readProcess(pid int) (process, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return process{}, fmt.Errorf("read the times of a process: %w", err)
+		return process{}, fmt.Errorf("read process CPU times: %w", err)
 	}
 	_, rest, _ := strings.Cut(string(text), ") ") // the process name may contain spaces
 	fields := strings.Fields(rest)
 	const parent, flags, utime, cstime = 1, 6, 11, 14
 	if len(fields) <= cstime {
-		return process{}, fmt.Errorf("read the times of process %d: %q", pid, text)
+		return process{}, fmt.Errorf("read CPU times of process %d: %q", pid, text)
 	}
 	number := func(i int) float64 {
 		n, _ := strconv.ParseFloat(fields[i], 64)
@@ -49,7 +49,7 @@ func readProcess(pid int) (process, error) {
 func threadCPUSeconds(pid int) (float64, error) {
 	names, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/[0-9]*/schedstat", pid))
 	if err != nil || len(names) == 0 {
-		return 0, fmt.Errorf("read the times of process %d: %w", pid, errors.Join(err, os.ErrNotExist))
+		return 0, fmt.Errorf("read CPU times of process %d: %w", pid, errors.Join(err, os.ErrNotExist))
 	}
 	var total float64
 	for _, name := range names {

@@ -6,7 +6,7 @@
 // It must import little beyond the standard library, because the launcher of `make demo` depends on it and has to
 // compile within seconds.
 //
-//	err := compile.Packages{What: "Spillway", Dir: root, Paths: []string{"./cmd/spillway"}}.Run(ctx, report)
+//	err := compile.Packages{DisplayName: "Spillway", Dir: root, Paths: []string{"./cmd/spillway"}}.Run(ctx, report)
 package compile
 
 import (

@@ -11,17 +11,17 @@ import (
 	"time"
 )
 
-func TestCounter(t *testing.T) {
+func TestProgress(t *testing.T) {
 	for name, row := range map[string]struct {
 		stderr string // output of the go command
 		total  int
 		want   string // prefix of the status line
 	}{
-		"nothing yet":                {"", 0, "looking at what there is to compile, "},
-		"sources are downloaded":     {"go: downloading a v1\ngo: downloading b v1\n", 0, "downloading the sources, 2 modules so far, "},
-		"packages are compiled":      {"go: downloading a v1\ninternal/abi\nruntime\nk8s.io/api/core/v1\n", 9, "3 of 9 packages, "},
-		"a line that is not whole":   {"runtime\nk8s.io/a", 9, "1 of 9 packages, "},
-		"complaints are no packages": {"runtime\n# k8s.io/api\nx.go:1:2: undefined: y\n", 9, "1 of 9 packages, "},
+		"nothing yet":                        {"", 0, "looking at what there is to compile, "},
+		"sources are downloaded":             {"go: downloading a v1\ngo: downloading b v1\n", 0, "downloading the sources, 2 modules so far, "},
+		"packages are compiled":              {"go: downloading a v1\ninternal/abi\nruntime\nk8s.io/api/core/v1\n", 9, "3 of 9 packages, "},
+		"incomplete line":                    {"runtime\nk8s.io/a", 9, "1 of 9 packages, "},
+		"errors are not counted as packages": {"runtime\n# k8s.io/api\nx.go:1:2: undefined: y\n", 9, "1 of 9 packages, "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := &progress{start: time.Now()}
@@ -61,7 +61,7 @@ func TestPackages_Run(t *testing.T) {
 		}
 	}
 	if len(reported) != 1 || !strings.HasPrefix(reported[0], "It: compiled ") {
-		t.Errorf("told %q: once that it was compiled, and nothing when there was nothing to do", reported)
+		t.Errorf("reported %q, want one summary for the first build and none for the cached build", reported)
 	}
 	if _, err := os.Stat(filepath.Join(p.Dir, "x")); err != nil {
 		t.Error(err)
@@ -91,7 +91,7 @@ func TestProgram_Run_LeavesNothing(t *testing.T) {
 	for child == "" {
 		select {
 		case err := <-done:
-			t.Fatalf("it ended before its time: %v", err)
+			t.Fatalf("the program exited early: %v", err)
 		case <-time.After(time.Millisecond):
 			text, _ := os.ReadFile(ready)
 			child = strings.TrimSpace(string(text))
@@ -99,7 +99,7 @@ func TestProgram_Run_LeavesNothing(t *testing.T) {
 	}
 	stop()
 	if err := <-done; err == nil {
-		t.Error("an interrupted program ended well")
+		t.Error("an interrupted program returned no error")
 	}
 	for deadline := time.Now().Add(10 * time.Second); isRunning(child); {
 		if time.Now().After(deadline) {

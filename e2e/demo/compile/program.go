@@ -21,10 +21,10 @@ const gracePeriod = 5 * time.Second
 // enough, because it waits for its compilers.
 type Program struct {
 	*exec.Cmd
-	// Yields runs the program at the lowest CPU priority until Hurry is called.
+	// LowPriority runs the program at the lowest CPU priority until RestorePriority is called.
 	Yields bool
 
-	mu      sync.Mutex // guards running and, once Run is called, Yields
+	mu      sync.Mutex // guards running and, once Run is called, LowPriority
 	running *os.Process
 }
 
@@ -41,7 +41,7 @@ func Command(ctx context.Context, name string, args ...string) *Program {
 func (p *Program) Run() error {
 	work, err := os.MkdirTemp("", "spillway-demo-")
 	if err != nil {
-		return fmt.Errorf("make a folder for %s: %w", p.Path, err)
+		return fmt.Errorf("create directory for %s: %w", p.Path, err)
 	}
 	defer os.RemoveAll(work)
 	if p.Env == nil {
@@ -75,7 +75,7 @@ func (p *Program) output() (string, error) {
 	return out.String(), err
 }
 
-// Hurry restores normal CPU priority, which requires root. It may be called at any time.
+// RestorePriority restores normal CPU priority, which requires root. It may be called at any time.
 func (p *Program) Hurry() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,12 +10,12 @@ func TestWantsPackages(t *testing.T) {
 		args []string
 		want bool
 	}{
-		"root":                             {0, nil, true},
-		"another user could not":           {1000, nil, false},
-		"root, who wants simulated nodes":  {0, []string{"-simulated"}, false},
-		"the same with two dashes":         {0, []string{"--simulated=true"}, false},
-		"root, who says that they be real": {0, []string{"-simulated=false"}, true},
-		"root, with some other argument":   {0, []string{"-help"}, true},
+		"root":                            {0, nil, true},
+		"non-root user":                   {1000, nil, false},
+		"root with simulated nodes":       {0, []string{"-simulated"}, false},
+		"the same with two dashes":        {0, []string{"--simulated=true"}, false},
+		"root with explicitly real nodes": {0, []string{"-simulated=false"}, true},
+		"root, with some other argument":  {0, []string{"-help"}, true},
 	} {
 		if got := needsPackages(row.user, row.args); got != row.want {
 			t.Errorf("%s: %t", name, got)

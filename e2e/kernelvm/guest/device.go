@@ -105,7 +105,7 @@ func runDevice() (string, error) {
 	for _, s := range sides {
 		var err error
 		if s.netNS, err = newNetNS(); err != nil {
-			return "", fmt.Errorf("make a namespace: %w", err)
+			return "", fmt.Errorf("create network namespace: %w", err)
 		}
 		if s.key, err = wgtypes.GeneratePrivateKey(); err != nil {
 			return "", err
@@ -114,19 +114,19 @@ func runDevice() (string, error) {
 	a, b := sides[0], sides[1]
 	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Namespace: netlink.NsFd(a.h)}, PeerName: "eth0", PeerNamespace: netlink.NsFd(b.h)}
 	if err := netlink.LinkAdd(v); err != nil {
-		return "", fmt.Errorf("join the namespaces: %w", err)
+		return "", fmt.Errorf("connect the namespaces: %w", err)
 	}
 	for i, s := range sides {
 		if err := s.open(sides[1-i]); err != nil {
 			return "", err
 		}
 		if !s.dev.Kernel() {
-			return "", errors.New("the device is not the kernel's")
+			return "", errors.New("the device is not a kernel device")
 		}
 	}
 	speed, err := transfer(a, b)
 	if err != nil {
-		return "", fmt.Errorf("move bytes through: %w", err)
+		return "", fmt.Errorf("transfer data: %w", err)
 	}
 	if err := b.waitRefused(device.Refused{}); err != nil {
 		return "", fmt.Errorf("good packets: %w", err)
@@ -145,7 +145,7 @@ func runDevice() (string, error) {
 			return "", err
 		}
 		if err := s.run(func() error { _, err := netlink.LinkByName(s.name); return err }); !errors.As(err, &netlink.LinkNotFoundError{}) {
-			return "", fmt.Errorf("the link is left: %v", err)
+			return "", fmt.Errorf("the link was not deleted: %v", err)
 		}
 	}
 	return speed, nil

@@ -68,7 +68,7 @@ func runEngine() (string, error) {
 		PeerName:  "eth0", PeerNamespace: netlink.NsPid(east.cmd.Process.Pid),
 	}
 	if err := netlink.LinkAdd(v); err != nil {
-		return "", fmt.Errorf("join the nodes: %w", err)
+		return "", fmt.Errorf("connect the nodes: %w", err)
 	}
 	for _, n := range []*node{west, east} {
 		if response, err := n.send("run"); err != nil || response != "kernel" {
@@ -170,7 +170,7 @@ func nodeMain(role string) int {
 
 func checkLinkDeleted(name string) error {
 	if _, err := netlink.LinkByName(name); !errors.As(err, &netlink.LinkNotFoundError{}) {
-		return fmt.Errorf("device %s is left: %w", name, err)
+		return fmt.Errorf("device %s was not deleted: %w", name, err)
 	}
 	return nil
 }
@@ -209,7 +209,7 @@ func (r *engineRun) start(role string) (string, error) {
 		select {
 		case <-time.After(50 * time.Millisecond):
 		case <-deadline:
-			return "", fmt.Errorf("the engine does not settle: %+v", report)
+			return "", fmt.Errorf("the engine did not converge: %+v", report)
 		}
 	}
 }

@@ -78,7 +78,7 @@ func createCgroups(groups []nodespec.Cgroup) error {
 	for _, cg := range groups {
 		for _, dir := range []string{filepath.Dir(cg.Path()), cg.Path()} {
 			if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-				return fmt.Errorf("make cgroup: %w", err)
+				return fmt.Errorf("create cgroup: %w", err)
 			}
 			if err := initCgroup(cg, dir); err != nil {
 				return err

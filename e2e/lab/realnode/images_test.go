@@ -93,7 +93,7 @@ func TestImagePack_NoProgram(t *testing.T) {
 }
 
 // Databases are copied; blobs and snapshots are hard-linked.
-func TestCloneStore_SharesOnlyWhatNeverChanges(t *testing.T) {
+func TestCloneStore_SharesOnlyImmutableFiles(t *testing.T) {
 	from, to := t.TempDir(), filepath.Join(t.TempDir(), "clone")
 	shared := map[string]bool{
 		"content/blobs/sha256/aa":  true,

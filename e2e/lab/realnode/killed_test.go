@@ -84,6 +84,6 @@ func killOwner(t *testing.T, name, trigger string) realnode.Plan {
 		}
 		return nodes.Plan()
 	}
-	t.Fatalf("the owner ended without saying %q", trigger)
+	t.Fatalf("the owner exited without printing %q", trigger)
 	return realnode.Plan{}
 }

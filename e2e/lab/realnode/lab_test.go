@@ -419,9 +419,9 @@ func (unreachablePlane) Issue(string, []string, []string) (cert, key []byte, err
 	return []byte("none"), []byte("none"), nil
 }
 
-// TestClean_HalfWay checks that Clean leaves nothing behind after Start is canceled before the nodes reach their API
+// TestClean_AfterPartialStart checks that Clean leaves nothing behind after Start is canceled before the nodes reach their API
 // server.
-func TestClean_HalfWay(t *testing.T) {
+func TestClean_AfterPartialStart(t *testing.T) {
 	requireRealNodes(t)
 	paths, err := lab.Binaries(t.Context(), logWriter{t}, lab.BinaryNames(true)...)
 	if err != nil {

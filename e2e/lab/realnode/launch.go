@@ -24,7 +24,7 @@ type initHandle struct {
 
 func (s *initHandle) send(phase string) error {
 	if _, err := fmt.Fprintln(s.in, phase); err != nil {
-		return fmt.Errorf("tell the node that it has %s: %w", phase, err)
+		return fmt.Errorf("send phase %s to the node: %w", phase, err)
 	}
 	return nil
 }
@@ -33,7 +33,7 @@ func (s *initHandle) send(phase string) error {
 // until the import is done.
 func launch(ctx context.Context, nodeInit string, spec nodespec.Spec, in *os.File) (int, error) {
 	if err := os.MkdirAll(filepath.Join(spec.Dir, "log"), 0o755); err != nil {
-		return 0, fmt.Errorf("make directory of %s: %w", spec.Hostname, err)
+		return 0, fmt.Errorf("create directory of %s: %w", spec.Hostname, err)
 	}
 	file := filepath.Join(spec.Dir, "spec.json")
 	if err := spec.Write(file); err != nil {

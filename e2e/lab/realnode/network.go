@@ -80,7 +80,7 @@ func connectRouter(plan Plan, router int) error {
 		LinkAttrs: netlink.LinkAttrs{Name: plan.Uplink}, PeerName: plan.UplinkPeer, PeerNamespace: netlink.NsPid(router),
 	}
 	if err := netlink.LinkAdd(uplink); err != nil {
-		return fmt.Errorf("make device %s: %w", plan.Uplink, err)
+		return fmt.Errorf("create device %s: %w", plan.Uplink, err)
 	}
 	host, err := netlink.NewHandle()
 	if err != nil {
@@ -100,7 +100,7 @@ func connectRouter(plan Plan, router int) error {
 	for _, c := range plan.Clusters {
 		bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: c.Bridge}}
 		if err := h.LinkAdd(bridge); err != nil {
-			return fmt.Errorf("make bridge %s: %w", c.Bridge, err)
+			return fmt.Errorf("create bridge %s: %w", c.Bridge, err)
 		}
 		if err := configureLink(h, c.Bridge, c.NodeRange.Bits(), c.Gateway); err != nil {
 			return err
@@ -120,7 +120,7 @@ func configureLink(h *netlink.Handle, device string, bits int, addrs ...netip.Ad
 	}
 	for _, a := range addrs {
 		if err := h.AddrReplace(link, &netlink.Addr{IPNet: toIPNet(a, bits)}); err != nil {
-			return fmt.Errorf("give %s to device %s: %w", a, device, err)
+			return fmt.Errorf("add address %s to device %s: %w", a, device, err)
 		}
 	}
 	if err := h.LinkSetUp(link); err != nil {
@@ -198,7 +198,7 @@ func attachToBridge(attachment nodeAttachment, pid int) error {
 		PeerName:  nodeDevice, PeerNamespace: netlink.NsPid(pid), PeerHardwareAddr: hardwareAddr(c.Network, n),
 	}
 	if err := h.LinkAdd(port); err != nil {
-		return fmt.Errorf("make port %s: %w", n.Port, err)
+		return fmt.Errorf("create port %s: %w", n.Port, err)
 	}
 	if err := h.LinkSetUp(port); err != nil {
 		return fmt.Errorf("bring port %s up: %w", n.Port, err)
@@ -214,7 +214,7 @@ func removeUplink(device string) error {
 		if errors.As(err, &notFound) {
 			return nil
 		}
-		return fmt.Errorf("look for device %s: %w", device, err)
+		return fmt.Errorf("find device %s: %w", device, err)
 	}
 	if err := netlink.LinkDel(link); err != nil && !errors.Is(err, syscall.ENODEV) {
 		return fmt.Errorf("remove device %s: %w", device, err)

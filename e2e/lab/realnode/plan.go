@@ -39,7 +39,7 @@ type Cluster struct {
 	Storage bool
 	// KubeProxy defaults to IPTables.
 	KubeProxy ProxyMode
-	// Release, if set, selects the version of kubelet and kube-proxy. Tools.More must then list them, as in
+	// Release, if set, selects the version of kubelet and kube-proxy. Tools.ExtraBinaries must then list them, as in
 	// kubelet@RELEASE.
 	Release string
 }
@@ -73,7 +73,7 @@ type ClusterPlan struct {
 	// APIServer is the address, on the host's end of the uplink, at which nodes and pods of all clusters reach this
 	// cluster's API server. It is the server's advertise and bind address, and is in its certificate.
 	APIServer netip.Addr
-	// Bridge is the device in the router, Gateway its address, and NodeRange the CIDR of the node addresses.
+	// Bridge is the device in the router, Gateway its address, and NodeCIDR the CIDR of the node addresses.
 	Bridge    string
 	Gateway   netip.Addr
 	NodeRange netip.Prefix
@@ -170,7 +170,7 @@ func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 	}
 	podBits := max(maxPodBits, c.PodCIDR.Bits()+4)
 	if podBits > 28 || len(c.Nodes) > 1<<(podBits-c.PodCIDR.Bits()) {
-		return cp, fmt.Errorf("%w: cluster %s: pod range %s is too small for %d nodes: use a /16", ErrInvalid, c.Name, c.PodCIDR, len(c.Nodes))
+		return cp, fmt.Errorf("%w: cluster %s: pod CIDR %s is too small for %d nodes: use a /16", ErrInvalid, c.Name, c.PodCIDR, len(c.Nodes))
 	}
 	if len(c.Nodes) > 1<<(32-subnetBits)-firstNodeOffset-1 {
 		return cp, fmt.Errorf("%w: cluster %s: %d nodes are too many", ErrInvalid, c.Name, len(c.Nodes))
@@ -204,7 +204,7 @@ func (cfg Config) validate() error {
 	for _, c := range cfg.Clusters {
 		for _, p := range []netip.Prefix{c.PodCIDR, c.ServiceCIDR} {
 			if !p.IsValid() || !p.Addr().Is4() || p != p.Masked() || p.Bits() > 28 {
-				return fmt.Errorf("%w: cluster %s: %q is not an IPv4 range such as 10.100.0.0/16", ErrInvalid, c.Name, p)
+				return fmt.Errorf("%w: cluster %s: %q is not an IPv4 CIDR such as 10.100.0.0/16", ErrInvalid, c.Name, p)
 			}
 		}
 		if c.PodCIDR.Overlaps(c.ServiceCIDR) {

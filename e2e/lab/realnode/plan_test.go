@@ -54,7 +54,7 @@ func TestNewPlan_Golden(t *testing.T) {
 	golden.Compare(t, "plan", map[string]string{"plan": mustPlan(t, testConfig()).String()})
 }
 
-func TestNewPlan_AvoidsUsedRanges(t *testing.T) {
+func TestNewPlan_AvoidsUsedCIDRs(t *testing.T) {
 	first := mustPlan(t, testConfig())
 	second := mustPlan(t, testConfig(), first.Block)
 	if second.Block.Overlaps(first.Block) {
@@ -100,7 +100,7 @@ func TestNewPlan_Unique(t *testing.T) {
 	once := func(values ...any) {
 		for _, v := range values {
 			if seen[v] {
-				t.Errorf("%v is there twice", v)
+				t.Errorf("duplicate %v", v)
 			}
 			seen[v] = true
 		}
@@ -129,27 +129,27 @@ func TestNewPlan_Invalid(t *testing.T) {
 		want   string
 	}{
 		{"no name", func(c *Config) { c.Lab = "" }, "no name"},
-		{"no pod range", func(c *Config) { c.Clusters[0].PodCIDR = netip.Prefix{} }, "not an IPv4 range"},
-		{"IPv6", func(c *Config) { c.Clusters[0].PodCIDR = netip.MustParsePrefix("fd00::/48") }, "not an IPv4 range"},
-		{"host bits set", func(c *Config) { c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.1.2.3/16") }, "not an IPv4 range"},
+		{"no pod CIDR", func(c *Config) { c.Clusters[0].PodCIDR = netip.Prefix{} }, "not an IPv4 CIDR"},
+		{"IPv6", func(c *Config) { c.Clusters[0].PodCIDR = netip.MustParsePrefix("fd00::/48") }, "not an IPv4 CIDR"},
+		{"host bits set", func(c *Config) { c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.1.2.3/16") }, "not an IPv4 CIDR"},
 		{"pods in services", func(c *Config) { c.Clusters[0].PodCIDR = c.Clusters[0].ServiceCIDR }, "overlap"},
-		{"small range", func(c *Config) { c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.1.0.0/26") }, "too small"},
-		{"more nodes than ranges", func(c *Config) {
+		{"small CIDR", func(c *Config) { c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.1.0.0/26") }, "too small"},
+		{"more nodes than CIDRs", func(c *Config) {
 			c.Clusters[0].PodCIDR, c.Clusters[0].Nodes = netip.MustParsePrefix("10.1.0.0/20"), make([]Node, 17)
 		}, "too small"},
 		{"many nodes", func(c *Config) { c.Clusters[0].Nodes = make([]Node, 60) }, "too many"},
 		{"many clusters", func(c *Config) { c.Clusters = make([]Cluster, 61) }, "too many"},
 		{"many nodes among their pods", func(c *Config) { c.Clusters[0].Network, c.Clusters[0].Nodes = Flat, make([]Node, 13) }, "at most 12"},
-		{"many large ranges", func(c *Config) {
+		{"many large CIDRs", func(c *Config) {
 			c.Clusters = slices.Repeat([]Cluster{{Name: "c", Network: Flat, PodCIDR: c.Clusters[0].PodCIDR, ServiceCIDR: c.Clusters[0].ServiceCIDR}}, 16)
 		}, "too many with network flat"},
-		{"blocks in a small range", func(c *Config) {
+		{"blocks in a small CIDR", func(c *Config) {
 			c.Clusters[0].Network, c.Clusters[0].PodCIDR = Blocks, netip.MustParsePrefix("10.1.0.0/24")
 		}, "no further block"},
 		{"pool where all is taken", func(c *Config) {
 			c.Clusters[0].Network, c.Clusters[0].PodCIDR = Pools, netip.MustParsePrefix("10.0.0.0/8")
 			c.Clusters[0].ServiceCIDR = netip.MustParsePrefix("172.16.0.0/16")
-		}, "no room for a pool"},
+		}, "no space for a pool"},
 		{"unknown network", func(c *Config) { c.Clusters[0].Network = "calico" }, `no network "calico"`},
 		{"same node name", func(c *Config) { c.Clusters[1].Nodes[0].Name = "east-real-1" }, "two nodes are named"},
 	}
@@ -226,7 +226,7 @@ func TestParseHierarchies(t *testing.T) {
 	}
 }
 
-func TestLackingControllers(t *testing.T) {
+func TestMissingControllers(t *testing.T) {
 	if got := missingControllers("cpu io memory pids\n"); !slices.Equal(got, []string{"cpuset"}) {
 		t.Errorf("got %v", got)
 	}
@@ -240,7 +240,7 @@ func TestClean_RefusesDangerousDirectories(t *testing.T) {
 	}
 }
 
-func TestOpen_NothingThere(t *testing.T) {
+func TestOpen_NoState(t *testing.T) {
 	if _, err := Open(t.TempDir()); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("got %v", err)
 	}

@@ -63,8 +63,8 @@ func TestCNIConfig_Policies(t *testing.T) {
 	}
 }
 
-// TestNodeRanges allocates node CIDRs for the maximum number of clusters, half of them with large CIDRs.
-func TestNodeRanges(t *testing.T) {
+// TestNodeCIDRs allocates node CIDRs for the maximum number of clusters, half of them with large CIDRs.
+func TestNodeCIDRs(t *testing.T) {
 	clusters := make([]Cluster, 20)
 	for i := range 10 {
 		clusters[2*i].Network = Flat
@@ -75,7 +75,7 @@ func TestNodeRanges(t *testing.T) {
 	}
 	for i, r := range ranges {
 		if overlapsAny(r, ranges[i+1:]) || r.Overlaps(netip.MustParsePrefix("198.18.0.0/26")) {
-			t.Errorf("range %s is taken twice in %v", r, ranges)
+			t.Errorf("CIDR %s is allocated twice in %v", r, ranges)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func TestNextBlock(t *testing.T) {
 	}{
 		{"out of the next node's podCIDR", "10.1.0.0/16", 2, "10.1.1.0/26 10.1.1.64/26 10.1.1.128/26 10.1.1.192/26"},
 		{"one node alone", "10.1.0.0/16", 1, "10.1.255.0/26 10.1.255.64/26 10.1.255.128/26 10.1.255.192/26"},
-		{"a small range", "10.1.0.0/22", 2, "10.1.0.64/26"},
+		{"a small CIDR", "10.1.0.0/22", 2, "10.1.0.64/26"},
 	} {
 		cfg := Config{Lab: "x", Dir: "/d", Clusters: []Cluster{{Name: "c", Network: Blocks, Nodes: make([]Node, row.nodes),
 			PodCIDR: netip.MustParsePrefix(row.pods), ServiceCIDR: netip.MustParsePrefix("10.2.0.0/16")}}}

@@ -24,7 +24,7 @@ func routePods(h *netlink.Handle, attachment nodeAttachment, owner NodePlan, pod
 		return nil
 	}
 	if err := h.RouteReplace(&netlink.Route{Dst: prefixToIPNet(pods), Type: unix.RTN_BLACKHOLE}); err != nil {
-		return fmt.Errorf("end packets for %s: %w", pods, err)
+		return fmt.Errorf("add route to drop packets for %s: %w", pods, err)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (ns *Nodes) AddBlock(ctx context.Context, node string, announce func(block 
 	}
 	c := current.Plan.Clusters[i]
 	if c.Network != Blocks {
-		return none, fmt.Errorf("%w: cluster %s has network %s: only with %s its nodes have blocks", ErrInvalid, c.Name, c.Network, Blocks)
+		return none, fmt.Errorf("%w: cluster %s has network %s: its nodes have blocks only with %s", ErrInvalid, c.Name, c.Network, Blocks)
 	}
 	if _, err := ns.PID(node); err != nil {
 		return none, err

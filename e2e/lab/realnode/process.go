@@ -108,7 +108,7 @@ func killNodeProcesses(ctx context.Context, dir string) error {
 			}
 		}
 		if err := sleep(ctx, 10*time.Millisecond); err != nil {
-			return fmt.Errorf("wait for %d processes of %s to end: %w", len(all), dir, err)
+			return fmt.Errorf("wait for %d processes of %s to exit: %w", len(all), dir, err)
 		}
 	}
 }

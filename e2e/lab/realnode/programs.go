@@ -34,7 +34,7 @@ type Tools struct {
 	More []string
 	// Storage also builds the CSI driver.
 	Storage bool
-	// Built means that BuildOwn has run and nothing has changed since.
+	// Built means that BuildHelpers has run and nothing has changed since.
 	Built bool
 	// Progress, if not nil, receives progress messages without a trailing newline. It is called concurrently.
 	Progress func(format string, args ...any)
@@ -142,7 +142,7 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 		files[filepath.Join("cni", name)] = p.external[name]
 	}
 	if version, err := exec.CommandContext(ctx, p.external["runc"], "--version").Output(); err != nil {
-		return "", fmt.Errorf("ask runc for its version: %w", err)
+		return "", fmt.Errorf("get runc version: %w", err)
 	} else if !bytes.Contains(version, []byte("libseccomp")) {
 		files["bin/runc.real"] = p.external["runc"]
 		files["bin/noseccomp"] = filepath.Join(p.helperDir, "noseccomp")
@@ -217,7 +217,7 @@ func fingerprint(paths map[string]string, names ...string) (string, error) {
 	for _, name := range names {
 		info, err := os.Stat(paths[name])
 		if err != nil {
-			return "", fmt.Errorf("look at program %s: %w", name, err)
+			return "", fmt.Errorf("stat program %s: %w", name, err)
 		}
 		fmt.Fprintln(sum, name, paths[name], info.Size(), info.ModTime().UnixNano())
 	}
@@ -227,7 +227,7 @@ func fingerprint(paths map[string]string, names ...string) (string, error) {
 // helperImportPrefix is the import path prefix of this package's helper programs.
 const helperImportPrefix = "github.com/spillway-dev/spillway/e2e/lab/realnode/"
 
-// BuildOwn builds this package's helper programs ahead of time.
+// BuildHelpers builds this package's helper programs ahead of time.
 func (t Tools) BuildOwn(ctx context.Context) error {
 	_, err := t.buildHelpers(ctx)
 	return err
@@ -245,12 +245,12 @@ func (t Tools) buildHelpers(ctx context.Context) (string, error) {
 	if t.Storage {
 		packages = append(packages, CSIDriver)
 	}
-	// BuildOwn may have used a different cache
+	// BuildHelpers may have used a different cache
 	if _, err := os.Stat(filepath.Join(dir, filepath.Base(packages[len(packages)-1]))); t.Built && err == nil {
 		return dir, nil
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", fmt.Errorf("make directory for programs: %w", err)
+		return "", fmt.Errorf("create directory for programs: %w", err)
 	}
 	unlock, err := lockFile(dir + ".lock")
 	if err != nil {

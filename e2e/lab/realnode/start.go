@@ -88,7 +88,7 @@ func Reserve(ctx context.Context, cfg Config, tools Tools) (Plan, error) {
 		return Plan{}, err
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o755); err != nil {
-		return plan, fmt.Errorf("make directory of the nodes: %w", err)
+		return plan, fmt.Errorf("create directory of the nodes: %w", err)
 	}
 	if err := (state{Config: cfg, Plan: plan, NodeInit: nodeInit}).write(); err != nil {
 		return plan, err
@@ -139,7 +139,7 @@ func Start(ctx context.Context, cfg Config, plan Plan, tools Tools, planes []Con
 		return nil, err
 	}
 	if s.router == 0 {
-		return nil, errors.New("start real nodes: the router does not run: call Reserve first")
+		return nil, errors.New("start real nodes: the router is not running: call Reserve first")
 	}
 	if s.nodes, err = Open(cfg.Dir); err != nil {
 		return nil, err
@@ -214,7 +214,7 @@ func (s *startup) checkAlive(node string) error {
 	dir := nodeDir(s.cfg.Dir, node)
 	pid, err := findInitPID(dir)
 	if err == nil && pid == 0 {
-		err = fmt.Errorf("node %s has ended: %s", node, tailLog(filepath.Join(dir, "log", "init.log")))
+		err = fmt.Errorf("node %s has exited: %s", node, tailLog(filepath.Join(dir, "log", "init.log")))
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func (t Tools) prepareStore(ctx context.Context, p programs, snapshotter string)
 	}
 	defer os.RemoveAll(work)
 	if err := importImages(ctx, p, work, snapshotter); err != nil {
-		return "", fmt.Errorf("make image store: %w", err)
+		return "", fmt.Errorf("create image store: %w", err)
 	}
 	if err := os.Rename(filepath.Join(work, "containerd"), store); err != nil {
 		return "", fmt.Errorf("keep image store: %w", err)
@@ -92,7 +92,7 @@ func storeKey(p programs, snapshotter string) (string, error) {
 		}
 		content, err := digest(im.Program)
 		if err != nil {
-			return "", fmt.Errorf("look at image %s: %w", im.Name, err)
+			return "", fmt.Errorf("stat image %s: %w", im.Name, err)
 		}
 		fmt.Fprintln(sum, content)
 	}
@@ -147,7 +147,7 @@ func snapshotterFor(dirs ...string) (string, error) {
 	for _, dir := range dirs {
 		var st unix.Statfs_t
 		if err := unix.Statfs(dir, &st); err != nil {
-			return "", fmt.Errorf("look at file system of %s: %w", dir, err)
+			return "", fmt.Errorf("stat file system of %s: %w", dir, err)
 		}
 		if st.Type == unix.OVERLAYFS_SUPER_MAGIC {
 			return "native", nil

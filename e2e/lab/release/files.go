@@ -108,7 +108,7 @@ func Files(goMod []byte, arch string) ([]File, error) {
 	for _, p := range projects() {
 		required := regexp.MustCompile(`(?m)^\s*(?:require\s+)?` + regexp.QuoteMeta(p.module) + `\s+(v[0-9]\S*)`).FindSubmatch(goMod)
 		if required == nil {
-			return nil, fmt.Errorf("go.mod requires no %s, so its release is unknown", p.module)
+			return nil, fmt.Errorf("go.mod does not require %s, so its release is unknown", p.module)
 		}
 		tag, _, _ := strings.Cut(string(required[1]), "+") // +incompatible is not part of the tag
 		files = append(files, p.files(tag, arch)...)

@@ -65,7 +65,7 @@ func TestFindSum(t *testing.T) {
 	sum, other := strings.Repeat("ab", 32), strings.Repeat("cd", 32)
 	for name, row := range map[string]struct{ text, want string }{
 		"alone, as Kubernetes writes it": {sum, sum},
-		"alone, with the end of a line":  {sum + "\n", sum},
+		"alone, with a trailing newline": {sum + "\n", sum},
 		"among others":                   {other + "  runc.arm64\n" + sum + "  runc.amd64\n" + other + "  runc.tar.xz\n", sum},
 		"of a binary file":               {strings.ToUpper(sum) + " *runc.amd64\n", sum},
 		"signed": {"-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA256\n\n" + sum + "  runc.amd64\n" +

@@ -27,7 +27,7 @@ const (
 )
 
 // ErrRefused is returned for a file that cannot be verified as the one that its project published.
-var ErrRefused = errors.New("the file is refused")
+var ErrRefused = errors.New("the file cannot be verified")
 
 // Source downloads release files. It is safe for concurrent use.
 type Source struct {
@@ -57,13 +57,13 @@ func NewSource(mirror string, progress io.Writer) (*Source, error) {
 	}
 	if mirror == "" {
 		if testing.Testing() {
-			return nil, errors.New("a test takes release files only from a mirror of its own")
+			return nil, errors.New("tests must download release files from their own mirror")
 		}
 		return s, nil
 	}
 	u, err := url.Parse(strings.TrimRight(mirror, "/"))
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, fmt.Errorf("the mirror %q is no address such as https://mirror.example/kubernetes", mirror)
+		return nil, fmt.Errorf("the mirror %q is not a URL such as https://mirror.example/kubernetes", mirror)
 	}
 	s.mirror = u
 	return s, nil
@@ -93,7 +93,7 @@ func (s *Source) logf(format string, args ...any) {
 }
 
 // Fetch downloads a file, verifies its checksum, and installs each of its binaries atomically into dir. Temporary files
-// go into a subdirectory with the prefix [Unfinished], which is left behind only if the process is killed.
+// go into a subdirectory with the prefix [TempDirPrefix], which is left behind only if the process is killed.
 func (s *Source) Fetch(ctx context.Context, f File, dir string) error {
 	want, err := s.fetchChecksum(ctx, f)
 	if err != nil {
@@ -110,13 +110,13 @@ func (s *Source) Fetch(ctx context.Context, f File, dir string) error {
 		return fmt.Errorf("download %s: %w", f.name(), err)
 	}
 	if got != want {
-		return fmt.Errorf("%w: %s has the SHA-256 %s, but its project published %s: it was damaged or changed on its way, try again or take it from elsewhere",
+		return fmt.Errorf("%w: %s has the SHA-256 %s, but its project published %s: it was corrupted or modified in transit; try again or use another source",
 			ErrRefused, s.Address(f), got, want)
 	}
 	return install(f, file, dir)
 }
 
-// Unfinished is the name prefix of temporary download directories.
+// TempDirPrefix is the name prefix of temporary download directories.
 const Unfinished = ".download-"
 
 // fetchChecksum returns the SHA-256 that the project publishes for f.
@@ -135,7 +135,7 @@ func (s *Source) fetchChecksum(ctx context.Context, f File) (string, error) {
 	}
 	sum, ok := findSum(text.String(), f.name())
 	if !ok {
-		return "", fmt.Errorf("%w: %s has no SHA-256 of %s, and without one nothing is taken", ErrRefused, u.Redacted(), f.name())
+		return "", fmt.Errorf("%w: %s has no SHA-256 of %s, which is required", ErrRefused, u.Redacted(), f.name())
 	}
 	return sum, nil
 }

@@ -63,7 +63,7 @@ type singleHostTransport struct {
 
 func (o singleHostTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Host != o.host {
-		o.t.Errorf("asked %s, which is not the test's own server", r.URL.Host)
+		o.t.Errorf("requested %s, which is not the test's own server", r.URL.Host)
 		return nil, errors.New("not the test's own server")
 	}
 	return o.next.RoundTrip(r)
@@ -133,24 +133,24 @@ func TestFetch_Program(t *testing.T) {
 	}{
 		"the right file":                 {"", sum, respondWith(content), installed, "", 1},
 		"a mirror with a slash":          {"/", sum, respondWith(content), installed, "", 1},
-		"a mirror in a folder":           {"/a/b/", sum, respondWith(content), installed, "", 1},
+		"a mirror with a path":           {"/a/b/", sum, respondWith(content), installed, "", 1},
 		"another file":                   {"", sum, respondWith("a virus"), nil, "has the SHA-256 " + sumOf("a virus") + ", but its project published " + sumOf(content), 1},
 		"no checksum":                    {"", nil, respondWith(content), nil, "get the checksum of kubelet: http", 0},
 		"a checksum of something else":   {"", respondWith(sumOf(content) + "  kubectl"), respondWith(content), nil, "has no SHA-256 of kubelet", 0},
 		"no file":                        {"", sum, nil, nil, "404 Not Found: that release, or that mirror, does not have it", 0},
-		"cut, then whole":                {"", sum, firstThen(truncated, respondWith(content)), installed, "", 2},
-		"cut each time":                  {"", sum, truncated, nil, "unexpected EOF (tried 4 times)", 4},
-		"unavailable, then there":        {"", sum, firstThen(unavailable, respondWith(content)), installed, "", 2},
+		"truncated, then complete":       {"", sum, firstThen(truncated, respondWith(content)), installed, "", 2},
+		"always truncated":               {"", sum, truncated, nil, "unexpected EOF (tried 4 times)", 4},
+		"unavailable, then available":    {"", sum, firstThen(unavailable, respondWith(content)), installed, "", 2},
 		"unavailable each time":          {"", sum, unavailable, nil, "503 Service Unavailable (tried 4 times)", 4},
 		"the checksum comes a bit later": {"", firstThen(unavailable, sum), respondWith(content), installed, "", 1},
-		"more than any program has": {"", sum, func(w http.ResponseWriter, _ *http.Request) {
+		"too large": {"", sum, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", fmt.Sprint(maxFileBytes+1))
 		}, nil, "has more than 512.0 MiB", 1},
 		"silence": {"", sum, func(w http.ResponseWriter, r *http.Request) {
 			truncated(w, r)
 			_ = http.NewResponseController(w).Flush()
 			<-r.Context().Done()
-		}, nil, "nothing has come for 300ms (tried 4 times)", 4},
+		}, nil, "no data received for 300ms (tried 4 times)", 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, dir := newFakeHost(t), t.TempDir()
@@ -165,10 +165,10 @@ func TestFetch_Program(t *testing.T) {
 				t.Errorf("got %v, want %q", err, row.wantErr)
 			}
 			if diff := cmp.Diff(row.want, readFiles(t, dir), cmpopts.EquateEmpty()); diff != "" {
-				t.Errorf("in the folder (-want +got):\n%s", diff)
+				t.Errorf("directory contents (-want +got):\n%s", diff)
 			}
 			if got := h.requests.Load(); got != row.wantAttempts {
-				t.Errorf("asked %d times for the file, want %d", got, row.wantAttempts)
+				t.Errorf("%d requests for the file, want %d", got, row.wantAttempts)
 			}
 		})
 	}
@@ -204,12 +204,12 @@ func TestFetch_Archive(t *testing.T) {
 		want    map[string]string
 		wantErr string
 	}{
-		"only what is expected is taken out": {
+		"only expected files are extracted": {
 			gz(t, [2]string{"./README.md", "x"}, [2]string{"../../ctr", "outside"}, [2]string{"/bin/ctr", "absolute"}, [2]string{"ctr", "elsewhere"},
 				[2]string{"./bin/ctr", "the ctr"}, [2]string{"bin/more", "x"}, [2]string{"bin/containerd", "the containerd"}, [2]string{"bin/last", "-> ctr"}),
 			map[string]string{"ctr": "the ctr", "containerd": "the containerd"}, ""},
-		"a program is missing": {gz(t, [2]string{"bin/ctr", "the ctr"}), nil, "there is no bin/containerd in it"},
-		"a program is a link":  {gz(t, [2]string{"bin/ctr", "-> /etc/passwd"}, [2]string{"bin/containerd", "x"}), nil, "bin/ctr in it is no plain file"},
+		"a program is missing": {gz(t, [2]string{"bin/ctr", "the ctr"}), nil, "the archive does not contain bin/containerd"},
+		"a program is a link":  {gz(t, [2]string{"bin/ctr", "-> /etc/passwd"}, [2]string{"bin/containerd", "x"}), nil, "bin/ctr in the archive is not a regular file"},
 		"no archive":           {"text", nil, "unpack c.tar.gz: "},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -223,7 +223,7 @@ func TestFetch_Archive(t *testing.T) {
 			}
 			got := readFiles(t, dir)
 			if diff := cmp.Diff(row.want, got, cmpopts.EquateEmpty()); diff != "" {
-				t.Errorf("in the folder (-want +got):\n%s", diff)
+				t.Errorf("directory contents (-want +got):\n%s", diff)
 			}
 			for program := range got {
 				if info, err := os.Stat(filepath.Join(dir, program)); err != nil || info.Mode() != 0o755 {
@@ -255,7 +255,7 @@ func TestFetch_SlowIsNotStalled(t *testing.T) {
 		t.Fatal(err)
 	}
 	if h.requests.Load() != 1 || readFiles(t, dir)["kubelet"] != content {
-		t.Errorf("asked %d times, got %v", h.requests.Load(), readFiles(t, dir))
+		t.Errorf("%d requests, got %v", h.requests.Load(), readFiles(t, dir))
 	}
 	for _, want := range []string{"downloading " + h.URL + "/kubelet\n", "downloading kubelet: 50 % of 0.0 MiB\n", "downloaded kubelet: 0.0 MiB in "} {
 		if !strings.Contains(h.output.String(), want) {
@@ -283,18 +283,18 @@ func TestFetch_Interrupted(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	if got := readFiles(t, dir); len(got) > 0 || h.requests.Load() != 1 {
-		t.Errorf("asked %d times, left %v", h.requests.Load(), got)
+		t.Errorf("%d requests, left %v", h.requests.Load(), got)
 	}
 }
 
 // TestNewSource checks mirror validation, and that tests cannot create a Source for the official hosts.
 func TestNewSource(t *testing.T) {
 	for name, row := range map[string]struct{ mirror, want string }{
-		"none":          {"", "only from a mirror of its own"},
-		"no address":    {"mirror.example", "is no address"},
-		"a folder":      {"/srv/mirror", "is no address"},
-		"another way":   {"ftp://mirror.example", "is no address"},
-		"broken":        {"http://a b", "is no address"},
+		"none":          {"", "from their own mirror"},
+		"not a URL":     {"mirror.example", "is not a URL"},
+		"a directory":   {"/srv/mirror", "is not a URL"},
+		"other scheme":  {"ftp://mirror.example", "is not a URL"},
+		"broken":        {"http://a b", "is not a URL"},
 		"fine":          {"https://mirror.example/x/", ""},
 		"with password": {"https://me:secret@mirror.example", ""},
 	} {

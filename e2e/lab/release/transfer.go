@@ -52,7 +52,7 @@ type transfer struct {
 func (s *Source) get(ctx context.Context, t transfer) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stallTimer := time.AfterFunc(s.stallTimeout, func() { cancel(fmt.Errorf("nothing has come for %s", s.stallTimeout)) })
+	stallTimer := time.AfterFunc(s.stallTimeout, func() { cancel(fmt.Errorf("no data received for %s", s.stallTimeout)) })
 	defer stallTimer.Stop()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, t.from.String(), nil)
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *Source) get(ctx context.Context, t transfer) error {
 
 // checkResponse returns an error unless the response is 200 OK and within the size limit.
 func checkResponse(resp *http.Response, t transfer) error {
-	err := fmt.Errorf("%s answers %s", t.from.Redacted(), resp.Status)
+	err := fmt.Errorf("%s returned %s", t.from.Redacted(), resp.Status)
 	switch code := resp.StatusCode; {
 	case code == http.StatusOK && resp.ContentLength > t.limit:
 		return tooLargeError(t)
@@ -107,7 +107,7 @@ func checkResponse(resp *http.Response, t transfer) error {
 }
 
 func tooLargeError(t transfer) error {
-	return fmt.Errorf("%w: %s has more than %s, which none of these files has", ErrRefused, t.from.Redacted(), formatMiB(t.limit))
+	return fmt.Errorf("%w: %s has more than %s, the limit for a release file", ErrRefused, t.from.Redacted(), formatMiB(t.limit))
 }
 
 // classifyError wraps a network error. All errors are transient except an unknown host name and an invalid certificate.

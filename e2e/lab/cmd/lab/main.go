@@ -64,7 +64,7 @@ func newRootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.PersistentFlags().StringVar(&c.lab, "lab", "", "which lab (default: the only one there is)")
+	root.PersistentFlags().StringVar(&c.lab, "lab", "", "name of the lab (default: the only lab)")
 	root.AddCommand(upCommand(), serveCommand(), downCommand(&c), statusCommand(&c), buildCommand(),
 		cutCommand(&c), slowCommand(&c), restoreCommand(&c), killCommand(&c), restartCommand(&c),
 		requestsCommand(&c), kubectlCommand(), mirrorCommand())

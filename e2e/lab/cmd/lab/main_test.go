@@ -62,9 +62,9 @@ func TestCommand(t *testing.T) {
 	if !strings.Contains(out, "export KUBECONFIG=") || !strings.Contains(out, "ready after") {
 		t.Errorf("up says:\n%s", out)
 	}
-	expectError("runs already", "up", "--name", "one")
+	expectError("already running", "up", "--name", "one")
 	expectError("no cluster", "cut", "d")
-	expectError("unknown way to cut", "cut", "c", "--mode", "half")
+	expectError("unknown cut mode", "cut", "c", "--mode", "half")
 	expectError("no component or node", "kill", "c", "nonesuch")
 	mustRun("cut", "c", "--mode", "blackhole")
 	if out := mustRun("status"); !strings.Contains(out, "cut (blackhole)") {
@@ -96,7 +96,7 @@ func TestUpOptions(t *testing.T) {
 	}
 	c := opts.Clusters[0]
 	if c.Real != 0 || c.Simulated[0].Count != 3 || !strings.Contains(warning, "need root") {
-		t.Errorf("without root: %+v, said %q", c, warning)
+		t.Errorf("without root: %+v, output %q", c, warning)
 	}
 	want := []corev1.Taint{
 		{Key: "gpu", Value: "yes", Effect: corev1.TaintEffectNoSchedule},
@@ -106,11 +106,11 @@ func TestUpOptions(t *testing.T) {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 	if opts, warning, _ := o.labOptions(true); opts.Clusters[0].Real != 2 || warning != "" {
-		t.Errorf("as root: %+v, said %q", opts, warning)
+		t.Errorf("as root: %+v, output %q", opts, warning)
 	}
 	o.clusters, o.networks, o.policies = []string{"a", "b"}, []string{"blocks", "flat"}, true
 	if opts, _, _ := o.labOptions(true); opts.Clusters[0].Network != realnode.Blocks || opts.Clusters[1].Network != realnode.Flat || !opts.Clusters[1].Policies {
-		t.Errorf("one network after the other: %+v", opts.Clusters)
+		t.Errorf("one network per cluster: %+v", opts.Clusters)
 	}
 	if opts, _, _ := o.labOptions(false); opts.Clusters[1].Network != "" || opts.Clusters[1].Policies {
 		t.Errorf("simulated nodes with a network: %+v", opts.Clusters)
@@ -145,7 +145,7 @@ func TestUpOptions(t *testing.T) {
 	}
 }
 
-func TestTakeLab(t *testing.T) {
+func TestCutLabFlag(t *testing.T) {
 	for _, row := range []struct{ args, name, rest string }{
 		{"--lab x get nodes", "x", "get nodes"},
 		{"--lab=x get", "x", "get"},

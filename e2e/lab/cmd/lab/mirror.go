@@ -20,8 +20,8 @@ func mirrorCommand() *cobra.Command {
 	address := "127.0.0.1:8036"
 	cmd := &cobra.Command{
 		Use:   "mirror",
-		Short: "Offer the built programs as release files, for labs that download",
-		Long: "Builds the programs that labs can download, packs them as their projects do, with checksums, and offers them over\n" +
+		Short: "Serve the built binaries as release files for labs to download",
+		Long: "Builds the programs that labs can download, packs them as their projects do, with checksums, and serves them over\n" +
 			"HTTP until it is interrupted: for machines that reach no release host, or to try DOWNLOAD=1 without a network.",
 		Example: "  lab mirror\n  SPILLWAY_LAB_MIRROR=http://127.0.0.1:8036 make demo DOWNLOAD=1   # in another shell",
 		Args:    cobra.NoArgs,
@@ -36,13 +36,13 @@ func mirrorCommand() *cobra.Command {
 			}
 			listener, err := (&net.ListenConfig{}).Listen(cmd.Context(), "tcp", address)
 			if err != nil {
-				return fmt.Errorf("offer the release files: %w", err)
+				return fmt.Errorf("serve release files: %w", err)
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "SPILLWAY_LAB_MIRROR=http://%s\n", listener.Addr())
 			return serveFiles(cmd.Context(), listener, http.FileServer(http.Dir(dir)))
 		},
 	}
-	cmd.Flags().StringVar(&address, "address", address, "where to listen; others reach it only at an address of this machine's network")
+	cmd.Flags().StringVar(&address, "address", address, "address to listen on; other machines need a non-loopback address")
 	return cmd
 }
 

@@ -63,7 +63,7 @@ func serve(ctx context.Context, in io.Reader) error {
 	m := &startupReporter{pipe: os.NewFile(messagesFD, "messages")}
 	var request serveRequest
 	if err := json.NewDecoder(in).Decode(&request); err != nil {
-		return fmt.Errorf("read what to serve (`lab serve` is for `lab up` only): %w", err)
+		return fmt.Errorf("read serve request (`lab serve` is for `lab up` only): %w", err)
 	}
 	request.Options.Progress = m
 	l, err := lab.Up(ctx, request.Options)

@@ -44,7 +44,7 @@ func statusCommand(c *globalOptions) *cobra.Command {
 }
 
 func addOutputFlag(cmd *cobra.Command, format *string) {
-	cmd.Flags().StringVarP(format, "output", "o", "", "json, for machines")
+	cmd.Flags().StringVarP(format, "output", "o", "", "output format: json")
 }
 
 // printOutput writes v as JSON if format is "json", and as a table if format is empty.
@@ -116,7 +116,7 @@ func printStatus(w io.Writer, all []labStatus) {
 func describeOwner(s labStatus) string {
 	switch {
 	case !s.Alive:
-		return "its owner is dead; `lab down " + s.Name + "` removes what is left"
+		return "its owner has exited; `lab down " + s.Name + "` removes what is left"
 	case !s.Ready:
 		return "starting or stopping, process " + s.Owner.String()
 	default:
@@ -177,8 +177,8 @@ func downCommand(c *globalOptions) *cobra.Command {
 	var all, force bool
 	cmd := &cobra.Command{
 		Use:   "down [NAME]",
-		Short: "Take a lab down and remove every trace of it",
-		Long: "Takes a lab down: processes, network namespaces, mounts, control groups and files, also when its owner was\n" +
+		Short: "Stop a lab and remove all its resources",
+		Long: "Removes a lab's processes, network namespaces, mounts, cgroups and files, even if its owner was\n" +
 			"killed. The built programs stay in the cache.",
 		Example: "  lab down\n  lab down demo\n  lab down --all",
 		Args:    cobra.MaximumNArgs(1),
@@ -198,15 +198,15 @@ func downCommand(c *globalOptions) *cobra.Command {
 			return errors.Join(errs...)
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "all labs of this user")
-	cmd.Flags().BoolVar(&force, "force", false, "also a lab that a running test owns: that test is killed")
+	cmd.Flags().BoolVar(&all, "all", false, "remove all labs of this user")
+	cmd.Flags().BoolVar(&force, "force", false, "remove the lab even if a running test owns it; the test is killed")
 	return cmd
 }
 
 func labsToDelete(args []string, flag string, all bool) ([]string, error) {
 	switch {
 	case all && len(args) > 0:
-		return nil, errors.New("give a name or --all, not both")
+		return nil, errors.New("specify a name or --all, not both")
 	case all:
 		return lab.Names()
 	case len(args) > 0:

@@ -59,7 +59,7 @@ func upCommand() *cobra.Command {
   sudo lab up --nodes 0 --real 2                 # real nodes: pods are processes
   sudo lab up --nodes 0 --real 2 --network blocks,flat   # pods of east have addresses as with Calico, those of west as on EKS
   lab up --kubernetes 1.34,1.37                  # east is older than west
-  sudo lab up --real 2 --spillway --in-cluster   # and Spillway runs in pods, as people install it`,
+  sudo lab up --real 2 --spillway --in-cluster   # and Spillway runs in pods, as users install it`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.inCluster && o.spillway && !cmd.Flags().Changed("nodes") {
@@ -73,18 +73,18 @@ func upCommand() *cobra.Command {
 	f.StringSliceVar(&o.clusters, "clusters", []string{"east", "west"}, "names of the clusters")
 	f.IntVar(&o.nodes, "nodes", 2, "simulated nodes per cluster; none where Spillway runs in pods")
 	f.IntVar(&o.real, "real", 0, "real nodes per cluster (needs root)")
-	f.StringSliceVar(&o.networks, "network", []string{string(realnode.Bridge)}, "pod network of the real nodes, for all clusters or one after the other: bridge\n"+
+	f.StringSliceVar(&o.networks, "network", []string{string(realnode.Bridge)}, "pod network of the real nodes, one for all clusters or one per cluster: bridge\n"+
 		"(addresses from the nodes' podCIDRs), blocks (as Calico), pools (as Cilium), flat (as the VPC CNI of EKS) or flannel (Flannel itself, with vxlan)")
 	f.BoolVar(&o.policies, "policies", false, "real nodes enforce NetworkPolicies on packets")
 	f.BoolVar(&o.storage, "storage", false, "install a CSI driver for the real nodes, with the StorageClasses disk (default), fixed, xfs and shared")
 	f.StringVar(&o.proxy, "kube-proxy", string(realnode.IPTables), "mode of kube-proxy on the real nodes: iptables or nftables")
-	f.StringSliceVar(&o.versions, "kubernetes", nil, "version of Kubernetes, such as 1.34 or 1.34.4, for all clusters or one after the other. Another one than\n"+
+	f.StringSliceVar(&o.versions, "kubernetes", nil, "version of Kubernetes, such as 1.34 or 1.34.4, one for all clusters or one per cluster. Any version but\n"+
 		"the default has to be built or downloaded first")
 	f.StringVar(&o.cpu, "cpu", "32", "CPUs of a simulated node")
 	f.StringVar(&o.memory, "memory", "128Gi", "memory of a simulated node")
-	f.StringVar(&o.pods, "pods", "250", "pods of a simulated node")
-	f.StringArrayVar(&o.labels, "label", nil, "label KEY=VALUE of the simulated nodes (repeat for more)")
-	f.StringArrayVar(&o.taints, "taint", nil, "taint KEY=VALUE:EFFECT of the simulated nodes (repeat for more)")
+	f.StringVar(&o.pods, "pods", "250", "pod capacity of a simulated node")
+	f.StringArrayVar(&o.labels, "label", nil, "label KEY=VALUE of the simulated nodes (repeatable)")
+	f.StringArrayVar(&o.taints, "taint", nil, "taint KEY=VALUE:EFFECT of the simulated nodes (repeatable)")
 	f.BoolVar(&o.audit, "audit", false, "count API requests by client, too (costs some CPU)")
 	f.BoolVar(&o.metrics, "metrics", false, "run metrics-server beside each cluster (kubectl top, autoscalers)")
 	f.BoolVar(&o.karpenter, "karpenter", false, "run Karpenter beside each cluster; its NodePool default adds and removes simulated nodes")
@@ -122,10 +122,10 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 		return opts, "", err
 	}
 	if n := len(o.networks); n > 1 && n != len(o.clusters) {
-		return opts, "", fmt.Errorf("--network has %d kinds for %d clusters: give one for all, or one for each", n, len(o.clusters))
+		return opts, "", fmt.Errorf("--network has %d kinds for %d clusters: specify one for all, or one per cluster", n, len(o.clusters))
 	}
 	if n := len(o.versions); n > 1 && n != len(o.clusters) {
-		return opts, "", fmt.Errorf("--kubernetes has %d versions for %d clusters: give one for all, or one for each", n, len(o.clusters))
+		return opts, "", fmt.Errorf("--kubernetes has %d versions for %d clusters: specify one for all, or one per cluster", n, len(o.clusters))
 	}
 	for i, name := range o.clusters {
 		c := lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{group}, Real: o.real, Metrics: o.metrics, Karpenter: o.karpenter}
@@ -191,7 +191,7 @@ func up(ctx context.Context, out, progress io.Writer, o upOptions) error {
 	}
 	fmt.Fprint(progress, warning)
 	if _, err := lab.ReadState(o.name); err == nil && lab.Alive(o.name) {
-		return fmt.Errorf("lab %s runs already: end it with `lab down %s`, or choose another --name", o.name, o.name)
+		return fmt.Errorf("lab %s is already running: stop it with `lab down %s`, or choose another --name", o.name, o.name)
 	}
 	start := time.Now()
 	if err := startOwner(ctx, progress, serveRequest{opts, o.spillway, o.tunnel}); err != nil {
@@ -237,7 +237,7 @@ func startOwner(ctx context.Context, progress io.Writer, request serveRequest) e
 	}
 	// Ctrl-C reaches only this process. Forward it, and keep reading until the owner has cleaned up.
 	stop := context.AfterFunc(ctx, func() {
-		fmt.Fprintln(progress, "interrupted: taking the lab down")
+		fmt.Fprintln(progress, "interrupted: stopping the lab")
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 	})
 	defer stop()
@@ -258,7 +258,7 @@ func startOwner(ctx context.Context, progress io.Writer, request serveRequest) e
 			fmt.Fprint(progress, m.Progress)
 		}
 	}
-	return fmt.Errorf("the lab's owner ended without a word (%w): is the machine out of memory?", cmd.Wait())
+	return fmt.Errorf("the lab's owner exited unexpectedly (%w): is the machine out of memory?", cmd.Wait())
 }
 
 func printQuickStart(out io.Writer, s lab.State) error {

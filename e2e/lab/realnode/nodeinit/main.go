@@ -57,7 +57,7 @@ func launch(spec nodespec.Spec, path string) error {
 	}
 	self, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find own program: %w", err)
+		return fmt.Errorf("find own executable: %w", err)
 	}
 	log, err := os.OpenFile(filepath.Join(spec.Dir, "log", "init.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -117,7 +117,7 @@ func runInit(spec nodespec.Spec) error {
 func holdNamespace() error {
 	phases := readPhases(os.Stdin)
 	if p, ok := <-phases; !ok || p != nodespec.PhaseNetwork {
-		return fmt.Errorf("the starter ended before the network was ready")
+		return fmt.Errorf("the parent exited before the network was ready")
 	}
 	for {
 		_ = unix.Pause() // returns after every handled signal, including the Go runtime's own

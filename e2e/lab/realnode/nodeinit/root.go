@@ -56,7 +56,7 @@ func enterRoot(spec nodespec.Spec) error {
 
 func mount(source, target, fstype string, flags uintptr, data string) error {
 	if err := os.MkdirAll(target, 0o755); err != nil {
-		return fmt.Errorf("make mount point: %w", err)
+		return fmt.Errorf("create mount point: %w", err)
 	}
 	if err := unix.Mount(source, target, fstype, flags, data); err != nil {
 		return fmt.Errorf("mount %s (%s) on %s: %w", source, fstype, target, err)
@@ -72,7 +72,7 @@ func mountHostDirs(_ nodespec.Spec, root string) error {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
 		case err != nil:
-			return fmt.Errorf("look at %s: %w", host, err)
+			return fmt.Errorf("stat %s: %w", host, err)
 		case info.Mode()&fs.ModeSymlink != 0:
 			link, err := os.Readlink(host)
 			if err == nil {
@@ -133,12 +133,12 @@ func mountKernel(_ nodespec.Spec, root string) error {
 	}
 	for _, dir := range []string{"run", "tmp", "var/tmp", "root", "home", "mnt", "srv", "opt"} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
-			return fmt.Errorf("make directory: %w", err)
+			return fmt.Errorf("create directory: %w", err)
 		}
 	}
 	for _, dir := range []string{"tmp", "var/tmp"} {
 		if err := os.Chmod(filepath.Join(root, dir), 0o777|fs.ModeSticky); err != nil {
-			return fmt.Errorf("open directory to all: %w", err)
+			return fmt.Errorf("make directory world-writable: %w", err)
 		}
 	}
 	if err := os.Symlink("/run", filepath.Join(root, "var/run")); err != nil {
@@ -189,7 +189,7 @@ func mountUnified(target string) error {
 	}
 	initCgroup := filepath.Join(target, "init")
 	if err := os.Mkdir(initCgroup, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("make cgroup: %w", err)
+		return fmt.Errorf("create cgroup: %w", err)
 	}
 	if err := os.WriteFile(filepath.Join(initCgroup, "cgroup.procs"), []byte("0"), 0); err != nil {
 		return fmt.Errorf("move into cgroup: %w", err)
@@ -214,7 +214,7 @@ func mountPersistentDirs(spec nodespec.Spec, root string) error {
 	for target, name := range persistentDirs() {
 		source := filepath.Join(spec.Dir, name)
 		if err := os.MkdirAll(source, 0o755); err != nil {
-			return fmt.Errorf("make node directory: %w", err)
+			return fmt.Errorf("create node directory: %w", err)
 		}
 		if err := mount(source, filepath.Join(root, target), "", unix.MS_BIND, ""); err != nil {
 			return err
@@ -237,7 +237,7 @@ func bindMounts(spec nodespec.Spec, root string) error {
 func pivotRoot(root string) error {
 	old := filepath.Join(root, ".old")
 	if err := os.Mkdir(old, 0o700); err != nil {
-		return fmt.Errorf("make place for the old root: %w", err)
+		return fmt.Errorf("create mount point for the old root: %w", err)
 	}
 	if err := unix.PivotRoot(root, old); err != nil {
 		return fmt.Errorf("change root: %w", err)
@@ -246,10 +246,10 @@ func pivotRoot(root string) error {
 		return fmt.Errorf("change root: %w", err)
 	}
 	if err := unix.Unmount("/.old", unix.MNT_DETACH); err != nil {
-		return fmt.Errorf("leave the old root: %w", err)
+		return fmt.Errorf("unmount the old root: %w", err)
 	}
 	if err := os.Remove("/.old"); err != nil {
-		return fmt.Errorf("leave the old root: %w", err)
+		return fmt.Errorf("unmount the old root: %w", err)
 	}
 	// The kubelet's mount propagation to and from containers requires a shared root mount.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SHARED, ""); err != nil {

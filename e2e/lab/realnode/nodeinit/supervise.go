@@ -73,7 +73,7 @@ func (s *supervisor) run() error {
 			r.result <- s.handle(r)
 		case phase, open := <-phases:
 			if !open && lastPhase != nodespec.PhaseAPI {
-				return errors.New("the starter ended before the node was complete")
+				return errors.New("the parent exited before the node finished starting")
 			}
 			if !open {
 				phases = nil
@@ -168,7 +168,7 @@ func (s *supervisor) handleExit(pid int, status syscall.WaitStatus) {
 			continue
 		}
 		c.pid = 0
-		fmt.Fprintf(os.Stderr, "%s ended: exit %d, signal %d\n", c.Name, status.ExitStatus(), status.Signal())
+		fmt.Fprintf(os.Stderr, "%s exited: code %d, signal %d\n", c.Name, status.ExitStatus(), status.Signal())
 		if c.keepRunning {
 			time.AfterFunc(restartDelay, func() { s.restarts <- c })
 		}

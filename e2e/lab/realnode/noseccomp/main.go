@@ -29,7 +29,7 @@ func run(args []string) error {
 	}
 	self, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find own program: %w", err)
+		return fmt.Errorf("find own executable: %w", err)
 	}
 	runcPath := filepath.Join(filepath.Dir(self), "runc.real")
 	if err := syscall.Exec(runcPath, args, os.Environ()); err != nil {

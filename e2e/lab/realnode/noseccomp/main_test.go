@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-func TestWithout(t *testing.T) {
+func TestDeleteNestedKey(t *testing.T) {
 	tests := []struct{ name, in, want string }{
 		{"profile", `{"linux":{"seccomp":{"a":[1]},"maskedPaths":["/p"]},"n":12345678901234567890}`,
 			`{"linux":{"maskedPaths":["/p"]},"n":12345678901234567890}`},

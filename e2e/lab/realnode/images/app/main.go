@@ -66,7 +66,7 @@ func main() {
 
 func run(args []string) error {
 	if len(args) == 0 {
-		return fmt.Errorf("say what to do: serve, sleep, ignore-term, exit, crash, log, cat, env, get, resolve, see, true, copy, sum, bytes, fill, say, tty, busy, touch, rm, echo, ps or load")
+		return fmt.Errorf("specify a command: serve, sleep, ignore-term, exit, crash, log, cat, env, get, resolve, see, true, copy, sum, bytes, fill, say, tty, busy, touch, rm, echo, ps or load")
 	}
 	rest := args[1:]
 	switch args[0] {
@@ -141,7 +141,7 @@ func loadURL(args []string) error {
 	}
 	timeout, err := time.ParseDuration(argOrDefault(args, 2, "2s"))
 	if err != nil {
-		return fmt.Errorf("time for one request: %w", err)
+		return fmt.Errorf("request timeout: %w", err)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
@@ -184,7 +184,7 @@ func sleep(duration string) error {
 	if duration != "" {
 		d, err := time.ParseDuration(duration)
 		if err != nil {
-			return fmt.Errorf("how long to sleep: %w", err)
+			return fmt.Errorf("sleep duration: %w", err)
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, d)

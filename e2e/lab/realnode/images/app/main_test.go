@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestTar_ThereAndBack checks that unpack recreates, in another directory, the files that pack archived.
-func TestTar_ThereAndBack(t *testing.T) {
+// TestTar_RoundTrip checks that unpack recreates, in another directory, the files that pack archived.
+func TestTar_RoundTrip(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	want := []byte{0, 1, 0xff, '\n'}
 	if err := os.MkdirAll(filepath.Join(from, "a/b"), 0o755); err != nil {
@@ -30,7 +30,7 @@ func TestTar_ThereAndBack(t *testing.T) {
 	}
 }
 
-func TestCalled(t *testing.T) {
+func TestRunAs(t *testing.T) {
 	dir := t.TempDir()
 	for _, row := range []struct {
 		program   string

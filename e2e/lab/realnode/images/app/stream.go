@@ -115,7 +115,7 @@ func say(args []string) error {
 // tty prints the terminal size at the start and on every change. It echoes input until EOF or the line "end".
 func tty() error {
 	if !term.IsTerminal(int(os.Stdin.Fd())) {
-		return errors.New("this is no terminal")
+		return errors.New("not a terminal")
 	}
 	resized, lines := make(chan os.Signal, 8), make(chan string)
 	signal.Notify(resized, syscall.SIGWINCH)

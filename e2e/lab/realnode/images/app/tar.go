@@ -43,7 +43,7 @@ func tarCommand(args []string) error {
 	case strings.Contains(flags, "c"):
 		return pack(os.Stdout, names)
 	}
-	return fmt.Errorf("tar cannot %q", flags)
+	return fmt.Errorf("tar does not support %q", flags)
 }
 
 func unpack(from io.Reader, dir string) error {
@@ -119,7 +119,7 @@ func packOne(w *tar.Writer, path string, e fs.DirEntry) error {
 func testCommand(args []string) error {
 	info, err := os.Stat(argOrDefault(args, 1, ""))
 	if err == nil && args[0] == "-d" && !info.IsDir() {
-		err = fmt.Errorf("%s is no directory", args[1])
+		err = fmt.Errorf("%s is not a directory", args[1])
 	}
 	return err
 }

@@ -21,13 +21,13 @@ func Median(values []float64) float64 {
 func Write(path string, results any) error {
 	data, err := json.MarshalIndent(results, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode the figures: %w", err)
+		return fmt.Errorf("encode results: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return fmt.Errorf("make the folder for the figures: %w", err)
+		return fmt.Errorf("create results directory: %w", err)
 	}
 	if err := os.WriteFile(path, append(data, '\n'), 0o644); err != nil {
-		return fmt.Errorf("write the figures: %w", err)
+		return fmt.Errorf("write results: %w", err)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ const simulatorLink = "swarm0"
 func (n *node) startPeerSimulator(s peerSimulator) error {
 	link, err := tun.CreateTUN(simulatorLink, underlayMTU)
 	if err != nil {
-		return fmt.Errorf("make device %s: %w", simulatorLink, err)
+		return fmt.Errorf("create device %s: %w", simulatorLink, err)
 	}
 	if err := s.configureLink(); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (s peerSimulator) configureLink() error {
 			return err
 		}
 		if err := netlink.AddrAdd(link, addr); err != nil {
-			return fmt.Errorf("give %s to %s: %w", a, simulatorLink, err)
+			return fmt.Errorf("add address %s to %s: %w", a, simulatorLink, err)
 		}
 	}
 	dst, err := netlink.ParseIPNet(netip.PrefixFrom(s.Remote, s.Remote.BitLen()).String())

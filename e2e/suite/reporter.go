@@ -41,7 +41,7 @@ func (t *reporter) packageDone(r result) {
 	if r.err != nil {
 		fmt.Fprintln(t.out, r.err)
 	}
-	t.logf("%s: everything that it said is in %s", r.path, r.log)
+	t.logf("%s: full output is in %s", r.path, r.log)
 }
 
 // printFailures repeats a summary of each failure, so that it is visible at the end of the output.
@@ -77,7 +77,7 @@ func (t *reporter) summarize(results []result, missed []string) error {
 	fmt.Fprintf(t.out, "%d passed, %d failed, %d skipped\n", count["pass"], count["fail"], count["skip"])
 	switch {
 	case len(results)+len(missed) == 0:
-		return errors.New("no test has that name")
+		return errors.New("no test matches the pattern")
 	case len(missed) > 0:
 		return fmt.Errorf("stopped before the end; not reached: %s", strings.Join(missed, ", "))
 	case count["fail"]+packageErrors > 0:

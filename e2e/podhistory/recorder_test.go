@@ -31,8 +31,8 @@ func makePod(name, node string, ready bool, change ...func(*corev1.Pod)) *corev1
 
 func released(p *corev1.Pod) { p.Labels[v1alpha1.LabelMoving] = "uid" }
 
-// TestTrail moves one of two pods, and checks the counts by location and that only one pod was Ready during the move.
-func TestTrail(t *testing.T) {
+// TestRecorder moves one of two pods, and checks the counts by location and that only one pod was Ready during the move.
+func TestRecorder(t *testing.T) {
 	tr := New(informertest.NewClientset(), "shop")
 	a, b := makePod("a", "east-1", true), makePod("b", "spillway-west", true)
 	tr.record(nil, a)
@@ -59,8 +59,8 @@ func TestTrail(t *testing.T) {
 	}
 }
 
-// TestTrail_SeesAReplacedName covers StatefulSets, whose replacement pods reuse the name.
-func TestTrail_SeesAReplacedName(t *testing.T) {
+// TestRecorder_DetectsRecreatedPod covers StatefulSets, whose replacement pods reuse the name.
+func TestRecorder_DetectsRecreatedPod(t *testing.T) {
 	tr := New(informertest.NewClientset(), "shop")
 	first, next := makePod("db-0", "east-1", true), makePod("db-0", "spillway-west", true, func(p *corev1.Pod) { p.UID = "other" })
 	tr.record(nil, first)
@@ -70,7 +70,7 @@ func TestTrail_SeesAReplacedName(t *testing.T) {
 	}
 }
 
-func TestTrail_Watches(t *testing.T) {
+func TestRecorder_Watches(t *testing.T) {
 	kube := informertest.NewClientset(makePod("a", "east-1", true))
 	tr := New(kube, "shop")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

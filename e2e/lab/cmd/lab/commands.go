@@ -41,11 +41,11 @@ func cutCommand(c *globalOptions) *cobra.Command {
 	var mode string
 	cmd := &cobra.Command{
 		Use:   "cut CLUSTER",
-		Short: "Cut the way to a cluster's API server",
-		Long: "Cuts the way to a cluster's API server for all who use the context CLUSTER, until `lab restore`. Those who\n" +
+		Short: "Cut the link to a cluster's API server",
+		Long: "Cuts the link to a cluster's API server for clients of the context CLUSTER, until `lab restore`. Clients that\n" +
 			"use CLUSTER-direct, and the cluster itself, are not affected.",
 		Example: "  lab cut west                    # connections are closed and refused\n" +
-			"  lab cut west --mode blackhole   # connections stay, nothing passes",
+			"  lab cut west --mode blackhole   # connections stay open, traffic is dropped",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.updateLink(cmd, args[0], func(l *lab.Link) error { return l.Cut(lab.CutMode(mode)) })
@@ -59,21 +59,21 @@ func slowCommand(c *globalOptions) *cobra.Command {
 	rtt := 50 * time.Millisecond
 	cmd := &cobra.Command{
 		Use:     "slow CLUSTER",
-		Short:   "Lengthen the way to a cluster's API server",
+		Short:   "Add latency to the link to a cluster's API server",
 		Example: "  lab slow west --rtt 200ms",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.updateLink(cmd, args[0], func(l *lab.Link) error { return l.Slow(rtt) })
 		},
 	}
-	cmd.Flags().DurationVar(&rtt, "rtt", rtt, "how much longer a round trip takes; 0 is not at all")
+	cmd.Flags().DurationVar(&rtt, "rtt", rtt, "latency to add to each round trip; 0 removes it")
 	return cmd
 }
 
 func restoreCommand(c *globalOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:   "restore CLUSTER",
-		Short: "End cut and slow",
+		Short: "Undo cut and slow",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.updateLink(cmd, args[0], (*lab.Link).Restore)
@@ -89,7 +89,7 @@ func (c *globalOptions) updateLink(cmd *cobra.Command, name string, update func(
 	if err := update(cluster.Link()); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "way to %s: %s\n", name, describeLink(cluster.Link().State()))
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "link to %s: %s\n", name, describeLink(cluster.Link().State()))
 	return err
 }
 
@@ -120,7 +120,7 @@ func (c *globalOptions) runAction(cmd *cobra.Command, action func(*lab.Cluster, 
 func killCommand(c *globalOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:   "kill CLUSTER COMPONENT|NODE",
-		Short: "End a component or a node as a crash would; it stays away until restart",
+		Short: "Kill a component or a node, like a crash; it stays down until restart",
 		Example: "  lab kill west kube-apiserver\n  lab kill west west-node-1\n" +
 			"  lab kill west west-real-1/kubelet   # of a real node: also containerd, kube-proxy",
 		Args: cobra.ExactArgs(2),
@@ -133,7 +133,7 @@ func killCommand(c *globalOptions) *cobra.Command {
 func restartCommand(c *globalOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:     "restart CLUSTER COMPONENT|NODE",
-		Short:   "Start a component or a node again, after killing it if it runs",
+		Short:   "Restart a component or a node, killing it first if it is running",
 		Example: "  lab restart west etcd\n  lab restart west west-node-1",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -147,7 +147,7 @@ func buildCommand() *cobra.Command {
 		Use:   "build [PROGRAM...]",
 		Short: "Build the programs that labs need, without starting one",
 		Long: "Builds programs into the cache and prints their paths. Without arguments: all of them.\n\n" +
-			"With SPILLWAY_LAB_DOWNLOAD=1 it downloads the official release files, where there are some with checksums:\n" +
+			"With SPILLWAY_LAB_DOWNLOAD=1 it downloads the official release files, if they have published checksums:\n" +
 			"from dl.k8s.io and github.com or, with SPILLWAY_LAB_MIRROR=ADDRESS, from the same paths below that address.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {

@@ -6,7 +6,7 @@
 //	go t.Run(ctx)
 //	<-t.Synced()
 //	…
-//	for _, l := range t.Of("web") { … }
+//	for _, l := range t.Records("web") { … }
 package podhistory
 
 import (
@@ -42,16 +42,16 @@ type Life struct {
 // Away reports whether the pod is, or was, bound to a virtual node.
 func (l Life) Away() bool { return strings.HasPrefix(l.Node, "spillway-") }
 
-// Trail records the history of all pods in a namespace. It is safe for concurrent use.
+// Recorder records the history of all pods in a namespace. It is safe for concurrent use.
 type Trail struct {
 	pods *informer.Cache[*corev1.Pod]
 
 	mu       sync.Mutex // guards the fields below
 	lives    map[types.UID]*Life
-	minReady map[string]int // minimum number of Ready pods since Mark, by app
+	minReady map[string]int // minimum number of Ready pods since TrackMinReady, by app
 }
 
-// New returns a Trail. It records nothing until Run is called.
+// New returns a Recorder. It records nothing until Run is called.
 func New(kube kubernetes.Interface, namespace string) *Trail {
 	t := &Trail{lives: map[types.UID]*Life{}, minReady: map[string]int{}}
 	t.pods = informer.New(informer.Options[*corev1.Pod]{
@@ -123,14 +123,14 @@ func (t *Trail) readyLocked(app string) int {
 	return n
 }
 
-// Mark starts tracking the minimum number of Ready pods of an app, see Least.
+// TrackMinReady starts tracking the minimum number of Ready pods of an app, see MinReady.
 func (t *Trail) Mark(app string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.minReady[app] = t.readyLocked(app)
 }
 
-// Least returns the minimum number of an app's pods that were Ready and not terminating at any time since Mark.
+// MinReady returns the minimum number of an app's pods that were Ready and not terminating at any time since TrackMinReady.
 func (t *Trail) Least(app string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -203,7 +203,7 @@ func (t *Trail) String() string {
 	})
 	start := slices.MinFunc(all, func(a, b Life) int { return a.Seen.Compare(b.Seen) }).Seen
 	var text strings.Builder
-	fmt.Fprintf(&text, "what became of the pods, in seconds since %s:\n", start.UTC().Format(time.TimeOnly))
+	fmt.Fprintf(&text, "pod history, in seconds since %s:\n", start.UTC().Format(time.TimeOnly))
 	for _, l := range all {
 		fmt.Fprintf(&text, "  %-32s %-16s seen %5.1f", l.Name, cmp.Or(l.Node, "(no node)"), l.Seen.Sub(start).Seconds())
 		for _, step := range []struct {

@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestWithLateTimers checks that only the process started through WithLateTimers gets the timer slack, and only if
+// TestWithTimerSlack checks that only the process started through WithTimerSlack gets the timer slack, and only if
 // tuning is enabled.
-func TestWithLateTimers(t *testing.T) {
+func TestWithTimerSlack(t *testing.T) {
 	runtime.LockOSThread() // fork all children from the same thread
 	defer runtime.UnlockOSThread()
 	childSlack := func(wrap func(func() error) error) string {
@@ -27,11 +27,11 @@ func TestWithLateTimers(t *testing.T) {
 	defaultSlack := childSlack(untuned)
 	t.Setenv(Variable, "")
 	if got := childSlack(WithLateTimers); got != defaultSlack || Env() != nil {
-		t.Errorf("nobody has asked: %s ns and %q, want %s ns and nothing", got, Env(), defaultSlack)
+		t.Errorf("tuning disabled: %s ns and %q, want %s ns and nothing", got, Env(), defaultSlack)
 	}
 	t.Setenv(Variable, "1")
 	if got := childSlack(WithLateTimers); got != "2000000" {
-		t.Errorf("asked for: %s ns, want 2 ms", got)
+		t.Errorf("tuning enabled: %s ns, want 2 ms", got)
 	}
 	if got := childSlack(untuned); got != defaultSlack {
 		t.Errorf("the next program: %s ns, want %s", got, defaultSlack)

@@ -25,7 +25,7 @@ func formatStages(stages []stage) []string {
 	return out
 }
 
-func TestActs(t *testing.T) {
+func TestStages(t *testing.T) {
 	const (
 		whole     = "clusters install peer deploy scale-up heal scale-down peak come-home migrate status unpeer proof"
 		wholeReal = "clusters install peer deploy scale-up heal scale-down tunnel exchange peak come-home migrate status unpeer proof"
@@ -54,25 +54,25 @@ func TestActs(t *testing.T) {
 				t.Errorf("acts (-want +got):\n%s", diff)
 			}
 			if !strings.Contains(why, row.why) {
-				t.Errorf("said %q, want %q", why, row.why)
+				t.Errorf("output %q, want %q", why, row.why)
 			}
 		})
 	}
 }
 
-func TestNameOf_OnlyTheLastClustersAreKept(t *testing.T) {
+func TestLabName_KeepsOnlyLastLab(t *testing.T) {
 	keeps, passes := &demo{keep: true}, &demo{}
 	if got := keeps.labName(true); got != keptLabName {
 		t.Errorf("the last clusters, with KEEP=1: %s", got)
 	}
 	for _, name := range []string{keeps.labName(false), passes.labName(true), passes.labName(false)} {
 		if !strings.HasPrefix(name, "demo-") {
-			t.Errorf("clusters that go are named %s", name)
+			t.Errorf("temporary clusters are named %s", name)
 		}
 	}
 }
 
-func TestPick(t *testing.T) {
+func TestSelectPackages(t *testing.T) {
 	tools := []string{
 		"go.etcd.io/etcd/server/v3", "k8s.io/kubernetes/cmd/kube-apiserver", "k8s.io/kubernetes/cmd/kubectl", "k8s.io/kubernetes/cmd/kubelet",
 		"sigs.k8s.io/kwok/cmd/kwok",
@@ -84,10 +84,10 @@ func TestPick(t *testing.T) {
 }
 
 // Between steps, only the latest line of build output is reported, and only once.
-func TestBackground_News(t *testing.T) {
+func TestBackgroundBuild_TakeProgress(t *testing.T) {
 	var none *backgroundBuild
 	if got := none.takeProgress(); got != "" {
-		t.Errorf("news of nothing: %q", got)
+		t.Errorf("progress of a nil build: %q", got)
 	}
 	b := &backgroundBuild{}
 	b.handleLine("building kubelet (once; the first time takes minutes)")
@@ -101,7 +101,7 @@ func TestBackground_News(t *testing.T) {
 	}
 }
 
-func TestBackground_WaitSaysWhatItWaitsFor(t *testing.T) {
+func TestBackgroundBuild_WaitReportsProgress(t *testing.T) {
 	hurries := 0
 	b := &backgroundBuild{done: make(chan struct{}), raisePriority: func() { hurries++ }}
 	b.handleLine("building runc: 15s so far")
@@ -117,10 +117,10 @@ func TestBackground_WaitSaysWhatItWaitsFor(t *testing.T) {
 		t.Errorf("heard (-want +got):\n%s%v", diff, err)
 	}
 	if hurries != 1 {
-		t.Errorf("the compiler was told %d times that somebody waits", hurries)
+		t.Errorf("the build's priority was restored %d times", hurries)
 	}
 	reported = nil
 	if err := b.wait(t.Context(), func(line string) { reported = append(reported, line) }); err != nil || reported != nil {
-		t.Errorf("everything is there, but %v, %v", reported, err)
+		t.Errorf("everything is built, but got %v, %v", reported, err)
 	}
 }

@@ -113,7 +113,7 @@ func (b *testbed) setUp(ctx context.Context, consumer, provider *rest.Config) er
 		config.UserAgent = "bench"
 		client, err := kubernetes.NewForConfig(config)
 		if err != nil {
-			return fmt.Errorf("make a client for %s: %w", config.Host, err)
+			return fmt.Errorf("create client for %s: %w", config.Host, err)
 		}
 		cluster := &benchCluster{client: client}
 		*s.to = cluster
@@ -156,7 +156,7 @@ func (b *testbed) createNamespaces(ctx context.Context) error {
 		_, err := want.cluster.client.CoreV1().Namespaces().Create(ctx,
 			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: want.name, Labels: want.labels}}, metav1.CreateOptions{})
 		if apierrors.IsAlreadyExists(err) {
-			return fmt.Errorf("namespace %s is there already, from another run: delete it in both clusters and try again", want.name)
+			return fmt.Errorf("namespace %s already exists from another run: delete it in both clusters and try again", want.name)
 		}
 		if err != nil {
 			return fmt.Errorf("create namespace %s: %w", want.name, err)
@@ -170,7 +170,7 @@ func (b *testbed) createNamespaces(ctx context.Context) error {
 func (b *testbed) serverVersion() (string, error) {
 	v, err := b.provider.client.Discovery().ServerVersion()
 	if err != nil {
-		return "", fmt.Errorf("ask the provider for its version: %w", err)
+		return "", fmt.Errorf("get provider version: %w", err)
 	}
 	return strings.TrimPrefix(v.GitVersion, "v"), nil
 }
@@ -189,7 +189,7 @@ func (b *testbed) close(ctx context.Context) {
 	b.stop()
 	if b.lab != nil {
 		if err := b.lab.Down(ctx); err != nil {
-			fmt.Fprintf(os.Stderr, "bench: the clusters are not removed: %v\n", err)
+			fmt.Fprintf(os.Stderr, "bench: failed to remove the clusters: %v\n", err)
 		}
 		return
 	}
@@ -204,6 +204,6 @@ func (b *testbed) close(ctx context.Context) {
 		})
 	}
 	if err := g.Wait(); err != nil {
-		fmt.Fprintf(os.Stderr, "bench: %v; delete it yourself\n", err)
+		fmt.Fprintf(os.Stderr, "bench: %v; delete it manually\n", err)
 	}
 }

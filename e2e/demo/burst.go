@@ -124,7 +124,7 @@ func (d *demo) burst(ctx context.Context) error {
 	}
 	fit := cartCapacity(free)
 	if fit >= cartPods {
-		return fmt.Errorf("home should be nearly full, but has room for %d carts: %v thousandths of a core are free", fit, free)
+		return fmt.Errorf("home should be nearly full, but has capacity for %d carts: %v millicores are free", fit, free)
 	}
 	d.out.ok("home has room for %d carts", fit)
 	text := fmt.Sprintf(peakManifest, cartPods, image, pull, cartCPU)
@@ -152,7 +152,7 @@ func (d *demo) showPlacementReason(ctx context.Context) error {
 			return nil
 		}
 	}
-	return errors.New("no pod in the cloud says why it is there")
+	return errors.New("no pod in the cloud has a placement reason")
 }
 
 // comeHome scales nightWork to zero and waits for the cart pods to return.

@@ -102,7 +102,7 @@ func (s *runner) runJobWithRetry(ctx context.Context, j job) (sample, error) {
 		if err != nil || !s.options.waitForIdle || out.OtherCores < noiseThresholdCores || attempt == maxAttempts {
 			return out, err
 		}
-		s.logger.printf("disturbed: other programs used %.1f cores; again", out.OtherCores)
+		s.logger.printf("disturbed: other programs used %.1f cores; retrying", out.OtherCores)
 	}
 }
 
@@ -186,14 +186,14 @@ func (s *runner) runSinglePods(ctx context.Context) error {
 			}
 		}
 	}
-	s.logger.printf("%d pods one after another, of either kind: done", s.options.singlePods)
+	s.logger.printf("%d sequential pods of each kind: done", s.options.singlePods)
 	return nil
 }
 
 // auditPass counts the writes of spillwayd alone, in clusters with audit logging enabled. Audit logging slows the API
 // servers, so this pass is not timed.
 func auditPass(ctx context.Context, o options, result *result, logger *progressLogger) error {
-	logger.printf("a pass that is not timed: what spillwayd alone writes")
+	logger.printf("untimed pass: counting spillwayd's API writes")
 	b, err := newTestbed(ctx, o, logger, true)
 	if err != nil {
 		return err

@@ -53,13 +53,13 @@ func attachShared(ctx context.Context, o Options) (*Duo, error) {
 	}
 	text, err := os.ReadFile(d.featuresFile())
 	if err != nil {
-		return nil, fmt.Errorf("read what the pair has: %w", err)
+		return nil, fmt.Errorf("read features of the shared pair: %w", err)
 	}
 	if err := json.Unmarshal(text, &d.features); err != nil {
-		return nil, fmt.Errorf("read what the pair has: %w", err)
+		return nil, fmt.Errorf("read features of the shared pair: %w", err)
 	}
 	if o.Metrics && !d.Metrics || o.Debug && d.Debug == nil || o.Tunnel != d.Tunnel {
-		return nil, fmt.Errorf("the pair that was handed over is another than was asked for: it has %+v", d.features)
+		return nil, fmt.Errorf("the shared pair does not match the requested options: it has %+v", d.features)
 	}
 	return d, d.connect(ctx)
 }
@@ -76,7 +76,7 @@ func (d *Duo) Join(ctx context.Context) error {
 	return errors.Join(d.waitForTunnel(ctx), d.writeFeatures())
 }
 
-// releaseShared deletes the namespaces created by Namespace and detaches from the lab. Tests clean up all other objects
+// releaseShared deletes the namespaces created by CreateNamespace and detaches from the lab. Tests clean up all other objects
 // themselves.
 func (d *Duo) releaseShared(ctx context.Context) error {
 	d.mu.Lock()

@@ -55,7 +55,7 @@ func (d *demo) build(ctx context.Context, realNodes bool) error {
 	}
 	link.Wait()
 	if err := errors.Join(spillwayErr, labErr); err != nil {
-		return fmt.Errorf("the programs of the clusters cannot be built: %w", err)
+		return fmt.Errorf("build the cluster binaries: %w", err)
 	}
 	var err error
 	d.kubectl, err = lab.Binary(ctx, kubectl, nil)

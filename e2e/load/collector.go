@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Tally is an io.Writer that aggregates the output of Run. The zero value is ready to use. It is safe for concurrent
+// Collector is an io.Writer that aggregates the output of Run. The zero value is ready to use. It is safe for concurrent
 // use.
 type Tally struct {
 	// Each is called for each line, in order. It is optional, must be set before the first write, and must not block.
@@ -34,7 +34,7 @@ func (t *Tally) Write(p []byte) (int, error) {
 		}
 		var s Second
 		if err := json.Unmarshal(line, &s); err != nil {
-			return 0, fmt.Errorf("read what the load says, %q: %w", line, err)
+			return 0, fmt.Errorf("parse load output %q: %w", line, err)
 		}
 		t.buf = bytes.Clone(rest)
 		t.seconds = append(t.seconds, s)
@@ -77,7 +77,7 @@ func (t *Tally) Last() time.Time {
 	return t.seconds[len(t.seconds)-1].At
 }
 
-// Settled returns the latest Second.Settled, or zero before the first line. Waiting for it is faster than waiting for
+// Settled returns the latest Sample.Settled, or zero before the first line. Waiting for it is faster than waiting for
 // the request timeout.
 func (t *Tally) Settled() time.Time {
 	t.mu.Lock()
@@ -88,7 +88,7 @@ func (t *Tally) Settled() time.Time {
 	return t.seconds[len(t.seconds)-1].Settled
 }
 
-// Sum aggregates several Seconds.
+// Sum aggregates several Samples.
 type Sum struct {
 	Seconds, OK, Failed int
 	Nodes, Pods         map[string]int // successful responses by backend

@@ -22,7 +22,7 @@ func machineCapacity() (requirements, error) {
 func availableMemory() (int64, error) {
 	f, err := os.Open("/proc/meminfo")
 	if err != nil {
-		return 0, fmt.Errorf("ask for the machine's memory: %w", err)
+		return 0, fmt.Errorf("read available memory: %w", err)
 	}
 	defer f.Close()
 	const reserve = 1 << 30
@@ -32,5 +32,5 @@ func availableMemory() (int64, error) {
 			return max(kib<<10-reserve, 0), err
 		}
 	}
-	return 0, errors.New("ask for the machine's memory: /proc/meminfo does not say what is available")
+	return 0, errors.New("read available memory: /proc/meminfo has no MemAvailable")
 }

@@ -18,7 +18,7 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Explain dumps the state of a namespace to help debug a failed test: nodes, pods, PodDisruptionBudgets, non-routine
+// DumpNamespace dumps the state of a namespace to help debug a failed test: nodes, pods, PodDisruptionBudgets, non-routine
 // Events, policies and Migrations. Read errors are included in the output.
 func Explain(ctx context.Context, config *rest.Config, namespace string) string {
 	config = rest.CopyConfig(config)
@@ -59,7 +59,7 @@ func describePods(ctx context.Context, kube kubernetes.Interface, namespace stri
 	}
 	text := fmt.Sprintf("pods of %s:\n", namespace)
 	for _, p := range list.Items {
-		text += fmt.Sprintf("  %s on %s, %s, ending %t, gates %s, labels %s\n", p.Name, cmp.Or(p.Spec.NodeName, "(no node)"), p.Status.Phase,
+		text += fmt.Sprintf("  %s on %s, %s, terminating %t, gates %s, labels %s\n", p.Name, cmp.Or(p.Spec.NodeName, "(no node)"), p.Status.Phase,
 			p.DeletionTimestamp != nil, toJSON(p.Spec.SchedulingGates), toJSON(p.Labels))
 		for _, c := range p.Status.Conditions {
 			if c.Status != corev1.ConditionTrue {
@@ -90,7 +90,7 @@ func describePDBs(ctx context.Context, kube kubernetes.Interface, namespace stri
 	return text, nil
 }
 
-// routineReasons returns the Event reasons that Explain omits.
+// routineReasons returns the Event reasons that DumpNamespace omits.
 func routineReasons() []string {
 	return []string{"Scheduled", "Pulled", "Created", "Started", "SuccessfulCreate", "SuccessfulDelete", "Killing", "ScalingReplicaSet"}
 }

@@ -31,7 +31,7 @@ type requirements struct {
 const needsDirective = "//suite:needs "
 
 // errNoRequirements means that a package has no suite:needs line. Its tests start no clusters and run as unit tests.
-var errNoRequirements = errors.New("it does not say what it needs")
+var errNoRequirements = errors.New("it does not declare its requirements")
 
 // readRequirements parses the suite:needs lines of a package: one for the package, and one for each group of tests with
 // different requirements.
@@ -59,9 +59,9 @@ func readRequirements(dir string, files []string) ([]requirements, error) {
 	case len(all) == 0:
 		return nil, errNoRequirements
 	case len(all[0].only) > 0:
-		return nil, errors.New("it says only what a part of its tests needs: write a line without only= as well")
+		return nil, errors.New("it declares requirements for only some tests: add a line without only= as well")
 	case len(all) > 1 && len(all[1].only) == 0:
-		return nil, errors.New("it says twice what it needs: only one line may do without only=")
+		return nil, errors.New("it declares its requirements twice: only one line may omit only=")
 	}
 	for _, part := range all[1:] {
 		all[0].excluded = append(all[0].excluded, part.only...)
@@ -88,12 +88,12 @@ func parseNeeds(text string) (requirements, error) {
 			n.takes, err = time.ParseDuration(value)
 		case "pair":
 			if n.pair, n.tunnel = true, value == "tunnel"; value != "" && !n.tunnel {
-				err = errors.New("a pair is one with a tunnel (pair=tunnel) or without one (pair)")
+				err = errors.New("use pair=tunnel for a pair with a tunnel, or pair for one without")
 			}
 		case "only":
 			n.only = strings.Split(value, ",")
 		default:
-			err = errors.New("the words are main, pair, cores=, memory=, takes= and only=")
+			err = errors.New("valid keys are main, pair, cores=, memory=, takes= and only=")
 		}
 		if err != nil {
 			return n, fmt.Errorf("%s%s: %q: %w", needsDirective, text, word, err)

@@ -187,7 +187,7 @@ func (t *podTracker) wait(ctx context.Context, load string, done func(ready, pre
 	case <-ctx.Done():
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		return time.Time{}, fmt.Errorf("%d pods of the load %s are there, %d of them Ready: %w", t.present[load], load, t.ready[load], context.Cause(ctx))
+		return time.Time{}, fmt.Errorf("%d pods of load %s exist, %d of them Ready: %w", t.present[load], load, t.ready[load], context.Cause(ctx))
 	}
 }
 

@@ -20,7 +20,7 @@ const (
 )
 
 // ErrDiskFull means that there is not enough free disk space for a lab's pods.
-var ErrDiskFull = errors.New("too little room on the disk")
+var ErrDiskFull = errors.New("not enough disk space")
 
 // checkDiskSpace returns ErrDiskFull if the file system of dir has fewer than required bytes free. dir need not exist
 // yet.
@@ -32,10 +32,10 @@ func checkDiskSpace(dir string, required uint64) error {
 		err = unix.Statfs(dir, &st)
 	}
 	if err != nil {
-		return fmt.Errorf("look at file system of %s: %w", dir, err)
+		return fmt.Errorf("stat file system of %s: %w", dir, err)
 	}
 	if free := st.Bavail * uint64(st.Bsize); free < required {
-		return fmt.Errorf("%w of %s: %d MiB are free, a lab with real nodes needs %d, and kubelets end pods below %d. Remove files, or set SPILLWAY_LAB_DIR to a folder on another disk",
+		return fmt.Errorf("%w of %s: %d MiB are free, a lab with real nodes needs %d, and kubelets evict pods below %d. Remove files, or set SPILLWAY_LAB_DIR to a directory on another disk",
 			ErrDiskFull, dir, free/mib, required/mib, uint64(evictionThreshold/mib))
 	}
 	return nil

@@ -8,7 +8,7 @@
 // users.
 //
 //	cmd.Env = append(cmd.Env, tuning.Env()...)
-//	err := tuning.WithLateTimers(cmd.Start)
+//	err := tuning.WithTimerSlack(cmd.Start)
 package tuning
 
 import (
@@ -36,7 +36,7 @@ func Env() []string {
 	return []string{"GOMAXPROCS=1", "GOGC=300", "GODEBUG=gcshrinkstackoff=1"}
 }
 
-// WithLateTimers calls start. If tuning is enabled, the started process and its children get an increased timer slack.
+// WithTimerSlack calls start. If tuning is enabled, the started process and its children get an increased timer slack.
 func WithLateTimers(start func() error) error {
 	if !isEnabled() {
 		return start()

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-func TestUntil_GivesTheLastErrorThatIsNotAboutTheTime(t *testing.T) {
+func TestPollUntil_ReturnsLastNonTimeoutError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		polls := 0
 		err := Until(t.Context(), time.Second, func(ctx context.Context) error {
@@ -39,9 +39,9 @@ func TestUntil_GivesTheLastErrorThatIsNotAboutTheTime(t *testing.T) {
 	})
 }
 
-// TestUntil_LooksLessOftenButInTime checks that Until backs off, but still sees a condition that is met just before the
+// TestPollUntil_BacksOff checks that PollUntil backs off, but still sees a condition that is met just before the
 // timeout.
-func TestUntil_LooksLessOftenButInTime(t *testing.T) {
+func TestPollUntil_BacksOff(t *testing.T) {
 	t.Setenv(LongForm, "")
 	synctest.Test(t, func(t *testing.T) {
 		polls, start := 0, time.Now()
@@ -52,13 +52,13 @@ func TestUntil_LooksLessOftenButInTime(t *testing.T) {
 			return nil
 		})
 		if err != nil || polls > 50 {
-			t.Errorf("got %v after %d looks", err, polls)
+			t.Errorf("got %v after %d polls", err, polls)
 		}
 	})
 }
 
-// TestUntil_AfterALookWithoutAnswer checks that two polls that time out do not use up the overall timeout.
-func TestUntil_AfterALookWithoutAnswer(t *testing.T) {
+// TestPollUntil_RetriesAfterHungPoll checks that two polls that time out do not use up the overall timeout.
+func TestPollUntil_RetriesAfterHungPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		polls, start := 0, time.Now()
 		err := Until(t.Context(), 30*time.Second, func(context.Context) error {
@@ -79,7 +79,7 @@ func TestPool(t *testing.T) {
 	var created atomic.Int32
 	p := &Pool[int32]{
 		Start: func(context.Context) (int32, error) { return created.Add(1), nil },
-		Down:  func(context.Context, int32) error { return errors.New("nobody asked for that") },
+		Down:  func(context.Context, int32) error { return errors.New("unexpected call") },
 	}
 	var both sync.WaitGroup
 	both.Add(2)
@@ -96,11 +96,11 @@ func TestPool(t *testing.T) {
 		t.Run("C", func(t *testing.T) { p.Take(t) })
 	})
 	if created.Load() != 2 || len(p.free) != 2 {
-		t.Errorf("%d worlds were made, %d are free, want 2 and 2", created.Load(), len(p.free))
+		t.Errorf("%d fixtures were created, %d are free, want 2 and 2", created.Load(), len(p.free))
 	}
 }
 
-func TestTimes(t *testing.T) {
+func TestShortOrLong(t *testing.T) {
 	t.Setenv(LongForm, "")
 	if n := Times(1, 20); n != 1 {
 		t.Errorf("short form: %d", n)

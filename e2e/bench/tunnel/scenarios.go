@@ -74,14 +74,14 @@ func newRunner(ctx context.Context, o options, logger *progressLogger) (*runner,
 		p, err := newTestbed(ctx, config)
 		if err != nil {
 			s.close()
-			return nil, fmt.Errorf("make place %s: %w", name, err)
+			return nil, fmt.Errorf("create testbed %s: %w", name, err)
 		}
 		s.testbeds[name] = p
 		if err := p.freeze(); err != nil {
 			s.close()
 			return nil, err
 		}
-		logger.printf("place %s is up, %d processes, after %.1f s", name, len(p.children), time.Since(start).Seconds())
+		logger.printf("testbed %s is up, %d processes, after %.1f s", name, len(p.children), time.Since(start).Seconds())
 	}
 	return s, nil
 }

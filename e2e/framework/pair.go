@@ -53,26 +53,26 @@ type Options struct {
 	// Storage installs the lab's CSI driver and its StorageClasses in both clusters. Start then never returns the
 	// shared pair.
 	Storage bool
-	// InCluster runs Spillway in pods, as in a real installation, instead of as host processes. ArgsOf does not apply
+	// InCluster runs Spillway in pods, as in a real installation, instead of as host processes. ArgsFor does not apply
 	// then.
 	InCluster bool
 	// Values are the chart values for InCluster.
 	Values map[string]any
-	// Debug makes both spillwayd processes serve profiles at the addresses in Duo.Debug. It does not work with
+	// Debug makes both spillwayd processes serve profiles at the addresses in ClusterPair.Debug. It does not work with
 	// InCluster.
 	Debug bool
 	// Serve lets other processes use the pair, see lab.Lab.Serve.
 	Serve bool
-	// ArgsOf returns extra arguments for a cluster's spillwayd. Optional.
+	// ArgsFor returns extra arguments for a cluster's spillwayd. Optional.
 	ArgsOf func(cluster string) []string
 	// Progress receives one line per step. Optional.
 	Progress io.Writer
 }
 
-// Duo is a pair of peered clusters. It is safe for concurrent use.
+// ClusterPair is a pair of peered clusters. It is safe for concurrent use.
 type Duo struct {
 	Lab *lab.Lab
-	// Home and Away are admin clients for east and west.
+	// Home and Provider are admin clients for east and west.
 	Home, Away kubernetes.Interface
 	// Node is the real node of east.
 	Node string
@@ -82,7 +82,7 @@ type Duo struct {
 	shared bool // the pair belongs to another process
 
 	mu         sync.Mutex
-	namespaces []string // guarded by mu; created by Namespace
+	namespaces []string // guarded by mu; created by CreateNamespace
 }
 
 // Missing returns the unmet prerequisites for real nodes, or nil if there are none.
@@ -132,7 +132,7 @@ func Start(ctx context.Context, o Options) (*Duo, error) {
 	return d, nil
 }
 
-// Down tears down the lab. For the shared pair, it deletes the namespaces created by Namespace and detaches.
+// Down tears down the lab. For the shared pair, it deletes the namespaces created by CreateNamespace and detaches.
 func (d *Duo) Down(ctx context.Context) error {
 	if d.shared {
 		return d.releaseShared(ctx)
