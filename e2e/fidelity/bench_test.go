@@ -7,10 +7,11 @@ import (
 	"testing"
 )
 
-// BenchmarkMountedFiles reports the median time from a change of a ConfigMap and a Secret until the provider has its copies, and until the files of
-// pods in the peer and at home have it. The last two are mostly the kubelet's sync period. Run it with -benchtime 1x.
+// BenchmarkMountedFiles reports the median time for an update of a ConfigMap and a Secret to reach their twins, and the
+// files of pods in the peer and at home. The last two are dominated by the kubelet's sync period. Run it with
+// -benchtime 1x.
 func BenchmarkMountedFiles(b *testing.B) {
-	took := propagate(b)
+	took := measurePropagation(b)
 	b.ReportMetric(0, "ns/op")
 	for key, unit := range map[string]string{copyAtProvider: "provider-copy-s", inPeer: "peer-file-s", atHome: "home-file-s"} {
 		slices.Sort(took[key])

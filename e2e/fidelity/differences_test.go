@@ -10,51 +10,51 @@ import (
 	"testing"
 )
 
-// reason is why something differs by design: the beginning of its row in docs/differences.md.
-type reason string
+// difference is an intended difference between a local and an offloaded pod. Its value is the first cell of its row in
+// docs/differences.md.
+type difference string
 
 const (
-	serviceAccount reason = "token of the ServiceAccount"
-	hostAddress    reason = "`status.hostIP` in environment variables"
-	kubeletWords   reason = "names in the kubelet's messages"
-	zeroRequests   reason = "requests of zero in the status"
-	ownMarks       reason = "labels or annotations as one file"
-	hostDomain     reason = "domain of the pod's own name"
-	podSecurity    reason = "Pod Security"
-	sandboxAtEnd   reason = "condition `PodReadyToStartContainers` after the end"
-	resolverFile   reason = "`/etc/resolv.conf`"
-	apiServer      reason = "`KUBERNETES_SERVICE_HOST`"
-	noAddress      reason = "`status.podIP`"
+	diffServiceAccountToken difference = "token of the ServiceAccount"
+	diffHostIP              difference = "`status.hostIP` in environment variables"
+	diffKubeletMessage      difference = "names in the kubelet's messages"
+	diffZeroRequests        difference = "requests of zero in the status"
+	diffMetadataFile        difference = "labels or annotations as one file"
+	diffHostDomain          difference = "domain of the pod's own name"
+	diffPodSecurity         difference = "Pod Security"
+	diffSandboxCondition    difference = "condition `PodReadyToStartContainers` after the end"
+	diffResolvConf          difference = "`/etc/resolv.conf`"
+	diffAPIServerHost       difference = "`KUBERNETES_SERVICE_HOST`"
+	diffPodIP               difference = "`status.podIP`"
 )
 
-// reasons are all of them.
-func reasons() []reason {
-	return []reason{serviceAccount, hostAddress, kubeletWords, zeroRequests, ownMarks, hostDomain, podSecurity, sandboxAtEnd, resolverFile, apiServer, noAddress}
+func knownDifferences() []difference {
+	return []difference{diffServiceAccountToken, diffHostIP, diffKubeletMessage, diffZeroRequests, diffMetadataFile, diffHostDomain, diffPodSecurity, diffSandboxCondition, diffResolvConf, diffAPIServerHost, diffPodIP}
 }
 
-// TestDifferences_ListsWhatDiffersByDesign holds that docs/differences.md and the table tell the same.
-func TestDifferences_ListsWhatDiffersByDesign(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "differences.md"))
+// TestDifferences_MatchDocs checks that docs/differences.md and the test cases list the same differences.
+func TestDifferences_MatchDocs(t *testing.T) {
+	page, err := os.ReadFile(filepath.Join(moduleRoot, "docs", "differences.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, section, ok := strings.Cut(string(page), "## Differences for the pod\n")
 	if !ok {
-		t.Fatal("docs/differences.md has no section of what differs")
+		t.Fatal("docs/differences.md has no section on differences for the pod")
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
-	for _, why := range reasons() {
-		if !strings.Contains(section, "\n| "+string(why)+" |") {
-			t.Errorf("docs/differences.md has no row %q", why)
+	for _, diff := range knownDifferences() {
+		if !strings.Contains(section, "\n| "+string(diff)+" |") {
+			t.Errorf("docs/differences.md has no row %q", diff)
 		}
 	}
-	if rows := strings.Count(section, "\n| ") - 1; rows != len(reasons()) {
-		t.Errorf("docs/differences.md has %d rows, the table %d reasons: show each by a shape, or take it away", rows, len(reasons()))
+	if rows := strings.Count(section, "\n| ") - 1; rows != len(knownDifferences()) {
+		t.Errorf("docs/differences.md has %d rows, want %d: add a test case for each row, or remove the row", rows, len(knownDifferences()))
 	}
-	for _, s := range shapes() {
-		for key, why := range s.differs {
-			if !slices.Contains(reasons(), why) {
-				t.Errorf("shape %s: %q differs because of %q, which is not among reasons()", s.name, key, why)
+	for _, s := range testCases() {
+		for key, diff := range s.differs {
+			if !slices.Contains(knownDifferences(), diff) {
+				t.Errorf("case %s: %q differs because of %q, which is not in knownDifferences()", s.name, key, diff)
 			}
 		}
 	}

@@ -1,10 +1,11 @@
-// Package fidelity shows that a user cannot tell, from home, that a pod runs in a peer: it makes each of a table of pods twice
-// from the same manifest, on a real node of home and on the virtual node of a peer with a real node, and compares what the
-// two show and what their containers see: status, files, environment, exit codes, restarts, names, Warnings. Some shapes change a pod
-// while it runs, and compare what comes of it. Beside the table it checks that a changed ConfigMap reaches mounted files, and
-// that the pods of a StatefulSet are called, found and replaced alike.
+// Package fidelity tests that an offloaded pod looks like a local one when observed from home. Each test case creates
+// two pods from one manifest, one on a real node of home and one on the virtual node of a peer that has a real node. It
+// compares their status, Warning Events, exit codes and restarts, and the files, environment and names that their
+// containers see. Some cases update a running pod first. Other tests check that a ConfigMap update reaches mounted
+// files, and that StatefulSet pods are named, resolved and replaced the same way in both clusters.
 //
-// It is tests only, root only. What differs by design is named in the table, and told with its reason in docs/differences.md.
+// The package contains only tests, and they require root. Intended differences are declared in the test cases and
+// explained in docs/differences.md.
 //
 //	go test -v ./e2e/fidelity
 //

@@ -18,58 +18,59 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// limit of all shapes together, from the first create: two cores without other work need a tenth of it.
-const limit = 16 * time.Minute
+// suiteTimeout bounds all test cases together, from the first pod creation. Two idle cores need a tenth of it.
+const suiteTimeout = 16 * time.Minute
 
 const namespace = "fidelity"
 
-// atOnce is how many shapes have pods at one time. More would take longer to start, and no less in all.
-const atOnce = 12
+// maxActiveCases is the number of test cases that have pods at the same time. With more, each pod starts later and the
+// suite is no faster.
+const maxActiveCases = 12
 
-// settle is how long two pods at rest may differ.
-const settle = time.Minute
+// convergeTimeout is how long two settled pods may differ before their test case fails.
+const convergeTimeout = time.Minute
 
-// pair is a shape and the views of its two pods.
-type pair struct {
-	shape
-	views  [2]view                  // at home, in the peer: as last seen at rest after as many restarts, with the Warnings
-	rested [2]map[int32]*corev1.Pod // as last at rest, by restarts
-	wrong  string                   // the last verdict
-	open   bool                     // its pods are there
-	acted  [2]bool                  // at home, in the peer: changed as the shape says
-	rest   time.Time                // when both were first seen so
-	done   bool
-	took   time.Duration
+// podPair is the state of one test case. Arrays are indexed by side: home, then peer.
+type podPair struct {
+	testCase
+	views     [2]view                  // the most recent settled views with equal restart counts, including Warning Events
+	settled   [2]map[int32]*corev1.Pod // the most recent settled pod for each restart count
+	failure   string                   // the result of the last comparison; empty if the pods match
+	active    bool                     // the pods exist
+	updated   [2]bool                  // testCase.update has been applied
+	settledAt time.Time                // when both pods were first seen settled
+	done      bool
+	elapsed   time.Duration
 }
 
-// suite is one run of the table.
+// suite is one run of all test cases.
 type suite struct {
-	*world
-	pairs []*pair
-	seen  map[reason]bool // what differed by design
-	passing
-	began time.Time
+	*fixture
+	pairs []*podPair
+	seen  map[difference]bool // the intended differences that were observed
+	podHistory
+	started time.Time
 }
 
-// TestFidelity makes the pods of the table twice, and waits until each pair shows the same.
+// TestFidelity creates the two pods of each test case and waits until they match.
 func TestFidelity(t *testing.T) {
-	s := &suite{world: theWorld(t), seen: map[reason]bool{}}
-	s.namespace(t, namespace)
-	for _, shape := range shapes() {
-		s.pairs = append(s.pairs, &pair{shape: shape, wrong: "it was not compared"})
+	s := &suite{fixture: getFixture(t), seen: map[difference]bool{}}
+	s.createNamespace(t, namespace)
+	for _, shape := range testCases() {
+		s.pairs = append(s.pairs, &podPair{testCase: shape, failure: "never compared"})
 	}
-	s.follow(t)
-	s.began = time.Now()
-	err := wait.PollUntilContextTimeout(t.Context(), 500*time.Millisecond, limit, true, func(ctx context.Context) (bool, error) {
-		if err := s.fill(ctx); err != nil {
+	s.watchPods(t)
+	s.started = time.Now()
+	err := wait.PollUntilContextTimeout(t.Context(), 500*time.Millisecond, suiteTimeout, true, func(ctx context.Context) (bool, error) {
+		if err := s.startCases(ctx); err != nil {
 			return false, err
 		}
-		return s.judge(ctx)
+		return s.poll(ctx)
 	})
 	if err != nil {
-		t.Errorf("not all pods came to rest: %v", err)
+		t.Errorf("not all pods settled: %v", err)
 	}
-	t.Logf("%d shapes after %s", len(s.pairs), time.Since(s.began).Round(time.Millisecond))
+	t.Logf("%d cases after %s", len(s.pairs), time.Since(s.started).Round(time.Millisecond))
 	for _, p := range s.pairs {
 		t.Run(p.name, p.report)
 	}
@@ -81,40 +82,40 @@ func TestFidelity(t *testing.T) {
 	for _, e := range dropped.Items {
 		t.Errorf("pod %s: %s", e.InvolvedObject.Name, e.Message)
 	}
-	for _, why := range reasons() {
-		if !s.seen[why] && why != sandboxAtEnd { // which of the kubelet's writes comes last with the end is a matter of luck
-			t.Errorf("nothing differed because of %q: take it out of docs/differences.md and reasons()", why)
+	for _, diff := range knownDifferences() {
+		if !s.seen[diff] && diff != diffSandboxCondition { // depends on the order of the kubelet's last status updates
+			t.Errorf("difference %q was not observed: remove it from docs/differences.md and knownDifferences()", diff)
 		}
 	}
 }
 
-func (p *pair) report(t *testing.T) {
-	if p.wrong != "" {
-		t.Errorf("what a user sees differs:\n%s", p.wrong)
+func (p *podPair) report(t *testing.T) {
+	if p.failure != "" {
+		t.Errorf("the pods differ:\n%s", p.failure)
 		return
 	}
-	t.Logf("the same after %s", p.took.Round(100*time.Millisecond))
+	t.Logf("matched after %s", p.elapsed.Round(100*time.Millisecond))
 }
 
-// fill makes the pods of the next shapes.
-func (s *suite) fill(ctx context.Context) error {
-	open := 0
+// startCases creates the pods of further test cases, up to maxActiveCases.
+func (s *suite) startCases(ctx context.Context) error {
+	active := 0
 	for _, p := range s.pairs {
-		if p.open {
-			open++
+		if p.active {
+			active++
 		}
 	}
 	var g errgroup.Group
 	g.SetLimit(16)
 	for _, p := range s.pairs {
-		if p.done || p.open || open >= atOnce {
+		if p.done || p.active || active >= maxActiveCases {
 			continue
 		}
-		p.open = true
-		open++
+		p.active = true
+		active++
 		g.Go(func() error {
-			for end, node := range map[string]string{atHome: s.home, inPeer: "spillway-" + west} {
-				pod, err := p.pod(end, node)
+			for side, node := range map[string]string{atHome: s.homeNode, inPeer: "spillway-" + west} {
+				pod, err := p.pod(side, node)
 				if err != nil {
 					return err
 				}
@@ -128,8 +129,8 @@ func (s *suite) fill(ctx context.Context) error {
 	return g.Wait()
 }
 
-// judge looks at all pods, takes those away that were compared, and says whether all were.
-func (s *suite) judge(ctx context.Context) (bool, error) {
+// poll compares the active pairs and deletes the pods of those that are done. It reports whether all pairs are done.
+func (s *suite) poll(ctx context.Context) (bool, error) {
 	found, err := s.kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil {
 		return false, err
@@ -138,11 +139,11 @@ func (s *suite) judge(ctx context.Context) (bool, error) {
 	for i := range found.Items {
 		byName[found.Items[i].Name] = &found.Items[i]
 	}
-	events, err := s.warnings(ctx)
+	events, err := s.listWarnings(ctx)
 	if err != nil {
 		return false, err
 	}
-	list, err := s.away.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin, ResourceVersion: "0"})
+	list, err := s.provider.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin, ResourceVersion: "0"})
 	if err != nil {
 		return false, err
 	}
@@ -150,20 +151,20 @@ func (s *suite) judge(ctx context.Context) (bool, error) {
 	for i := range list.Items {
 		twins[list.Items[i].Name] = &list.Items[i]
 	}
-	passed := s.take()
+	history := s.drain()
 	all := true
 	for _, p := range s.pairs {
-		if p.open {
-			p.saw(passed)
-			if err := s.act(ctx, p, byName); err != nil {
+		if p.active {
+			p.recordHistory(history)
+			if err := s.applyUpdate(ctx, p, byName); err != nil {
 				return false, err
 			}
-			p.judge(byName, twins, events, s.seen)
-			p.took = time.Since(s.began)
+			p.compare(byName, twins, events, s.seen)
+			p.elapsed = time.Since(s.started)
 		}
-		if p.open && p.done {
-			p.open = false
-			if err := s.remove(ctx, p); err != nil {
+		if p.active && p.done {
+			p.active = false
+			if err := s.deletePods(ctx, p); err != nil {
 				return false, err
 			}
 		}
@@ -172,9 +173,10 @@ func (s *suite) judge(ctx context.Context) (bool, error) {
 	return all, nil
 }
 
-// warnings are those about all pods, if a shape waits for one now. API servers read Events from their database, all of them for each list.
-func (s *suite) warnings(ctx context.Context) ([]corev1.Event, error) {
-	if !slices.ContainsFunc(s.pairs, func(p *pair) bool { return p.open && p.warns != "" }) {
+// listWarnings lists the namespace's Warning Events, but only if an active test case expects one: the API server reads
+// all Events from etcd for every list.
+func (s *suite) listWarnings(ctx context.Context) ([]corev1.Event, error) {
+	if !slices.ContainsFunc(s.pairs, func(p *podPair) bool { return p.active && p.wantWarning != "" }) {
 		return nil, nil
 	}
 	list, err := s.kube.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{FieldSelector: "type=" + corev1.EventTypeWarning})
@@ -184,10 +186,11 @@ func (s *suite) warnings(ctx context.Context) ([]corev1.Event, error) {
 	return list.Items, nil
 }
 
-// remove makes room for others. Pods that have ended go too: each look would list them, and kubelets go through them.
-func (s *suite) remove(ctx context.Context, p *pair) error {
-	for _, end := range []string{atHome, inPeer} {
-		err := s.kube.CoreV1().Pods(namespace).Delete(ctx, p.name+"-"+end, metav1.DeleteOptions{GracePeriodSeconds: new(int64(1))})
+// deletePods deletes the pods of a pair. Terminated pods are deleted too, because they slow down every poll and the
+// kubelets.
+func (s *suite) deletePods(ctx context.Context, p *podPair) error {
+	for _, side := range []string{atHome, inPeer} {
+		err := s.kube.CoreV1().Pods(namespace).Delete(ctx, p.name+"-"+side, metav1.DeleteOptions{GracePeriodSeconds: new(int64(1))})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return err
 		}
@@ -195,99 +198,101 @@ func (s *suite) remove(ctx context.Context, p *pair) error {
 	return nil
 }
 
-// act changes the pods that are to be changed now, each once. They are not looked at in this round.
-func (s *suite) act(ctx context.Context, p *pair, byName map[string]*corev1.Pod) error {
-	for i, end := range []string{atHome, inPeer} {
-		if p.then == nil || p.acted[i] {
+// applyUpdate applies the test case's update once to each pod that is ready for it. It removes updated pods from
+// byName, so that this poll does not compare them.
+func (s *suite) applyUpdate(ctx context.Context, p *podPair, byName map[string]*corev1.Pod) error {
+	for i, side := range []string{atHome, inPeer} {
+		if p.update == nil || p.updated[i] {
 			continue
 		}
-		pod := byName[p.name+"-"+end]
-		if pod == nil || !p.when(pod) {
+		pod := byName[p.name+"-"+side]
+		if pod == nil || !p.updateWhen(pod) {
 			continue
 		}
-		if err := p.then(ctx, s.kube.CoreV1().Pods(namespace), pod.Name); err != nil {
-			return fmt.Errorf("change pod %s: %w", pod.Name, err)
+		if err := p.update(ctx, s.kube.CoreV1().Pods(namespace), pod.Name); err != nil {
+			return fmt.Errorf("update pod %s: %w", pod.Name, err)
 		}
-		p.acted[i] = true
+		p.updated[i] = true
 		delete(byName, pod.Name)
 	}
 	return nil
 }
 
-// saw takes what the pods went through since the last look. Of those that are changed meanwhile only the next look counts.
-func (p *pair) saw(passed map[string][]*corev1.Pod) {
-	for i, end := range []string{atHome, inPeer} {
-		for _, pod := range passed[p.name+"-"+end] {
-			if p.then == nil {
-				p.note(i, pod)
+// recordHistory records the pod states seen since the last poll. Test cases with an update ignore them, because a state
+// may predate the update.
+func (p *podPair) recordHistory(history map[string][]*corev1.Pod) {
+	for i, side := range []string{atHome, inPeer} {
+		for _, pod := range history[p.name+"-"+side] {
+			if p.update == nil {
+				p.recordIfSettled(i, pod)
 			}
 		}
 	}
 }
 
-// note keeps a pod if it is at rest.
-func (p *pair) note(i int, pod *corev1.Pod) {
-	if !p.atRest(pod) {
+// recordIfSettled stores pod as the state of side i if it has settled.
+func (p *podPair) recordIfSettled(i int, pod *corev1.Pod) {
+	if !p.isSettled(pod) {
 		return
 	}
-	if p.rested[i] == nil {
-		p.rested[i] = map[int32]*corev1.Pod{}
+	if p.settled[i] == nil {
+		p.settled[i] = map[int32]*corev1.Pod{}
 	}
-	p.rested[i][restarts(pod)] = pod
+	p.settled[i][restartTotal(pod)] = pod
 }
 
-// judge compares the two pods as they were last seen at rest after as many restarts: on a busy machine one is ahead of the other. twins are
-// those of the peer, by name.
-func (p *pair) judge(byName, twins map[string]*corev1.Pod, events []corev1.Event, seen map[reason]bool) {
-	p.wrong = ""
-	for i, end := range []string{atHome, inPeer} {
-		pod := byName[p.name+"-"+end]
+// compare compares the most recent settled states of the two pods that have equal restart counts, because on a busy
+// machine one pod runs ahead of the other. twins holds the peer's pods by name.
+func (p *podPair) compare(byName, twins map[string]*corev1.Pod, events []corev1.Event, seen map[difference]bool) {
+	p.failure = ""
+	for i, side := range []string{atHome, inPeer} {
+		pod := byName[p.name+"-"+side]
 		if pod == nil {
-			p.wrong += "the pod is gone: " + end + "\n"
+			p.failure += "pod not found: " + side + "\n"
 			continue
 		}
-		if p.then == nil || p.acted[i] {
-			p.note(i, pod)
+		if p.update == nil || p.updated[i] {
+			p.recordIfSettled(i, pod)
 		}
 	}
-	if p.wrong != "" {
+	if p.failure != "" {
 		return
 	}
-	times := int32(-1)
-	for n := range p.rested[0] {
-		if p.rested[1][n] != nil {
-			times = max(times, n)
+	restartCount := int32(-1)
+	for n := range p.settled[0] {
+		if p.settled[1][n] != nil {
+			restartCount = max(restartCount, n)
 		}
 	}
-	for i, end := range []string{atHome, inPeer} {
-		pod := byName[p.name+"-"+end]
+	for i, side := range []string{atHome, inPeer} {
+		pod := byName[p.name+"-"+side]
 		var v view
-		if rested := p.rested[i][times]; rested != nil {
-			v = viewOf(rested, twins[pod.Name])
+		if settled := p.settled[i][restartCount]; settled != nil {
+			v = viewOf(settled, twins[pod.Name])
 		}
-		if v != nil && p.warns != "" { // they may come when the pod has gone on
-			v.warnings(pod, events)
+		if v != nil && p.wantWarning != "" { // Events may arrive after the pod's state has changed
+			v.addWarnings(pod, events)
 		}
-		if v == nil || p.warns != "" && !v.warned(p.warns) && (!p.orSucceeds || v["phase"] != string(corev1.PodSucceeded)) {
-			p.wrong += fmt.Sprintf("not at rest: %s: %v\n", end, viewOf(pod, twins[pod.Name]))
+		if v == nil || p.wantWarning != "" && !v.hasWarning(p.wantWarning) && (!p.orSucceeds || v["phase"] != string(corev1.PodSucceeded)) {
+			p.failure += fmt.Sprintf("not settled: %s: %v\n", side, viewOf(pod, twins[pod.Name]))
 		}
 		p.views[i] = v
 	}
-	if p.wrong != "" {
+	if p.failure != "" {
 		return
 	}
-	if p.rest.IsZero() {
-		p.rest = time.Now()
+	if p.settledAt.IsZero() {
+		p.settledAt = time.Now()
 	}
-	if p.refused {
-		seen[podSecurity], p.done = true, true
+	if p.rejected {
+		seen[diffPodSecurity], p.done = true, true
 		return
 	}
-	p.wrong = verdict(p.views[0], p.views[1], p.differs, seen)
+	p.failure = compareViews(p.views[0], p.views[1], p.differs, seen)
 	for key, want := range p.want {
 		if p.views[1][key] != want {
-			p.wrong += fmt.Sprintf("  %s: got %q, want %q: %v\n", key, p.views[1][key], want, p.views[1])
+			p.failure += fmt.Sprintf("  %s: got %q, want %q: %v\n", key, p.views[1][key], want, p.views[1])
 		}
 	}
-	p.done = p.wrong == "" || time.Since(p.rest) > settle
+	p.done = p.failure == "" || time.Since(p.settledAt) > convergeTimeout
 }

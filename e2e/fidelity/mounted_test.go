@@ -24,32 +24,34 @@ import (
 
 const mountedNamespace = "mounted"
 
-// kubeletDelay is how late a kubelet of the lab may be with a changed ConfigMap or Secret: it looks at a pod every SyncFrequency plus
-// up to half of that (pod_workers.go, workerResyncIntervalJitterFactor), and at the queue of these every second (kubelet.go,
-// syncLoop). It hears of the change itself at once, by a watch (configMapAndSecretChangeDetectionStrategy).
+// kubeletDelay is the longest time that a lab kubelet takes to update a mounted ConfigMap or Secret. It syncs a pod
+// every SyncFrequency plus up to 50% jitter (pod_workers.go, workerResyncIntervalJitterFactor), and checks its sync
+// queue every second (kubelet.go, syncLoop). It learns of the update immediately through a watch
+// (configMapAndSecretChangeDetectionStrategy).
 const kubeletDelay = realnode.SyncFrequency*3/2 + time.Second
 
-// mounting is how many pods there are at each end, changes how often what they mount changes.
-const mounting, changes = 4, 2
+// podsPerSide pods run in each cluster, and the objects that they mount are updated numUpdates times.
+const podsPerSide, numUpdates = 4, 2
 
-// mountedShape mounts one ConfigMap and one Secret, each plain and in a projected volume.
-func mountedShape(number int) shape {
-	return shape{name: fmt.Sprintf("mounts-%d", number), until: ready, spec: always(`args: [sleep], volumeMounts: [
+// mountedCase returns a pod that mounts a ConfigMap and a Secret, both directly and in a projected volume.
+func mountedCase(number int) testCase {
+	return testCase{name: fmt.Sprintf("mounts-%d", number), until: isReady, spec: always(`args: [sleep], volumeMounts: [
     {name: c, mountPath: /c}, {name: s, mountPath: /s}, {name: p, mountPath: /p}]`, `volumes:
 - {name: c, configMap: {name: settings}}
 - {name: s, secret: {secretName: credentials}}
 - {name: p, projected: {sources: [{configMap: {name: settings}}, {secret: {name: credentials}}]}}`)}
 }
 
-// mountedPod is one of them, and where its files are on this machine.
+// mountedPod is a pod created from mountedCase, with the host paths of its mounted files.
 type mountedPod struct {
-	name, end string
-	files     []string
+	name, side string
+	files      []string
 }
 
-// mountedFiles are the files of a pod as the kubelet of that node keeps them; its containers see these very directories.
-func (w *world) mountedFiles(node string, uid types.UID) ([]string, error) {
-	pid, err := w.lab.RealNodes().PID(node)
+// mountedFiles returns the host paths of a pod's files in the kubelet's directory. The containers mount these same
+// directories.
+func (f *fixture) mountedFiles(node string, uid types.UID) ([]string, error) {
+	pid, err := f.lab.RealNodes().PID(node)
 	if err != nil {
 		return nil, err
 	}
@@ -60,8 +62,8 @@ func (w *world) mountedFiles(node string, uid types.UID) ([]string, error) {
 	}, nil
 }
 
-// say whether all files of a pod have that content.
-func (p *mountedPod) say(content string) (bool, error) {
+// hasContent reports whether all mounted files of the pod have the given content.
+func (p *mountedPod) hasContent(content string) (bool, error) {
 	for _, name := range p.files {
 		data, err := os.ReadFile(name)
 		if err != nil {
@@ -74,9 +76,9 @@ func (p *mountedPod) say(content string) (bool, error) {
 	return true, nil
 }
 
-// twin is the pod of that name in the peer.
-func (w *world) twin(ctx context.Context, name string) (*corev1.Pod, error) {
-	found, err := w.away.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name})
+// twin returns the peer's pod with the given name.
+func (f *fixture) twin(ctx context.Context, name string) (*corev1.Pod, error) {
+	found, err := f.provider.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name})
 	if err != nil {
 		return nil, err
 	}
@@ -86,72 +88,73 @@ func (w *world) twin(ctx context.Context, name string) (*corev1.Pod, error) {
 	return &found.Items[0], nil
 }
 
-// mount makes the pods, and returns them with the namespace of the twins.
-func (w *world) mount(t testing.TB) (pods []*mountedPod, remote string) {
+// createMountedPods creates the pods and waits until they are ready. It returns them and their tenant namespace.
+func (f *fixture) createMountedPods(t testing.TB) (pods []*mountedPod, remote string) {
 	t.Helper()
-	for number := range mounting {
-		for end, node := range map[string]string{atHome: w.home, inPeer: "spillway-" + west} {
-			pod, err := mountedShape(number).pod(end, node)
+	for number := range podsPerSide {
+		for side, node := range map[string]string{atHome: f.homeNode, inPeer: "spillway-" + west} {
+			pod, err := mountedCase(number).pod(side, node)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := w.kube.CoreV1().Pods(mountedNamespace).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
+			if _, err := f.kube.CoreV1().Pods(mountedNamespace).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			pods = append(pods, &mountedPod{name: pod.Name, end: end})
+			pods = append(pods, &mountedPod{name: pod.Name, side: side})
 		}
 	}
 	for _, p := range pods {
-		framework.Eventually(t, soon, "the pod runs", func(ctx context.Context) error {
-			pod, err := w.kube.CoreV1().Pods(mountedNamespace).Get(ctx, p.name, metav1.GetOptions{})
-			if err == nil && !ready(pod) {
+		framework.Eventually(t, waitTimeout, "the pod runs", func(ctx context.Context) error {
+			pod, err := f.kube.CoreV1().Pods(mountedNamespace).Get(ctx, p.name, metav1.GetOptions{})
+			if err == nil && !isReady(pod) {
 				err = fmt.Errorf("pod %s is not ready", p.name)
 			}
-			if err == nil && p.end == inPeer {
-				pod, err = w.twin(ctx, p.name)
+			if err == nil && p.side == inPeer {
+				pod, err = f.twin(ctx, p.name)
 			}
 			if err != nil {
 				return err
 			}
-			if p.end == inPeer {
+			if p.side == inPeer {
 				remote = pod.Namespace
 			}
-			p.files, err = w.mountedFiles(pod.Spec.NodeName, pod.UID)
+			p.files, err = f.mountedFiles(pod.Spec.NodeName, pod.UID)
 			return err
 		})
 	}
 	return pods, remote
 }
 
-// TestMountedFiles: a change of a ConfigMap and a Secret reaches the files of pods at home and in the peer.
+// TestMountedFiles checks that an update of a ConfigMap and a Secret reaches the files of pods at home and in the peer.
 func TestMountedFiles(t *testing.T) {
-	t.Parallel() // it waits for most of its time
-	propagate(t)
+	t.Parallel() // mostly idle
+	measurePropagation(t)
 }
 
-// copyAtProvider is the key of the times that the provider's copies of the ConfigMap and the Secret took.
+// copyAtProvider is the key for the latencies of the ConfigMap's and the Secret's twins.
 const copyAtProvider = "copy"
 
-// propagate changes what pods at both ends mount, and waits until their files have it. It returns how long that took, by atHome, inPeer and
-// copyAtProvider.
-func propagate(t testing.TB) map[string][]time.Duration {
-	w := theWorld(t)
-	w.namespace(t, mountedNamespace)
-	pods, remote := w.mount(t)
-	took := map[string][]time.Duration{}
-	for number := range changes {
-		w.change(t, fmt.Sprintf("content-%d", number), remote, pods, took)
+// measurePropagation updates the objects that pods on both sides mount, and waits for their files to change. It returns
+// the latencies, keyed by atHome, inPeer and copyAtProvider.
+func measurePropagation(t testing.TB) map[string][]time.Duration {
+	f := getFixture(t)
+	f.createNamespace(t, mountedNamespace)
+	pods, remote := f.createMountedPods(t)
+	latencies := map[string][]time.Duration{}
+	for number := range numUpdates {
+		f.updateMounted(t, fmt.Sprintf("content-%d", number), remote, pods, latencies)
 	}
-	return took
+	return latencies
 }
 
-// change changes both, and notes in took how long the provider's copies and all files took.
-func (w *world) change(t testing.TB, content, remote string, pods []*mountedPod, took map[string][]time.Duration) {
+// updateMounted updates the ConfigMap and the Secret, and adds the latencies of their twins and of all mounted files to
+// latencies.
+func (f *fixture) updateMounted(t testing.TB, content, remote string, pods []*mountedPod, latencies map[string][]time.Duration) {
 	t.Helper()
-	core := w.kube.CoreV1()
+	core := f.kube.CoreV1()
 	configMap := fmt.Sprintf(`{"data":{"COLOUR":%q}}`, content)
 	secret := fmt.Sprintf(`{"stringData":{"USER":%q}}`, content)
-	began := time.Now()
+	start := time.Now()
 	if _, err := core.ConfigMaps(mountedNamespace).Patch(t.Context(), "settings", types.MergePatchType, []byte(configMap), metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -163,37 +166,37 @@ func (w *world) change(t testing.TB, content, remote string, pods []*mountedPod,
 	err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 10*kubeletDelay, true, func(ctx context.Context) (bool, error) {
 		var err error
 		if !copied {
-			if copied, err = w.copied(ctx, remote, content); copied {
-				took[copyAtProvider] = append(took[copyAtProvider], time.Since(began))
+			if copied, err = f.twinsHaveContent(ctx, remote, content); copied {
+				latencies[copyAtProvider] = append(latencies[copyAtProvider], time.Since(start))
 			}
 			if err != nil {
 				return false, err
 			}
 		}
 		waiting = slices.DeleteFunc(waiting, func(p *mountedPod) bool {
-			has, e := p.say(content)
+			has, e := p.hasContent(content)
 			if e != nil {
 				err = e
 			}
 			if has {
-				took[p.end] = append(took[p.end], time.Since(began))
+				latencies[p.side] = append(latencies[p.side], time.Since(start))
 			}
 			return has
 		})
 		return copied && len(waiting) == 0, err
 	})
 	if err != nil {
-		t.Fatalf("%s: %d pods have not got it: %s: %v", content, len(waiting), podNames(waiting), err)
+		t.Fatalf("%s: %d pods were not updated: %s: %v", content, len(waiting), podNames(waiting), err)
 	}
 }
 
-// copied says whether both copies at the provider have the content.
-func (w *world) copied(ctx context.Context, remote, content string) (bool, error) {
-	c, err := w.away.CoreV1().ConfigMaps(remote).Get(ctx, "settings", metav1.GetOptions{})
+// twinsHaveContent reports whether the twins of the ConfigMap and the Secret have the given content.
+func (f *fixture) twinsHaveContent(ctx context.Context, remote, content string) (bool, error) {
+	c, err := f.provider.CoreV1().ConfigMaps(remote).Get(ctx, "settings", metav1.GetOptions{})
 	if err != nil {
 		return false, err
 	}
-	s, err := w.away.CoreV1().Secrets(remote).Get(ctx, "credentials", metav1.GetOptions{})
+	s, err := f.provider.CoreV1().Secrets(remote).Get(ctx, "credentials", metav1.GetOptions{})
 	return err == nil && c.Data["COLOUR"] == content && string(s.Data["USER"]) == content, err
 }
 

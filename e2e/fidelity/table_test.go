@@ -9,16 +9,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// TestShapes_AreAWellFormedTable needs no cluster.
-func TestShapes_AreAWellFormedTable(t *testing.T) {
-	all := shapes()
+// TestCases_AreValid validates the test cases without a cluster.
+func TestCases_AreValid(t *testing.T) {
+	all := testCases()
 	if len(all) < 60 {
-		t.Errorf("%d shapes; at least 60 are promised", len(all))
+		t.Errorf("got %d cases, want at least 60", len(all))
 	}
 	known := map[string]bool{}
 	for _, s := range all {
 		if known[s.name] {
-			t.Errorf("two shapes are named %s", s.name)
+			t.Errorf("two cases are named %s", s.name)
 		}
 		known[s.name] = true
 		pod, err := s.pod(atHome, "node")
@@ -26,41 +26,41 @@ func TestShapes_AreAWellFormedTable(t *testing.T) {
 			t.Error(err)
 			continue
 		}
-		if wrong := validation.IsDNS1123Label(pod.Name); len(wrong) > 0 {
-			t.Errorf("shape %s: the pod's name is not a host name: %v", s.name, wrong)
+		if errs := validation.IsDNS1123Label(pod.Name); len(errs) > 0 {
+			t.Errorf("case %s: the pod's name is not a host name: %v", s.name, errs)
 		}
 		if len(pod.Spec.Containers) == 0 {
-			t.Errorf("shape %s has no containers", s.name)
+			t.Errorf("case %s has no containers", s.name)
 		}
 	}
 }
 
-func TestVerdict(t *testing.T) {
+func TestCompareViews(t *testing.T) {
 	home := view{"phase": "Running", "app: state": "running", "app sees host": "NAME"}
 	for name, row := range map[string]struct {
 		peer     view
-		expected map[string]reason
-		want     string // part of the verdict; empty: none
-		seen     reason
+		expected map[string]difference
+		want     string // a substring of the result; empty if the views match
+		seen     difference
 	}{
-		"the same":                  {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME"}},
-		"another value":             {peer: view{"phase": "Pending", "app: state": "running", "app sees host": "NAME"}, want: `home "Running"`},
-		"nothing to see":            {peer: view{"phase": "Running", "app: state": "running"}, want: `peer "(none)"`},
-		"something more":            {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "reason": "Evicted"}, want: `home "(none)"`},
-		"by design":                 {peer: view{"phase": "Running", "app: state": "running", "app sees host": "x"}, expected: map[string]reason{"app sees host": hostDomain}, seen: hostDomain},
-		"by design, but the same":   {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME"}, expected: map[string]reason{"app sees host": hostDomain}, want: "does not differ"},
-		"requests of zero":          {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: allocated": `{"cpu":"0","memory":"0"}`}, seen: zeroRequests},
-		"requests, but not of zero": {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: allocated": `{"cpu":"1","memory":"0"}`}, want: "app: allocated"},
-		"another mount":             {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: mount /etc": ""}, want: "mount /etc"},
+		"equal":                         {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME"}},
+		"different value":               {peer: view{"phase": "Pending", "app: state": "running", "app sees host": "NAME"}, want: `home "Running"`},
+		"missing key":                   {peer: view{"phase": "Running", "app: state": "running"}, want: `peer "(none)"`},
+		"extra key":                     {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "reason": "Evicted"}, want: `home "(none)"`},
+		"intended difference":           {peer: view{"phase": "Running", "app: state": "running", "app sees host": "x"}, expected: map[string]difference{"app sees host": diffHostDomain}, seen: diffHostDomain},
+		"intended difference is absent": {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME"}, expected: map[string]difference{"app sees host": diffHostDomain}, want: "does not differ"},
+		"zero requests":                 {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: allocated": `{"cpu":"0","memory":"0"}`}, seen: diffZeroRequests},
+		"non-zero requests":             {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: allocated": `{"cpu":"1","memory":"0"}`}, want: "app: allocated"},
+		"extra mount":                   {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: mount /etc": ""}, want: "mount /etc"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			seen := map[reason]bool{}
-			got := verdict(home, row.peer, row.expected, seen)
+			seen := map[difference]bool{}
+			got := compareViews(home, row.peer, row.expected, seen)
 			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
-				t.Errorf("got %q, want it to say %q", got, row.want)
+				t.Errorf("got %q, want it to contain %q", got, row.want)
 			}
 			if row.seen != "" && !seen[row.seen] {
-				t.Errorf("%q was not noted", row.seen)
+				t.Errorf("%q was not recorded", row.seen)
 			}
 		})
 	}

@@ -13,11 +13,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// view is what a user sees of a pod, by the name of it; times, addresses and names that must differ are left out or replaced.
+// view holds the user-visible properties of a pod, by name. Times, addresses and names that always differ are omitted
+// or replaced by placeholders.
 type view map[string]string
 
-// viewOf is the view of a pod of home. For one that runs in the peer, twin is what runs there: home may not know the address that the pod has
-// there. Nil: it runs at home.
+// viewOf returns the view of a pod at home. twin is nil unless the pod is offloaded. It supplies the pod's IP in the
+// peer, which home may not know.
 func viewOf(pod, twin *corev1.Pod) view {
 	v := view{}
 	s := &pod.Status
@@ -32,24 +33,24 @@ func viewOf(pod, twin *corev1.Pod) view {
 	v["pod IPs"] = fmt.Sprint(len(s.PodIPs))
 	v["host IP"] = known(s.HostIP != "")
 	if pod.Spec.Resources != nil && s.Phase == corev1.PodRunning {
-		v["pod: resources"], v["pod: allocated"] = text(s.Resources), text(s.AllocatedResources)
+		v["pod: resources"], v["pod: allocated"] = toJSON(s.Resources), toJSON(s.AllocatedResources)
 	}
 	for _, c := range s.Conditions {
 		v["condition "+string(c.Type)] = strings.TrimSpace(fmt.Sprintf("%s %s %s", c.Status, c.Reason, c.Message))
 		v["condition "+string(c.Type)+" observed generation"] = fmt.Sprint(c.ObservedGeneration)
 	}
 	for _, c := range s.InitContainerStatuses {
-		v.container("init "+c.Name, c)
+		v.addContainer("init "+c.Name, c)
 	}
 	for _, c := range s.ContainerStatuses {
-		v.container(c.Name, c)
+		v.addContainer(c.Name, c)
 	}
 	for _, c := range s.EphemeralContainerStatuses {
-		v.container("ephemeral "+c.Name, c)
+		v.addContainer("ephemeral "+c.Name, c)
 	}
-	same := names(pod)
+	replacer := placeholders(pod)
 	for key, value := range v {
-		v[key] = same.Replace(value)
+		v[key] = replacer.Replace(value)
 		if twin != nil && twin.Status.PodIP != "" {
 			v[key] = strings.ReplaceAll(v[key], twin.Status.PodIP, "POD-IP")
 		}
@@ -57,35 +58,35 @@ func viewOf(pod, twin *corev1.Pod) view {
 	return v
 }
 
-// warnings adds the Warnings that "kubectl describe" shows, whatever their number. A pod's UID in them is one of kubeletWords.
-// The ID of a sandbox is replaced like it.
-func (v view) warnings(pod *corev1.Pod, events []corev1.Event) {
-	same, uid := names(pod), regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[0-9a-f]{64}`)
+// addWarnings adds the pod's Warning Events, ignoring their counts. It replaces pod UIDs (see diffKubeletMessage) and
+// sandbox IDs by a placeholder.
+func (v view) addWarnings(pod *corev1.Pod, events []corev1.Event) {
+	replacer, uid := placeholders(pod), regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[0-9a-f]{64}`)
 	for i := range events {
-		if e := &events[i]; e.Type == corev1.EventTypeWarning && e.InvolvedObject.UID == pod.UID && !byLuck(e.Message) {
-			v["warning "+e.Reason+": "+uid.ReplaceAllString(same.Replace(e.Message), "UID")] = "told"
+		if e := &events[i]; e.Type == corev1.EventTypeWarning && e.InvolvedObject.UID == pod.UID && !isTransient(e.Message) {
+			v["warning "+e.Reason+": "+uid.ReplaceAllString(replacer.Replace(e.Message), "UID")] = "told"
 		}
 	}
 }
 
-// byLuck says whether a probe came before the program listened, or found a busy machine; or whether a kubelet asked for something of a pod
-// before the API server's authorizer knew that the pod is on its node.
-func byLuck(message string) bool {
+// isTransient reports whether a Warning depends on timing: a probe ran before the app was listening or on a busy
+// machine, or the kubelet requested a pod's object before the node authorizer knew of the pod.
+func isTransient(message string) bool {
 	return slices.ContainsFunc([]string{"connection refused", "timed out", "Timeout exceeded", "no relationship found between node"},
-		func(words string) bool { return strings.Contains(message, words) })
+		func(substr string) bool { return strings.Contains(message, substr) })
 }
 
-func (v view) warned(why string) bool {
+func (v view) hasWarning(reason string) bool {
 	for key := range v {
-		if strings.HasPrefix(key, "warning "+why+": ") {
+		if strings.HasPrefix(key, "warning "+reason+": ") {
 			return true
 		}
 	}
 	return false
 }
 
-// names replaces what two pods of one manifest cannot have in common.
-func names(pod *corev1.Pod) *strings.Replacer {
+// placeholders returns a replacer for the identifiers that always differ between two pods.
+func placeholders(pod *corev1.Pod) *strings.Replacer {
 	var pairs []string
 	for _, p := range [][2]string{{string(pod.UID), "UID"}, {pod.Name, "NAME"}, {pod.Spec.NodeName, "NODE"}, {pod.Status.PodIP, "POD-IP"}, {pod.Status.HostIP, "HOST-IP"}} {
 		if p[0] != "" {
@@ -95,29 +96,29 @@ func names(pod *corev1.Pod) *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 }
 
-func text(of any) string {
-	data, err := json.Marshal(of)
+func toJSON(value any) string {
+	data, err := json.Marshal(value)
 	if err != nil {
 		return err.Error()
 	}
 	return string(data)
 }
 
-func known(is bool) string {
-	if is {
+func known(isSet bool) string {
+	if isSet {
 		return "known"
 	}
 	return "unknown"
 }
 
-func (v view) container(name string, c corev1.ContainerStatus) {
+func (v view) addContainer(name string, c corev1.ContainerStatus) {
 	v[name+": ready"] = fmt.Sprint(c.Ready)
 	v[name+": restarts"] = fmt.Sprint(c.RestartCount)
 	v[name+": image"] = c.Image
 	v[name+": image ID"] = c.ImageID
 	v[name+": container ID"] = known(c.ContainerID != "")
-	v[name+": resources"] = text(c.Resources)
-	v[name+": allocated"] = text(c.AllocatedResources)
+	v[name+": resources"] = toJSON(c.Resources)
+	v[name+": allocated"] = toJSON(c.AllocatedResources)
 	if c.User != nil && c.User.Linux != nil {
 		v[name+": user"] = fmt.Sprint(c.User.Linux.UID, c.User.Linux.GID, c.User.Linux.SupplementalGroups)
 	}
@@ -132,11 +133,11 @@ func (v view) container(name string, c corev1.ContainerStatus) {
 	if c.Started != nil {
 		v[name+": started"] = fmt.Sprint(*c.Started)
 	}
-	v.state(name, c.State)
-	v.state(name+": before", c.LastTerminationState)
+	v.addState(name, c.State)
+	v.addState(name+": before", c.LastTerminationState)
 }
 
-func (v view) state(name string, s corev1.ContainerState) {
+func (v view) addState(name string, s corev1.ContainerState) {
 	switch {
 	case s.Running != nil:
 		v[name+": state"] = "running"
@@ -145,23 +146,24 @@ func (v view) state(name string, s corev1.ContainerState) {
 		v[name+": message"] = s.Waiting.Message
 	case s.Terminated != nil:
 		v[name+": state"] = fmt.Sprintf("ended %s code %d signal %d", s.Terminated.Reason, s.Terminated.ExitCode, s.Terminated.Signal)
-		v.told(name, s.Terminated.Message)
+		v.addTerminationMessage(name, s.Terminated.Message)
 	}
 }
 
-// told takes the termination message apart: the program's lines start with what they tell of.
-func (v view) told(name, message string) {
+// addTerminationMessage adds one key per line of a termination message. The test app starts each line with the name of
+// what it observed.
+func (v view) addTerminationMessage(name, message string) {
 	for i, line := range strings.Split(strings.TrimSpace(message), "\n") {
-		what, value, ok := strings.Cut(line, ` "`)
+		key, value, ok := strings.Cut(line, ` "`)
 		if !ok {
-			what, value = fmt.Sprintf("line %d", i+1), line
+			key, value = fmt.Sprintf("line %d", i+1), line
 		}
-		v[name+" sees "+what] = strings.TrimSuffix(value, `"`)
+		v[name+" sees "+key] = strings.TrimSuffix(value, `"`)
 	}
 }
 
-// differences are the keys that two views do not have in common, sorted.
-func differences(a, b view) []string {
+// differingKeys returns the sorted keys whose values differ or that only one view has.
+func differingKeys(a, b view) []string {
 	var out []string
 	for key, value := range a {
 		if other, ok := b[key]; !ok || other != value {
@@ -176,46 +178,46 @@ func differences(a, b view) []string {
 	return slices.Sorted(slices.Values(out))
 }
 
-// verdict compares two views: empty, or what differs though it should not, and the reverse. It notes in seen what differs by
-// design.
-func verdict(home, peer view, expected map[string]reason, seen map[reason]bool) string {
+// compareViews describes the unexpected differences between two views, and the expected ones that are absent. It
+// returns "" if there are none, and records the intended differences that it finds in seen.
+func compareViews(home, peer view, expected map[string]difference, seen map[difference]bool) string {
 	var text strings.Builder
-	found := differences(home, peer)
+	found := differingKeys(home, peer)
 	for _, key := range found {
-		why, ok := expected[key]
+		diff, ok := expected[key]
 		if !ok {
-			why, ok = everywhere(key, home[key], peer[key])
+			diff, ok = commonDifference(key, home[key], peer[key])
 		}
 		if ok {
-			seen[why] = true
+			seen[diff] = true
 			continue
 		}
 		fmt.Fprintf(&text, "  %s:\n    home %q\n    peer %q\n", key, orNone(home, key), orNone(peer, key))
 	}
 	for _, key := range slices.Sorted(maps.Keys(expected)) {
 		if !slices.Contains(found, key) {
-			fmt.Fprintf(&text, "  %s: does not differ, though it is said to by design: both %q\n", key, orNone(home, key))
+			fmt.Fprintf(&text, "  %s: does not differ, but is expected to: both are %q\n", key, orNone(home, key))
 		}
 	}
 	return text.String()
 }
 
-// everywhere is the reason of what differs by design for pods of many shapes.
-func everywhere(key, home, peer string) (reason, bool) {
+// commonDifference recognizes the intended differences that any test case may show.
+func commonDifference(key, home, peer string) (difference, bool) {
 	switch {
 	case key == "pod IP" && peer == known(false), key == "pod IPs" && peer == "0":
-		return noAddress, true
+		return diffPodIP, true
 	case strings.HasSuffix(key, ": mount /var/run/secrets/kubernetes.io/serviceaccount") && peer == "":
-		return serviceAccount, true
+		return diffServiceAccountToken, true
 	case strings.HasSuffix(key, ": resources") || strings.HasSuffix(key, ": allocated"):
-		return zeroRequests, withoutZero(peer) == withoutZero(home)
+		return diffZeroRequests, withoutZero(peer) == withoutZero(home)
 	case key == "condition PodReadyToStartContainers" && peer == "True":
-		return sandboxAtEnd, true
+		return diffSandboxCondition, true
 	}
 	return "", false
 }
 
-// withoutZero takes requests of nothing out of a container's resources.
+// withoutZero removes zero requests from a container's resources in JSON.
 func withoutZero(resources string) string {
 	out := strings.NewReplacer(`"cpu":"0",`, "", `"memory":"0"`, "", `"cpu":"0"`, "").Replace(resources)
 	out = strings.NewReplacer(",}", "}", `"requests":{}`, "").Replace(out)

@@ -24,126 +24,129 @@ import (
 )
 
 const (
-	diskClass   = "disk" // the default class of both clusters
-	volumeClass = "spillway"
-	written     = "0:0 x" // file:/data/x, after its rights
+	diskClass       = "disk" // the default StorageClass of both clusters
+	volumeClass     = "spillway"
+	wantFileContent = "0:0 x" // what file:/data/x prints after the file mode
 )
 
-// TestVolumes: a volume is made where its first pod lands, later pods follow it there without being steered, and it goes with its
-// claim. So it is in the peer, and at home.
+// TestVolumes checks, in the peer and at home, that a volume is provisioned where its first pod is scheduled, that
+// later pods follow it without a node selector, and that it is deleted with its PVC.
 func TestVolumes(t *testing.T) {
-	w := theWorld(t)
+	f := getFixture(t)
 	const ns = "volumes"
-	w.namespace(t, ns)
+	f.createNamespace(t, ns)
 	remote := map[string]kubernetes.Interface{}
-	for _, c := range w.lab.Clusters() {
+	for _, c := range f.lab.Clusters() {
 		kube, err := kubernetes.NewForConfig(c.Config())
 		if err != nil {
 			t.Fatal(err)
 		}
 		remote[c.Name()] = kube
-		disks(t, kube, c.Name() == east)
+		createStorage(t, kube, c.Name() == east)
 	}
-	for _, row := range []struct{ claim, node string }{{"far", "spillway-" + west}, {"near", w.home}} {
-		t.Run(row.claim, func(t *testing.T) {
-			w.claim(t, ns, row.claim)
-			w.run(t, ns, row.claim+"-writes", row.node, mountClaim(row.claim), "write:/data/x")
-			bound, err := w.kube.CoreV1().PersistentVolumeClaims(ns).Get(t.Context(), row.claim, metav1.GetOptions{})
+	for _, row := range []struct{ pvc, node string }{{"far", "spillway-" + west}, {"near", f.homeNode}} {
+		t.Run(row.pvc, func(t *testing.T) {
+			f.createPVC(t, ns, row.pvc)
+			f.runPod(t, ns, row.pvc+"-writes", row.node, pvcSource(row.pvc), "write:/data/x")
+			bound, err := f.kube.CoreV1().PersistentVolumeClaims(ns).Get(t.Context(), row.pvc, metav1.GetOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if has := bound.Status.Capacity[corev1.ResourceStorage]; bound.Status.Phase != corev1.ClaimBound || has.IsZero() {
-				t.Errorf("the claim is %s with %s", bound.Status.Phase, has.String())
+			if capacity := bound.Status.Capacity[corev1.ResourceStorage]; bound.Status.Phase != corev1.ClaimBound || capacity.IsZero() {
+				t.Errorf("the PVC is %s with %s", bound.Status.Phase, capacity.String())
 			}
-			pod := w.run(t, ns, row.claim+"-reads", "", mountClaim(row.claim), "file:/data/x")
+			pod := f.runPod(t, ns, row.pvc+"-reads", "", pvcSource(row.pvc), "file:/data/x")
 			if pod.Spec.NodeName != row.node {
 				t.Errorf("the second pod is on %s, not on %s", pod.Spec.NodeName, row.node)
 			}
-			if said := message(pod); !strings.Contains(said, written) {
-				t.Errorf("the second pod sees %q", said)
+			if got := terminationMessage(pod); !strings.Contains(got, wantFileContent) {
+				t.Errorf("the second pod sees %q", got)
 			}
-			w.gone(t, ns, bound, remote[west])
+			f.deletePVC(t, ns, bound, remote[west])
 		})
 	}
 	t.Run("ephemeral", func(t *testing.T) {
 		class := volumeClass
-		w.run(t, ns, "ephemeral", "spillway-"+west, corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{
-			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: claimSpec(&class)},
+		f.runPod(t, ns, "ephemeral", "spillway-"+west, corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{
+			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: pvcSpec(&class)},
 		}}, "write:/data/x")
 	})
-	t.Run("a tenant takes no volume of others", func(t *testing.T) { w.foreignVolume(t, remote[west]) })
+	t.Run("a tenant cannot bind a foreign volume", func(t *testing.T) { f.testForeignVolume(t, remote[west]) })
 	t.Run("unpeer", func(t *testing.T) {
-		w.claim(t, ns, "kept")
-		w.run(t, ns, "kept-writes", "spillway-"+west, mountClaim("kept"), "write:/data/x")
-		if out, err := w.unpeer(t, "5s"); err == nil || !strings.Contains(out, ns+"/kept") {
-			t.Errorf("un-peered with a volume there, or it is not said which: %v\n%s", err, out)
+		f.createPVC(t, ns, "kept")
+		f.runPod(t, ns, "kept-writes", "spillway-"+west, pvcSource("kept"), "write:/data/x")
+		if out, err := f.unpeer(t, "5s"); err == nil || !strings.Contains(out, ns+"/kept") {
+			t.Errorf("unpeer must fail and name the PVC that is in the peer: %v\n%s", err, out)
 		}
-		kept, err := w.kube.CoreV1().PersistentVolumeClaims(ns).Get(t.Context(), "kept", metav1.GetOptions{})
+		kept, err := f.kube.CoreV1().PersistentVolumeClaims(ns).Get(t.Context(), "kept", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.gone(t, ns, kept, remote[west])
-		if out, err := w.unpeer(t, soon.String()); err != nil && !strings.Contains(out, "nothing to un-peer") { // what was begun may have ended
-			t.Errorf("not un-peered without: %v\n%s", err, out)
+		f.deletePVC(t, ns, kept, remote[west])
+		// the earlier attempt may have completed by now
+		if out, err := f.unpeer(t, waitTimeout.String()); err != nil && !strings.Contains(out, "nothing to un-peer") {
+			t.Errorf("unpeer after deleting the PVC: %v\n%s", err, out)
 		}
 	})
-	t.Run("unpeer a dead peer", func(t *testing.T) { w.volumeOfDeadPeer(t, ns) })
+	t.Run("unpeer a dead peer", func(t *testing.T) { f.testUnpeerDeadPeer(t, ns) })
 }
 
-// volumeOfDeadPeer: a peer that is dead is un-peered with --force, and its volumes go with their claims.
-func (w *world) volumeOfDeadPeer(t *testing.T, ns string) {
-	if err := w.Peer(t.Context()); err != nil {
+// testUnpeerDeadPeer checks that a dead peer can be unpeered with --force, and that its volumes are deleted with their
+// PVCs.
+func (f *fixture) testUnpeerDeadPeer(t *testing.T, ns string) {
+	if err := f.Peer(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.claim(t, ns, "lost")
-	w.run(t, ns, "lost-writes", "spillway-"+west, mountClaim("lost"), "write:/data/x")
-	lost, err := w.kube.CoreV1().PersistentVolumeClaims(ns).Get(t.Context(), "lost", metav1.GetOptions{})
+	f.createPVC(t, ns, "lost")
+	f.runPod(t, ns, "lost-writes", "spillway-"+west, pvcSource("lost"), "write:/data/x")
+	lost, err := f.kube.CoreV1().PersistentVolumeClaims(ns).Get(t.Context(), "lost", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	peer := w.lab.Cluster(west)
-	t.Cleanup(func() { // for the tests that come
-		if err := errors.Join(w.revive(context.Background(), peer), w.forgetKept(context.Background(), ns)); err != nil {
+	peer := f.lab.Cluster(west)
+	t.Cleanup(func() { // later tests share the clusters
+		if err := errors.Join(f.restartPeer(context.Background(), peer), f.deleteRetained(context.Background(), ns)); err != nil {
 			t.Error(err)
 		}
 	})
 	if err := peer.Kill(t.Context(), lab.APIServer); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := w.Spillway(t.Context(), "unpeer", "--context", east, "--timeout", soon.String(), "--force", west); err != nil {
-		t.Fatalf("a dead peer is not un-peered: %v\n%s", err, out)
+	if out, err := f.Spillway(t.Context(), "unpeer", "--context", east, "--timeout", waitTimeout.String(), "--force", west); err != nil {
+		t.Fatalf("unpeer a dead peer: %v\n%s", err, out)
 	}
-	w.gone(t, ns, lost)
+	f.deletePVC(t, ns, lost)
 }
 
-// forgetKept does what only a person at the peer may do: it deletes the data that home has given up.
-func (w *world) forgetKept(ctx context.Context, namespace string) error {
-	remote, err := w.Remote(ctx, namespace)
+// deleteRetained acts as the provider's administrator and deletes the tenant namespace with the PVC that home
+// abandoned.
+func (f *fixture) deleteRetained(ctx context.Context, namespace string) error {
+	remote, err := f.Remote(ctx, namespace)
 	if err != nil {
 		return err
 	}
-	claims, err := w.away.CoreV1().PersistentVolumeClaims(remote).List(ctx, metav1.ListOptions{})
+	claims, err := f.provider.CoreV1().PersistentVolumeClaims(remote).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
 	if len(claims.Items) != 1 || claims.Items[0].DeletionTimestamp != nil {
-		return fmt.Errorf("the peer has %d claims in %s, want the one that home has given up", len(claims.Items), remote)
+		return fmt.Errorf("the peer has %d PVCs in %s, want the one that home abandoned", len(claims.Items), remote)
 	}
-	return w.away.CoreV1().Namespaces().Delete(ctx, remote, metav1.DeleteOptions{})
+	return f.provider.CoreV1().Namespaces().Delete(ctx, remote, metav1.DeleteOptions{})
 }
 
-// revive starts the API server of a peer again, and peers anew. The kubelet's informers, which ask again after half a minute only, are
-// waited for.
-func (w *world) revive(ctx context.Context, peer *lab.Cluster) error {
+// restartPeer restarts the peer's API server and peers again. It waits for the kubelet's informers, which can take 30
+// seconds to reconnect.
+func (f *fixture) restartPeer(ctx context.Context, peer *lab.Cluster) error {
 	if err := peer.Restart(ctx, lab.APIServer); err != nil {
 		return err
 	}
-	if err := w.Peer(ctx); err != nil {
+	if err := f.Peer(ctx); err != nil {
 		return err
 	}
-	pods := w.away.CoreV1().Pods(metav1.NamespaceDefault)
-	// The pod ends well when the peer's DNS, which too asks again only after a while, has heard of a Service that is new.
-	services := w.away.CoreV1().Services(metav1.NamespaceDefault)
+	pods := f.provider.CoreV1().Pods(metav1.NamespaceDefault)
+	// The pod succeeds once the peer's DNS, which also reconnects with a backoff, resolves a new Service.
+	services := f.provider.CoreV1().Services(metav1.NamespaceDefault)
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "revived"}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}}
 	if _, err := services.Create(ctx, service, metav1.CreateOptions{}); err != nil {
 		return err
@@ -157,7 +160,7 @@ func (w *world) revive(ctx context.Context, peer *lab.Cluster) error {
 	if _, err := pods.Create(ctx, probe, metav1.CreateOptions{}); err != nil {
 		return err
 	}
-	err := framework.Until(ctx, 3*soon, func(ctx context.Context) error {
+	err := framework.Until(ctx, 3*waitTimeout, func(ctx context.Context) error {
 		pod, err := pods.Get(ctx, probe.Name, metav1.GetOptions{})
 		if err == nil && pod.Status.Phase != corev1.PodSucceeded {
 			err = fmt.Errorf("pod %s on %q is %s", pod.Name, pod.Spec.NodeName, pod.Status.Phase)
@@ -167,23 +170,23 @@ func (w *world) revive(ctx context.Context, peer *lab.Cluster) error {
 	return errors.Join(err, pods.Delete(ctx, probe.Name, metav1.DeleteOptions{}), services.Delete(ctx, service.Name, metav1.DeleteOptions{}))
 }
 
-func (w *world) unpeer(t *testing.T, timeout string) (string, error) {
-	return w.Spillway(t.Context(), "unpeer", "--context", east, "--timeout", timeout, west)
+func (f *fixture) unpeer(t *testing.T, timeout string) (string, error) {
+	return f.Spillway(t.Context(), "unpeer", "--context", east, "--timeout", timeout, west)
 }
 
-// foreignVolume asks the peer, as the consumer, for a volume that somebody has made there.
-func (w *world) foreignVolume(t *testing.T, peer kubernetes.Interface) {
+// testForeignVolume impersonates the consumer in the peer and tries to bind a PersistentVolume that is not its own.
+func (f *fixture) testForeignVolume(t *testing.T, peer kubernetes.Interface) {
 	bindings, err := peer.RbacV1().RoleBindings("").List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var in, user string
+	var tenantNamespace, user string
 	for _, b := range bindings.Items {
 		if b.RoleRef.Name == "spillway-tenant" {
-			in, user = b.Namespace, "system:serviceaccount:"+b.Subjects[0].Namespace+":"+b.Subjects[0].Name
+			tenantNamespace, user = b.Namespace, "system:serviceaccount:"+b.Subjects[0].Namespace+":"+b.Subjects[0].Name
 		}
 	}
-	for _, c := range w.lab.Clusters() {
+	for _, c := range f.lab.Clusters() {
 		if c.Name() != west {
 			continue
 		}
@@ -194,20 +197,20 @@ func (w *world) foreignVolume(t *testing.T, peer kubernetes.Interface) {
 			t.Fatal(err)
 		}
 		class := diskClass
-		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "taken"}, Spec: claimSpec(&class)}
+		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "taken"}, Spec: pvcSpec(&class)}
 		claim.Spec.VolumeName = "disk-1"
-		if _, err = tenant.CoreV1().PersistentVolumeClaims(in).Create(t.Context(), claim, metav1.CreateOptions{}); !apierrors.IsInvalid(err) {
-			t.Errorf("a claim that names a volume, as %s in %s: %v", user, in, err)
+		if _, err = tenant.CoreV1().PersistentVolumeClaims(tenantNamespace).Create(t.Context(), claim, metav1.CreateOptions{}); !apierrors.IsInvalid(err) {
+			t.Errorf("create a PVC with volumeName as %s in %s: got %v, want Invalid", user, tenantNamespace, err)
 		}
 	}
 }
 
-// disks makes the default class of a cluster, and volumes for it. Nobody makes volumes in a lab: they are given to claims at once,
-// or by the scheduler.
-func disks(t *testing.T, kube kubernetes.Interface, atOnce bool) {
+// createStorage creates a cluster's default StorageClass and static PersistentVolumes, because the lab has no
+// provisioner. immediate selects the volume binding mode.
+func createStorage(t *testing.T, kube kubernetes.Interface, immediate bool) {
 	t.Helper()
 	mode := storagev1.VolumeBindingWaitForFirstConsumer
-	if atOnce {
+	if immediate {
 		mode = storagev1.VolumeBindingImmediate
 	}
 	_, err := kube.StorageV1().StorageClasses().Create(t.Context(), &storagev1.StorageClass{
@@ -217,13 +220,13 @@ func disks(t *testing.T, kube kubernetes.Interface, atOnce bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { // others get the clusters after this
+	t.Cleanup(func() { // later tests share the clusters
 		_ = kube.StorageV1().StorageClasses().Delete(context.Background(), diskClass, metav1.DeleteOptions{})
 		for i := range 4 {
 			_ = kube.CoreV1().PersistentVolumes().Delete(context.Background(), fmt.Sprintf("disk-%d", i), metav1.DeleteOptions{})
 		}
 	})
-	dir, make := t.TempDir(), corev1.HostPathDirectoryOrCreate
+	dir, pathType := t.TempDir(), corev1.HostPathDirectoryOrCreate
 	for i := range 4 {
 		name := fmt.Sprintf("disk-%d", i)
 		_, err := kube.CoreV1().PersistentVolumes().Create(t.Context(), &corev1.PersistentVolume{
@@ -232,7 +235,7 @@ func disks(t *testing.T, kube kubernetes.Interface, atOnce bool) {
 				StorageClassName: diskClass, AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 				Capacity: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")},
 				PersistentVolumeSource: corev1.PersistentVolumeSource{HostPath: &corev1.HostPathVolumeSource{
-					Path: filepath.Join(dir, name), Type: &make,
+					Path: filepath.Join(dir, name), Type: &pathType,
 				}},
 			},
 		}, metav1.CreateOptions{})
@@ -242,35 +245,35 @@ func disks(t *testing.T, kube kubernetes.Interface, atOnce bool) {
 	}
 }
 
-func claimSpec(class *string) corev1.PersistentVolumeClaimSpec {
+func pvcSpec(class *string) corev1.PersistentVolumeClaimSpec {
 	return corev1.PersistentVolumeClaimSpec{
 		StorageClassName: class, AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 		Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
 	}
 }
 
-func mountClaim(name string) corev1.VolumeSource {
+func pvcSource(name string) corev1.VolumeSource {
 	return corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}
 }
 
-func (w *world) claim(t *testing.T, ns, name string) {
+func (f *fixture) createPVC(t *testing.T, ns, name string) {
 	t.Helper()
 	class := volumeClass
-	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: claimSpec(&class)}
-	if _, err := w.kube.CoreV1().PersistentVolumeClaims(ns).Create(t.Context(), claim, metav1.CreateOptions{}); err != nil {
+	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: pvcSpec(&class)}
+	if _, err := f.kube.CoreV1().PersistentVolumeClaims(ns).Create(t.Context(), claim, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// run makes a pod with a volume at /data that sees words, waits until it has succeeded, and takes it away. An empty node: it may
-// go anywhere.
-func (w *world) run(t *testing.T, ns, name, node string, volume corev1.VolumeSource, words ...string) *corev1.Pod {
+// runPod runs the test app's "see" command in a pod with volume mounted at /data, waits until the pod succeeds, and
+// deletes it. If node is empty, the pod may run on any node.
+func (f *fixture) runPod(t *testing.T, ns, name, node string, volume corev1.VolumeSource, args ...string) *corev1.Pod {
 	t.Helper()
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever,
 		Tolerations:   []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 		Containers: []corev1.Container{{
-			Name: "app", Image: appImage, ImagePullPolicy: corev1.PullNever, Args: append([]string{"see"}, words...),
+			Name: "app", Image: appImage, ImagePullPolicy: corev1.PullNever, Args: append([]string{"see"}, args...),
 			VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},
 		}},
 		Volumes: []corev1.Volume{{Name: "data", VolumeSource: volume}},
@@ -278,46 +281,46 @@ func (w *world) run(t *testing.T, ns, name, node string, volume corev1.VolumeSou
 	if node != "" {
 		pod.Spec.NodeSelector = framework.On(node)
 	}
-	pods := w.kube.CoreV1().Pods(ns)
+	pods := f.kube.CoreV1().Pods(ns)
 	if _, err := pods.Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
 		if t.Failed() {
-			t.Log(w.events(ns))
+			t.Log(f.events(ns))
 		}
 	}()
-	framework.Eventually(t, soon, "the pod has succeeded", func(ctx context.Context) (err error) {
+	framework.Eventually(t, waitTimeout, "the pod has succeeded", func(ctx context.Context) (err error) {
 		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil && pod.Status.Phase != corev1.PodSucceeded {
-			err = fmt.Errorf("pod %s on %q is %s: %s %+v", name, pod.Spec.NodeName, pod.Status.Phase, message(pod), pod.Status.Conditions)
+			err = fmt.Errorf("pod %s on %q is %s: %s %+v", name, pod.Spec.NodeName, pod.Status.Phase, terminationMessage(pod), pod.Status.Conditions)
 		}
 		return err
 	})
 	if err := pods.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the pod is gone", func(ctx context.Context) error { return absent(pods.Get(ctx, name, metav1.GetOptions{})) })
+	framework.Eventually(t, waitTimeout, "the pod is gone", func(ctx context.Context) error { return expectNotFound(pods.Get(ctx, name, metav1.GetOptions{})) })
 	return pod
 }
 
-// gone deletes a claim and waits until nothing is left of it.
-func (w *world) gone(t *testing.T, ns string, claim *corev1.PersistentVolumeClaim, peers ...kubernetes.Interface) {
+// deletePVC deletes a PVC and waits until it, its twin and its PersistentVolume are gone.
+func (f *fixture) deletePVC(t *testing.T, ns string, claim *corev1.PersistentVolumeClaim, peers ...kubernetes.Interface) {
 	t.Helper()
-	if err := w.kube.CoreV1().PersistentVolumeClaims(ns).Delete(t.Context(), claim.Name, metav1.DeleteOptions{}); err != nil {
+	if err := f.kube.CoreV1().PersistentVolumeClaims(ns).Delete(t.Context(), claim.Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the volume is gone", func(ctx context.Context) error {
-		if err := absent(w.kube.CoreV1().PersistentVolumes().Get(ctx, claim.Spec.VolumeName, metav1.GetOptions{})); err != nil {
+	framework.Eventually(t, waitTimeout, "the volume is gone", func(ctx context.Context) error {
+		if err := expectNotFound(f.kube.CoreV1().PersistentVolumes().Get(ctx, claim.Spec.VolumeName, metav1.GetOptions{})); err != nil {
 			return err
 		}
-		for _, kube := range append(peers, w.kube) {
+		for _, kube := range append(peers, f.kube) {
 			claims, err := kube.CoreV1().PersistentVolumeClaims("").List(ctx, metav1.ListOptions{})
 			if err != nil {
 				return err
 			}
 			for _, c := range claims.Items {
 				if c.Name == claim.Name || c.Name == claim.Spec.VolumeName {
-					return fmt.Errorf("claim %s/%s is still there", c.Namespace, c.Name)
+					return fmt.Errorf("PVC %s/%s still exists", c.Namespace, c.Name)
 				}
 			}
 		}
@@ -325,10 +328,10 @@ func (w *world) gone(t *testing.T, ns string, claim *corev1.PersistentVolumeClai
 	})
 }
 
-// events are what home's components said of a namespace.
-func (w *world) events(ns string) string {
+// events returns the Events of a namespace at home, one per line.
+func (f *fixture) events(ns string) string {
 	var text strings.Builder
-	list, err := w.kube.CoreV1().Events(ns).List(context.Background(), metav1.ListOptions{})
+	list, err := f.kube.CoreV1().Events(ns).List(context.Background(), metav1.ListOptions{})
 	if err != nil {
 		return err.Error()
 	}
@@ -338,18 +341,18 @@ func (w *world) events(ns string) string {
 	return text.String()
 }
 
-func absent[T metav1.Object](o T, err error) error {
+func expectNotFound[T metav1.Object](o T, err error) error {
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("%s is still there", o.GetName())
+	return fmt.Errorf("%s still exists", o.GetName())
 }
 
-// message is what the first container noted when it ended.
-func message(pod *corev1.Pod) string {
+// terminationMessage returns the message of the first terminated container.
+func terminationMessage(pod *corev1.Pod) string {
 	for _, c := range pod.Status.ContainerStatuses {
 		if c.State.Terminated != nil {
 			return c.State.Terminated.Message

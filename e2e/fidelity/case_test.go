@@ -18,42 +18,43 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// shape is one row of the table.
-type shape struct {
-	name string // of the pods too, with what ending they have
-	spec string // a PodSpec in YAML; containers without an image get the app's
-	// until says when a pod has come to rest; nil: when it has ended.
+// testCase is a pod manifest to run both at home and in the peer.
+type testCase struct {
+	name string // also the pods' name prefix
+	spec string // a PodSpec in YAML; the image defaults to appImage
+	// until reports whether a pod has settled. If nil, a pod settles when it terminates.
 	until func(*corev1.Pod) bool
-	// then changes the pod, at home wherever it runs, once it is as when says; until is about what comes of it. Nil: nothing changes.
-	then func(context.Context, typedcore.PodInterface, string) error
-	when func(*corev1.Pod) bool
-	// warns is the reason of a Warning that a user finds among the Events of such a pod. All its Warnings are compared then.
-	warns string
-	// orSucceeds also accepts a pod that succeeds without that Warning, where this depends on the machine.
+	// update, if set, modifies each pod through home's API server as soon as updateWhen is true. until then applies to
+	// the updated pod.
+	update     func(context.Context, typedcore.PodInterface, string) error
+	updateWhen func(*corev1.Pod) bool
+	// wantWarning is the reason of an expected Warning Event. If set, all Warning Events of the two pods are compared.
+	wantWarning string
+	// orSucceeds also accepts a pod that succeeds without that Warning, for outcomes that depend on the machine.
 	orSucceeds bool
-	// differs has the keys of view that differ by design, with the reason as in docs/differences.md.
-	differs map[string]reason
+	// differs maps the view keys that are expected to differ to their row in docs/differences.md.
+	differs map[string]difference
 	// want has values that the view of both pods must have.
 	want view
-	// refused is a pod that the peer does not take, since its pod security forbids it. It is not compared further.
-	refused bool
+	// rejected means that the peer's Pod Security level rejects the pod. The pods are not compared.
+	rejected bool
 }
 
-// The two ends of names. They are of one length, so that nothing is cut off in one only.
+// The suffixes of pod names. They have the same length, so that truncation affects both pods equally.
 const (
 	atHome = "home"
 	inPeer = "peer"
 )
 
-// pod is the manifest of one of the two; nodes is the value of the label kubernetes.io/hostname.
-func (s shape) pod(end, node string) (*corev1.Pod, error) {
+// pod returns the pod for one side. node is the value of the kubernetes.io/hostname label to select.
+func (s testCase) pod(side, node string) (*corev1.Pod, error) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-		Name:        s.name + "-" + end,
+		Name:        s.name + "-" + side,
 		Labels:      map[string]string{"tier": "front", "example.com/team": "red"},
 		Annotations: map[string]string{"example.com/note": "two\nlines", "example.com/quote": `"q"`},
 	}}
 	if err := yaml.UnmarshalStrict([]byte(s.spec), &pod.Spec); err != nil {
-		return nil, fmt.Errorf("shape %s: %w", s.name, err)
+		return nil, fmt.Errorf("case %s: %w", s.name, err)
 	}
 	if pod.Spec.NodeSelector == nil {
 		pod.Spec.NodeSelector = map[string]string{}
@@ -74,65 +75,67 @@ func (s shape) pod(end, node string) (*corev1.Pod, error) {
 	return pod, nil
 }
 
-func (s shape) atRest(pod *corev1.Pod) bool {
-	if s.refused && strings.HasSuffix(pod.Name, "-"+inPeer) {
+func (s testCase) isSettled(pod *corev1.Pod) bool {
+	if s.rejected && strings.HasSuffix(pod.Name, "-"+inPeer) {
 		return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 			return c.Type == "spillway.dev/Offloaded" && c.Reason == "RefusedByProvider" && strings.Contains(c.Message, "violates PodSecurity")
 		})
 	}
 	if s.until == nil {
-		return ended(pod)
+		return isTerminal(pod)
 	}
 	return s.until(pod)
 }
 
-func ended(pod *corev1.Pod) bool {
+func isTerminal(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
-func ready(pod *corev1.Pod) bool { return has(pod, corev1.PodReady, corev1.ConditionTrue) }
+func isReady(pod *corev1.Pod) bool { return hasCondition(pod, corev1.PodReady, corev1.ConditionTrue) }
 
-func has(pod *corev1.Pod, kind corev1.PodConditionType, want corev1.ConditionStatus) bool {
+func hasCondition(pod *corev1.Pod, kind corev1.PodConditionType, want corev1.ConditionStatus) bool {
 	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == kind && c.Status == want })
 }
 
-// running is all containers, ready or not.
-func running(pod *corev1.Pod) bool {
+// isRunning reports whether all containers are running, ready or not.
+func isRunning(pod *corev1.Pod) bool {
 	return len(pod.Status.ContainerStatuses) > 0 && !slices.ContainsFunc(pod.Status.ContainerStatuses, func(c corev1.ContainerStatus) bool {
 		return c.State.Running == nil
 	})
 }
 
-// waiting is one container for a reason.
-func waiting(why string) func(*corev1.Pod) bool {
+// waiting returns a predicate that is true if any container is waiting with the given reason.
+func waiting(reason string) func(*corev1.Pod) bool {
 	return func(pod *corev1.Pod) bool {
 		all := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
-		return slices.ContainsFunc(all, func(c corev1.ContainerStatus) bool { return c.State.Waiting != nil && c.State.Waiting.Reason == why })
+		return slices.ContainsFunc(all, func(c corev1.ContainerStatus) bool { return c.State.Waiting != nil && c.State.Waiting.Reason == reason })
 	}
 }
 
-// restarted is ready after that many restarts, or more: a kubelet that is busy does not tell of each how the one before has ended.
+// restarted returns a predicate that is true for a ready pod with at least the given number of restarts. It accepts
+// more, because a busy kubelet does not report the last termination state for every restart.
 func restarted(times int32) func(*corev1.Pod) bool {
 	return func(pod *corev1.Pod) bool {
 		all := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
-		return ready(pod) && restarts(pod) >= times && !slices.ContainsFunc(all, func(c corev1.ContainerStatus) bool {
+		return isReady(pod) && restartTotal(pod) >= times && !slices.ContainsFunc(all, func(c corev1.ContainerStatus) bool {
 			return c.RestartCount > 0 && c.LastTerminationState.Terminated == nil
 		})
 	}
 }
 
-// restarts are those of all containers.
-func restarts(pod *corev1.Pod) (sum int32) {
+// restartTotal returns the sum of the restart counts of all containers.
+func restartTotal(pod *corev1.Pod) (sum int32) {
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		sum += c.RestartCount
 	}
 	return sum
 }
 
-// see is a pod that ends at once and runs the test program with these words.
-func see(words ...string) string { return once("args: " + list(append([]string{"see"}, words...))) }
+// see returns the spec of a pod that runs the test app's "see" command once with the given arguments.
+func see(args ...string) string { return once("args: " + yamlList(append([]string{"see"}, args...))) }
 
-// once is a pod with one container that runs once. More is what belongs to the container, in YAML's flow style, and then lines of the pod.
+// once returns the spec of a pod with one container and restartPolicy Never. container holds the container's fields in
+// YAML flow style, and pod holds further lines of the PodSpec.
 func once(container string, pod ...string) string {
 	return "restartPolicy: Never\n" + always(container, pod...)
 }
@@ -141,10 +144,10 @@ func always(container string, pod ...string) string {
 	return "containers: [{name: app, " + container + "}]\n" + strings.Join(pod, "\n")
 }
 
-// list is YAML's flow style.
-func list(words []string) string {
+// yamlList formats args as a YAML flow sequence.
+func yamlList(args []string) string {
 	var quoted []string
-	for _, word := range words {
+	for _, word := range args {
 		quoted = append(quoted, fmt.Sprintf("%q", word))
 	}
 	return "[" + strings.Join(quoted, ", ") + "]"

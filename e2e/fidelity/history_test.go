@@ -11,22 +11,22 @@ import (
 	"github.com/spillway-dev/spillway/internal/informer"
 )
 
-// passing has the pods as each change left them: a busy machine looks at them so seldom that a restart comes and goes between two looks.
-type passing struct {
+// podHistory holds every pod state delivered by a watch. On a busy machine, polling alone can miss a whole restart.
+type podHistory struct {
 	mu   sync.Mutex
 	pods []*corev1.Pod // guarded by mu
 }
 
-// follow notes every change of a pod of the table, until the test is over.
-func (s *suite) follow(t *testing.T) {
+// watchPods records every pod update in the namespace until the test ends.
+func (s *suite) watchPods(t *testing.T) {
 	pods := informer.New(informer.Options[*corev1.Pod]{
-		Name: "pods", ListWatch: informer.ListWatch(s.kube, s.kube.CoreV1().Pods(namespace), nil), Changed: func(_, now *corev1.Pod) { s.passing.note(now) },
+		Name: "pods", ListWatch: informer.ListWatch(s.kube, s.kube.CoreV1().Pods(namespace), nil), Changed: func(_, now *corev1.Pod) { s.podHistory.record(now) },
 	})
 	go pods.Run(t.Context())
 	<-pods.Synced()
 }
 
-func (p *passing) note(pod *corev1.Pod) {
+func (p *podHistory) record(pod *corev1.Pod) {
 	if pod == nil {
 		return
 	}
@@ -35,8 +35,8 @@ func (p *passing) note(pod *corev1.Pod) {
 	p.pods = append(p.pods, pod)
 }
 
-// take gives what has been noted since the last call, by name.
-func (p *passing) take() map[string][]*corev1.Pod {
+// drain returns the states recorded since the last call, by pod name.
+func (p *podHistory) drain() map[string][]*corev1.Pod {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	byName := map[string][]*corev1.Pod{}

@@ -18,47 +18,47 @@ import (
 )
 
 const (
-	root     = "../.."        // of the module
-	east     = framework.East // home
-	west     = framework.West // the peer
-	appImage = "spillway.dev/lab/app:v1"
-	// soon is the timeout of a wait. It ends a test that is stuck, and says nothing about speed.
-	soon = 2 * time.Minute
+	moduleRoot = "../.."
+	east       = framework.East // home
+	west       = framework.West // the peer
+	appImage   = "spillway.dev/lab/app:v1"
+	// waitTimeout ends a test that is stuck. It is not a latency assertion.
+	waitTimeout = 2 * time.Minute
 )
 
-// world is two peered clusters with a real node each. Tests share it, and keep to their namespaces.
-type world struct {
+// fixture is two peered clusters with one real node each. Tests share it and use separate namespaces.
+type fixture struct {
 	*framework.Duo
-	lab  *lab.Lab
-	kube kubernetes.Interface // home's
-	away kubernetes.Interface // the peer's
-	home string               // the real node of home
+	lab      *lab.Lab
+	kube     kubernetes.Interface // home's
+	provider kubernetes.Interface // the peer's
+	homeNode string               // the real node of home
 }
 
-var shared = framework.Shared[*world]{Start: start, Down: func(ctx context.Context, w *world) error { return w.Down(ctx) }}
+var shared = framework.Shared[*fixture]{Start: startFixture, Down: func(ctx context.Context, f *fixture) error { return f.Down(ctx) }}
 
 func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 
-func start(ctx context.Context) (*world, error) {
+func startFixture(ctx context.Context) (*fixture, error) {
 	d, err := framework.Start(ctx, framework.Options{Progress: os.Stderr})
 	if err != nil {
 		return nil, err
 	}
-	return &world{Duo: d, lab: d.Lab, kube: d.Home, away: d.Away, home: d.Node}, nil
+	return &fixture{Duo: d, lab: d.Lab, kube: d.Home, provider: d.Away, homeNode: d.Node}, nil
 }
 
-// theWorld starts the two clusters once, for all tests.
-func theWorld(t testing.TB) *world {
+// getFixture returns the shared clusters, and starts them on first use.
+func getFixture(t testing.TB) *fixture {
 	t.Helper()
 	framework.NeedsRealNodes(t)
 	return shared.Get(t)
 }
 
-// namespace makes one that may leave, with what the pods refer to.
-func (w *world) namespace(t testing.TB, name string) {
+// createNamespace creates a namespace with offloading enabled, and the objects that the test pods refer to.
+func (f *fixture) createNamespace(t testing.TB, name string) {
 	t.Helper()
-	core := w.kube.CoreV1()
-	err := w.Namespace(t.Context(), name)
+	core := f.kube.CoreV1()
+	err := f.Namespace(t.Context(), name)
 	for _, c := range configMaps() {
 		_, e := core.ConfigMaps(name).Create(t.Context(), c, metav1.CreateOptions{})
 		err = errors.Join(err, e)
