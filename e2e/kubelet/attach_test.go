@@ -19,69 +19,70 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-func (w *world) attach(t *testing.T) {
+func (f *fixture) testAttach(t *testing.T) {
 	for _, protocol := range protocols() {
 		t.Run(protocol, func(t *testing.T) {
-			w.talk(t, protocol, "reader", "hello "+protocol+"\n", "hello "+protocol)
-			w.terminalOf(t, protocol)
+			f.attachStdin(t, protocol, "reader", "hello "+protocol+"\n", "hello "+protocol)
+			f.attachTTY(t, protocol)
 		})
 	}
 }
 
-// talk says something to what a container of tool runs, and hears it.
-func (w *world) talk(t *testing.T, protocol, container, say, want string) {
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+// attachStdin attaches to a container of the pod "tool", writes input and waits for want in the output.
+func (f *fixture) attachStdin(t *testing.T, protocol, container, input, want string) {
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	in, typed := io.Pipe()
-	defer typed.Close()
-	var out watched
+	in, stdin := io.Pipe()
+	defer stdin.Close()
+	var out syncBuffer
 	done := make(chan error, 1)
 	go func() {
-		done <- w.home.attach(ctx, protocol, "tool", container, remotecommand.StreamOptions{Stdin: in, Stdout: &out, Stderr: io.Discard})
+		done <- f.home.attach(ctx, protocol, "tool", container, remotecommand.StreamOptions{Stdin: in, Stdout: &out, Stderr: io.Discard})
 	}()
-	if _, err := io.WriteString(typed, say); err != nil {
+	if _, err := io.WriteString(stdin, input); err != nil {
 		t.Fatal(err)
 	}
-	if err := out.has(ctx, want); err != nil {
+	if err := out.waitFor(ctx, want); err != nil {
 		t.Error(err)
 	}
-	cancel() // the container goes on
-	if err := ended(done, soon); err == nil {
-		t.Error("attach to what goes on has ended by itself")
+	cancel() // the container keeps running
+	if err := waitForResult(done, waitTimeout); err == nil {
+		t.Error("attach to a running container returned no error after cancellation")
 	}
 }
 
-// terminalOf attaches to a container with a terminal.
-func (w *world) terminalOf(t *testing.T, protocol string) {
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+// attachTTY attaches to a container that has a TTY.
+func (f *fixture) attachTTY(t *testing.T, protocol string) {
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	in, typed := io.Pipe()
-	defer typed.Close()
-	var out watched
+	in, stdin := io.Pipe()
+	defer stdin.Close()
+	var out syncBuffer
 	width := uint16(70 + len(protocol))
-	resize := make(sizes, 1)
+	resize := make(sizeQueue, 1)
 	defer close(resize)
 	resize <- remotecommand.TerminalSize{Width: width, Height: 20}
 	done := make(chan error, 1)
 	go func() {
-		done <- w.home.attach(ctx, protocol, "tool", "terminal", remotecommand.StreamOptions{Stdin: in, Stdout: &out, Tty: true, TerminalSizeQueue: resize})
+		done <- f.home.attach(ctx, protocol, "tool", "terminal", remotecommand.StreamOptions{Stdin: in, Stdout: &out, Tty: true, TerminalSizeQueue: resize})
 	}()
-	if err := out.has(ctx, fmt.Sprintf("size %dx20", width)); err != nil {
+	if err := out.waitFor(ctx, fmt.Sprintf("size %dx20", width)); err != nil {
 		t.Error(err)
 	}
-	if _, err := io.WriteString(typed, protocol+"\n"); err != nil {
+	if _, err := io.WriteString(stdin, protocol+"\n"); err != nil {
 		t.Fatal(err)
 	}
-	if err := out.has(ctx, "you said "+protocol); err != nil {
+	if err := out.waitFor(ctx, "you said "+protocol); err != nil {
 		t.Error(err)
 	}
 	cancel()
-	_ = ended(done, soon) // by our own doing
+	_ = waitForResult(done, waitTimeout) // canceled above
 }
 
-// debugged: an ephemeral container that is added at home runs in the peer, is shown at home, and can be talked to.
-func (w *world) debugged(t *testing.T) {
-	pods := w.Home.CoreV1().Pods(namespace)
+// testDebug checks that an ephemeral container added at home runs in the peer, appears in the pod's status, and can be
+// attached to.
+func (f *fixture) testDebug(t *testing.T) {
+	pods := f.Home.CoreV1().Pods(namespace)
 	p, err := pods.Get(t.Context(), "network", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +96,7 @@ func (w *world) debugged(t *testing.T) {
 	if _, err := pods.UpdateEphemeralContainers(t.Context(), p.Name, p, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the debugging container runs", func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, "the debugging container runs", func(ctx context.Context) error {
 		p, err := pods.Get(ctx, "network", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -105,38 +106,38 @@ func (w *world) debugged(t *testing.T) {
 		}
 		return nil
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	in, typed := io.Pipe()
-	defer typed.Close()
-	var out watched
+	in, stdin := io.Pipe()
+	defer stdin.Close()
+	var out syncBuffer
 	done := make(chan error, 1)
 	go func() {
-		done <- w.home.attach(ctx, webSocket, "network", "debugger", remotecommand.StreamOptions{Stdin: in, Stdout: &out})
+		done <- f.home.attach(ctx, webSocketProtocol, "network", "debugger", remotecommand.StreamOptions{Stdin: in, Stdout: &out})
 	}()
-	if _, err := io.WriteString(typed, "anybody there\n"); err != nil {
+	if _, err := io.WriteString(stdin, "anybody there\n"); err != nil {
 		t.Fatal(err)
 	}
-	if err := out.has(ctx, "anybody there"); err != nil {
+	if err := out.waitFor(ctx, "anybody there"); err != nil {
 		t.Error(err)
 	}
 	cancel()
-	_ = ended(done, soon) // by our own doing
+	_ = waitForResult(done, waitTimeout) // canceled above
 }
 
-// copies: kubectl cp of a large file there, 1 GiB in the long form, and of a small file there and back.
-func (w *world) copies(t *testing.T) {
+// testCopy runs kubectl cp with a small file in both directions, and uploads a large one (1 GiB in the long form).
+func (f *fixture) testCopy(t *testing.T) {
 	dir, size := t.TempDir(), framework.Times[int64](128<<20, 1<<30)
 	small, back, big := filepath.Join(dir, "small"), filepath.Join(dir, "back"), filepath.Join(dir, "big")
 	want := []byte{0, 1, 2, 0xff, '\n', '\r', 4}
 	if err := os.WriteFile(small, want, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := sparse(big, size); err != nil {
+	if err := writeSparseFile(big, size); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{small, "tool:/tmp/small"}, {"tool:/tmp/small", back}} {
-		if out, err := w.kubectl(t, w.home, append([]string{"cp", "-c", "main"}, args...)...).CombinedOutput(); err != nil {
+		if out, err := f.kubectl(t, f.home, append([]string{"cp", "-c", "main"}, args...)...).CombinedOutput(); err != nil {
 			t.Fatalf("cp %v: %v\n%s", args, err, out)
 		}
 	}
@@ -145,44 +146,44 @@ func (w *world) copies(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("there and back: -want +got:\n%s", diff)
+		t.Errorf("round trip: -want +got:\n%s", diff)
 	}
-	cp := w.kubectl(t, w.home, "cp", "-c", "main", big, "tool:/tmp/big")
-	cp.Env = append(cp.Env, "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false") // SPDY, which takes half as long
+	cp := f.kubectl(t, f.home, "cp", "-c", "main", big, "tool:/tmp/big")
+	cp.Env = append(cp.Env, "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false") // SPDY takes half as long
 	if out, err := cp.CombinedOutput(); err != nil {
 		t.Fatalf("cp of %d MiB: %v\n%s", size>>20, err, out)
 	}
-	f, err := os.Open(big)
+	file, err := os.Open(big)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
-	sum, err := sumOf(f)
+	defer file.Close()
+	sum, err := checksum(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	there, err := w.away.output(t.Context(), "sum", "/tmp/big")
-	if err != nil || there != sum {
-		t.Errorf("the copy is %q, the file %q: %v", there, sum, err)
+	remoteSum, err := f.provider.output(t.Context(), "sum", "/tmp/big")
+	if err != nil || remoteSum != sum {
+		t.Errorf("checksum of the copy is %q, want %q: %v", remoteSum, sum, err)
 	}
-	if _, err := w.away.output(t.Context(), "rm", "/tmp/big"); err != nil {
+	if _, err := f.provider.output(t.Context(), "rm", "/tmp/big"); err != nil {
 		t.Error(err)
 	}
 }
 
-// sparse makes a file of that size with something at its beginning and end: it takes no room here.
-func sparse(path string, size int64) error {
-	f, err := os.Create(path)
+// writeSparseFile creates a sparse file of the given size with data at its start and end.
+func writeSparseFile(path string, size int64) error {
+	file, err := os.Create(path)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer file.Close()
 	const part = 1 << 20
-	for _, at := range []int64{0, size - part} {
-		if _, err := f.Seek(at, io.SeekStart); err != nil {
+	for _, offset := range []int64{0, size - part} {
+		if _, err := file.Seek(offset, io.SeekStart); err != nil {
 			return err
 		}
-		if _, err := io.CopyN(f, noise(), part); err != nil {
+		if _, err := io.CopyN(file, randomBytes(), part); err != nil {
 			return err
 		}
 	}

@@ -19,16 +19,17 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// terminals are left by each end, and one of them may end: of a hundred programs whose client leaves the terminal right away, a provider
-// kills one or two itself.
-const terminals = 3
+// ttySessions is the number of TTY sessions to abandon through each endpoint. One of their processes may exit: even
+// without Spillway, the provider kills one or two in a hundred when the client disconnects immediately.
+const ttySessions = 3
 
-// clients: when the client of an exec ends, by Ctrl-C or killed, what it ran goes on or ends exactly as with the provider directly.
-func (w *world) clients(t *testing.T) {
-	var marks [2][]string // by end: each way a client can go
-	for i, e := range w.ends() {
+// testClientExit checks that when an exec client is interrupted or killed, the remote process survives or exits exactly
+// as it does with a direct connection to the provider.
+func (f *fixture) testClientExit(t *testing.T) {
+	var markers [2][]string // per endpoint, one marker for each way in which a client exits
+	for i, e := range f.endpoints() {
 		for _, run := range []struct {
-			what  string
+			name  string
 			flags []string
 			args  []string
 		}{
@@ -36,63 +37,63 @@ func (w *world) clients(t *testing.T) {
 			{"that does not", nil, []string{"sleep", "1h"}},
 		} {
 			for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
-				mark := fmt.Sprintf("%s-%s-%s", strings.ReplaceAll(run.what, " ", "-"), signal, e.name)
+				marker := fmt.Sprintf("%s-%s-%s", strings.ReplaceAll(run.name, " ", "-"), signal, e.name)
 				args := append(append([]string{"exec", "tool", "-c", "main"}, run.flags...), "--", "/app")
-				w.endClient(t, e, append(append(args, run.args...), strings.ReplaceAll(mark, " ", "-")), signal)
-				marks[i] = append(marks[i], strings.ReplaceAll(mark, " ", "-"))
+				f.signalClient(t, e, append(append(args, run.args...), strings.ReplaceAll(marker, " ", "-")), signal)
+				markers[i] = append(markers[i], strings.ReplaceAll(marker, " ", "-"))
 			}
 		}
-		for n := range terminals {
-			w.leaveTerminal(t, e, fmt.Sprintf("at-a-terminal-%s-%d", e.name, n))
+		for n := range ttySessions {
+			f.abandonTTY(t, e, fmt.Sprintf("at-a-terminal-%s-%d", e.name, n))
 		}
 	}
-	// A reader has its end of input. What has a terminal or reads nothing is told by nobody that the client is gone.
-	framework.Eventually(t, soon, "what reads has ended", func(ctx context.Context) error {
-		running, err := w.away.output(ctx, "ps")
+	// A process that reads stdin gets EOF. One that has a TTY or does not read never learns that the client is gone.
+	framework.Eventually(t, waitTimeout, "the processes that read stdin have exited", func(ctx context.Context) error {
+		running, err := f.provider.output(ctx, "ps")
 		if err != nil {
 			return err
 		}
 		if strings.Contains(running, "that-reads") {
-			return fmt.Errorf("still there: %s", running)
+			return fmt.Errorf("still running: %s", running)
 		}
 		return nil
 	})
-	var went [2][]bool
-	running, err := w.away.output(t.Context(), "ps")
+	var survived [2][]bool
+	running, err := f.provider.output(t.Context(), "ps")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range marks {
-		for _, mark := range marks[i] {
-			went[i] = append(went[i], strings.Contains(running, mark))
+	for i := range markers {
+		for _, marker := range markers[i] {
+			survived[i] = append(survived[i], strings.Contains(running, marker))
 		}
-		went[i] = append(went[i], strings.Count(running, "at-a-terminal-"+w.ends()[i].name) >= terminals-1)
+		survived[i] = append(survived[i], strings.Count(running, "at-a-terminal-"+f.endpoints()[i].name) >= ttySessions-1)
 	}
-	if diff := cmp.Diff(went[1], went[0]); diff != "" {
-		t.Errorf("still running (%v, most at a terminal): -provider +home:\n%s\n%s", marks[0], diff, running)
+	if diff := cmp.Diff(survived[1], survived[0]); diff != "" {
+		t.Errorf("still running (%v, most TTY sessions): -provider +home:\n%s\n%s", markers[0], diff, running)
 	}
 }
 
-// endClient runs kubectl until its last argument is among the container's processes, and ends it.
-func (w *world) endClient(t *testing.T, e end, args []string, signal syscall.Signal) {
+// signalClient runs kubectl until its last argument appears in the container's process list, and then sends it signal.
+func (f *fixture) signalClient(t *testing.T, e endpoint, args []string, signal syscall.Signal) {
 	t.Helper()
-	cmd := w.kubectl(t, e, args...)
-	in, typed := io.Pipe() // nobody types, and there is no end
-	defer typed.Close()
+	cmd := f.kubectl(t, e, args...)
+	in, stdin := io.Pipe() // stdin stays open and empty
+	defer stdin.Close()
 	cmd.WaitDelay = time.Second
 	cmd.Stdin = in
-	said := &watched{}
-	cmd.Stdout, cmd.Stderr = said, said
+	output := &syncBuffer{}
+	cmd.Stdout, cmd.Stderr = output, output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
 	go func() { done <- cmd.Wait() }()
-	w.shows(t, args[len(args)-1], func() error {
+	f.waitForProcess(t, args[len(args)-1], func() error {
 		select {
 		case err := <-done:
 			done <- err
-			return fmt.Errorf("kubectl %v has ended by itself: %v: %s", args, err, said)
+			return fmt.Errorf("kubectl %v exited early: %v: %s", args, err, output)
 		default:
 			return nil
 		}
@@ -100,47 +101,50 @@ func (w *world) endClient(t *testing.T, e end, args []string, signal syscall.Sig
 	if err := cmd.Process.Signal(signal); err != nil {
 		t.Error(err)
 	}
-	_ = typed.Close()
+	_ = stdin.Close()
 	if err := <-done; err == nil {
-		t.Errorf("kubectl %v has ended well", args)
+		t.Errorf("kubectl %v succeeded despite the signal", args)
 	}
 }
 
-// leaveTerminal goes away from a program with a terminal, once what is typed there arrives: before, its start would be given up.
-func (w *world) leaveTerminal(t *testing.T, e end, mark string) {
+// abandonTTY disconnects from a process that has a TTY. It first waits for input to be echoed, because an earlier
+// disconnect would abort the process's start.
+func (f *fixture) abandonTTY(t *testing.T, e endpoint, marker string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	in, typed := io.Pipe()
-	defer typed.Close()
-	echo, shown := io.Pipe()
+	in, stdin := io.Pipe()
+	defer stdin.Close()
+	echo, stdout := io.Pipe()
 	defer echo.Close()
 	done := make(chan error, 1)
 	go func() {
-		err := e.run(ctx, webSocket, "tool", "main", remotecommand.StreamOptions{Stdin: in, Stdout: shown, Tty: true}, "copy", mark)
-		_, _ = in.Close(), shown.Close() // nobody is to wait for it
+		err := e.run(ctx, webSocketProtocol, "tool", "main", remotecommand.StreamOptions{Stdin: in, Stdout: stdout, Tty: true}, "copy", marker)
+		_, _ = in.Close(), stdout.Close() // unblock the reader and the writer
 		done <- err
 	}()
-	w.shows(t, mark, func() error { return nil })
-	if _, err := io.WriteString(typed, "here\n"); err != nil {
-		t.Errorf("type: %v", err)
+	f.waitForProcess(t, marker, func() error { return nil })
+	if _, err := io.WriteString(stdin, "here\n"); err != nil {
+		t.Errorf("write to stdin: %v", err)
 	}
-	// The terminal's echo and the program's copy: with output still on its way, an API server may drop the client's goodbye.
+	// Read both the TTY's echo and the process's output. While output is in flight, an API server may drop the client's
+	// close message.
 	if _, err := io.ReadFull(echo, make([]byte, 2*len("here\r\n"))); err != nil {
-		t.Errorf("read what was typed: %v", err)
+		t.Errorf("read the echo: %v", err)
 	}
 	go func() { _, _ = io.Copy(io.Discard, echo) }()
 	cancel()
-	_ = ended(done, soon) // by our own doing
+	_ = waitForResult(done, waitTimeout) // canceled above
 }
 
-// shows waits until the container has a process with that in its command line. Its client says when there is nothing to wait for.
-func (w *world) shows(t *testing.T, mark string, client func() error) {
+// waitForProcess waits until the container has a process with marker in its command line. clientErr adds the client's
+// failure, if any, to the error.
+func (f *fixture) waitForProcess(t *testing.T, marker string, clientErr func() error) {
 	t.Helper()
-	framework.Eventually(t, soon, "the program "+mark+" runs", func(ctx context.Context) error {
-		running, err := w.away.output(ctx, "ps")
-		if err == nil && !strings.Contains(running, mark) {
-			err = errors.Join(fmt.Errorf("no %s in %s", mark, running), client())
+	framework.Eventually(t, waitTimeout, "the program "+marker+" runs", func(ctx context.Context) error {
+		running, err := f.provider.output(ctx, "ps")
+		if err == nil && !strings.Contains(running, marker) {
+			err = errors.Join(fmt.Errorf("no %s in %s", marker, running), clientErr())
 		}
 		return err
 	})

@@ -1,9 +1,9 @@
-// Package kubelet shows that the kubelet API of a virtual node is one: logs, exec, attach, port-forward, cp, debug and top of a pod
-// that runs in a peer, through the API server of home, give what the provider's own API server gives for the same pod; who may not,
-// cannot; and nothing is left of a stream that has ended. A log store of home gets what kubectl logs shows. Two clusters with a real node each,
-// metrics-server beside both.
+// Package kubelet tests the kubelet API of a virtual node. Logs, exec, attach, port-forward, cp, debug and top must
+// give the same results for an offloaded pod through home's API server as through the provider's. Unauthorized requests
+// must fail, closed streams must leak nothing, and a log store at home must receive what kubectl logs shows. The lab
+// has two clusters, each with a real node and metrics-server.
 //
-// It is tests only, root only.
+// The package contains only tests, and they require root.
 //
 //	go test -v ./e2e/kubelet
 //	go test -v -run 'TestKubelet/(Logs|Exec)' ./e2e/kubelet

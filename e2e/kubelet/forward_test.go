@@ -19,46 +19,47 @@ import (
 	"k8s.io/client-go/transport/spdy"
 )
 
-// forwarder is ready to forward local ports to ports of a pod until stop is closed.
-func (e end) forwarder(protocol, pod string, ports []string, stop, ready chan struct{}, wrong io.Writer) (*portforward.PortForwarder, error) {
+// forwarder returns a PortForwarder that forwards local ports to a pod until stop is closed.
+func (e endpoint) forwarder(protocol, pod string, ports []string, stop, ready chan struct{}, stderr io.Writer) (*portforward.PortForwarder, error) {
 	u := e.url(pod, "portforward", &corev1.PodPortForwardOptions{})
-	if protocol == webSocket {
+	if protocol == webSocketProtocol {
 		dialer, err := portforward.NewSPDYOverWebsocketDialer(u, e.config)
 		if err != nil {
 			return nil, err
 		}
-		return portforward.New(dialer, ports, stop, ready, io.Discard, wrong)
+		return portforward.New(dialer, ports, stop, ready, io.Discard, stderr)
 	}
 	transport, upgrader, err := spdy.RoundTripperFor(e.config)
 	if err != nil {
 		return nil, err
 	}
-	return portforward.New(spdy.NewDialer(upgrader, &http.Client{Transport: transport}, "POST", u), ports, stop, ready, io.Discard, wrong)
+	return portforward.New(spdy.NewDialer(upgrader, &http.Client{Transport: transport}, "POST", u), ports, stop, ready, io.Discard, stderr)
 }
 
-func (w *world) portForward(t *testing.T) {
+func (f *fixture) testPortForward(t *testing.T) {
 	for _, protocol := range protocols() {
-		t.Run(protocol, func(t *testing.T) { w.forwarded(t, protocol) })
+		t.Run(protocol, func(t *testing.T) { f.forwardPorts(t, protocol) })
 	}
 }
 
-// forwarded: 50 connections at once and one with a lot to carry, each to the port that was asked for.
-func (w *world) forwarded(t *testing.T, protocol string) {
+// forwardPorts opens 50 concurrent connections and one that carries 32 MiB, and checks that each reaches the requested
+// port.
+func (f *fixture) forwardPorts(t *testing.T, protocol string) {
 	stop, ready := make(chan struct{}), make(chan struct{})
-	var wrong watched
-	f, err := w.home.forwarder(protocol, "network", []string{"0:7", "0:8080"}, stop, ready, &wrong)
+	var stderr syncBuffer
+	fw, err := f.home.forwarder(protocol, "network", []string{"0:7", "0:8080"}, stop, ready, &stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
-	go func() { done <- f.ForwardPorts() }()
+	go func() { done <- fw.ForwardPorts() }()
 	defer func() {
 		close(stop)
-		if err := ended(done, soon); err != nil {
+		if err := waitForResult(done, waitTimeout); err != nil {
 			t.Error(err)
 		}
 		if t.Failed() {
-			t.Log(wrong.String())
+			t.Log(stderr.String())
 		}
 	}()
 	select {
@@ -66,26 +67,26 @@ func (w *world) forwarded(t *testing.T, protocol string) {
 	case err := <-done:
 		t.Fatal(err)
 	}
-	ports, err := f.GetPorts()
+	ports, err := fw.GetPorts()
 	if err != nil {
 		t.Fatal(err)
 	}
 	echo, web := fmt.Sprintf("127.0.0.1:%d", ports[0].Local), fmt.Sprintf("127.0.0.1:%d", ports[1].Local)
 	var g errgroup.Group
 	for i := range 50 {
-		g.Go(func() error { return echoed(t.Context(), echo, int64(1000+i*1000)) })
+		g.Go(func() error { return checkEcho(t.Context(), echo, int64(1000+i*1000)) })
 	}
-	g.Go(func() error { return echoed(t.Context(), echo, 32<<20) })
-	g.Go(func() error { return answers(t.Context(), "http://"+web+"/healthz", "ok\n") })
+	g.Go(func() error { return checkEcho(t.Context(), echo, 32<<20) })
+	g.Go(func() error { return checkHTTPBody(t.Context(), "http://"+web+"/healthz", "ok\n") })
 	if err := g.Wait(); err != nil {
 		t.Error(err)
 	}
 }
 
-// echoed sends bytes, wants the same back, and then the end. It ends writing only after that: containerd gives the other direction half a
-// second from there on, which is too little on a busy machine.
-func echoed(ctx context.Context, addr string, size int64) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*soon)
+// checkEcho sends size bytes and expects the same bytes back, followed by EOF. It half-closes only after reading them,
+// because containerd then gives the other direction half a second, which is too short on a busy machine.
+func checkEcho(ctx context.Context, addr string, size int64) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -97,7 +98,7 @@ func echoed(ctx context.Context, addr string, size int64) error {
 	var g errgroup.Group
 	sent, got := sha256.New(), sha256.New()
 	g.Go(func() error {
-		_, err := io.CopyN(io.MultiWriter(conn, sent), noise(), size)
+		_, err := io.CopyN(io.MultiWriter(conn, sent), randomBytes(), size)
 		return err
 	})
 	g.Go(func() error {
@@ -117,13 +118,13 @@ func echoed(ctx context.Context, addr string, size int64) error {
 		return err
 	}
 	if !bytes.Equal(sent.Sum(nil), got.Sum(nil)) {
-		return errors.New("other bytes came back")
+		return errors.New("the echoed bytes differ from those sent")
 	}
 	return nil
 }
 
-func answers(ctx context.Context, url, want string) error {
-	client := http.Client{Timeout: soon, Transport: &http.Transport{DisableKeepAlives: true}}
+func checkHTTPBody(ctx context.Context, url, want string) error {
+	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -135,7 +136,7 @@ func answers(ctx context.Context, url, want string) error {
 	defer response.Body.Close()
 	got, err := io.ReadAll(response.Body)
 	if err == nil && string(got) != want {
-		err = fmt.Errorf("%s answers %q", url, got)
+		err = fmt.Errorf("%s returned %q", url, got)
 	}
 	return err
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// logs: each way of asking gives what the provider's API server gives.
-func (w *world) logs(t *testing.T) {
-	stamp, _, _ := strings.Cut(w.said(t)[5], " ")
+// testLogs checks that home returns the same logs as the provider for each set of options.
+func (f *fixture) testLogs(t *testing.T) {
+	stamp, _, _ := strings.Cut(f.waitForLogs(t)[5], " ")
 	at, err := time.Parse(time.RFC3339Nano, stamp)
 	if err != nil {
 		t.Fatal(err)
@@ -30,54 +30,54 @@ func (w *world) logs(t *testing.T) {
 	for name, row := range map[string]struct {
 		pod  string
 		o    corev1.PodLogOptions
-		want string // in it
+		want string // a substring of the log
 	}{
-		"all of it":      {"talker", corev1.PodLogOptions{Container: "lines"}, "00001999"},
-		"tail":           {"talker", corev1.PodLogOptions{Container: "lines", TailLines: ptr.To(int64(10))}, "00001990"},
-		"tail of none":   {"talker", corev1.PodLogOptions{Container: "lines", TailLines: ptr.To(int64(0))}, ""},
-		"timestamps":     {"talker", corev1.PodLogOptions{Container: "lines", Timestamps: true}, "Z 00000000"},
-		"bytes":          {"talker", corev1.PodLogOptions{Container: "lines", LimitBytes: ptr.To(int64(1234))}, "00000011"},
-		"init container": {"talker", corev1.PodLogOptions{Container: "first"}, "line 3\n"},
-		"previous":       {"again", corev1.PodLogOptions{Previous: true}, `env:WHO "again"`},
-		"after previous": {"again", corev1.PodLogOptions{}, ""},
-		"since, cut":     {"talker", corev1.PodLogOptions{Container: "ticks", SinceTime: &since, LimitBytes: ptr.To(int64(500)), Timestamps: true}, "line "},
+		"whole log":             {"talker", corev1.PodLogOptions{Container: "lines"}, "00001999"},
+		"tail":                  {"talker", corev1.PodLogOptions{Container: "lines", TailLines: ptr.To(int64(10))}, "00001990"},
+		"tail 0":                {"talker", corev1.PodLogOptions{Container: "lines", TailLines: ptr.To(int64(0))}, ""},
+		"timestamps":            {"talker", corev1.PodLogOptions{Container: "lines", Timestamps: true}, "Z 00000000"},
+		"bytes":                 {"talker", corev1.PodLogOptions{Container: "lines", LimitBytes: ptr.To(int64(1234))}, "00000011"},
+		"init container":        {"talker", corev1.PodLogOptions{Container: "first"}, "line 3\n"},
+		"previous":              {"again", corev1.PodLogOptions{Previous: true}, `env:WHO "again"`},
+		"current after restart": {"again", corev1.PodLogOptions{}, ""},
+		"since time with limit": {"talker", corev1.PodLogOptions{Container: "ticks", SinceTime: &since, LimitBytes: ptr.To(int64(500)), Timestamps: true}, "line "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			here, err := w.home.log(t.Context(), row.pod, &row.o)
+			homeLog, err := f.home.log(t.Context(), row.pod, &row.o)
 			if err != nil {
 				t.Fatal(err)
 			}
-			there, err := w.away.log(t.Context(), row.pod, &row.o)
+			providerLog, err := f.provider.log(t.Context(), row.pod, &row.o)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !strings.Contains(here, row.want) {
-				t.Errorf("no %q in %.200q", row.want, here)
+			if !strings.Contains(homeLog, row.want) {
+				t.Errorf("no %q in %.200q", row.want, homeLog)
 			}
-			if diff := cmp.Diff(there, here); diff != "" {
+			if diff := cmp.Diff(providerLog, homeLog); diff != "" {
 				t.Errorf("-provider +home:\n%.2000s", diff)
 			}
 		})
 	}
-	t.Run("previous of the first", func(t *testing.T) {
-		w.sameLogError(t, "talker", corev1.PodLogOptions{Container: "ticks", Previous: true})
+	t.Run("previous without a restart", func(t *testing.T) {
+		f.expectSameLogError(t, "talker", corev1.PodLogOptions{Container: "ticks", Previous: true})
 	})
-	t.Run("no such container", func(t *testing.T) { w.sameLogError(t, "talker", corev1.PodLogOptions{Container: "none"}) })
-	t.Run("since seconds", w.logsSince)
-	t.Run("all containers", w.logsOfAll)
-	t.Run("follow", w.follow)
+	t.Run("no such container", func(t *testing.T) { f.expectSameLogError(t, "talker", corev1.PodLogOptions{Container: "none"}) })
+	t.Run("since seconds", f.testLogsSince)
+	t.Run("all containers", f.testAllContainers)
+	t.Run("follow", f.testFollow)
 }
 
-// said waits until enough is in the logs, and gives the lines of the container that ticks.
-func (w *world) said(t *testing.T) (lines []string) {
+// waitForLogs waits until the logging pod has written enough, and returns the lines of its container "ticks".
+func (f *fixture) waitForLogs(t *testing.T) (lines []string) {
 	t.Helper()
-	const ticks = 60 // of which 20 are made in a second
-	err := framework.Until(t.Context(), soon, func(ctx context.Context) error {
-		all, err := w.away.log(ctx, "talker", &corev1.PodLogOptions{Container: "lines"})
+	const ticks = 60 // written at 20 per second
+	err := framework.Until(t.Context(), waitTimeout, func(ctx context.Context) error {
+		all, err := f.provider.log(ctx, "talker", &corev1.PodLogOptions{Container: "lines"})
 		if err != nil || !strings.Contains(all, "00001999") {
-			return fmt.Errorf("not all lines are there: %v", err)
+			return fmt.Errorf("the log is incomplete: %v", err)
 		}
-		stamped, err := w.away.log(ctx, "talker", &corev1.PodLogOptions{Container: "ticks", Timestamps: true})
+		stamped, err := f.provider.log(ctx, "talker", &corev1.PodLogOptions{Container: "ticks", Timestamps: true})
 		if lines = strings.Split(stamped, "\n"); err != nil || len(lines) < ticks {
 			return fmt.Errorf("%d ticks, want %d: %v", len(lines), ticks, err)
 		}
@@ -89,33 +89,34 @@ func (w *world) said(t *testing.T) (lines []string) {
 	return lines
 }
 
-// sameLogError: what cannot be is refused in the same words, but for the name of the namespace.
-func (w *world) sameLogError(t *testing.T, pod string, o corev1.PodLogOptions) {
-	var said []string
-	for _, e := range w.ends() {
+// expectSameLogError checks that home and the provider reject a request with the same message, apart from the
+// namespace.
+func (f *fixture) expectSameLogError(t *testing.T, pod string, o corev1.PodLogOptions) {
+	var messages []string
+	for _, e := range f.endpoints() {
 		text, err := e.log(t.Context(), pod, &o)
 		if err == nil {
-			t.Fatalf("%s answers %.100q", e.name, text)
+			t.Fatalf("%s returned %.100q, want an error", e.name, text)
 		}
-		said = append(said, strings.ReplaceAll(err.Error()+" "+text, e.namespace, "NAMESPACE"))
+		messages = append(messages, strings.ReplaceAll(err.Error()+" "+text, e.namespace, "NAMESPACE"))
 	}
-	if said[0] != said[1] {
-		t.Errorf("home says\n%s\nthe provider\n%s", said[0], said[1])
+	if messages[0] != messages[1] {
+		t.Errorf("home returned\n%s\nthe provider\n%s", messages[0], messages[1])
 	}
 }
 
-// logsSince: of a log that is at least three seconds long, only the lines of the last second come.
-func (w *world) logsSince(t *testing.T) {
-	var asked, first time.Time
-	framework.Eventually(t, soon, "there is a line of the last second", func(ctx context.Context) error {
-		asked = time.Now()
-		text, err := w.home.log(ctx, "talker", &corev1.PodLogOptions{Container: "ticks", SinceSeconds: ptr.To(int64(1)), Timestamps: true})
+// testLogsSince checks that sinceSeconds=1 returns only the last second of a log that spans at least three.
+func (f *fixture) testLogsSince(t *testing.T) {
+	var requested, first time.Time
+	framework.Eventually(t, waitTimeout, "the log has a line from the last second", func(ctx context.Context) error {
+		requested = time.Now()
+		text, err := f.home.log(ctx, "talker", &corev1.PodLogOptions{Container: "ticks", SinceSeconds: ptr.To(int64(1)), Timestamps: true})
 		if err == nil {
 			first, err = timestampOf(text)
 		}
 		return err
 	})
-	if age := asked.Sub(first); age > 2*time.Second { // times in requests have a resolution of one second
+	if age := requested.Sub(first); age > 2*time.Second { // times in requests have a resolution of one second
 		t.Errorf("the first line was written %s before the request, want lines of the last second", age)
 	}
 }
@@ -126,12 +127,13 @@ func timestampOf(line string) (time.Time, error) {
 	return time.Parse(time.RFC3339Nano, stamp)
 }
 
-// logsOfAll asks as people do. kubectl prints the containers in any order, and other parts write into them for a while.
-func (w *world) logsOfAll(t *testing.T) {
-	err := framework.Until(t.Context(), soon, func(context.Context) error {
-		var said [][]string
-		for _, e := range w.ends() {
-			out, err := w.kubectl(t, e, "logs", "tool", "--all-containers", "--prefix", "--tail=5").CombinedOutput()
+// testAllContainers compares the output of kubectl logs --all-containers. It sorts and retries, because kubectl prints
+// containers in any order and other subtests are writing to them.
+func (f *fixture) testAllContainers(t *testing.T) {
+	err := framework.Until(t.Context(), waitTimeout, func(context.Context) error {
+		var outputs [][]string
+		for _, e := range f.endpoints() {
+			out, err := f.kubectl(t, e, "logs", "tool", "--all-containers", "--prefix", "--tail=5").CombinedOutput()
 			if err != nil {
 				return fmt.Errorf("%s: %w\n%s", e.name, err, out)
 			}
@@ -139,9 +141,9 @@ func (w *world) logsOfAll(t *testing.T) {
 			slices.SortStableFunc(lines, func(a, b string) int {
 				return strings.Compare(strings.SplitAfter(a, "]")[0], strings.SplitAfter(b, "]")[0])
 			})
-			said = append(said, lines)
+			outputs = append(outputs, lines)
 		}
-		if diff := cmp.Diff(said[1], said[0]); diff != "" {
+		if diff := cmp.Diff(outputs[1], outputs[0]); diff != "" {
 			return fmt.Errorf("-provider +home:\n%s", diff)
 		}
 		return nil
@@ -151,24 +153,24 @@ func (w *world) logsOfAll(t *testing.T) {
 	}
 }
 
-// follow: lines come while they are made, a container that ends ends the stream, and who goes away is forgotten.
-func (w *world) follow(t *testing.T) {
-	pods := w.Home.CoreV1().Pods(namespace)
+// testFollow checks that lines arrive as they are written, and that the stream ends when the container terminates.
+func (f *fixture) testFollow(t *testing.T) {
+	pods := f.Home.CoreV1().Pods(namespace)
 	p := pod("brief", container("main", "log", "40", "50ms"))
 	p.Spec.RestartPolicy = corev1.RestartPolicyNever
 	if _, err := pods.Create(t.Context(), p, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the pod has ended", func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, "the pod has started", func(ctx context.Context) error {
 		p, err := pods.Get(ctx, "brief", metav1.GetOptions{})
 		if err == nil && p.Status.Phase != corev1.PodRunning && p.Status.Phase != corev1.PodSucceeded {
-			err = fmt.Errorf("it is %s", p.Status.Phase)
+			err = fmt.Errorf("its phase is %s", p.Status.Phase)
 		}
 		return err
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	all, err := w.home.log(ctx, "brief", &corev1.PodLogOptions{Follow: true})
+	all, err := f.home.log(ctx, "brief", &corev1.PodLogOptions{Follow: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +179,7 @@ func (w *world) follow(t *testing.T) {
 	}
 
 	// This container writes one line and keeps running: a proxy that buffers would never deliver it.
-	quiet, err := w.home.kube.CoreV1().Pods(namespace).GetLogs("network", &corev1.PodLogOptions{Container: "web", Follow: true}).Stream(ctx)
+	quiet, err := f.home.kube.CoreV1().Pods(namespace).GetLogs("network", &corev1.PodLogOptions{Container: "web", Follow: true}).Stream(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,13 +187,13 @@ func (w *world) follow(t *testing.T) {
 	if _, err := bufio.NewReader(quiet).ReadString('\n'); err != nil {
 		t.Errorf("follow a log of one line: %v", err)
 	}
-	w.home.followLatencies(t, 20)
+	f.home.followLatencies(t, 20)
 }
 
 // followLatencies follows a log for n new lines, and returns for each the time from its timestamp to its arrival.
-func (e end) followLatencies(t testing.TB, n int) []time.Duration {
+func (e endpoint) followLatencies(t testing.TB, n int) []time.Duration {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	lines, err := e.kube.CoreV1().Pods(e.namespace).
 		GetLogs("talker", &corev1.PodLogOptions{Container: "ticks", Follow: true, Timestamps: true, TailLines: ptr.To(int64(1))}).Stream(ctx)

@@ -30,9 +30,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// logStore: a log store at home has exactly what kubectl logs shows of an offloaded pod, under home's names: both runs of a container that restarts,
-// and its other containers. Neither a restart of the collector nor one of the store changes that.
-func (w *world) logStore(t *testing.T) {
+// testLogStore checks that a log store at home holds exactly what kubectl logs shows for an offloaded pod, under home's
+// names. That includes both runs of a restarted container, and must survive restarts of the collector and the store.
+func (f *fixture) testLogStore(t *testing.T) {
 	path, err := lab.Binary(t.Context(), lab.VictoriaLogs, os.Stderr)
 	if err != nil {
 		t.Fatal(err)
@@ -43,12 +43,12 @@ func (w *world) logStore(t *testing.T) {
 	}
 	address := freeAddress(t)
 	target := "http://" + address + "/insert/opentelemetry/v1/logs"
-	kubeconfig, remove := w.collectorAccount(t, target)
+	kubeconfig, remove := f.collectorAccount(t, target)
 	defer remove()
-	store := w.beside(t, lab.VictoriaLogs, path, "-httpListenAddr", address, "-storageDataPath", t.TempDir())
-	defer stop(t, store)
-	collector := w.beside(t, "collector", filepath.Join(programs, lab.Spillwayd), "logs", "--kubeconfig", kubeconfig, "--url", target)
-	defer stop(t, collector)
+	store := f.startProcess(t, lab.VictoriaLogs, path, "-httpListenAddr", address, "-storageDataPath", t.TempDir())
+	defer stopProcess(t, store)
+	collector := f.startProcess(t, "collector", filepath.Join(programs, lab.Spillwayd), "logs", "--kubeconfig", kubeconfig, "--url", target)
+	defer stopProcess(t, collector)
 
 	const lines = 200
 	args := []string{"see", "to:-"}
@@ -61,51 +61,51 @@ func (w *world) logStore(t *testing.T) {
 	p.Spec.InitContainers = []corev1.Container{container("first", "log", "3")}
 	p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}}
 	p.Spec.RestartPolicy = corev1.RestartPolicyOnFailure
-	if _, err := w.Home.CoreV1().Pods(namespace).Create(t.Context(), p, metav1.CreateOptions{}); err != nil {
+	if _, err := f.Home.CoreV1().Pods(namespace).Create(t.Context(), p, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	same := func(ctx context.Context) error {
-		want, err := w.shown(ctx, lines)
+	storeMatches := func(ctx context.Context) error {
+		want, err := f.podLogs(ctx, lines)
 		if err != nil {
 			return err
 		}
-		got, err := stored(ctx, address, "counts")
+		got, err := storedLogs(ctx, address, "counts")
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			return fmt.Errorf("%w: -kubectl logs +store:\n%.3000s", err, diff)
 		}
 		return nil
 	}
-	framework.Eventually(t, 2*soon, "the store has what kubectl logs shows", same)
+	framework.Eventually(t, 2*waitTimeout, "the store has what kubectl logs shows", storeMatches)
 
 	for _, p := range []*lab.Proc{collector, store} {
-		stop(t, p)
+		stopProcess(t, p)
 		if err := p.Restart(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	before := time.Now()
-	framework.Eventually(t, 2*soon, "lines come again", func(ctx context.Context) error {
-		ticks, err := stored(ctx, address, "talker")
+	framework.Eventually(t, 2*waitTimeout, "new lines arrive", func(ctx context.Context) error {
+		ticks, err := storedLogs(ctx, address, "talker")
 		if err == nil && !slices.ContainsFunc(ticks, func(l string) bool {
 			stamp, _, _ := strings.Cut(strings.TrimPrefix(l, "ticks "), " ")
 			at, err := time.Parse(time.RFC3339Nano, stamp)
 			return err == nil && at.After(before)
 		}) {
-			err = errors.New("none is new")
+			err = errors.New("no new line")
 		}
 		return err
 	})
-	if err := same(t.Context()); err != nil {
+	if err := storeMatches(t.Context()); err != nil {
 		t.Errorf("after a restart of both: %v", err)
 	}
 }
 
-// shown is what kubectl logs shows of all runs and containers of the pod, with times.
-func (w *world) shown(ctx context.Context, lines int) ([]string, error) {
+// podLogs returns the sorted, timestamped log lines of all containers and runs of the pod "counts".
+func (f *fixture) podLogs(ctx context.Context, lines int) ([]string, error) {
 	var all []string
 	for _, o := range []corev1.PodLogOptions{{Container: "main", Previous: true}, {Container: "main"}, {Container: "side"}, {Container: "first"}} {
 		o.Timestamps = true
-		text, err := w.home.log(ctx, "counts", &o)
+		text, err := f.home.log(ctx, "counts", &o)
 		if err != nil {
 			return nil, err
 		}
@@ -120,8 +120,8 @@ func (w *world) shown(ctx context.Context, lines int) ([]string, error) {
 	return all, nil
 }
 
-// stored is what the store has of a pod of home, in the same form.
-func stored(ctx context.Context, address, pod string) ([]string, error) {
+// storedLogs returns the store's lines for a pod at home, in the format of podLogs.
+func storedLogs(ctx context.Context, address, pod string) ([]string, error) {
 	query := url.Values{"query": {fmt.Sprintf(`{k8s.namespace.name=%q,k8s.pod.name=%q,k8s.node.name=%q}`, namespace, pod, framework.VirtualNode)}}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/select/logsql/query?"+query.Encode(), nil)
 	if err != nil {
@@ -133,7 +133,7 @@ func stored(ctx context.Context, address, pod string) ([]string, error) {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the store answers %s", response.Status)
+		return nil, fmt.Errorf("the store returned %s", response.Status)
 	}
 	var all []string
 	for in := json.NewDecoder(response.Body); ; {
@@ -152,8 +152,9 @@ func stored(ctx context.Context, address, pod string) ([]string, error) {
 	}
 }
 
-// collectorAccount makes what the chart has for the collector but its pod, and gives a kubeconfig with these rights. Call remove in the end.
-func (w *world) collectorAccount(t *testing.T, target string) (kubeconfig string, remove func()) {
+// collectorAccount applies the chart's objects for the log collector, except its Deployment, and returns a kubeconfig
+// for its ServiceAccount. The caller must call remove.
+func (f *fixture) collectorAccount(t *testing.T, target string) (kubeconfig string, remove func()) {
 	t.Helper()
 	all, err := charts.Render(map[string]any{"logs": map[string]any{"enabled": true, "url": target}}, charts.RenderOptions{})
 	if err != nil {
@@ -162,29 +163,29 @@ func (w *world) collectorAccount(t *testing.T, target string) (kubeconfig string
 	all = slices.DeleteFunc(all, func(m charts.Manifest) bool {
 		return !strings.Contains(m.Text, "app.kubernetes.io/component: logs") || m.Kind == "Deployment"
 	})
-	remove = w.applied(t, all)
-	token, err := w.Home.CoreV1().ServiceAccounts(lab.SpillwayNamespace).CreateToken(t.Context(), "spillway-logs",
+	remove = f.applyManifests(t, all)
+	token, err := f.Home.CoreV1().ServiceAccounts(lab.SpillwayNamespace).CreateToken(t.Context(), "spillway-logs",
 		&authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	as := rest.AnonymousClientConfig(w.home.config)
-	as.BearerToken = token.Status.Token
+	config := rest.AnonymousClientConfig(f.home.config)
+	config.BearerToken = token.Status.Token
 	kubeconfig = filepath.Join(t.TempDir(), "kubeconfig")
-	if err := kubeconfigOf(as, kubeconfig); err != nil {
+	if err := writeKubeconfig(config, kubeconfig); err != nil {
 		t.Fatal(err)
 	}
 	return kubeconfig, remove
 }
 
-// applied makes objects of the chart at home. Call remove in the end.
-func (w *world) applied(t *testing.T, all []charts.Manifest) (remove func()) {
+// applyManifests applies chart manifests at home. The caller must call remove.
+func (f *fixture) applyManifests(t *testing.T, all []charts.Manifest) (remove func()) {
 	t.Helper()
-	apply := func(what ...string) error {
-		cmd := w.kubectl(t, w.home, append(what, "-n", lab.SpillwayNamespace, "-f", "-")...)
+	apply := func(args ...string) error {
+		cmd := f.kubectl(t, f.home, append(args, "-n", lab.SpillwayNamespace, "-f", "-")...)
 		cmd.Stdin = bytes.NewReader(charts.Join(all))
 		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("kubectl %v: %w\n%s", what, err, out)
+			return fmt.Errorf("kubectl %v: %w\n%s", args, err, out)
 		}
 		return nil
 	}
@@ -198,18 +199,18 @@ func (w *world) applied(t *testing.T, all []charts.Manifest) (remove func()) {
 	}
 }
 
-// beside runs a program beside the clusters.
-func (w *world) beside(t *testing.T, name, path string, args ...string) *lab.Proc {
+// startProcess starts a program in the lab, outside the clusters.
+func (f *fixture) startProcess(t *testing.T, name, path string, args ...string) *lab.Proc {
 	t.Helper()
-	p, err := w.Lab.Start(t.Context(), lab.Process{Name: name, Path: path, Args: args})
+	p, err := f.Lab.Start(t.Context(), lab.Process{Name: name, Path: path, Args: args})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-// stop lets a program end by itself.
-func stop(t *testing.T, p *lab.Proc) {
+// stopProcess stops a process gracefully.
+func stopProcess(t *testing.T, p *lab.Proc) {
 	t.Helper()
 	if err := p.Stop(t.Context()); err != nil {
 		t.Error(err)
@@ -219,7 +220,7 @@ func stop(t *testing.T, p *lab.Proc) {
 	}
 }
 
-// freeAddress is one on which nobody listens now.
+// freeAddress returns a loopback address that is currently unused.
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

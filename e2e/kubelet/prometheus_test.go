@@ -28,26 +28,27 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// scraper is as whom Prometheus asks virtual nodes, by the chart.
-const scraper = "spillway-kubelet-metrics"
+// scraperAccount is the chart's ServiceAccount with which Prometheus scrapes virtual nodes.
+const scraperAccount = "spillway-kubelet-metrics"
 
-// prometheus: a real one that is told what the chart's ScrapeConfig says finds the virtual node, and files an offloaded pod as that of a kubelet.
-func (w *world) prometheus(t *testing.T) {
+// testPrometheus checks that a real Prometheus, configured from the chart's ScrapeConfig, discovers the virtual node
+// and labels an offloaded pod's series like those of a kubelet.
+func (f *fixture) testPrometheus(t *testing.T) {
 	program, err := exec.LookPath("prometheus")
 	if err != nil {
-		t.Skip("there is no program prometheus: install one that finds targets in Kubernetes, such as that of conda-forge (Debian's does not)")
+		t.Skip("prometheus is not in PATH: install a build with Kubernetes service discovery, such as conda-forge's (Debian's lacks it)")
 	}
 	all, err := charts.Render(map[string]any{"metrics": map[string]any{"scrapeConfig": map[string]any{"enabled": true, "interval": "2s"}}}, charts.RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	i := slices.IndexFunc(all, func(m charts.Manifest) bool { return m.Kind == "ScrapeConfig" })
-	of := slices.DeleteFunc(slices.Clone(all), func(m charts.Manifest) bool { return m.Name != scraper })
-	if i < 0 || len(of) == 0 {
-		t.Fatal("the chart has no ScrapeConfig, or no account for it")
+	accountManifests := slices.DeleteFunc(slices.Clone(all), func(m charts.Manifest) bool { return m.Name != scraperAccount })
+	if i < 0 || len(accountManifests) == 0 {
+		t.Fatal("the chart has no ScrapeConfig, or no ServiceAccount for it")
 	}
-	defer w.applied(t, of)()
-	token, err := w.Home.CoreV1().ServiceAccounts(lab.SpillwayNamespace).CreateToken(t.Context(), scraper, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})
+	defer f.applyManifests(t, accountManifests)()
+	token, err := f.Home.CoreV1().ServiceAccounts(lab.SpillwayNamespace).CreateToken(t.Context(), scraperAccount, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,20 +56,20 @@ func (w *world) prometheus(t *testing.T) {
 	config := filepath.Join(dir, "config.yaml")
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(dir, "token"), []byte(token.Status.Token), 0o600),
-		kubeconfigOf(w.home.config, filepath.Join(dir, "kubeconfig")),
-		os.WriteFile(config, configOf(t, all[i].Text, dir), 0o600),
+		writeKubeconfig(f.home.config, filepath.Join(dir, "kubeconfig")),
+		os.WriteFile(config, prometheusConfig(t, all[i].Text, dir), 0o600),
 	); err != nil {
 		t.Fatal(err)
 	}
-	defer stop(t, w.beside(t, "prometheus", program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address))
-	framework.Eventually(t, 2*soon, "Prometheus has the pod", func(ctx context.Context) error {
-		return hasSeries(ctx, address, fmt.Sprintf(
+	defer stopProcess(t, f.startProcess(t, "prometheus", program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address))
+	framework.Eventually(t, 2*waitTimeout, "Prometheus has the pod", func(ctx context.Context) error {
+		return checkSeries(ctx, address, fmt.Sprintf(
 			`container_memory_working_set_bytes{job="kubelet",metrics_path="/metrics/cadvisor",node=%q,namespace=%q,pod="tool",container!=""}`, framework.VirtualNode, namespace))
 	})
 }
 
-// configOf is what the operator makes of a ScrapeConfig, as far as the chart uses it.
-func configOf(t *testing.T, manifest, dir string) []byte {
+// prometheusConfig converts a ScrapeConfig as the Prometheus operator does, for the fields that the chart uses.
+func prometheusConfig(t *testing.T, manifest, dir string) []byte {
 	t.Helper()
 	var object struct {
 		Spec struct {
@@ -106,20 +107,20 @@ func configOf(t *testing.T, manifest, dir string) []byte {
 	return out
 }
 
-// kubeconfigOf writes a way to a cluster into a file.
-func kubeconfigOf(of *rest.Config, file string) error {
+// writeKubeconfig writes restConfig to a kubeconfig file.
+func writeKubeconfig(restConfig *rest.Config, file string) error {
 	config := clientcmdapi.NewConfig()
 	config.CurrentContext = "home"
 	config.Contexts["home"] = &clientcmdapi.Context{Cluster: "home", AuthInfo: "home"}
-	config.Clusters["home"] = &clientcmdapi.Cluster{Server: of.Host, CertificateAuthorityData: of.CAData, CertificateAuthority: of.CAFile}
+	config.Clusters["home"] = &clientcmdapi.Cluster{Server: restConfig.Host, CertificateAuthorityData: restConfig.CAData, CertificateAuthority: restConfig.CAFile}
 	config.AuthInfos["home"] = &clientcmdapi.AuthInfo{
-		Token: of.BearerToken, ClientCertificate: of.CertFile, ClientCertificateData: of.CertData, ClientKey: of.KeyFile, ClientKeyData: of.KeyData,
+		Token: restConfig.BearerToken, ClientCertificate: restConfig.CertFile, ClientCertificateData: restConfig.CertData, ClientKey: restConfig.KeyFile, ClientKeyData: restConfig.KeyData,
 	}
 	return clientcmd.WriteToFile(*config, file)
 }
 
-// hasSeries says why a query finds nothing.
-func hasSeries(ctx context.Context, address, query string) error {
+// checkSeries returns an error unless the query has a result.
+func checkSeries(ctx context.Context, address, query string) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/api/v1/query?"+url.Values{"query": {query}}.Encode(), nil)
 	if err != nil {
 		return err
@@ -139,7 +140,7 @@ func hasSeries(ctx context.Context, address, query string) error {
 		return err
 	}
 	if len(found.Data.Result) == 0 {
-		return fmt.Errorf("%s finds nothing %s", query, found.Error)
+		return fmt.Errorf("%s returned no series %s", query, found.Error)
 	}
 	return nil
 }

@@ -30,26 +30,26 @@ import (
 
 // The two protocols of client-go's executors and forwarders.
 const (
-	webSocket = "websocket"
-	spdyOld   = "spdy"
+	webSocketProtocol = "websocket"
+	spdyProtocol      = "spdy"
 )
 
-func protocols() []string { return []string{webSocket, spdyOld} }
+func protocols() []string { return []string{webSocketProtocol, spdyProtocol} }
 
-func (e end) url(pod, sub string, options runtime.Object) *url.URL {
+func (e endpoint) url(pod, sub string, options runtime.Object) *url.URL {
 	return e.kube.CoreV1().RESTClient().Post().Resource("pods").Namespace(e.namespace).Name(pod).SubResource(sub).
 		VersionedParams(options, scheme.ParameterCodec).URL()
 }
 
-func (e end) executor(protocol string, u *url.URL) (remotecommand.Executor, error) {
-	if protocol == webSocket {
+func (e endpoint) executor(protocol string, u *url.URL) (remotecommand.Executor, error) {
+	if protocol == webSocketProtocol {
 		return remotecommand.NewWebSocketExecutor(e.config, "GET", u.String())
 	}
 	return remotecommand.NewSPDYExecutor(e.config, "POST", u)
 }
 
 // run executes the app in a container.
-func (e end) run(ctx context.Context, protocol, pod, container string, s remotecommand.StreamOptions, args ...string) error {
+func (e endpoint) run(ctx context.Context, protocol, pod, container string, s remotecommand.StreamOptions, args ...string) error {
 	u := e.url(pod, "exec", &corev1.PodExecOptions{
 		Container: container, Command: append([]string{"/app"}, args...),
 		Stdin: s.Stdin != nil, Stdout: s.Stdout != nil, Stderr: s.Stderr != nil, TTY: s.Tty,
@@ -61,8 +61,8 @@ func (e end) run(ctx context.Context, protocol, pod, container string, s remotec
 	return x.StreamWithContext(ctx, s)
 }
 
-// attach goes to what a container runs.
-func (e end) attach(ctx context.Context, protocol, pod, container string, s remotecommand.StreamOptions) error {
+// attach attaches to a container's main process.
+func (e endpoint) attach(ctx context.Context, protocol, pod, container string, s remotecommand.StreamOptions) error {
 	u := e.url(pod, "attach", &corev1.PodAttachOptions{
 		Container: container, Stdin: s.Stdin != nil, Stdout: s.Stdout != nil, Stderr: s.Stderr != nil, TTY: s.Tty,
 	})
@@ -73,66 +73,66 @@ func (e end) attach(ctx context.Context, protocol, pod, container string, s remo
 	return x.StreamWithContext(ctx, s)
 }
 
-// output is what the app prints, executed in tool's container main.
-func (e end) output(ctx context.Context, args ...string) (string, error) {
-	var out, wrong bytes.Buffer
-	err := e.run(ctx, webSocket, "tool", "main", remotecommand.StreamOptions{Stdout: &out, Stderr: &wrong}, args...)
+// output executes the test app in the container "main" of the pod "tool" and returns its stdout.
+func (e endpoint) output(ctx context.Context, args ...string) (string, error) {
+	var out, stderr bytes.Buffer
+	err := e.run(ctx, webSocketProtocol, "tool", "main", remotecommand.StreamOptions{Stdout: &out, Stderr: &stderr}, args...)
 	if err != nil {
-		err = fmt.Errorf("%w: %s", err, wrong.String())
+		err = fmt.Errorf("%w: %s", err, stderr.String())
 	}
 	return out.String(), err
 }
 
-// log is the whole of a log.
-func (e end) log(ctx context.Context, pod string, o *corev1.PodLogOptions) (string, error) {
+// log returns a pod's complete log.
+func (e endpoint) log(ctx context.Context, pod string, o *corev1.PodLogOptions) (string, error) {
 	data, err := e.kube.CoreV1().Pods(e.namespace).GetLogs(pod, o).DoRaw(ctx)
 	return string(data), err
 }
 
-// kubectl prepares a run of kubectl in the end's cluster.
-func (w *world) kubectl(t *testing.T, e end, args ...string) *exec.Cmd {
+// kubectl returns a kubectl command for the endpoint's cluster and namespace.
+func (f *fixture) kubectl(t *testing.T, e endpoint, args ...string) *exec.Cmd {
 	t.Helper()
 	path, err := lab.Binary(t.Context(), "kubectl", os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), path, append([]string{"--context", e.context, "-n", e.namespace}, args...)...)
-	cmd.Env = append(os.Environ(), "KUBECONFIG="+w.Lab.Kubeconfig())
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+f.Lab.Kubeconfig())
 	return cmd
 }
 
-// watched keeps what is written and tells of it.
-type watched struct {
+// syncBuffer is a buffer that is safe for concurrent use.
+type syncBuffer struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
 }
 
-func (w *watched) Write(p []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.text.Write(p)
+func (b *syncBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
 }
 
-func (w *watched) String() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.text.String()
+func (b *syncBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
 }
 
-// has waits until something was written.
-func (w *watched) has(ctx context.Context, want string) error {
-	return framework.Until(ctx, soon, func(context.Context) error {
-		if got := w.String(); !strings.Contains(got, want) {
+// waitFor waits until the buffer contains want.
+func (b *syncBuffer) waitFor(ctx context.Context, want string) error {
+	return framework.Until(ctx, waitTimeout, func(context.Context) error {
+		if got := b.String(); !strings.Contains(got, want) {
 			return fmt.Errorf("no %q in %q", want, got)
 		}
 		return nil
 	})
 }
 
-// sizes are those of a terminal, handed over one by one.
-type sizes chan remotecommand.TerminalSize
+// sizeQueue is a remotecommand.TerminalSizeQueue.
+type sizeQueue chan remotecommand.TerminalSize
 
-func (s sizes) Next() *remotecommand.TerminalSize {
+func (s sizeQueue) Next() *remotecommand.TerminalSize {
 	size, ok := <-s
 	if !ok {
 		return nil
@@ -140,24 +140,24 @@ func (s sizes) Next() *remotecommand.TerminalSize {
 	return &size
 }
 
-// noise is bytes of every value, the same in each run: those of the app's bytes.
-func noise() io.Reader { return rand.NewChaCha8([32]byte{1}) }
+// randomBytes returns the same pseudo-random stream as the test app's "bytes" command.
+func randomBytes() io.Reader { return rand.NewChaCha8([32]byte{1}) }
 
-// sumOf is what the app's sum prints.
-func sumOf(r io.Reader) (string, error) {
+// checksum returns the length and SHA-256 of r in the format of the test app's "sum" command.
+func checksum(r io.Reader) (string, error) {
 	h := sha256.New()
 	n, err := io.Copy(h, r)
 	return fmt.Sprintln(n, hex.EncodeToString(h.Sum(nil))), err
 }
 
-// ended waits for the end of something that runs in a goroutine.
-func ended(done <-chan error, within time.Duration) error {
-	timer := time.NewTimer(within)
+// waitForResult returns the error received from done, or an error after timeout.
+func waitForResult(done <-chan error, timeout time.Duration) error {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case err := <-done:
 		return err
 	case <-timer.C:
-		return errors.New("it has not ended")
+		return errors.New("timed out waiting for the stream to end")
 	}
 }

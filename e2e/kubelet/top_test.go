@@ -26,15 +26,16 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// measured is how long metrics may take: a rate needs two looks of metrics-server, and what they see is up to 15 s old.
-const measured = 3 * time.Minute
+// metricsTimeout is how long metrics may take to appear. A rate needs two scrapes by metrics-server, and each sample is
+// up to 15 s old.
+const metricsTimeout = 3 * time.Minute
 
-func (w *world) top(t *testing.T) {
-	t.Run("metrics.k8s.io", w.metricsAPI)
-	t.Run("figures", w.figures)
+func (f *fixture) testTop(t *testing.T) {
+	t.Run("metrics.k8s.io", f.testMetricsAPI)
+	t.Run("resource metrics", f.testResourceMetrics)
 }
 
-// usage is as much of PodMetrics and NodeMetrics as matters here.
+// usage holds the fields of PodMetrics and NodeMetrics that the tests use.
 type usage struct {
 	Metadata   metav1.ObjectMeta   `json:"metadata"`
 	Usage      corev1.ResourceList `json:"usage"`
@@ -44,7 +45,7 @@ type usage struct {
 	} `json:"containers"`
 }
 
-func metricsOf(ctx context.Context, kube kubernetes.Interface, path string, into any) error {
+func getMetrics(ctx context.Context, kube kubernetes.Interface, path string, into any) error {
 	data, err := kube.Discovery().RESTClient().Get().AbsPath("/apis/metrics.k8s.io/v1beta1/"+path).SetHeader("Accept", "application/json").DoRaw(ctx)
 	if err != nil {
 		return err
@@ -52,13 +53,13 @@ func metricsOf(ctx context.Context, kube kubernetes.Interface, path string, into
 	return json.Unmarshal(data, into)
 }
 
-// metricsAPI: metrics-server of home shows the virtual node and each container of an offloaded pod.
-func (w *world) metricsAPI(t *testing.T) {
+// testMetricsAPI checks that home's metrics-server reports the virtual node and each container of an offloaded pod.
+func (f *fixture) testMetricsAPI(t *testing.T) {
 	var p, n usage
-	framework.Eventually(t, measured, "figures are there", func(ctx context.Context) error {
+	framework.Eventually(t, metricsTimeout, "metrics are available", func(ctx context.Context) error {
 		return errors.Join(
-			metricsOf(ctx, w.Home, "namespaces/"+namespace+"/pods/tool", &p),
-			metricsOf(ctx, w.Home, "nodes/"+framework.VirtualNode, &n),
+			getMetrics(ctx, f.Home, "namespaces/"+namespace+"/pods/tool", &p),
+			getMetrics(ctx, f.Home, "nodes/"+framework.VirtualNode, &n),
 		)
 	})
 	var names []string
@@ -75,19 +76,20 @@ func (w *world) metricsAPI(t *testing.T) {
 	if memory, cpu := n.Usage[corev1.ResourceMemory], n.Usage[corev1.ResourceCPU]; memory.Value() == 0 || cpu.IsZero() {
 		t.Errorf("the virtual node uses %+v", n.Usage)
 	}
-	for _, what := range [][]string{{"top", "pods"}, {"top", "pod", "tool", "--containers"}, {"top", "nodes"}} {
-		out, err := w.kubectl(t, w.home, what...).CombinedOutput()
-		if want := map[bool]string{true: framework.VirtualNode, false: "tool"}[what[1] == "nodes"]; err != nil || !strings.Contains(string(out), want) {
-			t.Errorf("%v: %v\n%s", what, err, out)
+	for _, args := range [][]string{{"top", "pods"}, {"top", "pod", "tool", "--containers"}, {"top", "nodes"}} {
+		out, err := f.kubectl(t, f.home, args...).CombinedOutput()
+		if want := map[bool]string{true: framework.VirtualNode, false: "tool"}[args[1] == "nodes"]; err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("%v: %v\n%s", args, err, out)
 		}
 	}
 }
 
-// sample is a line of /metrics/resource without its value and time.
-type sample struct{ series, value, at string }
+// sample is one line of /metrics/resource.
+type sample struct{ series, value, timestamp string }
 
-// samples of the namespace, under its name at home, in the order of the text.
-func samples(text, remote string) []sample {
+// parseSamples returns the samples of the namespace remote in their original order, relabeled with the namespace's name
+// at home.
+func parseSamples(text, remote string) []sample {
 	var out []sample
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); strings.HasPrefix(line, "#") || !strings.Contains(line, `namespace="`+remote+`"`) {
@@ -105,57 +107,57 @@ func resourceMetrics(ctx context.Context, kube kubernetes.Interface, node string
 	return string(data), err
 }
 
-// figures: the virtual kubelet shows the series of the provider's kubelet, labels in their order, and each value that it shows at
-// a time is the one that the provider's kubelet shows of that time. Other tests start and end containers meanwhile, of which one may show more than the
-// other for a moment.
-func (w *world) figures(t *testing.T) {
-	nodes, err := w.Away.CoreV1().Nodes().List(t.Context(), metav1.ListOptions{})
+// testResourceMetrics checks that the virtual kubelet exposes the same series as the provider's kubelet, with the same
+// label order, and that each has a value and timestamp that the provider exposed too. Other subtests start and stop
+// containers meanwhile, so one side may briefly have extra series.
+func (f *fixture) testResourceMetrics(t *testing.T) {
+	nodes, err := f.Away.CoreV1().Nodes().List(t.Context(), metav1.ListOptions{})
 	if err != nil || len(nodes.Items) != 1 {
 		t.Fatalf("%d nodes: %v", len(nodes.Items), err)
 	}
-	real := nodes.Items[0].Name
+	realNode := nodes.Items[0].Name
 	seen := map[sample]bool{} // at the provider
 	matched := map[string]bool{}
-	var lasting []string // series that the provider has shown each time
-	ever := map[string]bool{}
-	framework.Eventually(t, measured, "the figures are equal", func(ctx context.Context) error {
-		there, err := resourceMetrics(ctx, w.Away, real)
+	var stable []string // series present in every scrape of the provider
+	everSeen := map[string]bool{}
+	framework.Eventually(t, metricsTimeout, "the metrics match", func(ctx context.Context) error {
+		providerText, err := resourceMetrics(ctx, f.Away, realNode)
 		if err != nil {
 			return err
 		}
 		var want []string
-		for _, s := range samples(there, w.away.namespace) {
-			seen[s], ever[s.series] = true, true
+		for _, s := range parseSamples(providerText, f.provider.namespace) {
+			seen[s], everSeen[s.series] = true, true
 			want = append(want, s.series)
 		}
-		if lasting == nil {
-			lasting = want
+		if stable == nil {
+			stable = want
 		}
-		lasting = slices.DeleteFunc(lasting, func(series string) bool { return !slices.Contains(want, series) })
-		here, err := resourceMetrics(ctx, w.Home, framework.VirtualNode)
+		stable = slices.DeleteFunc(stable, func(series string) bool { return !slices.Contains(want, series) })
+		homeText, err := resourceMetrics(ctx, f.Home, framework.VirtualNode)
 		if err != nil {
 			return err
 		}
 		var got []string
-		for _, s := range samples(here, namespace) {
+		for _, s := range parseSamples(homeText, namespace) {
 			matched[s.series] = matched[s.series] || seen[s]
 			got = append(got, s.series)
 		}
-		missing := slices.DeleteFunc(slices.Clone(lasting), func(series string) bool { return slices.Contains(got, series) })
-		more := slices.DeleteFunc(slices.Clone(got), func(series string) bool { return ever[series] })
-		if len(missing)+len(more) > 0 || len(lasting) == 0 {
-			return fmt.Errorf("of %d series that the provider shows, home lacks %.1000q, and it has %.1000q for itself", len(lasting), missing, more)
+		missing := slices.DeleteFunc(slices.Clone(stable), func(series string) bool { return slices.Contains(got, series) })
+		extra := slices.DeleteFunc(slices.Clone(got), func(series string) bool { return everSeen[series] })
+		if len(missing)+len(extra) > 0 || len(stable) == 0 {
+			return fmt.Errorf("of %d series that the provider shows, home lacks %.1000q, and only home has %.1000q", len(stable), missing, extra)
 		}
 		for _, series := range got {
 			if !matched[series] {
-				return fmt.Errorf("no figure of %s} is one of the provider's", series)
+				return fmt.Errorf("no sample of %s} matches one of the provider's", series)
 			}
 		}
 		return nil
 	})
 }
 
-// worker is a Deployment with a load that a file switches on.
+// worker returns a Deployment whose pods burn CPU while /tmp/busy exists.
 func worker() *appsv1.Deployment {
 	c := container("main", "busy", "/tmp/busy")
 	c.Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("100m")}
@@ -167,8 +169,8 @@ func worker() *appsv1.Deployment {
 	}}
 }
 
-// scaler wants half of what worker asks for, and does not wait before it scales down.
-func scaler() *autoscalingv2.HorizontalPodAutoscaler {
+// workerHPA targets 50% CPU utilization and scales down without a stabilization window.
+func workerHPA() *autoscalingv2.HorizontalPodAutoscaler {
 	return &autoscalingv2.HorizontalPodAutoscaler{ObjectMeta: metav1.ObjectMeta{Name: "worker"}, Spec: autoscalingv2.HorizontalPodAutoscalerSpec{
 		ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{APIVersion: "apps/v1", Kind: "Deployment", Name: "worker"},
 		MaxReplicas:    2,
@@ -182,48 +184,49 @@ func scaler() *autoscalingv2.HorizontalPodAutoscaler {
 	}}
 }
 
-// autoscale: a load makes the autoscaler of home start a second offloaded pod, and its end takes one away again.
-func (w *world) autoscale(ctx context.Context) error {
-	if _, err := w.Home.AppsV1().Deployments(namespace).Create(ctx, worker(), metav1.CreateOptions{}); err != nil {
+// autoscale checks that home's HorizontalPodAutoscaler adds a second offloaded pod under load, and removes it when the
+// load stops.
+func (f *fixture) autoscale(ctx context.Context) error {
+	if _, err := f.Home.AppsV1().Deployments(namespace).Create(ctx, worker(), metav1.CreateOptions{}); err != nil {
 		return err
 	}
-	if _, err := w.Home.AutoscalingV2().HorizontalPodAutoscalers(namespace).Create(ctx, scaler(), metav1.CreateOptions{}); err != nil {
+	if _, err := f.Home.AutoscalingV2().HorizontalPodAutoscalers(namespace).Create(ctx, workerHPA(), metav1.CreateOptions{}); err != nil {
 		return err
 	}
-	if err := w.replicas(ctx, 1); err != nil {
+	if err := f.waitForReplicas(ctx, 1); err != nil {
 		return err
 	}
-	pods, err := w.Home.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app=worker"})
+	pods, err := f.Home.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app=worker"})
 	if err != nil {
 		return err
 	}
 	name := pods.Items[0].Name
 	for _, step := range []struct {
-		do       string
+		command  string
 		replicas int32
 	}{{"touch", 2}, {"rm", 1}} {
-		err := w.home.run(ctx, webSocket, name, "main", remotecommand.StreamOptions{Stdout: &watched{}, Stderr: &watched{}}, step.do, "/tmp/busy")
+		err := f.home.run(ctx, webSocketProtocol, name, "main", remotecommand.StreamOptions{Stdout: &syncBuffer{}, Stderr: &syncBuffer{}}, step.command, "/tmp/busy")
 		if err != nil {
-			return fmt.Errorf("%s: %w", step.do, err)
+			return fmt.Errorf("%s: %w", step.command, err)
 		}
-		if err := w.replicas(ctx, step.replicas); err != nil {
-			return fmt.Errorf("after %s: %w", step.do, err)
+		if err := f.waitForReplicas(ctx, step.replicas); err != nil {
+			return fmt.Errorf("after %s: %w", step.command, err)
 		}
 	}
 	return nil
 }
 
-// replicas waits until worker has so many ready pods and no others.
-func (w *world) replicas(ctx context.Context, want int32) error {
-	return framework.Until(ctx, 2*measured, func(ctx context.Context) error {
-		d, err := w.Home.AppsV1().Deployments(namespace).Get(ctx, "worker", metav1.GetOptions{})
+// waitForReplicas waits until the worker Deployment has exactly want pods, all of them ready.
+func (f *fixture) waitForReplicas(ctx context.Context, want int32) error {
+	return framework.Until(ctx, 2*metricsTimeout, func(ctx context.Context) error {
+		d, err := f.Home.AppsV1().Deployments(namespace).Get(ctx, "worker", metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
 		if d.Status.Replicas == want && d.Status.ReadyReplicas == want {
 			return nil
 		}
-		h, err := w.Home.AutoscalingV2().HorizontalPodAutoscalers(namespace).Get(ctx, "worker", metav1.GetOptions{})
+		h, err := f.Home.AutoscalingV2().HorizontalPodAutoscalers(namespace).Get(ctx, "worker", metav1.GetOptions{})
 		if err != nil {
 			return err
 		}

@@ -24,31 +24,32 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-func (w *world) rights(t *testing.T) {
-	t.Run("of a user at home", w.userAtHome)
-	t.Run("at the virtual kubelet", w.atTheKubelet)
-	t.Run("of the tenant", w.tenant)
+func (f *fixture) testAuthorization(t *testing.T) {
+	t.Run("user at home", f.testUserAtHome)
+	t.Run("virtual kubelet", f.testKubeletAuth)
+	t.Run("tenant", f.testTenantRBAC)
 }
 
-// user is somebody of home with a certificate and no rights but those that bindings give.
-func (w *world) user(t *testing.T, name string) end {
+// user returns an endpoint for a user of home who has a client certificate and belongs to no group.
+func (f *fixture) user(t *testing.T, name string) endpoint {
 	t.Helper()
-	cert, key, err := w.Lab.Cluster(framework.East).Issue(name, nil, nil)
+	cert, key, err := f.Lab.Cluster(framework.East).Issue(name, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := rest.AnonymousClientConfig(w.home.config)
+	config := rest.AnonymousClientConfig(f.home.config)
 	config.CertData, config.KeyData = cert, key
 	kube, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return end{name: name, config: config, kube: kube, namespace: namespace}
+	return endpoint{name: name, config: config, kube: kube, namespace: namespace}
 }
 
-// userAtHome: who may read logs and no more can do just that, whatever the provider would let the tenant do.
-func (w *world) userAtHome(t *testing.T) {
-	reader := w.user(t, "reader")
+// testUserAtHome checks that a user who may only read logs can do nothing else, regardless of the tenant's permissions
+// in the provider.
+func (f *fixture) testUserAtHome(t *testing.T) {
+	reader := f.user(t, "reader")
 	role := &rbacv1.Role{ObjectMeta: metav1.ObjectMeta{Name: "reader"}, Rules: []rbacv1.PolicyRule{
 		{APIGroups: []string{""}, Resources: []string{"pods", "pods/log"}, Verbs: []string{"get", "list"}},
 	}}
@@ -56,46 +57,48 @@ func (w *world) userAtHome(t *testing.T) {
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.UserKind, APIGroup: rbacv1.GroupName, Name: "reader"}},
 		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: "reader"},
 	}
-	if _, err := w.Home.RbacV1().Roles(namespace).Create(t.Context(), role, metav1.CreateOptions{}); err != nil {
+	if _, err := f.Home.RbacV1().Roles(namespace).Create(t.Context(), role, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Home.RbacV1().RoleBindings(namespace).Create(t.Context(), binding, metav1.CreateOptions{}); err != nil {
+	if _, err := f.Home.RbacV1().RoleBindings(namespace).Create(t.Context(), binding, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, soon, "the reader may read", func(ctx context.Context) error {
+	framework.Eventually(t, waitTimeout, "the reader may read", func(ctx context.Context) error {
 		_, err := reader.log(ctx, "talker", &corev1.PodLogOptions{Container: "lines"})
 		return err
 	})
 	for _, protocol := range protocols() {
 		out := remotecommand.StreamOptions{Stdout: io.Discard, Stderr: io.Discard}
-		forbidden(t, protocol+" exec", reader.run(t.Context(), protocol, "tool", "main", out, "true"))
-		forbidden(t, protocol+" attach", reader.attach(t.Context(), protocol, "tool", "reader", out))
-		f, err := reader.forwarder(protocol, "network", []string{"0:7"}, make(chan struct{}), make(chan struct{}), io.Discard)
+		expectForbidden(t, protocol+" exec", reader.run(t.Context(), protocol, "tool", "main", out, "true"))
+		expectForbidden(t, protocol+" attach", reader.attach(t.Context(), protocol, "tool", "reader", out))
+		fw, err := reader.forwarder(protocol, "network", []string{"0:7"}, make(chan struct{}), make(chan struct{}), io.Discard)
 		if err != nil {
 			t.Fatal(err)
 		}
-		forbidden(t, protocol+" port-forward", f.ForwardPorts())
+		expectForbidden(t, protocol+" port-forward", fw.ForwardPorts())
 	}
 }
 
-func forbidden(t *testing.T, what string, err error) {
+func expectForbidden(t *testing.T, operation string, err error) {
 	t.Helper()
 	if err == nil || !strings.Contains(strings.ToLower(err.Error()), "forbidden") {
-		t.Errorf("%s: %v", what, err)
+		t.Errorf("%s: got %v, want Forbidden", operation, err)
 	}
 }
 
-// atTheKubelet: it serves with a certificate of the cluster, and nobody without rights on nodes.
-func (w *world) atTheKubelet(t *testing.T) {
-	node, err := w.Home.CoreV1().Nodes().Get(t.Context(), framework.VirtualNode, metav1.GetOptions{})
+// testKubeletAuth checks that the virtual kubelet serves with a certificate of the cluster, and only to clients with
+// permissions on nodes.
+func (f *fixture) testKubeletAuth(t *testing.T) {
+	node, err := f.Home.CoreV1().Nodes().Get(t.Context(), framework.VirtualNode, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	host := "https://" + net.JoinHostPort(addressOf(node), strconv.Itoa(int(node.Status.DaemonEndpoints.KubeletEndpoint.Port)))
-	anonymous := rest.AnonymousClientConfig(w.home.config)
-	wrong, foreign := rest.CopyConfig(anonymous), rest.CopyConfig(anonymous)
-	wrong.BearerToken = "wrong"
-	cert, key, err := w.Lab.Cluster(framework.West).Issue("admin", []string{"system:masters"}, nil) // of the other cluster's authority
+	anonymous := rest.AnonymousClientConfig(f.home.config)
+	badToken, foreign := rest.CopyConfig(anonymous), rest.CopyConfig(anonymous)
+	badToken.BearerToken = "wrong"
+	// signed by the other cluster's CA
+	cert, key, err := f.Lab.Cluster(framework.West).Issue("admin", []string{"system:masters"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,18 +108,19 @@ func (w *world) atTheKubelet(t *testing.T) {
 		config *rest.Config
 		want   []int
 	}{
-		{"nobody", anonymous, []int{http.StatusUnauthorized}},
-		{"a wrong token", wrong, []int{http.StatusUnauthorized}},
-		{"an administrator of the peer", foreign, []int{http.StatusUnauthorized, 0}}, // 0: not even a handshake
-		{"a user without rights on nodes", w.user(t, "stranger").config, []int{http.StatusForbidden}},
-		{"an administrator", w.home.config, []int{http.StatusOK}},
+		{"anonymous", anonymous, []int{http.StatusUnauthorized}},
+		{"an invalid token", badToken, []int{http.StatusUnauthorized}},
+		// 0 means that the TLS handshake failed
+		{"an administrator of the peer", foreign, []int{http.StatusUnauthorized, 0}},
+		{"a user without permissions on nodes", f.user(t, "stranger").config, []int{http.StatusForbidden}},
+		{"an administrator", f.home.config, []int{http.StatusOK}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			client, err := rest.HTTPClientFor(row.config)
 			if err != nil {
 				t.Fatal(err)
 			}
-			client.Timeout = soon
+			client.Timeout = waitTimeout
 			for _, path := range []string{"/pods", "/runningpods/", "/stats/summary", "/metrics/resource", "/metrics/cadvisor",
 				"/containerLogs/" + namespace + "/talker/lines?tailLines=1"} {
 				expectStatus(t, client, host+path, row.want)
@@ -156,10 +160,10 @@ func expectStatus(t *testing.T, client *http.Client, url string, want []int) {
 	t.Errorf("%s: %d, want %v: %v", url, got, want, err)
 }
 
-// tenant: what the peer lets the consumer do.
-func (w *world) tenant(t *testing.T) {
+// testTenantRBAC checks the consumer's permissions in the provider.
+func (f *fixture) testTenantRBAC(t *testing.T) {
 	user := ""
-	accounts, err := w.Away.CoreV1().ServiceAccounts("").List(t.Context(), metav1.ListOptions{})
+	accounts, err := f.Away.CoreV1().ServiceAccounts("").List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,17 +173,17 @@ func (w *world) tenant(t *testing.T) {
 		}
 	}
 	if user == "" {
-		t.Fatal("the peer has no account of the consumer")
+		t.Fatal("the peer has no ServiceAccount for the consumer")
 	}
 	type attributes = authorizationv1.ResourceAttributes
 	for _, row := range []struct {
-		allowed bool
-		what    attributes
+		allowed   bool
+		operation attributes
 	}{
-		{true, attributes{Namespace: w.away.namespace, Verb: "create", Resource: "pods", Subresource: "exec"}},
-		{true, attributes{Namespace: w.away.namespace, Verb: "create", Resource: "pods", Subresource: "attach"}},
-		{true, attributes{Namespace: w.away.namespace, Verb: "create", Resource: "pods", Subresource: "portforward"}},
-		{true, attributes{Namespace: w.away.namespace, Verb: "get", Resource: "pods", Subresource: "log"}},
+		{true, attributes{Namespace: f.provider.namespace, Verb: "create", Resource: "pods", Subresource: "exec"}},
+		{true, attributes{Namespace: f.provider.namespace, Verb: "create", Resource: "pods", Subresource: "attach"}},
+		{true, attributes{Namespace: f.provider.namespace, Verb: "create", Resource: "pods", Subresource: "portforward"}},
+		{true, attributes{Namespace: f.provider.namespace, Verb: "get", Resource: "pods", Subresource: "log"}},
 		{true, attributes{Namespace: lab.SpillwayNamespace, Verb: "get", Resource: "services", Subresource: "proxy", Name: "https:spillway-usage:usage"}},
 		{false, attributes{Namespace: lab.SpillwayNamespace, Verb: "get", Resource: "services", Subresource: "proxy", Name: "another"}},
 		{false, attributes{Namespace: lab.SpillwayNamespace, Verb: "create", Resource: "services", Subresource: "proxy", Name: "https:spillway-usage:usage"}},
@@ -194,22 +198,22 @@ func (w *world) tenant(t *testing.T) {
 		{false, attributes{Verb: "get", Resource: "nodes", Subresource: "stats"}},
 	} {
 		review := &authorizationv1.SubjectAccessReview{Spec: authorizationv1.SubjectAccessReviewSpec{
-			User: user, Groups: []string{"system:authenticated", "system:serviceaccounts"}, ResourceAttributes: &row.what,
+			User: user, Groups: []string{"system:authenticated", "system:serviceaccounts"}, ResourceAttributes: &row.operation,
 		}}
-		got, err := w.Away.AuthorizationV1().SubjectAccessReviews().Create(t.Context(), review, metav1.CreateOptions{})
+		got, err := f.Away.AuthorizationV1().SubjectAccessReviews().Create(t.Context(), review, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got.Status.Allowed != row.allowed {
-			t.Errorf("%s: allowed is %v, want %v", fmt.Sprintf("%+v", row.what), got.Status.Allowed, row.allowed)
+			t.Errorf("%s: allowed is %v, want %v", fmt.Sprintf("%+v", row.operation), got.Status.Allowed, row.allowed)
 		}
 	}
-	as := rest.CopyConfig(w.away.config)
-	as.Impersonate = rest.ImpersonationConfig{UserName: user}
-	tenant := end{name: "tenant", config: as, kube: w.Away, namespace: metav1.NamespaceSystem}
-	pods, err := w.Away.CoreV1().Pods(metav1.NamespaceSystem).List(t.Context(), metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"})
+	config := rest.CopyConfig(f.provider.config)
+	config.Impersonate = rest.ImpersonationConfig{UserName: user}
+	tenant := endpoint{name: "tenant", config: config, kube: f.Away, namespace: metav1.NamespaceSystem}
+	pods, err := f.Away.CoreV1().Pods(metav1.NamespaceSystem).List(t.Context(), metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"})
 	if err != nil || len(pods.Items) == 0 {
-		t.Fatalf("no pods of DNS: %v", err)
+		t.Fatalf("no DNS pods: %v", err)
 	}
-	forbidden(t, "exec into DNS", tenant.run(t.Context(), webSocket, pods.Items[0].Name, "coredns", remotecommand.StreamOptions{Stdout: io.Discard}, "true"))
+	expectForbidden(t, "exec into DNS", tenant.run(t.Context(), webSocketProtocol, pods.Items[0].Name, "coredns", remotecommand.StreamOptions{Stdout: io.Discard}, "true"))
 }
