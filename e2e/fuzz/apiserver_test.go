@@ -33,33 +33,33 @@ import (
 )
 
 const (
-	// enoughAccepted is how many percent of the pods home's API server must take: what it refuses tests nothing.
-	enoughAccepted = 90
+	// minAcceptedPercent is the share of pods that home's API server must accept, because a rejected pod tests nothing.
+	minAcceptedPercent = 90
 
-	// perCPU is how many pods are on their way at once, for each processor: one waits while another is worked on.
-	perCPU = 4
+	// workersPerCPU keeps the processors busy while some workers wait for a response.
+	workersPerCPU = 4
 )
 
 // TestAPIServer creates each pod as a dry run at home, and its twin as a dry run in the tenant's namespace.
 func TestAPIServer(t *testing.T) {
-	o := theOptions(t)
+	o := optionsFromFlags(t)
 	kube := startCluster(t)
-	run := &run{options: o, kube: kube, denied: deniedFields(t), refusals: map[string]*refusal{}}
-	run.all(t.Context())
+	run := &runner{options: o, kube: kube, denied: deniedFields(t), rejections: map[string]*rejection{}}
+	run.checkAll(t.Context())
 	t.Logf("%d pods and %d twins", o.pods, run.accepted.Load())
-	if run.accepted.Load()*100 < int64(o.pods)*enoughAccepted {
-		t.Errorf("home takes %d of %d pods only", run.accepted.Load(), o.pods)
+	if run.accepted.Load()*100 < int64(o.pods)*minAcceptedPercent {
+		t.Errorf("home accepted only %d of %d pods", run.accepted.Load(), o.pods)
 	}
 	for _, r := range run.mostFrequent() {
-		t.Logf("home refuses %d, as pod %d: %s", r.count, r.pod, r.words)
+		t.Logf("home rejected %d pods, such as pod %d: %s", r.count, r.pod, r.message)
 	}
-	t.Logf("this API server does not keep %q: TestRules tries them", run.notKept())
-	for _, fault := range run.faults {
-		t.Error(fault)
+	t.Logf("this API server drops %q; TestRules covers them", run.droppedFields())
+	for _, failure := range run.failures {
+		t.Error(failure)
 	}
 }
 
-// startCluster starts a cluster without nodes that has what the pods name.
+// startCluster starts a cluster without nodes and creates the objects that the pods refer to.
 func startCluster(t *testing.T) kubernetes.Interface {
 	t.Helper()
 	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "fuzz"}}, Progress: os.Stderr})
@@ -77,14 +77,14 @@ func startCluster(t *testing.T) kubernetes.Interface {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := furnish(t.Context(), kube); err != nil {
+	if err := createPrerequisites(t.Context(), kube); err != nil {
 		t.Fatal(err)
 	}
 	return kube
 }
 
-// furnish makes what pods name and an API server looks up, and waits for what controllers make.
-func furnish(ctx context.Context, kube kubernetes.Interface) error {
+// createPrerequisites creates the objects that admission looks up for the pods, and waits until it accepts a pod.
+func createPrerequisites(ctx context.Context, kube kubernetes.Interface) error {
 	var errs []error
 	for _, name := range []string{homeNamespace, tenantNamespace} {
 		_, err := kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
@@ -99,7 +99,7 @@ func furnish(ctx context.Context, kube kubernetes.Interface) error {
 		Overhead: &nodev1.Overhead{PodFixed: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(overheadCPU)}},
 	}, metav1.CreateOptions{})
 	if err := errors.Join(append(errs, err)...); err != nil {
-		return fmt.Errorf("furnish the cluster: %w", err)
+		return fmt.Errorf("create prerequisites: %w", err)
 	}
 	return wait.PollUntilContextTimeout(ctx, 50*time.Millisecond, time.Minute, true, func(ctx context.Context) (bool, error) {
 		for _, namespace := range []string{homeNamespace, tenantNamespace} {
@@ -112,82 +112,82 @@ func furnish(ctx context.Context, kube kubernetes.Interface) error {
 			Containers:         []corev1.Container{{Name: "main", Image: "image"}},
 			ServiceAccountName: accountName, PriorityClassName: priorityClass, RuntimeClassName: &class,
 		}}
-		_, err := create(ctx, kube, pod) // refused until the caches of the admission follow
+		_, err := dryRunCreate(ctx, kube, pod) // rejected until the admission plugins' caches have synced
 		return err == nil, nil
 	})
 }
 
-func create(ctx context.Context, kube kubernetes.Interface, pod *corev1.Pod) (*corev1.Pod, error) {
+func dryRunCreate(ctx context.Context, kube kubernetes.Interface, pod *corev1.Pod) (*corev1.Pod, error) {
 	return kube.CoreV1().Pods(pod.Namespace).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}, FieldManager: v1alpha1.FieldManager})
 }
 
-// refusal is what an API server says about some pods.
-type refusal struct {
-	words string
-	pod   uint64 // one of them
-	count int
+// rejection is an error that the API server returned for count pods.
+type rejection struct {
+	message string
+	pod     uint64 // the index of one such pod
+	count   int
 }
 
-// run is the work of one test.
-type run struct {
+// runner holds the state of TestAPIServer.
+type runner struct {
 	options
 	kube     kubernetes.Interface
 	denied   map[string]bool
 	next     atomic.Uint64
 	accepted atomic.Int64
-	sent     sync.Map // keys of the fields that pods have
-	kept     sync.Map // keys of the fields that they have when home's API server returns them
+	sent     sync.Map // keys of the fields set in any generated pod
+	kept     sync.Map // keys of the fields set in any pod that home's API server returned
 
-	mu       sync.Mutex // guards what follows
-	refusals map[string]*refusal
-	faults   []string
+	mu         sync.Mutex // guards the fields below
+	rejections map[string]*rejection
+	failures   []string
 }
 
-// all tries every pod.
-func (r *run) all(ctx context.Context) {
+// checkAll checks all pods concurrently.
+func (r *runner) checkAll(ctx context.Context) {
 	var workers sync.WaitGroup
-	for range perCPU * goruntime.GOMAXPROCS(0) {
+	for range workersPerCPU * goruntime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for i := r.next.Add(1) - 1; i < r.pods && ctx.Err() == nil; i = r.next.Add(1) - 1 {
-				r.one(ctx, i)
+				r.checkPod(ctx, i)
 			}
 		})
 	}
 	workers.Wait()
 }
 
-// one tries one pod.
-func (r *run) one(ctx context.Context, i uint64) {
+// checkPod checks pod i and its twin.
+func (r *runner) checkPod(ctx context.Context, i uint64) {
 	pod := newPod(r.seed, i)
-	local, err := create(ctx, r.kube, pod)
+	local, err := dryRunCreate(ctx, r.kube, pod)
 	if err != nil {
-		r.refused(i, err)
+		r.recordRejection(i, err)
 		return
 	}
 	r.accepted.Add(1)
-	note(&r.sent, pod)
-	note(&r.kept, local)
+	recordFields(&r.sent, pod)
+	recordFields(&r.kept, local)
 	twin := translate.Twin(local, env(i))
-	for _, words := range broken(local, twin, r.denied) {
-		r.fault("pod %d: %s", i, words)
+	for _, violation := range violations(local, twin, r.denied) {
+		r.recordFailure("pod %d: %s", i, violation)
 	}
-	made, err := create(ctx, r.kube, twin)
+	created, err := dryRunCreate(ctx, r.kube, twin)
 	if err != nil {
-		r.fault("pod %d: the provider refuses the twin: %v", i, err)
+		r.recordFailure("pod %d: the provider rejected the twin: %v", i, err)
 		return
 	}
-	if patch, subresource, err := translate.Drift(local, made, env(i)); err != nil || patch != nil {
-		r.fault("pod %d: the twin that was just made differs (%s): %s %v", i, subresource, patch, err)
+	if patch, subresource, err := translate.Drift(local, created, env(i)); err != nil || patch != nil {
+		r.recordFailure("pod %d: the new twin has drifted (%s): %s %v", i, subresource, patch, err)
 	}
-	if patch, err := translate.StatusPatch(local, translate.PodStatus(local, made, env(i))); err != nil || patch != nil {
-		r.fault("pod %d: the twin that was just made has something to tell: %s %v", i, patch, err)
+	if patch, err := translate.StatusPatch(local, translate.PodStatus(local, created, env(i))); err != nil || patch != nil {
+		r.recordFailure("pod %d: the new twin causes a status patch: %s %v", i, patch, err)
 	}
 }
 
-// note adds the fields that a pod has.
-func note(keys *sync.Map, pod *corev1.Pod) {
+// recordFields adds the keys of the fields that are set in pod.
+func recordFields(keys *sync.Map, pod *corev1.Pod) {
 	add := func(key string, _ reflect.Value) bool {
-		if _, there := keys.Load(key); !there {
+		if _, found := keys.Load(key); !found {
 			keys.Store(key, nil)
 		}
 		return true
@@ -196,8 +196,8 @@ func note(keys *sync.Map, pod *corev1.Pod) {
 	walkValue(reflect.ValueOf(pod.Spec), add)
 }
 
-// notKept returns the fields that home's API server took from every pod.
-func (r *run) notKept() []string {
+// droppedFields returns the fields that home's API server dropped from every pod.
+func (r *runner) droppedFields() []string {
 	var list []string
 	r.sent.Range(func(key, _ any) bool {
 		if _, kept := r.kept.Load(key); !kept {
@@ -209,35 +209,36 @@ func (r *run) notKept() []string {
 	return list
 }
 
-// mostFaults is how many faults are told.
-const mostFaults = 20
+// maxFailures limits how many failures are reported.
+const maxFailures = 20
 
-func (r *run) fault(format string, args ...any) {
+func (r *runner) recordFailure(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.faults) < mostFaults {
-		r.faults = append(r.faults, fmt.Sprintf(format, args...))
+	if len(r.failures) < maxFailures {
+		r.failures = append(r.failures, fmt.Sprintf(format, args...))
 	}
 }
 
-// refused notes what home's API server says, once for pods that differ in names only.
-func (r *run) refused(i uint64, err error) {
-	words := kind(err.Error())
+// recordRejection counts an error of home's API server. Errors that differ only in names and numbers are counted
+// together.
+func (r *runner) recordRejection(i uint64, err error) {
+	key := normalizeMessage(err.Error())
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.refusals[words] == nil {
-		r.refusals[words] = &refusal{words: err.Error(), pod: i}
+	if r.rejections[key] == nil {
+		r.rejections[key] = &rejection{message: err.Error(), pod: i}
 	}
-	r.refusals[words].count++
+	r.rejections[key].count++
 }
 
-// kind returns an error's words without what differs from pod to pod.
-func kind(words string) string {
-	return regexp.MustCompile(`[0-9]+|"[^"]*"`).ReplaceAllString(words, "#")
+// normalizeMessage replaces the numbers and quoted strings in an error message.
+func normalizeMessage(message string) string {
+	return regexp.MustCompile(`[0-9]+|"[^"]*"`).ReplaceAllString(message, "#")
 }
 
-// mostFrequent returns the five most frequent refusals.
-func (r *run) mostFrequent() []*refusal {
-	list := slices.SortedFunc(maps.Values(r.refusals), func(a, b *refusal) int { return b.count - a.count })
+// mostFrequent returns the five most frequent rejections.
+func (r *runner) mostFrequent() []*rejection {
+	list := slices.SortedFunc(maps.Values(r.rejections), func(a, b *rejection) int { return b.count - a.count })
 	return list[:min(5, len(list))]
 }

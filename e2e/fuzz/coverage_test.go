@@ -9,22 +9,22 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// notSettable are the fields that a user cannot set when a pod is created, with the reason. What is inside them is not
-// looked for.
+// notSettable returns the fields that a user cannot set when creating a pod, each with the reason. TestCoverage does
+// not descend into them.
 func notSettable() map[string]string {
 	const byServer = "the API server writes it"
-	const alpha = "an API server drops it unless it is told to try what is not ready yet (1.37)"
+	const alpha = "an API server drops it unless an alpha feature gate is enabled (1.37)"
 	return map[string]string{
-		"ObjectMeta.selfLink":                   "nobody writes it any more",
+		"ObjectMeta.selfLink":                   "it is deprecated and never populated",
 		"ObjectMeta.uid":                        byServer,
-		"ObjectMeta.resourceVersion":            "the API server refuses it",
+		"ObjectMeta.resourceVersion":            "the API server rejects it",
 		"ObjectMeta.generation":                 byServer,
 		"ObjectMeta.creationTimestamp":          byServer,
 		"ObjectMeta.deletionTimestamp":          byServer,
 		"ObjectMeta.deletionGracePeriodSeconds": byServer,
 		"ObjectMeta.managedFields":              byServer,
-		"OwnerReference.controller":             "a controller of that kind would have to be there",
-		"PodSpec.ephemeralContainers":           "the API server takes them by subresource only",
+		"OwnerReference.controller":             "it requires a controller of that kind",
+		"PodSpec.ephemeralContainers":           "the API server accepts them only through the subresource",
 
 		"EmptyDirVolumeSource.mode":           alpha,
 		"KeyToPath.user":                      alpha,
@@ -43,7 +43,7 @@ func notSettable() map[string]string {
 	}
 }
 
-// TestCoverage fails when the API has a field that a user can set and no pod of ours has.
+// TestCoverage fails if the API has a user-settable field that no generated pod sets.
 func TestCoverage(t *testing.T) {
 	const pods = 4000
 	except := notSettable()
@@ -59,14 +59,14 @@ func TestCoverage(t *testing.T) {
 	}
 	seen := map[reflect.Type]bool{}
 	missing := func(key string, _ reflect.Value) bool {
-		_, excused := except[key]
+		_, exempt := except[key]
 		switch {
-		case excused && set[key]:
+		case exempt && set[key]:
 			t.Errorf("%s is set, although %s", key, except[key])
-		case !excused && !set[key]:
-			t.Errorf("none of %d pods sets %s: let newPod set it, or say in notSettable why not", pods, key)
+		case !exempt && !set[key]:
+			t.Errorf("none of %d pods sets %s: set it in newPod, or add it to notSettable with a reason", pods, key)
 		}
-		return !excused
+		return !exempt
 	}
 	walkType(reflect.TypeFor[corev1.Pod]().Field(1).Type, seen, missing) // metadata
 	walkType(reflect.TypeFor[corev1.PodSpec](), seen, missing)
@@ -75,7 +75,7 @@ func TestCoverage(t *testing.T) {
 func TestNewPod_SameSeedSamePod(t *testing.T) {
 	for i := range uint64(200) {
 		if a, b := newPod(7, i), newPod(7, i); !reflect.DeepEqual(a, b) {
-			t.Fatalf("pod %d is another one the second time", i)
+			t.Fatalf("pod %d differs between two calls with the same seed", i)
 		}
 	}
 }

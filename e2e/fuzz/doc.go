@@ -1,9 +1,9 @@
-// Package fuzz makes ten thousand random pods and holds what package translate makes of them against a real API server.
+// Package fuzz generates up to ten thousand random pods and validates their translated twins against a real API server.
 //
-// It is tests only. A pod is made from a seed and its number, alone and always the same; the seed is new for each run and
-// printed. Every field of the pod type that a user can set is set by some of them, which a test proves. The pods are made
-// to be valid, so that their twins must be: the API server of the lab takes each pod at home, and then its twin in the
-// namespace of a tenant, both as dry runs. The cluster has no nodes.
+// The package contains only tests. Each pod is determined by a seed and its index; every run picks a new seed and
+// prints it. TestCoverage checks that every user-settable pod field is set in some pod. The pods are valid, so their
+// twins must be too: a lab cluster without nodes receives each pod in home's namespace and its twin in a tenant
+// namespace, both as dry runs.
 //
 //	go test -v ./e2e/fuzz -args -seed 7 -pods 100000
 //	go test -v ./e2e/fuzz -args -seed 7 -pod 4711   # prints that pod and its twin

@@ -16,15 +16,15 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// options say which pods are made.
+// options select the pods to generate.
 type options struct {
 	seed uint64
 	pods uint64
 }
 
 func TestMain(m *testing.M) {
-	seed := flag.Uint64("seed", rand.Uint64N(1_000_000), "makes the pods; another one for each run if not given")
-	flag.Uint64("pods", framework.Times[uint64](1500, 10_000), "how many pods are made")
+	seed := flag.Uint64("seed", rand.Uint64N(1_000_000), "seed of the pod generator; random by default")
+	flag.Uint64("pods", framework.Times[uint64](1500, 10_000), "number of pods to generate")
 	pod := flag.Int64("pod", -1, "print the pod with this number and its twin, and run no tests")
 	flag.Parse()
 	if *pod < 0 {
@@ -36,15 +36,15 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// theOptions returns what the flags say, and tells how to get the same pods again.
-func theOptions(t *testing.T) options {
+// optionsFromFlags returns the options, and logs the command that reproduces the run.
+func optionsFromFlags(t *testing.T) options {
 	t.Helper()
-	o := options{seed: number(t, "seed"), pods: number(t, "pods")}
-	t.Logf("the same again: go test -v -run '^%s$' ./e2e/fuzz -args -seed %d -pods %d", t.Name(), o.seed, o.pods)
+	o := options{seed: uintFlag(t, "seed"), pods: uintFlag(t, "pods")}
+	t.Logf("to reproduce: go test -v -run '^%s$' ./e2e/fuzz -args -seed %d -pods %d", t.Name(), o.seed, o.pods)
 	return o
 }
 
-func number(t *testing.T, name string) uint64 {
+func uintFlag(t *testing.T, name string) uint64 {
 	t.Helper()
 	n, err := strconv.ParseUint(flag.Lookup(name).Value.String(), 10, 64)
 	if err != nil {

@@ -21,24 +21,24 @@ const (
 	// nodeName is the virtual node of the twins' local pods.
 	nodeName = "spillway-west"
 
-	// tokenPath is where home's admission mounts the token of the pod's account.
+	// tokenPath is where home's admission mounts the ServiceAccount token.
 	tokenPath = "/var/run/secrets/kubernetes.io/serviceaccount"
 )
 
-// env returns what pod number i is translated with: every other twin reaches home's API server and gets its tokens, every third
-// is answered under the names of home.
+// env returns the translation environment for pod i. Every second twin has access to home's API server and its tokens,
+// and every third uses home's DNS names.
 func env(i uint64) translate.Env {
 	e := translate.Env{Origin: "0a1b2c3d-fuzz", NodeName: nodeName, RemoteNamespace: tenantNamespace}
 	if i%2 == 1 {
 		e.HomeAPI = netip.MustParseAddrPort("192.0.2.1:6443")
 	}
 	if i%3 == 1 {
-		e.DNS = translate.DNS{Nameservers: []netip.Addr{netip.MustParseAddr(homeNames)}, Domain: "cluster.local"}
+		e.DNS = translate.DNS{Nameservers: []netip.Addr{netip.MustParseAddr(homeNameserver)}, Domain: "cluster.local"}
 	}
 	return e
 }
 
-// deniedFields reads fields.md: the fields that no twin has.
+// deniedFields returns the fields that fields.md lists as dropped from twins.
 func deniedFields(t *testing.T) map[string]bool {
 	t.Helper()
 	text, err := os.ReadFile("../../reflector/translate/fields.md")
@@ -52,46 +52,46 @@ func deniedFields(t *testing.T) map[string]bool {
 		}
 	}
 	if len(denied) < 20 {
-		t.Fatalf("fields.md drops %d fields only: has its form changed?", len(denied))
+		t.Fatalf("fields.md lists only %d dropped fields: has its format changed?", len(denied))
 	}
 	return denied
 }
 
-// broken returns the rules that the twin of local breaks, in words; none is how it must be.
-func broken(local, twin *corev1.Pod, denied map[string]bool) []string {
-	var words []string
-	say := func(format string, args ...any) { words = append(words, fmt.Sprintf(format, args...)) }
+// violations returns a message for each rule that the twin of local violates.
+func violations(local, twin *corev1.Pod, denied map[string]bool) []string {
+	var messages []string
+	addf := func(format string, args ...any) { messages = append(messages, fmt.Sprintf(format, args...)) }
 
 	hasDenied := func(key string, value reflect.Value) bool {
 		if denied[key] {
-			say("%s is dropped, but the twin has %v", key, value)
+			addf("%s is dropped, but the twin has %v", key, value)
 		}
 		return true
 	}
 	walkValue(reflect.ValueOf(twin.ObjectMeta), hasDenied)
 	walkValue(reflect.ValueOf(twin.Spec), hasDenied)
 	if s := twin.Spec; s.ServiceAccountName != "" || s.AutomountServiceAccountToken == nil || *s.AutomountServiceAccountToken {
-		say("the twin has an account of the peer: %q", s.ServiceAccountName)
+		addf("the twin has a ServiceAccount of the peer: %q", s.ServiceAccountName)
 	}
 	if len(twin.Spec.EphemeralContainers) > 0 || !reflect.DeepEqual(twin.Status, corev1.PodStatus{}) {
-		say("the twin has what cannot be created")
+		addf("the twin has fields that cannot be set on creation")
 	}
 	if twin.Namespace != tenantNamespace {
-		say("the twin is in namespace %q", twin.Namespace)
+		addf("the twin is in namespace %q", twin.Namespace)
 	}
 	_, twinSecrets := translate.References(&twin.Spec)
 	for _, c := range slices.Concat(twin.Spec.InitContainers, twin.Spec.Containers) {
 		for _, m := range c.VolumeMounts {
 			if m.MountPath == tokenPath && hasToken(local, m.Name) && !slices.Contains(twinSecrets, translate.TokenSecretName(local.UID)) {
-				say("container %s still mounts what was home's token", c.Name)
+				addf("container %s still mounts home's token volume", c.Name)
 			}
 		}
 	}
-	return append(words, brokenNames(local, twin)...)
+	return append(messages, referenceViolations(local, twin)...)
 }
 
-// hasToken says whether a volume of the pod holds a token. One that only has the name of such a volume is mounted as if it
-// were, too.
+// hasToken reports whether the named volume projects a ServiceAccount token. The name is not enough: the generator also
+// gives such names to other volumes.
 func hasToken(pod *corev1.Pod, volume string) bool {
 	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
 		return v.Name == volume && v.Projected != nil && slices.ContainsFunc(v.Projected.Sources,
@@ -99,45 +99,45 @@ func hasToken(pod *corev1.Pod, volume string) bool {
 	})
 }
 
-// brokenNames returns the rules about ConfigMaps, Secrets and namespaces that the twin breaks. It finds their names by how
-// they begin, wherever they are: References cannot overlook one that this does not see.
-func brokenNames(local, twin *corev1.Pod) []string {
-	var words []string
+// referenceViolations checks the rules about ConfigMaps, Secrets and namespaces. It finds names by their prefix in any
+// string of the spec, so it catches references that translate.References overlooks.
+func referenceViolations(local, twin *corev1.Pod) []string {
+	var messages []string
 	localMaps, localSecrets := translate.References(&local.Spec)
 	twinMaps, twinSecrets := translate.References(&twin.Spec)
 	for _, pair := range [][2][]string{{twinMaps, localMaps}, {twinSecrets, localSecrets}} {
 		for _, name := range pair[0] {
 			if !slices.Contains(pair[1], name) && name != translate.TokenSecretName(local.UID) {
-				words = append(words, fmt.Sprintf("the twin needs %s, which the pod does not", name))
+				messages = append(messages, fmt.Sprintf("the twin needs %s, which the pod does not", name))
 			}
 		}
 	}
-	eachText(reflect.ValueOf(withoutHomeSearch(twin)), func(text string) {
+	walkStrings(reflect.ValueOf(withoutHomeSearch(twin)), func(text string) {
 		switch {
 		case strings.HasPrefix(text, configMapPrefix) && !slices.Contains(twinMaps, text),
 			strings.HasPrefix(text, secretPrefix) && !slices.Contains(twinSecrets, text):
-			words = append(words, fmt.Sprintf("the twin names %s, which References does not know", text))
+			messages = append(messages, fmt.Sprintf("the twin refers to %s, which References does not return", text))
 		case strings.Contains(text, homeNamespace):
-			words = append(words, fmt.Sprintf("the twin's spec names home's namespace: %q", text))
+			messages = append(messages, fmt.Sprintf("the twin's spec names home's namespace: %q", text))
 		}
 	})
 	for key, value := range twin.Annotations {
 		if key != v1alpha1.AnnotationOriginNamespace && strings.Contains(value, homeNamespace) {
-			words = append(words, fmt.Sprintf("annotation %s names home's namespace", key))
+			messages = append(messages, fmt.Sprintf("annotation %s names home's namespace", key))
 		}
 	}
-	return words
+	return messages
 }
 
-// withoutHomeSearch is the twin's spec without the places where home's namespace belongs: a twin that is answered under
-// the names of home searches its own namespace first, and a host name that would be too long in the peer is home's.
+// withoutHomeSearch returns the twin's spec without the legitimate uses of home's namespace: the first search domain of
+// a twin that uses home's DNS names, and the override of a host name that would be too long in the peer.
 func withoutHomeSearch(twin *corev1.Pod) corev1.PodSpec {
 	spec := twin.Spec
 	if name := spec.HostnameOverride; name != nil && strings.HasSuffix(*name, "."+homeNamespace+".svc.cluster.local") {
 		spec.HostnameOverride = nil
 	}
 	dns := spec.DNSConfig
-	if spec.DNSPolicy == corev1.DNSNone && dns != nil && len(dns.Searches) > 0 && dns.Nameservers[0] == homeNames &&
+	if spec.DNSPolicy == corev1.DNSNone && dns != nil && len(dns.Searches) > 0 && dns.Nameservers[0] == homeNameserver &&
 		dns.Searches[0] == homeNamespace+".svc.cluster.local" {
 		spec.DNSConfig = dns.DeepCopy()
 		spec.DNSConfig.Searches = spec.DNSConfig.Searches[1:]
@@ -145,39 +145,39 @@ func withoutHomeSearch(twin *corev1.Pod) corev1.PodSpec {
 	return spec
 }
 
-// homeNames is the nameserver that answers under the names of home.
-const homeNames = "169.254.83.53"
+// homeNameserver is the nameserver that resolves home's DNS names.
+const homeNameserver = "169.254.83.53"
 
-// eachText calls f for every string in v, keys of maps too.
-func eachText(v reflect.Value, f func(string)) {
+// walkStrings calls f for every string in v, including map keys.
+func walkStrings(v reflect.Value, f func(string)) {
 	switch v.Kind() {
 	case reflect.String:
 		f(v.String())
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
-			eachText(v.Elem(), f)
+			walkStrings(v.Elem(), f)
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			eachText(v.Index(i), f)
+			walkStrings(v.Index(i), f)
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
-			eachText(key, f)
-			eachText(v.MapIndex(key), f)
+			walkStrings(key, f)
+			walkStrings(v.MapIndex(key), f)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			eachText(v.Field(i), f)
+			walkStrings(v.Field(i), f)
 		}
 	}
 }
 
-// TestRules holds the rules against pods as users write them: with the fields too that this version of the API server
-// does not keep unless it is told to.
+// TestRules checks the rules on pods that have not passed through an API server, so it also covers fields that are
+// dropped unless a feature gate is enabled.
 func TestRules(t *testing.T) {
 	denied := deniedFields(t)
-	o := theOptions(t)
+	o := optionsFromFlags(t)
 	for i := range o.pods {
 		local := newPod(o.seed, i)
 		before := local.DeepCopy()
@@ -185,8 +185,8 @@ func TestRules(t *testing.T) {
 		if !reflect.DeepEqual(before, local) {
 			t.Fatalf("pod %d: Twin changed its input", i)
 		}
-		if words := broken(local, twin, denied); len(words) > 0 {
-			t.Fatalf("pod %d: %s", i, strings.Join(words, "\n"))
+		if messages := violations(local, twin, denied); len(messages) > 0 {
+			t.Fatalf("pod %d: %s", i, strings.Join(messages, "\n"))
 		}
 	}
 }

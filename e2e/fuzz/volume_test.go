@@ -7,183 +7,183 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Every name of a ConfigMap or Secret that a pod uses begins with one of these, and nothing else does.
+// The names of generated ConfigMaps and Secrets start with these prefixes, and no other string does.
 const (
 	configMapPrefix = "fuzzcm"
 	secretPrefix    = "fuzzsecret"
 )
 
-func (d *dice) configMap() corev1.LocalObjectReference {
-	if d.chance(3) {
+func (g *generator) configMap() corev1.LocalObjectReference {
+	if g.chance(3) {
 		return corev1.LocalObjectReference{Name: "kube-root-ca.crt"}
 	}
-	return corev1.LocalObjectReference{Name: d.known(configMapPrefix)}
+	return corev1.LocalObjectReference{Name: g.sharedName(configMapPrefix)}
 }
 
-func (d *dice) secret() corev1.LocalObjectReference {
-	return corev1.LocalObjectReference{Name: d.known(secretPrefix)}
+func (g *generator) secret() corev1.LocalObjectReference {
+	return corev1.LocalObjectReference{Name: g.sharedName(secretPrefix)}
 }
 
-func (d *dice) secretPointer() *corev1.LocalObjectReference { return maybe(d, 70, d.secret) }
+func (g *generator) secretPointer() *corev1.LocalObjectReference { return maybe(g, 70, g.secret) }
 
-// volume returns a volume of any kind. The names of a few are those that the ServiceAccount admission makes up.
-func (d *dice) volume() corev1.Volume {
-	v := corev1.Volume{Name: d.name("vol")}
-	switch n := d.IntN(10); {
+// volume returns a volume of any type. A few are named like those that ServiceAccount admission adds.
+func (g *generator) volume() corev1.Volume {
+	v := corev1.Volume{Name: g.name("vol")}
+	switch n := g.IntN(10); {
 	case n < 3:
-		v.VolumeSource = corev1.VolumeSource{Projected: d.projected()}
-		if d.chance(20) {
-			v.Name = d.name("kube-api-access")
+		v.VolumeSource = corev1.VolumeSource{Projected: g.projected()}
+		if g.chance(20) {
+			v.Name = g.name("kube-api-access")
 		}
 	case n < 8:
-		v.VolumeSource = d.ownVolume()
+		v.VolumeSource = g.builtinVolume()
 	default:
-		v.VolumeSource = d.foreignVolume()
+		v.VolumeSource = g.externalVolume()
 	}
 	return v
 }
 
-// ownVolume returns a source that Kubernetes itself serves.
-func (d *dice) ownVolume() corev1.VolumeSource {
-	return oneOf(d,
+// builtinVolume returns a volume source that is not tied to a storage vendor.
+func (g *generator) builtinVolume() corev1.VolumeSource {
+	return oneOf(g,
 		func(s *corev1.VolumeSource) {
-			s.EmptyDir = &corev1.EmptyDirVolumeSource{Medium: pick(d, corev1.StorageMediumDefault, corev1.StorageMediumMemory, "HugePages-2Mi")}
-			if d.bool() {
-				limit := d.quantity(1, 100, "Mi")
+			s.EmptyDir = &corev1.EmptyDirVolumeSource{Medium: pick(g, corev1.StorageMediumDefault, corev1.StorageMediumMemory, "HugePages-2Mi")}
+			if g.bool() {
+				limit := g.quantity(1, 100, "Mi")
 				s.EmptyDir.SizeLimit = &limit
 			}
 		},
 		func(s *corev1.VolumeSource) {
-			s.HostPath = &corev1.HostPathVolumeSource{Path: "/" + d.path(), Type: maybe(d, 50, func() corev1.HostPathType {
-				return pick(d, corev1.HostPathUnset, corev1.HostPathDirectory, corev1.HostPathSocket, corev1.HostPathFileOrCreate)
+			s.HostPath = &corev1.HostPathVolumeSource{Path: "/" + g.path(), Type: maybe(g, 50, func() corev1.HostPathType {
+				return pick(g, corev1.HostPathUnset, corev1.HostPathDirectory, corev1.HostPathSocket, corev1.HostPathFileOrCreate)
 			})}
 		},
 		func(s *corev1.VolumeSource) {
-			s.Secret = &corev1.SecretVolumeSource{SecretName: d.secret().Name, Items: d.items(), DefaultMode: maybe(d, 30, d.mode), Optional: maybe(d, 30, d.bool)}
+			s.Secret = &corev1.SecretVolumeSource{SecretName: g.secret().Name, Items: g.items(), DefaultMode: maybe(g, 30, g.mode), Optional: maybe(g, 30, g.bool)}
 		},
 		func(s *corev1.VolumeSource) {
-			s.ConfigMap = &corev1.ConfigMapVolumeSource{LocalObjectReference: d.configMap(), Items: d.items(), DefaultMode: maybe(d, 30, d.mode), Optional: maybe(d, 30, d.bool)}
+			s.ConfigMap = &corev1.ConfigMapVolumeSource{LocalObjectReference: g.configMap(), Items: g.items(), DefaultMode: maybe(g, 30, g.mode), Optional: maybe(g, 30, g.bool)}
 		},
 		func(s *corev1.VolumeSource) {
-			s.DownwardAPI = &corev1.DownwardAPIVolumeSource{Items: some(d, 5, d.downwardFile), DefaultMode: maybe(d, 30, d.mode)}
+			s.DownwardAPI = &corev1.DownwardAPIVolumeSource{Items: some(g, 5, g.downwardFile), DefaultMode: maybe(g, 30, g.mode)}
 		},
 		func(s *corev1.VolumeSource) {
-			s.PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{ClaimName: d.known("claim"), ReadOnly: d.bool()}
+			s.PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{ClaimName: g.sharedName("claim"), ReadOnly: g.bool()}
 		},
 		func(s *corev1.VolumeSource) {
-			s.Ephemeral = &corev1.EphemeralVolumeSource{VolumeClaimTemplate: d.claimTemplate()}
+			s.Ephemeral = &corev1.EphemeralVolumeSource{VolumeClaimTemplate: g.claimTemplate()}
 		},
 		func(s *corev1.VolumeSource) {
-			s.Image = &corev1.ImageVolumeSource{Reference: d.image(), PullPolicy: d.pullPolicy()}
+			s.Image = &corev1.ImageVolumeSource{Reference: g.image(), PullPolicy: g.pullPolicy()}
 		},
 		func(s *corev1.VolumeSource) {
-			s.CSI = &corev1.CSIVolumeSource{Driver: "csi.example.com", ReadOnly: maybe(d, 50, d.bool), FSType: maybe(d, 50, d.fsType),
-				VolumeAttributes: map[string]string{"size": d.text()}, NodePublishSecretRef: d.secretPointer()}
+			s.CSI = &corev1.CSIVolumeSource{Driver: "csi.example.com", ReadOnly: maybe(g, 50, g.bool), FSType: maybe(g, 50, g.fsType),
+				VolumeAttributes: map[string]string{"size": g.text()}, NodePublishSecretRef: g.secretPointer()}
 		},
 	)
 }
 
-// items returns the keys of a ConfigMap or Secret that become files.
-func (d *dice) items() []corev1.KeyToPath {
-	return some(d, 3, func() corev1.KeyToPath {
-		return corev1.KeyToPath{Key: d.known("key"), Path: d.path(), Mode: maybe(d, 30, d.mode)}
+// items returns the keys of a ConfigMap or Secret to mount as files.
+func (g *generator) items() []corev1.KeyToPath {
+	return some(g, 3, func() corev1.KeyToPath {
+		return corev1.KeyToPath{Key: g.sharedName("key"), Path: g.path(), Mode: maybe(g, 30, g.mode)}
 	})
 }
 
-// downwardFile returns a file about the pod itself, or about the resources of its container named main.
-func (d *dice) downwardFile() corev1.DownwardAPIVolumeFile {
-	file := corev1.DownwardAPIVolumeFile{Path: d.path(), Mode: maybe(d, 30, d.mode)}
-	if d.chance(30) {
-		file.ResourceFieldRef = d.resourceField()
+// downwardFile returns a downward API file with a field of the pod, or a resource of its container "main".
+func (g *generator) downwardFile() corev1.DownwardAPIVolumeFile {
+	file := corev1.DownwardAPIVolumeFile{Path: g.path(), Mode: maybe(g, 30, g.mode)}
+	if g.chance(30) {
+		file.ResourceFieldRef = g.resourceField()
 		file.ResourceFieldRef.ContainerName = "main"
 		return file
 	}
-	file.FieldRef = d.field("metadata.name", "metadata.namespace", "metadata.uid", "metadata.labels", "metadata.annotations",
+	file.FieldRef = g.field("metadata.name", "metadata.namespace", "metadata.uid", "metadata.labels", "metadata.annotations",
 		"metadata.labels['app']", "metadata.annotations['example.com/note']")
 	return file
 }
 
-func (d *dice) field(paths ...string) *corev1.ObjectFieldSelector {
-	return &corev1.ObjectFieldSelector{FieldPath: pick(d, paths...), APIVersion: pick(d, "", "v1")}
+func (g *generator) field(paths ...string) *corev1.ObjectFieldSelector {
+	return &corev1.ObjectFieldSelector{FieldPath: pick(g, paths...), APIVersion: pick(g, "", "v1")}
 }
 
-// projected returns a volume that is put together, often from what gives a pod its identity.
-func (d *dice) projected() *corev1.ProjectedVolumeSource {
-	return &corev1.ProjectedVolumeSource{Sources: some(d, 4, d.projection), DefaultMode: maybe(d, 30, d.mode)}
+// projected returns a projected volume, often with tokens or certificates.
+func (g *generator) projected() *corev1.ProjectedVolumeSource {
+	return &corev1.ProjectedVolumeSource{Sources: some(g, 4, g.projection), DefaultMode: maybe(g, 30, g.mode)}
 }
 
-func (d *dice) projection() corev1.VolumeProjection {
-	return oneOf(d,
+func (g *generator) projection() corev1.VolumeProjection {
+	return oneOf(g,
 		func(p *corev1.VolumeProjection) {
-			p.Secret = &corev1.SecretProjection{LocalObjectReference: d.secret(), Items: d.items(), Optional: maybe(d, 30, d.bool)}
+			p.Secret = &corev1.SecretProjection{LocalObjectReference: g.secret(), Items: g.items(), Optional: maybe(g, 30, g.bool)}
 		},
 		func(p *corev1.VolumeProjection) {
-			p.ConfigMap = &corev1.ConfigMapProjection{LocalObjectReference: d.configMap(), Items: d.items(), Optional: maybe(d, 30, d.bool)}
+			p.ConfigMap = &corev1.ConfigMapProjection{LocalObjectReference: g.configMap(), Items: g.items(), Optional: maybe(g, 30, g.bool)}
 		},
 		func(p *corev1.VolumeProjection) {
-			p.DownwardAPI = &corev1.DownwardAPIProjection{Items: some(d, 4, d.downwardFile)}
+			p.DownwardAPI = &corev1.DownwardAPIProjection{Items: some(g, 4, g.downwardFile)}
 		},
 		func(p *corev1.VolumeProjection) {
-			p.ServiceAccountToken = &corev1.ServiceAccountTokenProjection{Path: pick(d, d.path(), "token", "ca.crt"), Audience: pick(d, "", "vault", "https://example.com"),
-				ExpirationSeconds: maybe(d, 70, func() int64 { return int64(d.between(600, 86400)) })}
+			p.ServiceAccountToken = &corev1.ServiceAccountTokenProjection{Path: pick(g, g.path(), "token", "ca.crt"), Audience: pick(g, "", "vault", "https://example.com"),
+				ExpirationSeconds: maybe(g, 70, func() int64 { return int64(g.between(600, 86400)) })}
 		},
-		func(p *corev1.VolumeProjection) { p.ClusterTrustBundle = d.trustBundle() },
+		func(p *corev1.VolumeProjection) { p.ClusterTrustBundle = g.trustBundle() },
 		func(p *corev1.VolumeProjection) {
-			p.PodCertificate = &corev1.PodCertificateProjection{SignerName: "example.com/signer", KeyType: pick(d, "ED25519", "RSA3072", "ECDSAP256"),
-				MaxExpirationSeconds: maybe(d, 50, func() int32 { return int32(d.between(3600, 86400)) }), UserAnnotations: map[string]string{"example.com/purpose": "test"}}
-			p.PodCertificate.CredentialBundlePath = d.path()
-			if d.bool() {
-				p.PodCertificate.CredentialBundlePath, p.PodCertificate.KeyPath, p.PodCertificate.CertificateChainPath = "", d.path(), d.path()
+			p.PodCertificate = &corev1.PodCertificateProjection{SignerName: "example.com/signer", KeyType: pick(g, "ED25519", "RSA3072", "ECDSAP256"),
+				MaxExpirationSeconds: maybe(g, 50, func() int32 { return int32(g.between(3600, 86400)) }), UserAnnotations: map[string]string{"example.com/purpose": "test"}}
+			p.PodCertificate.CredentialBundlePath = g.path()
+			if g.bool() {
+				p.PodCertificate.CredentialBundlePath, p.PodCertificate.KeyPath, p.PodCertificate.CertificateChainPath = "", g.path(), g.path()
 			}
 		},
 	)
 }
 
-func (d *dice) trustBundle() *corev1.ClusterTrustBundleProjection {
-	b := &corev1.ClusterTrustBundleProjection{Path: d.path(), Optional: maybe(d, 50, d.bool)}
-	if name := "bundle"; d.bool() {
+func (g *generator) trustBundle() *corev1.ClusterTrustBundleProjection {
+	b := &corev1.ClusterTrustBundleProjection{Path: g.path(), Optional: maybe(g, 50, g.bool)}
+	if name := "bundle"; g.bool() {
 		b.Name = &name
 		return b
 	}
 	signer := "example.com/signer"
 	b.SignerName = &signer
-	if d.bool() {
-		b.LabelSelector = d.selector()
+	if g.bool() {
+		b.LabelSelector = g.selector()
 	}
 	return b
 }
 
-// claimTemplate returns the claim of a generic ephemeral volume.
-func (d *dice) claimTemplate() *corev1.PersistentVolumeClaimTemplate {
+// claimTemplate returns the PVC template of a generic ephemeral volume.
+func (g *generator) claimTemplate() *corev1.PersistentVolumeClaimTemplate {
 	t := &corev1.PersistentVolumeClaimTemplate{}
-	if d.bool() {
-		t.ObjectMeta = metav1.ObjectMeta{Labels: d.labels(), Annotations: map[string]string{"example.com/note": d.text()}}
+	if g.bool() {
+		t.ObjectMeta = metav1.ObjectMeta{Labels: g.labels(), Annotations: map[string]string{"example.com/note": g.text()}}
 	}
 	t.Spec = corev1.PersistentVolumeClaimSpec{
-		AccessModes:      []corev1.PersistentVolumeAccessMode{pick(d, corev1.ReadWriteOnce, corev1.ReadOnlyMany, corev1.ReadWriteMany, corev1.ReadWriteOncePod)},
-		Resources:        corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: d.quantity(1, 9, "Gi")}},
-		VolumeName:       pick(d, "", d.known("pv")),
-		StorageClassName: maybe(d, 50, func() string { return pick(d, "", "fast") }),
-		VolumeMode: maybe(d, 50, func() corev1.PersistentVolumeMode {
-			return pick(d, corev1.PersistentVolumeBlock, corev1.PersistentVolumeFilesystem)
+		AccessModes:      []corev1.PersistentVolumeAccessMode{pick(g, corev1.ReadWriteOnce, corev1.ReadOnlyMany, corev1.ReadWriteMany, corev1.ReadWriteOncePod)},
+		Resources:        corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: g.quantity(1, 9, "Gi")}},
+		VolumeName:       pick(g, "", g.sharedName("pv")),
+		StorageClassName: maybe(g, 50, func() string { return pick(g, "", "fast") }),
+		VolumeMode: maybe(g, 50, func() corev1.PersistentVolumeMode {
+			return pick(g, corev1.PersistentVolumeBlock, corev1.PersistentVolumeFilesystem)
 		}),
-		VolumeAttributesClassName: maybe(d, 30, func() string { return "gold" }),
+		VolumeAttributesClassName: maybe(g, 30, func() string { return "gold" }),
 	}
-	if d.chance(30) {
-		t.Spec.Selector = d.selector()
+	if g.chance(30) {
+		t.Spec.Selector = g.selector()
 	}
-	if d.chance(30) {
-		t.Spec.Resources.Limits = corev1.ResourceList{corev1.ResourceStorage: d.quantity(9, 20, "Gi")}
+	if g.chance(30) {
+		t.Spec.Resources.Limits = corev1.ResourceList{corev1.ResourceStorage: g.quantity(9, 20, "Gi")}
 	}
 	group := "snapshot.storage.k8s.io"
-	switch d.IntN(4) {
+	switch g.IntN(4) {
 	case 0:
-		t.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: &group, Kind: "VolumeSnapshot", Name: d.known("snap")}
+		t.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: &group, Kind: "VolumeSnapshot", Name: g.sharedName("snap")}
 	case 1:
-		t.Spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: &group, Kind: "VolumeSnapshot", Name: d.known("snap"),
-			Namespace: maybe(d, 50, func() string { return homeNamespace })}
+		t.Spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: &group, Kind: "VolumeSnapshot", Name: g.sharedName("snap"),
+			Namespace: maybe(g, 50, func() string { return homeNamespace })}
 	}
 	return t
 }
 
-func (d *dice) fsType() string { return pick(d, "ext4", "xfs") }
+func (g *generator) fsType() string { return pick(g, "ext4", "xfs") }

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// visit is called for a field of a struct, with the field's key as fields.md has it (Type.json-name) and its value. It
-// says whether to go inside.
-type visit func(key string, value reflect.Value) bool
+// visitFunc is called for a struct field with its key in the format of fields.md (Type.jsonName) and its value. It
+// returns whether to descend into the field.
+type visitFunc func(key string, value reflect.Value) bool
 
-// walkValue visits every field of every struct in v, of each element of lists and maps, that is not zero.
-func walkValue(v reflect.Value, f visit) {
+// walkValue visits every non-zero struct field in v, including those of slice and map elements.
+func walkValue(v reflect.Value, f visitFunc) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if !v.IsNil() {
@@ -37,8 +37,8 @@ func walkValue(v reflect.Value, f visit) {
 	}
 }
 
-// walkType visits every field of every struct that t is made of, with zero values, each type once.
-func walkType(t reflect.Type, seen map[reflect.Type]bool, f visit) {
+// walkType visits the fields of every struct type reachable from t, once per type and with zero values.
+func walkType(t reflect.Type, seen map[reflect.Type]bool, f visitFunc) {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
 		walkType(t.Elem(), seen, f)
@@ -57,7 +57,7 @@ func walkType(t reflect.Type, seen map[reflect.Type]bool, f visit) {
 	}
 }
 
-// fieldKey returns the name under which fields.md lists a field; not ok for what JSON does not show as a field.
+// fieldKey returns the name under which fields.md lists a field. ok is false for inlined and ignored fields.
 func fieldKey(t reflect.Type, field reflect.StructField) (key string, ok bool) {
 	name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 	return t.Name() + "." + name, name != "" && name != "-"
