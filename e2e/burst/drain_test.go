@@ -14,53 +14,55 @@ import (
 
 const drainPods = 4
 
-// TestDrain: `spillway drain` and `kubectl drain` of the virtual node send its pods home, one by one as their budget allows. Alone: it
-// closes both clusters for others.
+// TestDrain checks that `spillway drain` and `kubectl drain` of the virtual node move its pods home, one at a time as
+// their PodDisruptionBudget allows. It cannot run in parallel, because it cordons the nodes of both clusters.
 func TestDrain(t *testing.T) {
-	s := begin(t)
+	s := newScenario(t)
 	spec := server(time.Second)
 	spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
-	s.open()
-	s.deployment("web", 0, spec)
-	s.budget("web", drainPods-1)
+	s.enableOffloading()
+	s.createDeployment("web", 0, spec)
+	s.createPDB("web", drainPods-1)
 
 	for i, drain := range []struct {
-		name     string
-		out, off func()
+		name        string
+		start, undo func()
 	}{
 		{"spillway", func() { s.spillway("drain", framework.West) }, func() { s.spillway("uncordon", framework.West) }},
-		{"kubectl", func() { s.kubectl("drain", framework.VirtualNode, "--ignore-daemonsets", "--timeout", slow.String()) },
+		{"kubectl", func() {
+			s.kubectl("drain", framework.VirtualNode, "--ignore-daemonsets", "--timeout", longTimeout.String())
+		},
 			func() { s.kubectl("uncordon", framework.VirtualNode) }},
 	} {
-		s.away("web", drainPods)
-		s.trail.Mark("web")
-		drain.out()
-		s.are(slow, "web", drainPods, 0)
-		s.ever("web", (i+1)*drainPods, (i+1)*drainPods)
-		if least := s.trail.Least("web"); least < drainPods-1 {
-			s.Errorf("%s drain: at one moment %d pods were Ready, want %d at least", drain.name, least, drainPods-1)
+		s.scaleInPeer("web", drainPods)
+		s.history.Mark("web")
+		drain.start()
+		s.waitForPods(longTimeout, "web", drainPods, 0)
+		s.expectCreated("web", (i+1)*drainPods, (i+1)*drainPods)
+		if minReady := s.history.Least("web"); minReady < drainPods-1 {
+			s.Errorf("%s drain: Ready pods dropped to %d, want at least %d", drain.name, minReady, drainPods-1)
 		}
-		drain.off()
+		drain.undo()
 		s.scale("web", 0)
-		s.are(soon, "web", 0, 0)
+		s.waitForPods(shortTimeout, "web", 0, 0)
 	}
 }
 
-// away starts so many pods of a Deployment in the peer: home takes none meanwhile.
-func (s *scenario) away(name string, replicas int) {
+// scaleInPeer scales a Deployment while home's node is cordoned, so that its pods start in the peer.
+func (s *scenario) scaleInPeer(name string, replicas int) {
 	s.Helper()
 	s.cordon(s.Node, true)
 	defer s.cordon(s.Node, false)
 	s.scale(name, replicas)
-	s.are(slow, name, 0, replicas)
+	s.waitForPods(longTimeout, name, 0, replicas)
 }
 
-// home scales a Deployment with pods in the peer up to so many, of which the new ones start at home.
-func (s *scenario) home(name string, replicas int) {
+// scaleAtHome scales up a Deployment while the virtual node is cordoned, so that its new pods start at home.
+func (s *scenario) scaleAtHome(name string, replicas int) {
 	s.Helper()
-	_, away, _ := s.trail.Now(name)
+	_, offloaded, _ := s.history.Now(name)
 	s.cordon(framework.VirtualNode, true)
 	defer s.cordon(framework.VirtualNode, false)
 	s.scale(name, replicas)
-	s.are(slow, name, replicas-away, away)
+	s.waitForPods(longTimeout, name, replicas-offloaded, offloaded)
 }

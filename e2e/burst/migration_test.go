@@ -28,90 +28,93 @@ import (
 
 const (
 	webPods = 10
-	// oneMigration is the timeout of a whole Migration. It is below the default timeout of a step, so a rollback is the gate's doing.
-	oneMigration = 8 * time.Minute
+	// migrationTimeout bounds a whole Migration. It is below the default step timeout, so only the gate can cause a
+	// rollback.
+	migrationTimeout = 8 * time.Minute
 	// requestTimeout is how long a request may take before it counts as failed.
 	requestTimeout = 30 * time.Second
 )
 
-// TestStagedMigration: a Deployment of 10 moves to the peer in three steps and comes home in one, while 200 requests per second (120 in the short form) go
-// through its Service from a pod at home; then a gate that fails in the second step takes back what has moved. No request fails.
+// TestStagedMigration moves a Deployment of 10 to the peer in three steps and back in one, while a pod at home sends
+// 200 requests per second (120 in the short form) through its Service. Then a gate that fails in the second step rolls
+// a Migration back. No request may fail.
 func TestStagedMigration(t *testing.T) {
-	s := begin(t)
-	address := s.service("web")
-	s.deployment("web", webPods, server(draining()))
-	s.are(slow, "web", webPods, 0)
-	asked, stop := s.ask("http://" + address + "/")
+	s := newScenario(t)
+	address := s.createService("web")
+	s.createDeployment("web", webPods, server(drainPeriod()))
+	s.waitForPods(longTimeout, "web", webPods, 0)
+	requests, stop := s.startLoad("http://" + address + "/")
 	defer stop(time.Now())
 
-	began := time.Now()
-	s.migrate("forward", v1alpha1.MigrationSpec{To: west(), Steps: []int32{10, 50, 100}, Gate: soaking(framework.Times(time.Second, 3*time.Second)),
+	start := time.Now()
+	s.migrate("forward", v1alpha1.MigrationSpec{To: toWest(), Steps: []int32{10, 50, 100}, Gate: soakGate(framework.Times(time.Second, 3*time.Second)),
 		MaxConcurrent: framework.Times(ptr.To[int32](webPods/2), nil)})
-	s.phase("forward", oneMigration, v1alpha1.MigrationCompleted)
-	s.are(soon, "web", 0, webPods)
-	s.ever("web", webPods, webPods)
-	s.noneFailed("forward", asked, began)
-	s.allAnswered(asked, true)
+	s.waitForPhase("forward", migrationTimeout, v1alpha1.MigrationCompleted)
+	s.waitForPods(shortTimeout, "web", 0, webPods)
+	s.expectCreated("web", webPods, webPods)
+	s.expectNoFailures("forward", requests, start)
+	s.expectAllRespond(requests, true)
 
-	began = time.Now()
-	s.migrate("home", v1alpha1.MigrationSpec{To: atHome(), Gate: soaking(time.Second), MaxConcurrent: ptr.To[int32](webPods / 2)})
-	s.phase("home", oneMigration, v1alpha1.MigrationCompleted)
-	s.are(soon, "web", webPods, 0)
-	s.ever("web", 2*webPods, webPods)
-	s.noneFailed("home", asked, began)
-	s.allAnswered(asked, false)
+	start = time.Now()
+	s.migrate("home", v1alpha1.MigrationSpec{To: toHome(), Gate: soakGate(time.Second), MaxConcurrent: ptr.To[int32](webPods / 2)})
+	s.waitForPhase("home", migrationTimeout, v1alpha1.MigrationCompleted)
+	s.waitForPods(shortTimeout, "web", webPods, 0)
+	s.expectCreated("web", 2*webPods, webPods)
+	s.expectNoFailures("home", requests, start)
+	s.expectAllRespond(requests, false)
 
-	began = time.Now()
-	s.failingGate()
-	s.are(soon, "web", webPods, 0)
-	// One pod went with the first step, four with the second, and all five came back.
-	s.ever("web", 2*webPods+webPods/2, webPods+webPods/2)
-	s.noneFailed("with a gate that fails", asked, began)
-	s.allAnswered(asked, false)
+	start = time.Now()
+	s.migrateWithFailingGate()
+	s.waitForPods(shortTimeout, "web", webPods, 0)
+	// One pod moved in the first step and four in the second, and all five returned.
+	s.expectCreated("web", 2*webPods+webPods/2, webPods+webPods/2)
+	s.expectNoFailures("with a gate that fails", requests, start)
+	s.expectAllRespond(requests, false)
 }
 
-// failingGate migrates with a gate that holds in the first step and fails from the second on, and waits until all is taken back.
-func (s *scenario) failingGate() {
+// migrateWithFailingGate runs a Migration whose gate passes in the first step and fails from the second on, and waits
+// for the rollback.
+func (s *scenario) migrateWithFailingGate() {
 	s.Helper()
-	var broken atomic.Bool
+	var failing atomic.Bool
 	var once sync.Once
 	failed := make(chan struct{})
 	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if broken.Load() {
+		if failing.Load() {
 			once.Do(func() { close(failed) })
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 	}))
 	s.Cleanup(gate.Close)
-	holds := soaking(3 * time.Second)
-	holds.HTTP = &v1alpha1.HTTPGate{URL: gate.URL + "/"}
-	s.migrate("gated", v1alpha1.MigrationSpec{To: west(), Steps: []int32{10, 50, 100}, Gate: holds,
+	gateSpec := soakGate(3 * time.Second)
+	gateSpec.HTTP = &v1alpha1.HTTPGate{URL: gate.URL + "/"}
+	s.migrate("gated", v1alpha1.MigrationSpec{To: toWest(), Steps: []int32{10, 50, 100}, Gate: gateSpec,
 		MaxConcurrent: framework.Times(ptr.To[int32](webPods/2), nil)})
-	s.eventually(oneMigration, "the second step begins", func(ctx context.Context) error {
+	s.eventually(migrationTimeout, "the second step begins", func(ctx context.Context) error {
 		m, err := s.migrations.Get(ctx, "gated", metav1.GetOptions{})
 		if err == nil && m.Status.Step < 2 {
 			err = fmt.Errorf("its status is %+v", m.Status)
 		}
 		return err
 	})
-	broken.Store(true)
+	failing.Store(true)
 	select {
 	case <-failed:
-	case <-time.After(oneMigration):
-		s.Fatal("nobody asks the gate in the second step")
+	case <-time.After(migrationTimeout):
+		s.Fatal("the gate was not queried in the second step")
 	}
-	m := s.phase("gated", slow, v1alpha1.MigrationRolledBack)
-	s.are(slow, "web", webPods, 0)
+	m := s.waitForPhase("gated", longTimeout, v1alpha1.MigrationRolledBack)
+	s.waitForPods(longTimeout, "web", webPods, 0)
 	if c := conditionOf(m, v1alpha1.ConditionGateHolds); c == nil || c.Status != metav1.ConditionFalse {
 		s.Errorf("the condition of the gate is %+v, want False", c)
 	}
 }
 
-func soaking(d time.Duration) v1alpha1.MigrationGate {
+func soakGate(d time.Duration) v1alpha1.MigrationGate {
 	return v1alpha1.MigrationGate{Soak: &metav1.Duration{Duration: d}}
 }
 
-// migrate makes a Migration; what it moves is Deployment web unless it says so.
+// migrate creates a Migration. Its workload defaults to the Deployment "web".
 func (s *scenario) migrate(name string, spec v1alpha1.MigrationSpec) {
 	s.Helper()
 	if spec.Workloads.Names == nil {
@@ -121,12 +124,12 @@ func (s *scenario) migrate(name string, spec v1alpha1.MigrationSpec) {
 	s.check(err)
 }
 
-// phase waits until a Migration has ended in this phase.
-func (s *scenario) phase(name string, within time.Duration, want v1alpha1.MigrationPhase) *v1alpha1.Migration {
+// waitForPhase waits until a Migration has finished or paused, and fails the test unless its phase is want.
+func (s *scenario) waitForPhase(name string, timeout time.Duration, want v1alpha1.MigrationPhase) *v1alpha1.Migration {
 	s.Helper()
 	var m *v1alpha1.Migration
 	final := []v1alpha1.MigrationPhase{v1alpha1.MigrationRefused, v1alpha1.MigrationRolledBack, v1alpha1.MigrationCompleted, v1alpha1.MigrationPaused}
-	s.eventually(within, fmt.Sprintf("Migration %s is %s", name, want), func(ctx context.Context) (err error) {
+	s.eventually(timeout, fmt.Sprintf("Migration %s is %s", name, want), func(ctx context.Context) (err error) {
 		if m, err = s.migrations.Get(ctx, name, metav1.GetOptions{}); err != nil || slices.Contains(final, m.Status.Phase) {
 			return err
 		}
@@ -147,90 +150,92 @@ func conditionOf(m *v1alpha1.Migration, kind string) *metav1.Condition {
 	return nil
 }
 
-// ask starts a pod at home that requests a URL at a steady rate. stop ends the pod, waits for the requests in flight, which may yet time out,
-// and fails the test if a request has failed since began.
-func (s *scenario) ask(url string) (tally *load.Tally, stop func(began time.Time)) {
+// startLoad starts a pod at home that requests a URL at a steady rate. stop deletes the pod, waits for the requests in
+// flight, which may still time out, and fails the test if any request has failed since start.
+func (s *scenario) startLoad(url string) (tally *load.Tally, stop func(start time.Time)) {
 	s.Helper()
 	tally = &load.Tally{}
 	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * requestTimeout.Seconds())), Containers: []corev1.Container{{
 		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), requestTimeout.String()},
 	}}}
 	pods := s.Home.CoreV1().Pods(s.ns)
-	_, err := pods.Create(s.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client", Labels: labelled("client")}, Spec: spec}, metav1.CreateOptions{})
+	_, err := pods.Create(s.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client", Labels: appLabels("client")}, Spec: spec}, metav1.CreateOptions{})
 	s.check(err)
-	s.are(soon, "client", 1, 0)
+	s.waitForPods(shortTimeout, "client", 1, 0)
 	lines, err := pods.GetLogs("client", &corev1.PodLogOptions{Follow: true}).Stream(context.Background())
 	s.check(err)
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		_, _ = io.Copy(tally, lines) // noneFailed notices a log that ends early
+		defer close(done)
+		_, _ = io.Copy(tally, lines) // expectNoFailures detects a log that ends early
 	}()
-	s.Cleanup(func() { _ = lines.Close(); <-ended })
-	s.eventually(soon, "the requests begin", func(context.Context) error {
+	s.Cleanup(func() { _ = lines.Close(); <-done })
+	s.eventually(shortTimeout, "the requests begin", func(context.Context) error {
 		if sum := tally.Since(time.Time{}); sum.Seconds < 3 {
 			return fmt.Errorf("after %s", sum)
 		}
 		return nil
 	})
-	return tally, func(began time.Time) {
+	return tally, func(start time.Time) {
 		s.Helper()
 		s.check(pods.Delete(s.Context(), "client", metav1.DeleteOptions{}))
 		select {
-		case <-ended:
-		case <-time.After(soon):
+		case <-done:
+		case <-time.After(shortTimeout):
 			s.Fatal("the client's log does not end")
 		}
-		if sum := tally.Since(began); sum.Failed > 0 {
+		if sum := tally.Since(start); sum.Failed > 0 {
 			s.Errorf("over the whole test: %s", sum)
 		}
 	}
 }
 
-// noneFailed fails the test if a request has failed since began, or if the client did not make requests from then until now.
-func (s *scenario) noneFailed(what string, asked *load.Tally, began time.Time) {
+// expectNoFailures fails the test if a request has failed since start, or if the client has not been sending requests
+// from then until now.
+func (s *scenario) expectNoFailures(stage string, requests *load.Tally, start time.Time) {
 	s.Helper()
 	now := time.Now()
-	during := asked.Since(began)
-	s.eventually(soon, "the client still makes requests", func(context.Context) error {
-		if sum := asked.Since(now.Add(2 * time.Second)); sum.OK+sum.Failed == 0 {
-			return fmt.Errorf("its last report is from %s", asked.Last())
+	during := requests.Since(start)
+	s.eventually(shortTimeout, "the client still makes requests", func(context.Context) error {
+		if sum := requests.Since(now.Add(2 * time.Second)); sum.OK+sum.Failed == 0 {
+			return fmt.Errorf("its last report is from %s", requests.Last())
 		}
 		return nil
 	})
-	sum := asked.Since(began)
-	s.Logf("%s: %s", what, sum)
+	sum := requests.Since(start)
+	s.Logf("%s: %s", stage, sum)
 	if sum.Failed > 0 {
-		s.Errorf("%s: %d requests failed", what, sum.Failed)
+		s.Errorf("%s: %d requests failed", stage, sum.Failed)
 	}
 	if during.OK == 0 {
-		s.Errorf("%s: no request was answered meanwhile", what)
+		s.Errorf("%s: no request was answered meanwhile", stage)
 	}
 }
 
-// allAnswered fails the test unless every pod of web, and no other, answers from now on, from the cluster it is in.
-func (s *scenario) allAnswered(asked *load.Tally, away bool) {
+// expectAllRespond fails the test unless all pods of "web", and no others, respond from now on. offloaded is whether
+// they must be in the peer.
+func (s *scenario) expectAllRespond(requests *load.Tally, offloaded bool) {
 	s.Helper()
-	since := asked.Last()
+	since := requests.Last()
 	var sum load.Sum
-	s.eventually(soon, "all pods answer", func(context.Context) error {
-		if sum = asked.Since(since); len(sum.Pods) < webPods {
+	s.eventually(shortTimeout, "all pods answer", func(context.Context) error {
+		if sum = requests.Since(since); len(sum.Pods) < webPods {
 			return fmt.Errorf("%d of %d have answered: %v", len(sum.Pods), webPods, sum)
 		}
 		return nil
 	})
 	want := map[string]bool{}
-	for _, l := range s.trail.Of("web") {
+	for _, l := range s.history.Of("web") {
 		if l.Gone.IsZero() {
 			want[l.Name] = true
 		}
-		if l.Gone.IsZero() && l.Away() != away {
+		if l.Gone.IsZero() && l.Away() != offloaded {
 			s.Errorf("pod %s is on node %s", l.Name, l.Node)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(sum.Pods)) {
 		if !want[name] {
-			s.Errorf("%q, which is no pod of web any more, has answered %d requests", name, sum.Pods[name])
+			s.Errorf("%q, which is no longer a pod of web, has answered %d requests", name, sum.Pods[name])
 		}
 		delete(want, name)
 	}
@@ -238,7 +243,7 @@ func (s *scenario) allAnswered(asked *load.Tally, away bool) {
 		s.Errorf("%s have not answered: %v", strings.Join(slices.Sorted(maps.Keys(want)), ", "), sum)
 	}
 	for node := range sum.Nodes {
-		if strings.Contains(node, framework.West) != away {
+		if strings.Contains(node, framework.West) != offloaded {
 			s.Errorf("answers came from node %s: %v", node, sum)
 		}
 	}

@@ -17,86 +17,87 @@ import (
 )
 
 const (
-	ordinals  = 3
-	lookEvery = 50 * time.Millisecond
-	// youngFor is how long a process may become another program.
-	youngFor = 30 * time.Second
+	ordinals     = 3
+	scanInterval = 50 * time.Millisecond
+	// execWindow is how long a new process is rechecked, because it may still exec the app.
+	execWindow = 30 * time.Second
 )
 
-// TestStatefulSetMoves: a StatefulSet of 3 moves ordinal by ordinal, the highest first, each when the last is Ready in its new place;
-// no two processes ever have one identity. Then it comes home in the same way.
+// TestStatefulSetMoves moves a StatefulSet of 3 to the peer and back. It must move one ordinal at a time, the highest
+// first, each after the previous one is Ready. No two processes may ever have the same identity.
 func TestStatefulSetMoves(t *testing.T) {
 	t.Parallel()
-	s := begin(t)
-	s.service("ordinal")
-	s.statefulSet("ordinal", ordinals, server(time.Second))
-	s.are(slow, "ordinal", ordinals, 0)
-	ever := s.watchProcesses("ordinal-")
+	s := newScenario(t)
+	s.createService("ordinal")
+	s.createStatefulSet("ordinal", ordinals, server(time.Second))
+	s.waitForPods(longTimeout, "ordinal", ordinals, 0)
+	stopWatching := s.watchProcesses("ordinal-")
 
 	set := v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadStatefulSet, Name: "ordinal"}}}
 	for i, leg := range []struct {
-		name       string
-		to         v1alpha1.Destination
-		home, away int
-	}{{"forward", west(), 0, ordinals}, {"home", atHome(), ordinals, 0}} {
-		s.migrate(leg.name, v1alpha1.MigrationSpec{Workloads: set, To: leg.to, Gate: soaking(time.Second)})
-		s.phase(leg.name, oneMigration, v1alpha1.MigrationCompleted)
-		s.are(soon, "ordinal", leg.home, leg.away)
-		s.inOrder(leg.name, (i+1)*ordinals)
+		name            string
+		to              v1alpha1.Destination
+		home, offloaded int
+	}{{"forward", toWest(), 0, ordinals}, {"home", toHome(), ordinals, 0}} {
+		s.migrate(leg.name, v1alpha1.MigrationSpec{Workloads: set, To: leg.to, Gate: soakGate(time.Second)})
+		s.waitForPhase(leg.name, migrationTimeout, v1alpha1.MigrationCompleted)
+		s.waitForPods(shortTimeout, "ordinal", leg.home, leg.offloaded)
+		s.expectOrder(leg.name, (i+1)*ordinals)
 	}
-	s.ever("ordinal", 2*ordinals, ordinals)
+	s.expectCreated("ordinal", 2*ordinals, ordinals)
 
-	seen, twice := ever()
-	for _, words := range twice {
-		s.Error(words)
+	started, duplicates := stopWatching()
+	for _, message := range duplicates {
+		s.Error(message)
 	}
 	for i := range ordinals {
-		if name := fmt.Sprintf("ordinal-%d", i); seen[name] != 3 {
-			s.Errorf("%d processes were %s over all the time, want 3: at home, in the peer, at home again", seen[name], name)
+		if name := fmt.Sprintf("ordinal-%d", i); started[name] != 3 {
+			s.Errorf("%d processes ran as %s in total, want 3: at home, in the peer, at home again", started[name], name)
 		}
 	}
 }
 
-// inOrder looks at the last move: the pods from number first on. Each of them must have been made after the one before was Ready.
-func (s *scenario) inOrder(what string, first int) {
+// expectOrder checks the pods of the last Migration, which start at index first of the history. Each must have been
+// created after the previous one was Ready.
+func (s *scenario) expectOrder(stage string, first int) {
 	s.Helper()
-	lives := s.trail.Of("ordinal")
-	if len(lives) != first+ordinals {
-		s.Errorf("%s: there were %d pods over all the time, want %d", what, len(lives), first+ordinals)
+	history := s.history.Of("ordinal")
+	if len(history) != first+ordinals {
+		s.Errorf("%s: there were %d pods in total, want %d", stage, len(history), first+ordinals)
 		return
 	}
-	for i, l := range lives[first:] {
+	for i, l := range history[first:] {
 		if want := fmt.Sprintf("ordinal-%d", ordinals-1-i); l.Name != want {
-			s.Errorf("%s: number %d to move is %s, want %s", what, i+1, l.Name, want)
+			s.Errorf("%s: number %d to move is %s, want %s", stage, i+1, l.Name, want)
 		}
-		if before := lives[first+i-1]; i > 0 && (before.Ready.IsZero() || l.Seen.Before(before.Ready)) {
-			s.Errorf("%s: %s was made before %s was Ready", what, l.Name, before.Name)
+		if before := history[first+i-1]; i > 0 && (before.Ready.IsZero() || l.Seen.Before(before.Ready)) {
+			s.Errorf("%s: %s was created before %s was Ready", stage, l.Name, before.Name)
 		}
 	}
 }
 
-// processes knows those of this machine that are an app's in a pod: all of the real nodes' containers are processes here.
-type processes struct {
-	prefix string               // of the pods' names
-	none   map[int]time.Time    // since when a process is known that is none of them
-	pods   map[int]string       // pod by process
-	ever   map[string]int       // how many processes a pod of that name ever had
-	twice  []string             // in words
-	told   map[string]time.Time // of twice
+// processTracker tracks the test app's processes on this machine, where all containers of the real nodes run.
+type processTracker struct {
+	prefix     string               // of the pods' names
+	firstSeen  map[int]time.Time    // by PID
+	pods       map[int]string       // pod name by PID
+	started    map[string]int       // number of processes by pod name
+	duplicates []string             // one message for each pod name that had two processes at once
+	reported   map[string]time.Time // when each duplicate was reported, by pod name
 }
 
-// watchProcesses looks, every 50 ms, which processes there are of pods whose names begin with prefix. The function it returns ends
-// that, and says how many each name ever had and when there were two of one name.
-func (s *scenario) watchProcesses(prefix string) func() (ever map[string]int, twice []string) {
-	p := &processes{prefix: prefix, none: map[int]time.Time{}, pods: map[int]string{}, ever: map[string]int{}, told: map[string]time.Time{}}
+// watchProcesses scans every scanInterval for the processes of pods whose names start with prefix. The returned
+// function stops scanning, and returns the number of processes per pod name and a message for each duplicate.
+func (s *scenario) watchProcesses(prefix string) func() (started map[string]int, duplicates []string) {
+	p := &processTracker{prefix: prefix, firstSeen: map[int]time.Time{}, pods: map[int]string{}, started: map[string]int{}, reported: map[string]time.Time{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.Cleanup(cancel)
-	var watched sync.WaitGroup
-	watched.Go(func() {
-		tick := time.NewTicker(lookEvery)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		tick := time.NewTicker(scanInterval)
 		defer tick.Stop()
 		for ctx.Err() == nil {
-			p.look(time.Now())
+			p.scan(time.Now())
 			select {
 			case <-ctx.Done():
 			case <-tick.C:
@@ -105,13 +106,13 @@ func (s *scenario) watchProcesses(prefix string) func() (ever map[string]int, tw
 	})
 	return func() (map[string]int, []string) {
 		cancel()
-		watched.Wait()
-		return p.ever, p.twice
+		wg.Wait()
+		return p.started, p.duplicates
 	}
 }
 
-// look finds new processes, forgets those that are gone, and notes names that two have.
-func (p *processes) look(now time.Time) {
+// scan adds new processes, removes those that have exited, and records pod names that have more than one.
+func (p *processTracker) scan(now time.Time) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return
@@ -123,39 +124,39 @@ func (p *processes) look(now time.Time) {
 			continue
 		}
 		alive[pid] = true
-		if since, known := p.none[pid]; p.pods[pid] != "" || known && now.Sub(since) > youngFor {
+		if since, known := p.firstSeen[pid]; p.pods[pid] != "" || known && now.Sub(since) > execWindow {
 			continue
 		} else if !known {
-			p.none[pid] = now
+			p.firstSeen[pid] = now
 		}
 		if pod := podOf(pid, p.prefix); pod != "" {
 			p.pods[pid] = pod
-			p.ever[pod]++
+			p.started[pod]++
 		}
 	}
-	by := map[string][]int{}
+	pidsByPod := map[string][]int{}
 	for pid, pod := range p.pods {
-		if !alive[pid] || zombie(pid) {
+		if !alive[pid] || isZombie(pid) {
 			delete(p.pods, pid)
 			continue
 		}
-		by[pod] = append(by[pod], pid)
+		pidsByPod[pod] = append(pidsByPod[pod], pid)
 	}
-	for pid := range p.none {
+	for pid := range p.firstSeen {
 		if !alive[pid] {
-			delete(p.none, pid)
+			delete(p.firstSeen, pid)
 		}
 	}
-	for pod, pids := range by {
-		if len(pids) > 1 && p.told[pod].IsZero() {
+	for pod, pids := range pidsByPod {
+		if len(pids) > 1 && p.reported[pod].IsZero() {
 			slices.Sort(pids)
-			p.told[pod] = now
-			p.twice = append(p.twice, fmt.Sprintf("%s: %s runs %d times, as the processes %v", now.UTC().Format("15:04:05.000"), pod, len(pids), pids))
+			p.reported[pod] = now
+			p.duplicates = append(p.duplicates, fmt.Sprintf("%s: %s runs %d times, as the processes %v", now.UTC().Format("15:04:05.000"), pod, len(pids), pids))
 		}
 	}
 }
 
-// podOf is the pod that a process serves in, if its name has the prefix; else empty.
+// podOf returns the name of the pod in which a process runs the app's server, or "" if there is none with the prefix.
 func podOf(pid int, prefix string) string {
 	command, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	if err != nil || !strings.HasPrefix(string(command), "/app\x00serve\x00") {
@@ -170,8 +171,8 @@ func podOf(pid int, prefix string) string {
 	return ""
 }
 
-// zombie says whether a process has ended and waits only for somebody to notice.
-func zombie(pid int) bool {
+// isZombie reports whether a process has exited, even if it has not been reaped.
+func isZombie(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return true

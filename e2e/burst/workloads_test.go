@@ -19,12 +19,12 @@ import (
 
 const port = 8080
 
-// draining is how long a pod goes on to serve when it is told to end: longer than it takes until nobody is sent to it any more, wherever
-// it runs.
-func draining() time.Duration { return framework.Times(5*time.Second, 8*time.Second) }
+// drainPeriod is how long a terminating pod keeps serving. It exceeds the time that both clusters take to remove its
+// endpoint.
+func drainPeriod() time.Duration { return framework.Times(5*time.Second, 8*time.Second) }
 
-// server serves, says who it is, and goes on to serve for a while when it is told to end. It requests nothing: what is tested here must
-// not depend on room unless a test says so.
+// server returns a pod that responds with its name and node, and keeps serving for drain when it is terminated. It has
+// no resource requests, so that a test depends on capacity only if it adds some.
 func server(drain time.Duration) corev1.PodSpec {
 	from := func(name, field string) corev1.EnvVar {
 		return corev1.EnvVar{Name: name, ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: field}}}
@@ -44,7 +44,7 @@ func server(drain time.Duration) corev1.PodSpec {
 	return corev1.PodSpec{Containers: []corev1.Container{c}, TerminationGracePeriodSeconds: &grace}
 }
 
-// sleeper does nothing, and ends at once when told to.
+// sleeper returns an idle pod that requests cpu and terminates promptly.
 func sleeper(cpu resource.Quantity) corev1.PodSpec {
 	return corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To[int64](1), Containers: []corev1.Container{{
 		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"sleep"},
@@ -52,52 +52,52 @@ func sleeper(cpu resource.Quantity) corev1.PodSpec {
 	}}}
 }
 
-func labelled(app string) map[string]string { return map[string]string{"app": app} }
+func appLabels(app string) map[string]string { return map[string]string{"app": app} }
 
-func (s *scenario) deployment(name string, replicas int, spec corev1.PodSpec) {
+func (s *scenario) createDeployment(name string, replicas int, spec corev1.PodSpec) {
 	s.Helper()
 	_, err := s.Home.AppsV1().Deployments(s.ns).Create(s.Context(), &appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labelled(name)},
+		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: appLabels(name)},
 		Spec: appsv1.DeploymentSpec{
-			Replicas: ptr.To(int32(replicas)), Selector: &metav1.LabelSelector{MatchLabels: labelled(name)},
-			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labelled(name)}, Spec: spec},
+			Replicas: ptr.To(int32(replicas)), Selector: &metav1.LabelSelector{MatchLabels: appLabels(name)},
+			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: appLabels(name)}, Spec: spec},
 		},
 	}, metav1.CreateOptions{})
 	s.check(err)
 }
 
-func (s *scenario) statefulSet(name string, replicas int, spec corev1.PodSpec) {
+func (s *scenario) createStatefulSet(name string, replicas int, spec corev1.PodSpec) {
 	s.Helper()
 	_, err := s.Home.AppsV1().StatefulSets(s.ns).Create(s.Context(), &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labelled(name)},
+		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: appLabels(name)},
 		Spec: appsv1.StatefulSetSpec{
-			Replicas: ptr.To(int32(replicas)), Selector: &metav1.LabelSelector{MatchLabels: labelled(name)}, ServiceName: name,
-			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labelled(name)}, Spec: spec},
+			Replicas: ptr.To(int32(replicas)), Selector: &metav1.LabelSelector{MatchLabels: appLabels(name)}, ServiceName: name,
+			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: appLabels(name)}, Spec: spec},
 		},
 	}, metav1.CreateOptions{})
 	s.check(err)
 }
 
-// service makes one that leads to an app, and returns its address.
-func (s *scenario) service(app string) string {
+// createService creates a Service for an app and returns its cluster IP.
+func (s *scenario) createService(app string) string {
 	s.Helper()
-	made, err := s.Home.CoreV1().Services(s.ns).Create(s.Context(), &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: app, Labels: labelled(app)},
+	created, err := s.Home.CoreV1().Services(s.ns).Create(s.Context(), &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{Name: app, Labels: appLabels(app)},
 		Spec: corev1.ServiceSpec{
-			Selector: labelled(app), Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromInt32(port)}},
+			Selector: appLabels(app), Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromInt32(port)}},
 		},
 	}, metav1.CreateOptions{})
 	s.check(err)
-	return made.Spec.ClusterIP
+	return created.Spec.ClusterIP
 }
 
-// budget keeps that many pods of an app.
-func (s *scenario) budget(app string, least int) {
+// createPDB creates a PodDisruptionBudget for an app.
+func (s *scenario) createPDB(app string, minPods int) {
 	s.Helper()
 	_, err := s.Home.PolicyV1().PodDisruptionBudgets(s.ns).Create(s.Context(), &policyv1.PodDisruptionBudget{
 		ObjectMeta: metav1.ObjectMeta{Name: app},
 		Spec: policyv1.PodDisruptionBudgetSpec{
-			MinAvailable: ptr.To(intstr.FromInt(least)), Selector: &metav1.LabelSelector{MatchLabels: labelled(app)},
+			MinAvailable: ptr.To(intstr.FromInt(minPods)), Selector: &metav1.LabelSelector{MatchLabels: appLabels(app)},
 		},
 	}, metav1.CreateOptions{})
 	s.check(err)

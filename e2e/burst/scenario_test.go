@@ -23,12 +23,12 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Timeouts of waits. They end a test that is stuck, and say nothing about speed.
+// These timeouts end a test that is stuck. They are not latency assertions.
 const (
-	// soon is for what takes a few seconds on an idle machine.
-	soon = 2 * time.Minute
-	// slow is for starting or moving many pods. It is below the default stabilization of five minutes, which the tests override.
-	slow = 4 * time.Minute
+	// shortTimeout is for operations that take a few seconds on an idle machine.
+	shortTimeout = 2 * time.Minute
+	// longTimeout is for starting or moving many pods. It is below the default stabilization of five minutes, which the tests override.
+	longTimeout = 4 * time.Minute
 )
 
 var shared = framework.Shared[*framework.Duo]{
@@ -40,18 +40,19 @@ var shared = framework.Shared[*framework.Duo]{
 
 func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 
-// scenario is one test or benchmark, with a namespace of its own at home.
+// scenario is one test or benchmark, with its own namespace at home.
 type scenario struct {
 	testing.TB
 	*framework.Duo
 	ns         string
-	trail      *podhistory.Trail
+	history    *podhistory.Trail
 	policies   peeringclient.Policies
 	migrations peeringclient.Migrations
 }
 
-// begin returns a scenario on the shared world. Its namespace has no label: what may leave is said by policies and Migrations.
-func begin(t testing.TB) *scenario {
+// newScenario returns a scenario on the shared clusters. Its namespace has no offload label, so only policies and
+// Migrations let pods leave.
+func newScenario(t testing.TB) *scenario {
 	t.Helper()
 	framework.NeedsRealNodes(t)
 	s := &scenario{TB: t, Duo: shared.Get(t), ns: strings.ToLower(t.Name())}
@@ -61,54 +62,54 @@ func begin(t testing.TB) *scenario {
 	migrations, err := peeringclient.NewMigrations(config)
 	s.check(err)
 	s.policies, s.migrations = policies(s.ns), migrations(s.ns)
-	s.namespace()
-	s.follow()
-	t.Cleanup(func() { // the first to run: everything is still there
+	s.createNamespace()
+	s.recordHistory()
+	t.Cleanup(func() { // runs first, while all objects still exist
 		if t.Failed() {
-			t.Log(s.explain())
+			t.Log(s.diagnostics())
 		}
 	})
 	return s
 }
 
-func (s *scenario) namespace() {
+func (s *scenario) createNamespace() {
 	s.Helper()
 	namespaces := s.Home.CoreV1().Namespaces()
 	_, err := namespaces.Create(s.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: s.ns}}, metav1.CreateOptions{})
 	s.check(err)
 	s.Cleanup(func() { _ = namespaces.Delete(context.Background(), s.ns, metav1.DeleteOptions{}) })
-	s.eventually(soon, "namespace "+s.ns+" is usable", func(ctx context.Context) error {
+	s.eventually(shortTimeout, "namespace "+s.ns+" is usable", func(ctx context.Context) error {
 		_, err := s.Home.CoreV1().ServiceAccounts(s.ns).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
 }
 
-// open lets pods of the namespace leave without a policy.
-func (s *scenario) open() {
+// enableOffloading lets the namespace's pods be offloaded without a policy.
+func (s *scenario) enableOffloading() {
 	s.Helper()
 	_, err := s.Home.CoreV1().Namespaces().Patch(s.Context(), s.ns, types.MergePatchType,
 		fmt.Appendf(nil, `{"metadata":{"labels":{%q:%q}}}`, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled), metav1.PatchOptions{})
 	s.check(err)
 }
 
-// follow writes down what becomes of the pods of the namespace, until the test is over.
-func (s *scenario) follow() {
+// recordHistory records the history of the namespace's pods until the test ends.
+func (s *scenario) recordHistory() {
 	s.Helper()
-	s.trail = podhistory.New(s.Home, s.ns)
+	s.history = podhistory.New(s.Home, s.ns)
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
-	done.Go(func() { s.trail.Run(ctx) })
+	done.Go(func() { s.history.Run(ctx) })
 	s.Cleanup(func() { cancel(); done.Wait() })
 	select {
-	case <-s.trail.Synced():
-	case <-time.After(soon):
-		s.Fatal("the watch of the pods does not start")
+	case <-s.history.Synced():
+	case <-time.After(shortTimeout):
+		s.Fatal("timed out waiting for the pod watch to sync")
 	}
 }
 
-// explain tells all that is known of the scenario's namespace, and the last words of spillwayd.
-func (s *scenario) explain() string {
-	text := s.trail.String() + podhistory.Explain(context.Background(), s.Lab.Cluster(framework.East).Config(), s.ns)
+// diagnostics returns the history and state of the scenario's namespace, and the end of each spillwayd log.
+func (s *scenario) diagnostics() string {
+	text := s.history.String() + podhistory.Explain(context.Background(), s.Lab.Cluster(framework.East).Config(), s.ns)
 	for _, cluster := range []string{framework.East, framework.West} {
 		log, _ := os.ReadFile(s.Lab.Cluster(cluster).Component(lab.Spillwayd).Log())
 		lines := strings.Split(strings.TrimSpace(string(log)), "\n")
@@ -125,35 +126,36 @@ func (s *scenario) check(err error) {
 	}
 }
 
-// eventually waits until holds returns nil, and returns how long that took.
-func (s *scenario) eventually(within time.Duration, what string, holds func(context.Context) error) time.Duration {
+// eventually waits until condition returns nil, and returns how long that took.
+func (s *scenario) eventually(timeout time.Duration, what string, condition func(context.Context) error) time.Duration {
 	s.Helper()
-	took := framework.Eventually(s, within, what, holds)
+	took := framework.Eventually(s, timeout, what, condition)
 	s.Logf("%s: after %s", what, took.Round(10*time.Millisecond))
 	return took
 }
 
-// are waits until an app has these Ready pods at home and in the peer, and no others: none that waits, begins or ends.
-func (s *scenario) are(within time.Duration, app string, home, away int) time.Duration {
+// waitForPods waits until an app has the given numbers of Ready pods at home and in the peer, and no pending or
+// terminating ones.
+func (s *scenario) waitForPods(timeout time.Duration, app string, home, offloaded int) time.Duration {
 	s.Helper()
-	return s.eventually(within, fmt.Sprintf("%d pods of %s at home, %d in the peer, all Ready", home, app, away), func(context.Context) error {
-		return s.exactly(app, home, away)
+	return s.eventually(timeout, fmt.Sprintf("%d pods of %s at home, %d in the peer, all Ready", home, app, offloaded), func(context.Context) error {
+		return s.checkPods(app, home, offloaded)
 	})
 }
 
-func (s *scenario) exactly(app string, home, away int) error {
-	if h, a, others := s.trail.Now(app); h != home || a != away || others > 0 {
-		return fmt.Errorf("%d Ready pods of %s are at home and %d in the peer, want %d and %d; %d others wait, begin or end", h, app, a, home, away, others)
+func (s *scenario) checkPods(app string, home, offloaded int) error {
+	if h, a, others := s.history.Now(app); h != home || a != offloaded || others > 0 {
+		return fmt.Errorf("%d Ready pods of %s are at home and %d in the peer, want %d and %d; %d others are not Ready or terminating", h, app, a, home, offloaded, others)
 	}
 	return nil
 }
 
-// ever fails the test unless there were, over all the time, this many pods of an app at home and in the peer, and none without a node.
-// Each move makes one pod, so it says whether one moved twice, or for nothing.
-func (s *scenario) ever(app string, home, away int) {
+// expectCreated checks how many pods of an app have ever run at home and in the peer, and that none stayed without a
+// node. Each move creates one pod, so this detects repeated and needless moves.
+func (s *scenario) expectCreated(app string, home, offloaded int) {
 	s.Helper()
-	if made, h, a := s.trail.Count(app); made != home+away || h != home || a != away {
-		s.Errorf("of %s there were %d pods in all, %d at home and %d in the peer; want %d: %d and %d", app, made, h, a, home+away, home, away)
+	if created, h, a := s.history.Count(app); created != home+offloaded || h != home || a != offloaded {
+		s.Errorf("%s had %d pods in total, %d at home and %d in the peer; want %d: %d and %d", app, created, h, a, home+offloaded, home, offloaded)
 	}
 }
 
@@ -165,7 +167,7 @@ func (s *scenario) scale(name string, replicas int) {
 	s.check(err)
 }
 
-// cordon says whether the scheduler may use a node.
+// cordon sets a node's spec.unschedulable.
 func (s *scenario) cordon(node string, on bool) {
 	s.Helper()
 	_, err := s.Home.CoreV1().Nodes().Patch(s.Context(), node, types.StrategicMergePatchType,
@@ -173,7 +175,7 @@ func (s *scenario) cordon(node string, on bool) {
 	s.check(err)
 }
 
-// spillway runs the command for people at home, and fails the test when it does not succeed.
+// spillway runs the CLI against home, and fails the test if it fails.
 func (s *scenario) spillway(args ...string) {
 	s.Helper()
 	out, err := s.Duo.Spillway(s.Context(), append(args, "--context", framework.East)...)
@@ -183,7 +185,7 @@ func (s *scenario) spillway(args ...string) {
 	}
 }
 
-// kubectl does the same with kubectl.
+// kubectl runs kubectl against home, and fails the test if it fails.
 func (s *scenario) kubectl(args ...string) {
 	s.Helper()
 	path, err := lab.Binary(s.Context(), "kubectl", os.Stderr)
@@ -197,8 +199,7 @@ func (s *scenario) kubectl(args ...string) {
 	}
 }
 
-// west is where pods overflow and migrate to.
-func west() v1alpha1.Destination { return v1alpha1.Destination{Peer: framework.West} }
+// toWest is the destination of bursts and Migrations.
+func toWest() v1alpha1.Destination { return v1alpha1.Destination{Peer: framework.West} }
 
-// atHome is where they come back to.
-func atHome() v1alpha1.Destination { return v1alpha1.Destination{Home: true} }
+func toHome() v1alpha1.Destination { return v1alpha1.Destination{Home: true} }
