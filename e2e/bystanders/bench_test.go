@@ -4,11 +4,12 @@ package bystanders
 
 import "testing"
 
-// BenchmarkPreemption reports how long the provider's own pods take to become Ready when they have to preempt a tenant's, on simulated nodes. The
-// time includes the grace period that the provider grants, which the tenant's pods use up. Run it with -benchtime 1x.
+// BenchmarkPreemption reports how long the provider's own pods take to become Ready when they must preempt a tenant's,
+// on simulated nodes. That includes the provider's maximum grace period, which the tenant's pods use in full. Run it
+// with -benchtime 1x.
 func BenchmarkPreemption(b *testing.B) {
 	_, took := preempt(b)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(took.Seconds(), "owner-ready-s")
-	b.ReportMetric(granted.Seconds(), "grace-s")
+	b.ReportMetric(maxGrace.Seconds(), "grace-s")
 }

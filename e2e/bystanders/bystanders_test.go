@@ -21,21 +21,21 @@ import (
 )
 
 //go:embed testdata/crowd.yaml
-var crowd []byte
+var bystanderWorkloads []byte
 
-// guests are pods of home that fill the provider: more than it has room for.
+// tenantWorkloads are pods of home that request more than the provider's capacity.
 //
 //go:embed testdata/guests.yaml
-var guests []byte
+var tenantWorkloads []byte
 
 const (
-	alone    = "alone"
-	borrower = "home"
-	lender   = "cloud"
+	controlName  = "alone"
+	consumerName = "home"
+	providerName = "cloud"
 )
 
-// zoned is a cluster with a node in each of three zones.
-func zoned(name string) lab.ClusterOptions {
+// zonedCluster returns a cluster with one node in each of three zones.
+func zonedCluster(name string) lab.ClusterOptions {
 	o := lab.ClusterOptions{Name: name}
 	for _, zone := range []string{"a", "b", "c"} {
 		o.Simulated = append(o.Simulated, lab.NodeGroup{
@@ -46,86 +46,87 @@ func zoned(name string) lab.ClusterOptions {
 	return o
 }
 
-type world struct {
-	lab   *lab.Lab
-	bin   string
-	towns []*town // alone, borrower, lender
+type fixture struct {
+	lab      *lab.Lab
+	bin      string
+	clusters []*cluster // control, consumer, provider
 }
 
-// TestBystanders does the same to all clusters, and compares what is seen.
+// TestBystanders runs the same operations in all clusters and compares the results with those of the cluster without
+// peers.
 func TestBystanders(t *testing.T) {
-	ctx, w := t.Context(), start(t)
-	w.all(t, func(c *town) error {
-		if err := c.Apply(ctx, crowd); err != nil {
+	ctx, f := t.Context(), newZonedFixture(t)
+	f.forEachCluster(t, func(c *cluster) error {
+		if err := c.Apply(ctx, bystanderWorkloads); err != nil {
 			return err
 		}
-		return c.rest(ctx, "0 first", 2*patience)
+		return c.settle(ctx, "0 first", 2*stallTimeout)
 	})
-	for _, peer := range w.peers() {
-		// The label is what peer advises where Services have topology hints.
-		w.spillway(t, "peer", "--context", borrower, "--remote-context", peer, "--node-labels", "node-role.kubernetes.io/master=", "--timeout", timeout.String())
+	for _, peer := range f.peers() {
+		// `spillway peer` recommends this label for clusters whose Services use topology hints.
+		f.spillway(t, "peer", "--context", consumerName, "--remote-context", peer, "--node-labels", "node-role.kubernetes.io/master=", "--timeout", timeout.String())
 	}
-	if err := w.lab.Cluster(borrower).Apply(ctx, guests); err != nil {
+	if err := f.lab.Cluster(consumerName).Apply(ctx, tenantWorkloads); err != nil {
 		t.Fatal(err)
 	}
-	w.story(t, "1 with peers")
-	for _, peer := range w.peers() {
-		if err := w.lab.Cluster(peer).Link().Cut(lab.Blackhole); err != nil {
+	f.runOperations(t, "1 with peers")
+	for _, peer := range f.peers() {
+		if err := f.lab.Cluster(peer).Link().Cut(lab.Blackhole); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.all(t, func(c *town) error { return c.lose(ctx, "2 without peers", c.Name()+"-b-1") })
-	w.compare(t)
+	f.forEachCluster(t, func(c *cluster) error { return c.killNode(ctx, "2 without peers", c.Name()+"-b-1") })
+	f.compare(t)
 }
 
-// peers are those that lend: one, or three in the long form.
-func (w *world) peers() []string {
+// peers returns the names of the providers: one, or three in the long form.
+func (f *fixture) peers() []string {
 	var names []string
-	for _, c := range w.lab.Clusters() {
-		if c.Name() != alone && c.Name() != borrower {
+	for _, c := range f.lab.Clusters() {
+		if c.Name() != controlName && c.Name() != consumerName {
 			names = append(names, c.Name())
 		}
 	}
 	return names
 }
 
-// story is what happens in every cluster's life.
-func (w *world) story(t *testing.T, when string) {
+// runOperations rolls out and scales workloads and drains a node in every cluster.
+func (f *fixture) runOperations(t *testing.T, stage string) {
 	t.Helper()
 	ctx := t.Context()
-	w.all(t, func(c *town) error {
-		if err := c.rollOut(ctx, when); err != nil {
+	f.forEachCluster(t, func(c *cluster) error {
+		if err := c.rollOut(ctx, stage); err != nil {
 			return err
 		}
-		return c.rest(ctx, when+", rolled out", patience)
+		return c.settle(ctx, stage+", rolled out", stallTimeout)
 	})
-	w.all(t, func(c *town) error {
+	f.forEachCluster(t, func(c *cluster) error {
 		if err := c.scale(ctx, "shop", "search", 12); err != nil {
 			return err
 		}
-		if err := c.rest(ctx, when+", scaled up", patience); err != nil {
+		if err := c.settle(ctx, stage+", scaled up", stallTimeout); err != nil {
 			return err
 		}
-		if err := c.hints(ctx, when); err != nil {
+		if err := c.recordHints(ctx, stage); err != nil {
 			return err
 		}
 		if err := c.scale(ctx, "shop", "search", 9); err != nil {
 			return err
 		}
-		if err := c.drain(ctx, when+", drained", c.Name()+"-a-1"); err != nil {
+		if err := c.drain(ctx, stage+", drained", c.Name()+"-a-1"); err != nil {
 			return err
 		}
-		return c.rest(ctx, when+", drained", patience)
+		return c.settle(ctx, stage+", drained", stallTimeout)
 	})
 }
 
-// all does something to all clusters at once.
-func (w *world) all(t *testing.T, do func(*town) error) {
+// forEachCluster calls fn for all clusters concurrently.
+func (f *fixture) forEachCluster(t *testing.T, fn func(*cluster) error) {
 	t.Helper()
 	var g errgroup.Group
-	for _, c := range w.towns {
+	for _, c := range f.clusters {
 		g.Go(func() error {
-			if err := do(c); err != nil {
+			if err := fn(c); err != nil {
 				return fmt.Errorf("cluster %s: %w", c.Name(), err)
 			}
 			return nil
@@ -136,45 +137,45 @@ func (w *world) all(t *testing.T, do func(*town) error) {
 	}
 }
 
-func (w *world) compare(t *testing.T) {
+func (f *fixture) compare(t *testing.T) {
 	t.Helper()
-	for _, c := range w.towns[1:] {
-		if d := cmp.Diff(w.towns[0].seen, c.seen); d != "" {
-			t.Errorf("in cluster %s it is not as in one without peers (-without +with):\n%s", c.Name(), d)
+	for _, c := range f.clusters[1:] {
+		if d := cmp.Diff(f.clusters[0].observed, c.observed); d != "" {
+			t.Errorf("cluster %s differs from the one without peers (-without +with):\n%s", c.Name(), d)
 		}
 	}
-	t.Logf("%d things were compared, in %d clusters", len(w.towns[0].seen), len(w.towns))
+	t.Logf("compared %d observations in %d clusters", len(f.clusters[0].observed), len(f.clusters))
 }
 
-func start(t *testing.T) *world {
+func newZonedFixture(t *testing.T) *fixture {
 	t.Helper()
-	clusters := []lab.ClusterOptions{zoned(alone), zoned(borrower), zoned(lender)}
+	clusters := []lab.ClusterOptions{zonedCluster(controlName), zonedCluster(consumerName), zonedCluster(providerName)}
 	if framework.Long() {
-		clusters = append(clusters, zoned("cloud2"), zoned("cloud3"))
+		clusters = append(clusters, zonedCluster("cloud2"), zonedCluster("cloud3"))
 	}
-	return open(t, clusters...)
+	return newFixture(t, clusters...)
 }
 
-// open starts clusters with Spillway in them. Up to three are towns.
-func open(t testing.TB, clusters ...lab.ClusterOptions) *world {
+// newFixture starts clusters with Spillway. Only the first three are observed.
+func newFixture(t testing.TB, clusters ...lab.ClusterOptions) *fixture {
 	t.Helper()
-	ctx, w := t.Context(), &world{}
+	ctx, f := t.Context(), &fixture{}
 	var err error
-	if w.bin, err = lab.Programs(ctx, os.Stderr); err != nil {
+	if f.bin, err = lab.Programs(ctx, os.Stderr); err != nil {
 		t.Fatal(err)
 	}
-	if w.lab, err = lab.Up(ctx, lab.Options{Clusters: clusters, Progress: os.Stderr}); err != nil {
+	if f.lab, err = lab.Up(ctx, lab.Options{Clusters: clusters, Progress: os.Stderr}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := w.lab.Down(context.Background()); err != nil {
+		if err := f.lab.Down(context.Background()); err != nil {
 			t.Error(err)
 		}
 	})
-	if err := w.lab.StartSpillway(ctx, lab.SpillwayOptions{Binary: filepath.Join(w.bin, lab.Spillwayd)}); err != nil {
+	if err := f.lab.StartSpillway(ctx, lab.SpillwayOptions{Binary: filepath.Join(f.bin, lab.Spillwayd)}); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range w.lab.Clusters()[:min(3, len(clusters))] {
+	for _, c := range f.lab.Clusters()[:min(3, len(clusters))] {
 		side, err := framework.NewSide(ctx, c, "bystanders")
 		if err != nil {
 			t.Fatal(err)
@@ -182,15 +183,15 @@ func open(t testing.TB, clusters ...lab.ClusterOptions) *world {
 		if err := framework.Controls(ctx, side.Kube); err != nil {
 			t.Fatal(err)
 		}
-		w.towns = append(w.towns, &town{Side: side, seen: map[string]string{}})
+		f.clusters = append(f.clusters, &cluster{Side: side, observed: map[string]string{}})
 	}
-	return w
+	return f
 }
 
-func (w *world) spillway(t testing.TB, args ...string) string {
+func (f *fixture) spillway(t testing.TB, args ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), filepath.Join(w.bin, "spillway"), args...)
-	cmd.Env = append(os.Environ(), "KUBECONFIG="+w.lab.Kubeconfig())
+	cmd := exec.CommandContext(t.Context(), filepath.Join(f.bin, "spillway"), args...)
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+f.lab.Kubeconfig())
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("spillway %v: %v\n%s", args, err, out)

@@ -1,10 +1,11 @@
-// Package bystanders holds the first promise of all: what did not ask to leave home runs exactly as it would without a peering, and
-// whoever lends capacity keeps the first right to it.
+// Package bystanders tests that workloads that did not opt in to offloading run exactly as they would without a
+// peering, and that a provider's own pods have priority over those of tenants.
 //
-// Three clusters run the same ordinary workloads (testdata/crowd.yaml): one stays alone, one borrows, one lends and is full of the
-// borrower's pods. The same things happen to all three: workloads are rolled out and scaled, nodes are drained and lost, and at last the
-// peers lose each other. What is seen of the workloads must not differ. It is tests only. It knows nothing of how Spillway works: whatever
-// it adds to a node or a pod has to pass here. TestKarpenter does the same for provisioning and consolidation, with the real Karpenter.
+// Three clusters run the same ordinary workloads (testdata/crowd.yaml): a control without peers, a consumer, and a
+// provider that is full of the consumer's pods. In all three, workloads are rolled out and scaled, and nodes are
+// drained and killed; finally the peers are disconnected. The observed state of the workloads must not differ. The
+// tests know nothing of Spillway's internals, so they cover anything that it adds to a node or a pod. TestKarpenter
+// does the same for provisioning and consolidation with the real Karpenter.
 //
 //	go test -v ./e2e/bystanders
 //

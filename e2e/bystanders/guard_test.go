@@ -25,13 +25,13 @@ import (
 var registryPolicy []byte
 
 // peerWithDeniedGuard peers while an admission policy denies the guard, and then removes the policy.
-func (w *world) peerWithDeniedGuard(t *testing.T) {
+func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 	const denial = "unknown registry"
-	home := w.towns[1]
+	home := f.clusters[1]
 	if err := home.Apply(t.Context(), registryPolicy); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, patience, "the policy is enforced", func(ctx context.Context) error {
+	framework.Eventually(t, stallTimeout, "the policy is enforced", func(ctx context.Context) error {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "probe"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}}
 		_, err := home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if !strings.Contains(fmt.Sprint(err), denial) {
@@ -39,7 +39,7 @@ func (w *world) peerWithDeniedGuard(t *testing.T) {
 		}
 		return nil
 	})
-	out := w.spillway(t, "peer", "--context", borrower, "--remote-context", lender, "--timeout", timeout.String())
+	out := f.spillway(t, "peer", "--context", consumerName, "--remote-context", providerName, "--timeout", timeout.String())
 	if !strings.Contains(out, denial) || !strings.Contains(out, v1alpha1.LabelGuard) {
 		t.Errorf("peer does not report the denial and what to exempt:\n%s", out)
 	}
@@ -47,8 +47,8 @@ func (w *world) peerWithDeniedGuard(t *testing.T) {
 		t.Fatal(err)
 	}
 	home.awaitGuard(t, corev1.LabelInstanceTypeStable)
-	framework.Eventually(t, patience, "the condition is removed", func(ctx context.Context) error {
-		p, err := home.Peerings.Get(ctx, lender, metav1.GetOptions{})
+	framework.Eventually(t, stallTimeout, "the condition is removed", func(ctx context.Context) error {
+		p, err := home.Peerings.Get(ctx, providerName, metav1.GetOptions{})
 		if err == nil && meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionNodeGuarded) != nil {
 			err = fmt.Errorf("the conditions are %v", p.Status.Conditions)
 		}
@@ -57,8 +57,8 @@ func (w *world) peerWithDeniedGuard(t *testing.T) {
 }
 
 // upgradeGuards runs the controller of the previous release at home until its guard is in place, and then the current one.
-func (w *world) upgradeGuards(t *testing.T) {
-	ctx, home := t.Context(), w.towns[1]
+func (f *fixture) upgradeGuards(t *testing.T) {
+	ctx, home := t.Context(), f.clusters[1]
 	folder, err := lab.PreviousRelease().Build(ctx)
 	if errors.Is(err, lab.ErrNoHistory) {
 		t.Skip(err)
@@ -67,9 +67,9 @@ func (w *world) upgradeGuards(t *testing.T) {
 	if err := errors.Join(err, kubeconfigErr, home.Component(lab.Spillwayd).Stop(ctx)); err != nil {
 		t.Fatal(err)
 	}
-	previous, err := w.lab.Start(ctx, lab.Process{
+	previous, err := f.lab.Start(ctx, lab.Process{
 		Name: "previous-spillwayd", Path: filepath.Join(folder, lab.Spillwayd),
-		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", borrower},
+		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", consumerName},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -82,9 +82,9 @@ func (w *world) upgradeGuards(t *testing.T) {
 }
 
 // awaitGuard waits until there is exactly one guard, with this topology key.
-func (c *town) awaitGuard(t *testing.T, key string) {
+func (c *cluster) awaitGuard(t *testing.T, key string) {
 	t.Helper()
-	framework.Eventually(t, 2*patience, "the guard has the topology key "+key, func(ctx context.Context) error {
+	framework.Eventually(t, 2*stallTimeout, "the guard has the topology key "+key, func(ctx context.Context) error {
 		guards, err := c.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelGuard})
 		if err != nil {
 			return err

@@ -29,26 +29,26 @@ import (
 //go:embed testdata/karpenter.yaml
 var karpenterWorkloads []byte
 
-// TestKarpenter expects the same provisioning and consolidation of a cluster with a peering and of one without.
+// TestKarpenter expects the same provisioning and consolidation in a cluster with a peering as in one without.
 func TestKarpenter(t *testing.T) {
 	static := []lab.NodeGroup{{Count: 1, Capacity: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("2")}}}
-	ctx, w := t.Context(), open(t,
-		lab.ClusterOptions{Name: alone, Simulated: static, Karpenter: true},
-		lab.ClusterOptions{Name: borrower, Simulated: static, Karpenter: true},
-		lab.ClusterOptions{Name: lender, Simulated: []lab.NodeGroup{{Count: 1}}},
+	ctx, f := t.Context(), newFixture(t,
+		lab.ClusterOptions{Name: controlName, Simulated: static, Karpenter: true},
+		lab.ClusterOptions{Name: consumerName, Simulated: static, Karpenter: true},
+		lab.ClusterOptions{Name: providerName, Simulated: []lab.NodeGroup{{Count: 1}}},
 	)
-	w.towns = w.towns[:2]
-	w.peerWithDeniedGuard(t)
-	t.Run("guards of the previous release are replaced", w.upgradeGuards)
+	f.clusters = f.clusters[:2]
+	f.peerWithDeniedGuard(t)
+	t.Run("guards of the previous release are replaced", f.upgradeGuards)
 
-	w.all(t, func(c *town) error {
+	f.forEachCluster(t, func(c *cluster) error {
 		if err := errors.Join(c.restrictNodePool(ctx), c.Apply(ctx, karpenterWorkloads)); err != nil {
 			return err
 		}
 		_, err := c.awaitPlacement(ctx, "static: dns dns dns filler")
 		return err
 	})
-	w.all(t, func(c *town) error {
+	f.forEachCluster(t, func(c *cluster) error {
 		err := errors.Join(c.scale(ctx, "shop", "operator", 1), c.scale(ctx, "bank", "ledger", 1), c.scale(ctx, "shop", "web", 1))
 		if err != nil {
 			return err
@@ -74,7 +74,7 @@ func TestKarpenter(t *testing.T) {
 }
 
 // restrictNodePool leaves Karpenter one node size, so that its result does not depend on how it batches pods.
-func (c *town) restrictNodePool(ctx context.Context) error {
+func (c *cluster) restrictNodePool(ctx context.Context) error {
 	const patch = `[{"op": "add", "path": "/spec/template/spec/requirements/-",
 		"value": {"key": "karpenter.kwok.sh/instance-cpu", "operator": "In", "values": ["4"]}}]`
 	return c.patchNodePool(ctx, patch)
@@ -82,17 +82,17 @@ func (c *town) restrictNodePool(ctx context.Context) error {
 
 // triggerConsolidation changes the NodePool's limit, at most every five seconds. If Karpenter evaluates the cluster
 // while a new node is not yet a candidate, it does so again only after such a change, or after five minutes.
-func (c *town) triggerConsolidation(ctx context.Context) error {
+func (c *cluster) triggerConsolidation(ctx context.Context) error {
 	return c.patchNodePool(ctx, fmt.Sprintf(`[{"op": "replace", "path": "/spec/limits/cpu", "value": %d}]`, 1000+time.Now().Second()/5))
 }
 
-func (c *town) patchNodePool(ctx context.Context, patch string) error {
+func (c *cluster) patchNodePool(ctx context.Context, patch string) error {
 	_, err := dynamic.NewForConfigOrDie(c.Config()).Resource(lab.NodePools()).Patch(ctx, "default", types.JSONPatchType, []byte(patch), metav1.PatchOptions{})
 	return err
 }
 
 // awaitPlacement waits until the sorted values of placement are want.
-func (c *town) awaitPlacement(ctx context.Context, want ...string) (got map[string]string, err error) {
+func (c *cluster) awaitPlacement(ctx context.Context, want ...string) (got map[string]string, err error) {
 	err = framework.Until(ctx, timeout, func(ctx context.Context) (err error) {
 		if err := c.triggerConsolidation(ctx); err != nil {
 			return err
@@ -113,7 +113,7 @@ func (c *town) awaitPlacement(ctx context.Context, want ...string) (got map[stri
 }
 
 // placement describes each node, by name, with its kind and the apps on it. An empty virtual node is left out.
-func (c *town) placement(ctx context.Context) (map[string]string, error) {
+func (c *cluster) placement(ctx context.Context) (map[string]string, error) {
 	nodes, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, err

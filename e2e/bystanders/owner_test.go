@@ -21,85 +21,85 @@ import (
 
 var (
 	//go:embed testdata/visitors.yaml
-	visitors []byte
+	preemptedWorkload []byte
 	//go:embed testdata/owner.yaml
-	owner []byte
+	providerWorkload []byte
 )
 
-// granted is what the provider gives pods of tenants to end.
-const granted = 5 * time.Second
+// maxGrace is the provider's limit on the termination grace period of tenant pods.
+const maxGrace = 5 * time.Second
 
-// TestOwnerComesFirst: where tenants fill the provider, its own pods preempt theirs, which get the provider's grace period and not the five
-// minutes that they ask for; and home says where its pods went.
+// TestOwnerComesFirst checks that a provider's own pods preempt the tenant pods that fill it. Those get the provider's
+// grace period instead of the five minutes that they request, and home records an Event that names the virtual node.
 func TestOwnerComesFirst(t *testing.T) {
 	home, _ := preempt(t)
-	framework.Eventually(t, timeout, "home has other pods for those that lost their place", func(ctx context.Context) error {
-		run := home.running("travel", "app=visitors", 7)(ctx)
+	framework.Eventually(t, timeout, "home has replaced the preempted pods", func(ctx context.Context) error {
+		readyErr := home.checkReady("travel", "app=visitors", 7)(ctx)
 		events, err := home.Kube.CoreV1().Events("travel").List(ctx, metav1.ListOptions{FieldSelector: "reason=PlaceLost"})
 		if err != nil {
 			return err
 		}
-		said := false
+		found := false
 		for _, e := range events.Items {
-			said = said || strings.Contains(e.Message, "spillway-"+lender)
+			found = found || strings.Contains(e.Message, "spillway-"+providerName)
 		}
-		if !said {
-			return errors.Join(run, fmt.Errorf("none of %d Events says that %s had no more room", len(events.Items), lender))
+		if !found {
+			return errors.Join(readyErr, fmt.Errorf("none of %d Events says that %s ran out of capacity", len(events.Items), providerName))
 		}
-		return run
+		return readyErr
 	})
 }
 
-// preempt fills a provider with pods of a tenant that ignore SIGTERM, and starts pods of the provider's own. It returns the consumer, and how long
-// the provider's pods took to become Ready.
-func preempt(t testing.TB) (home *town, took time.Duration) {
-	ctx, w := t.Context(), open(t, small(borrower), small(lender))
-	home, cloud := w.towns[0], w.towns[1]
-	w.spillway(t, "peer", "--context", borrower, "--remote-context", lender, "--share-max-grace", granted.String(), "--timeout", timeout.String())
-	own := borrower + "-node-1"
-	if err := home.cordon(ctx, own, true); err != nil {
+// preempt fills a provider with tenant pods that ignore SIGTERM, and then starts the provider's own pods. It returns
+// the consumer, and how long the provider's pods took to become Ready.
+func preempt(t testing.TB) (home *cluster, took time.Duration) {
+	ctx, f := t.Context(), newFixture(t, smallCluster(consumerName), smallCluster(providerName))
+	home, cloud := f.clusters[0], f.clusters[1]
+	f.spillway(t, "peer", "--context", consumerName, "--remote-context", providerName, "--share-max-grace", maxGrace.String(), "--timeout", timeout.String())
+	homeNode := consumerName + "-node-1"
+	if err := home.cordon(ctx, homeNode, true); err != nil {
 		t.Fatal(err)
 	}
-	if err := home.Apply(ctx, visitors); err != nil {
+	if err := home.Apply(ctx, preemptedWorkload); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, timeout, "pods of home fill the provider", home.running("travel", "app=visitors", 7))
-	if err := home.cordon(ctx, own, false); err != nil {
+	framework.Eventually(t, timeout, "pods of home fill the provider", home.checkReady("travel", "app=visitors", 7))
+	if err := home.cordon(ctx, homeNode, false); err != nil {
 		t.Fatal(err)
 	}
-	if err := cloud.Apply(ctx, owner); err != nil {
+	if err := cloud.Apply(ctx, providerWorkload); err != nil {
 		t.Fatal(err)
 	}
-	return home, framework.Eventually(t, timeout, "the provider's own pods run", cloud.running("default", "app=owner", 3))
+	return home, framework.Eventually(t, timeout, "the provider's own pods run", cloud.checkReady("default", "app=owner", 3))
 }
 
-// small is a cluster with one node of 4 CPUs.
-func small(name string) lab.ClusterOptions {
+// smallCluster returns a cluster with one node of 4 CPUs.
+func smallCluster(name string) lab.ClusterOptions {
 	return lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{{Count: 1, Capacity: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")}}}}
 }
 
-// running says whether exactly so many pods that match are Ready, and none is on its way.
-func (c *town) running(namespace, selector string, want int) func(context.Context) error {
+// checkReady returns a check that exactly want pods match the selector, all of them Ready and none terminating.
+func (c *cluster) checkReady(namespace, selector string, want int) func(context.Context) error {
 	return func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: selector})
 		if err != nil {
 			return err
 		}
 		var lines []string
-		is := 0
+		numReady := 0
 		for _, p := range pods.Items {
-			if p.DeletionTimestamp == nil && ready(&p) {
-				is++
+			if p.DeletionTimestamp == nil && isReady(&p) {
+				numReady++
 			}
-			lines = append(lines, fmt.Sprintf("%s on %q since %s: %s, ending %t", p.Name, p.Spec.NodeName, p.CreationTimestamp.Format(time.TimeOnly), p.Status.Phase, p.DeletionTimestamp != nil))
+			lines = append(lines, fmt.Sprintf("%s on %q since %s: %s, terminating %t", p.Name, p.Spec.NodeName, p.CreationTimestamp.Format(time.TimeOnly), p.Status.Phase, p.DeletionTimestamp != nil))
 			for _, c := range p.Status.Conditions {
 				if c.Status == corev1.ConditionFalse && c.Message != "" {
 					lines = append(lines, fmt.Sprintf("  %s since %s: %s: %s", c.Type, c.LastTransitionTime.Format(time.TimeOnly), c.Reason, c.Message))
 				}
 			}
 		}
-		if is != want || len(pods.Items) != want {
-			return fmt.Errorf("%d of %d pods are Ready:\n%s", is, want, strings.Join(lines, "\n"))
+		if numReady != want || len(pods.Items) != want {
+			return fmt.Errorf("%d of %d pods are Ready:\n%s", numReady, want, strings.Join(lines, "\n"))
 		}
 		return nil
 	}

@@ -1,5 +1,5 @@
-# What ordinary clusters run: the shapes of kube-proxy, a network plug-in and its operator, CoreDNS with a hard spread, an agent for every
-# node, a database with a member per zone, placeholders of an overprovisioned cluster, and a Service with topology hints.
+# Typical workloads: stand-ins for kube-proxy, a network plugin and its operator, CoreDNS with a DoNotSchedule spread constraint, a node
+# agent, a database with one replica per zone, overprovisioning placeholders, and a Service with topology hints.
 apiVersion: v1
 kind: Namespace
 metadata: {name: telemetry}

@@ -1,4 +1,4 @@
-# Pods that did ask to leave: they fill the lender, and more.
+# Offloaded pods that request more than the capacity of the provider.
 apiVersion: v1
 kind: Namespace
 metadata: {name: travel, labels: {spillway.dev/offload: enabled}}

@@ -1,4 +1,4 @@
-# Pods of home that may run anywhere. They ignore that they are to end, and want five minutes for it.
+# Pods of home that may run in either cluster. They ignore SIGTERM and request a grace period of five minutes.
 apiVersion: v1
 kind: Namespace
 metadata: {name: travel, labels: {spillway.dev/offload: enabled}}
