@@ -34,8 +34,8 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-// greedy is the provider that offers a tenant namespace for every namespace, whether home asks for it or not.
-const greedy = "lab"
+// greedyPeer is the provider that offers a tenant namespace for every namespace, whether or not home requests it.
+const greedyPeer = "lab"
 
 var kinds = map[string]schema.GroupVersionKind{
 	"pods": corev1.SchemeGroupVersion.WithKind("Pod"), "secrets": corev1.SchemeGroupVersion.WithKind("Secret"),
@@ -48,10 +48,10 @@ func resourceOf(name string) schema.GroupVersionResource {
 	return kinds[name].GroupVersion().WithResource(name)
 }
 
-// rules are reflector.Rules made of the real policy package. A virtual node has the name of its peer.
-type rules struct{ now atomic.Pointer[written] }
+// rules implements reflector.Rules with the real policy package. Each virtual node is named after its peer.
+type rules struct{ current atomic.Pointer[rulesSnapshot] }
 
-type written struct {
+type rulesSnapshot struct {
 	sets     map[string]policy.Set
 	peerings map[string]*v1alpha1.Peering
 }
@@ -60,20 +60,20 @@ func (*rules) Synced() bool                       { return true }
 func (*rules) StorageClass(string, string) string { return "" }
 
 func (r *rules) Namespace(ns *corev1.Namespace) reflector.NamespaceRules {
-	set := r.now.Load().sets[ns.Name]
+	set := r.current.Load().sets[ns.Name]
 	return reflector.NamespaceRules{Refusal: set.ClosedReason(ns), Serves: set.SharesServices(ns)}
 }
 
 func (r *rules) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) reflector.PodRules {
-	return reflector.PodRules{Refusal: r.now.Load().sets[ns.Name].EvaluatePolicies(ns, pod, policy.VirtualNode{Peer: node}).Refusal}
+	return reflector.PodRules{Refusal: r.current.Load().sets[ns.Name].EvaluatePolicies(ns, pod, policy.VirtualNode{Peer: node}).Refusal}
 }
 
 func (r *rules) Grant(ns *corev1.Namespace, node string) residency.Grant {
-	now := r.now.Load()
-	return now.sets[ns.Name].Grant(ns, now.peerings[node], policy.VirtualNode{Peer: node}, true)
+	snapshot := r.current.Load()
+	return snapshot.sets[ns.Name].Grant(ns, snapshot.peerings[node], policy.VirtualNode{Peer: node}, true)
 }
 
-// clusters are a home and three peers. Tenant namespaces have the names that they have at home.
+// clusters is a home cluster and three peers. Tenant namespaces have the same names as at home.
 type clusters struct {
 	*testing.T
 	model
@@ -140,11 +140,11 @@ func (c *clusters) write(resource string, o runtime.Object) {
 }
 
 func (c *clusters) writeRules() {
-	now := &written{sets: map[string]policy.Set{}, peerings: map[string]*v1alpha1.Peering{}}
+	snapshot := &rulesSnapshot{sets: map[string]policy.Set{}, peerings: map[string]*v1alpha1.Peering{}}
 	for name, p := range c.peers {
-		now.peerings[name] = &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"region": p.region}}}
+		snapshot.peerings[name] = &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"region": p.region}}}
 		if p.allServices {
-			now.peerings[name].Status.OpenServices = v1alpha1.OpenServicesAll
+			snapshot.peerings[name].Status.OpenServices = v1alpha1.OpenServicesAll
 		}
 	}
 	for name, n := range c.namespaces {
@@ -157,7 +157,7 @@ func (c *clusters) writeRules() {
 			if p.never {
 				o.Spec.When = v1alpha1.OffloadNever
 			}
-			if p.all {
+			if p.reflectAll {
 				o.Spec.Reflect = v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll, ConfigMaps: v1alpha1.ReflectAll}
 			}
 			for _, peer := range p.peers {
@@ -165,9 +165,9 @@ func (c *clusters) writeRules() {
 			}
 			policies = append(policies, o)
 		}
-		now.sets[name] = policy.NewSet(policies, nil)
+		snapshot.sets[name] = policy.NewSet(policies, nil)
 	}
-	c.rules.now.Store(now)
+	c.rules.current.Store(snapshot)
 	for _, namespace := range namespaceNames {
 		c.home.RulesChanged(namespace)
 	}
@@ -212,7 +212,7 @@ func (c *clusters) writeData(namespace, object string) {
 	}
 }
 
-// writePod binds a pod to a virtual node past the scheduler and admission.
+// writePod creates a pod that is bound to a virtual node, bypassing the scheduler and admission.
 func (c *clusters) writePod(p *modelPod) {
 	container := corev1.Container{Name: "app", Image: "app"}
 	for _, object := range p.uses {
@@ -245,7 +245,8 @@ func (c *clusters) objectsAt(peer, namespace string) (objects []string) {
 	return objects
 }
 
-// settle plays the providers, which create and delete tenant namespaces as home asks, until the reflector is at rest.
+// settle acts as the providers, which create and delete tenant namespaces at home's request, until the reflector is
+// idle.
 func (c *clusters) settle() {
 	for range 3 {
 		<-time.After(2 * time.Second)
@@ -254,7 +255,7 @@ func (c *clusters) settle() {
 			state := reflector.State{Namespaces: map[string]string{}, IngressClass: "public", HomeAPI: netip.MustParseAddrPort("100.71.0.1:443")}
 			wanted := pair.Wanted()
 			for _, namespace := range namespaceNames {
-				if peer == greedy || slices.Contains(wanted, namespace) {
+				if peer == greedyPeer || slices.Contains(wanted, namespace) {
 					state.Namespaces[namespace] = namespace
 				}
 			}

@@ -1,3 +1,3 @@
-// Package residency has a seeded property test of what reaches which peer. It runs the reflector with the real policies against API servers
-// in memory, and compares the result with a model that shares no code with them.
+// Package residency has a seeded property test of which objects reach which peer. It runs the reflector with the real
+// policies against in-memory API servers, and compares the result with a model that shares no code with them.
 package residency

@@ -15,8 +15,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestDataGoesOnlyWhereAllowed changes namespaces, policies, data residency rules and pods at random. After each change no peer has an object
-// that it may not have, apart from what running pods keep, and each has all that it should.
+// TestDataGoesOnlyWhereAllowed randomly changes namespaces, policies, data residency rules and pods. After each change,
+// every peer must have all required objects and no forbidden ones, except those that running pods retain.
 func TestDataGoesOnlyWhereAllowed(t *testing.T) {
 	const seeds, changes = 12, 50
 	cases := map[string]int{}
@@ -59,7 +59,7 @@ func randomModel(r *rand.Rand) model {
 
 func randomPolicies(r *rand.Rand) (policies []modelPolicy) {
 	for range r.IntN(3) {
-		policies = append(policies, modelPolicy{app: pick(r, "", "", "web", "db"), never: r.IntN(6) == 0, all: r.IntN(3) == 0, peers: some(r, peerNames)})
+		policies = append(policies, modelPolicy{app: pick(r, "", "", "web", "db"), never: r.IntN(6) == 0, reflectAll: r.IntN(3) == 0, peers: some(r, peerNames)})
 	}
 	return policies
 }
@@ -73,7 +73,7 @@ func (c *clusters) change(r *rand.Rand) string {
 		n.label = pick(r, "", "", "enabled", "disabled", "services")
 		c.writeNamespace(name)
 	case choice <= 2:
-		n.selector = pick(r, append(slices.Sorted(maps.Keys(selectors)), "", "", invalid)...)
+		n.selector = pick(r, append(slices.Sorted(maps.Keys(selectors)), "", "", invalidSelector)...)
 		c.writeNamespace(name)
 	case choice == 3:
 		n.policies = randomPolicies(r)
@@ -101,7 +101,7 @@ func (c *clusters) change(r *rand.Rand) string {
 	return fmt.Sprintf("namespace %s: %+v", name, *n)
 }
 
-// checkWrites finds data that has gone to a peer against a rule, even for a moment.
+// checkWrites detects data that was written to a peer against a rule, even briefly.
 func (c *clusters) checkWrites() {
 	for peer, remote := range c.remotes {
 		for _, a := range remote.Actions() {
@@ -120,14 +120,14 @@ func (c *clusters) checkWrites() {
 	}
 }
 
-// checkPods: a pod has a twin and a token if it is allowed now or was running before, and neither otherwise.
+// checkPods checks that a pod has a twin and a token exactly if it is allowed now or was running before.
 func (c *clusters) checkPods(cases map[string]int) {
 	for _, pod := range c.pods {
-		there := c.objectsAt(pod.peer, pod.namespace)
+		present := c.objectsAt(pod.peer, pod.namespace)
 		allowed := c.selected(pod) && c.allows(pod.namespace, pod.peer)
 		pod.running = pod.running || allowed
 		for _, object := range []string{"pods/" + pod.name, "secrets/" + tokenOf(pod)} {
-			if has := slices.Contains(there, object); has != pod.running {
+			if has := slices.Contains(present, object); has != pod.running {
 				c.Errorf("%s has %s of %s: %t, want %t", pod.peer, object, pod.namespace, has, pod.running)
 			}
 		}
@@ -146,21 +146,21 @@ func tokenOf(pod *modelPod) string {
 	return v1alpha1.TokenSecretPrefix + pod.namespace + "-" + pod.name
 }
 
-// checkObjects compares all other objects with the model, and returns which there are.
+// checkObjects compares all other objects with the model, and returns which of them exist.
 func (c *clusters) checkObjects(had map[string]bool, cases map[string]int) map[string]bool {
 	has := map[string]bool{}
 	for _, peer := range peerNames {
 		access, _ := c.pairs[peer].Access()
 		for _, namespace := range namespaceNames {
-			there := c.objectsAt(peer, namespace)
+			present := c.objectsAt(peer, namespace)
 			for _, object := range append([]string{"services/web", "endpointslices/web", "networkpolicies/web", "ingresses/web", rootCA}, dataNames...) {
 				id := fmt.Sprintf("%s of %s in %s", object, namespace, peer)
-				has[id] = slices.Contains(there, object)
+				has[id] = slices.Contains(present, object)
 				c.compare(id, has[id], c.mustHave(namespace, peer, object, had[id]), c.mayHave(namespace, peer, object))
 				cases[c.caseOf(namespace, peer, object, has[id])]++
-				there = slices.DeleteFunc(there, func(o string) bool { return o == object })
+				present = slices.DeleteFunc(present, func(o string) bool { return o == object })
 			}
-			for _, object := range there {
+			for _, object := range present {
 				_, name, _ := strings.Cut(object, "/")
 				if !c.anyPod(namespace, peer, func(pod *modelPod) bool { return pod.running && (name == pod.name || name == tokenOf(pod)) }) {
 					c.Errorf("%s has %s of %s", peer, object, namespace)
@@ -177,7 +177,7 @@ func (c *clusters) checkObjects(had map[string]bool, cases map[string]int) map[s
 
 func (c *clusters) compare(what string, has, must, may bool) {
 	if has && !may {
-		c.Errorf("%s is there, and must not be", what)
+		c.Errorf("%s exists, but is not allowed", what)
 	}
 	if !has && must {
 		c.Errorf("%s is missing", what)
