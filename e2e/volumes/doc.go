@@ -1,7 +1,7 @@
-// Package volumes tests PVCs of the class spillway on real nodes, with the lab's CSI driver in both clusters. Pods write
-// data, and later pods must read it or be held back with the reason.
+// Package volumes tests PVCs of the StorageClass "spillway" on real nodes, with the lab's CSI driver in both clusters.
+// Pods write data, and later pods must either read it or be blocked with an Event that gives the reason.
 //
-// It is tests only, root only.
+// The package contains only tests, and they require root.
 //
 //	go test -v ./e2e/volumes
 //

@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// timeout ends a test that is stuck. It says nothing about speed.
+	// timeout ends a test that is stuck. It is not a latency assertion.
 	timeout = 3 * time.Minute
-	// written is what a pod reports of a file that another pod has written.
-	written = "0:0 x"
+	// wantFileContent is what a reader pod reports for the file that a writer pod created.
+	wantFileContent = "0:0 x"
 )
 
 // Where a pod runs.
@@ -134,7 +134,7 @@ func (f *fixture) patchPV(name, patch string) {
 	f.check(err)
 }
 
-// newPod returns a pod that mounts a PVC at /data, and does what args say.
+// newPod returns a pod that mounts a PVC at /data and runs the test app with args.
 func (f *fixture) newPod(name, where, pvc string, args ...string) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(1)),
@@ -157,7 +157,7 @@ func (f *fixture) createPod(pod *corev1.Pod) *corev1.Pod {
 	return pod
 }
 
-// finish waits until a pod has succeeded, deletes it, and returns what it has reported.
+// finish waits until a pod has succeeded, deletes it, and returns its termination message.
 func (f *fixture) finish(name string) (report string) {
 	f.Helper()
 	framework.Eventually(f, timeout, "pod "+name+" succeeds", func(ctx context.Context) error {
@@ -180,20 +180,20 @@ func (f *fixture) write(where, pvc string) {
 	f.Helper()
 	f.createPod(f.newPod("writes-"+pvc, where, pvc, "see", "write:/data/orders"))
 	if report := f.finish("writes-" + pvc); !strings.Contains(report, "written") {
-		f.Fatalf("the pod that writes reports %q", report)
+		f.Fatalf("the writer pod reports %q", report)
 	}
 }
 
-// startReader creates the pod reads-PVC, which reports the file that write has written.
+// startReader creates the pod reads-PVC, which reports the file created by write.
 func (f *fixture) startReader(where, pvc string) (name string) {
 	f.Helper()
 	return f.createPod(f.newPod("reads-"+pvc, where, pvc, "see", "file:/data/orders")).Name
 }
 
-// read runs a pod, and fails the test unless the PVC has the file that write has written.
+// read runs a pod, and fails the test unless the PVC has the file created by write.
 func (f *fixture) read(where, pvc string) {
 	f.Helper()
-	if report := f.finish(f.startReader(where, pvc)); !strings.Contains(report, written) {
+	if report := f.finish(f.startReader(where, pvc)); !strings.Contains(report, wantFileContent) {
 		f.Fatalf("PVC %s does not have the data: %q", pvc, report)
 	}
 }
@@ -211,7 +211,7 @@ func (f *fixture) awaitEvent(name, reason, text string) {
 				return nil
 			}
 		}
-		return errors.New("there is none")
+		return errors.New("no such Event")
 	})
 }
 
@@ -226,8 +226,8 @@ func awaitGone[T any](f *fixture, get func(context.Context, string, metav1.GetOp
 	})
 }
 
-// noTwin fails the test if the peer has a pod of that name.
-func (f *fixture) noTwin(pod string) {
+// expectNoTwin fails the test if the peer has a pod with the given name.
+func (f *fixture) expectNoTwin(pod string) {
 	f.Helper()
 	if _, err := f.Away.CoreV1().Pods(f.remote).Get(f.Context(), pod, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 		f.Errorf("pod %s has a twin (%v)", pod, err)

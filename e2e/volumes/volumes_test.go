@@ -20,7 +20,8 @@ const spillwayClass = "storageClassName: spillway"
 
 func remoteClass(name string) string { return "annotations: {spillway.dev/remote-class: " + name + "}" }
 
-// TestClone: a clone has the data of its source, and its pod follows it there. A snapshot is refused.
+// TestClone checks that a clone has its source's data and that its pod is scheduled to the same cluster. Restoring a
+// snapshot is rejected.
 func TestClone(t *testing.T) {
 	t.Parallel()
 	for where, reader := range map[string]string{home: home, peer: anywhere} {
@@ -36,14 +37,14 @@ func TestClone(t *testing.T) {
 			f.startReader(where, "restored")
 			f.awaitEvent("restored", "ProvisioningFailed", "VolumeSnapshot daily")
 			if volume := f.pvc("restored").Spec.VolumeName; volume != "" {
-				t.Errorf("the PVC of a snapshot has got the empty volume %s", volume)
+				t.Errorf("the PVC of a snapshot was bound to the empty volume %s", volume)
 			}
 		})
 	}
 }
 
-// TestRetain: a retained volume has its data under any PVC, a new PVC of the old name is empty, and the data is deleted with
-// the volume.
+// TestRetain checks that a retained volume keeps its data under any PVC, that a new PVC with the old name is empty, and
+// that the data is deleted with the volume.
 func TestRetain(t *testing.T) {
 	t.Parallel()
 	for _, where := range []string{home, peer} {
@@ -82,7 +83,8 @@ func TestRetain(t *testing.T) {
 	}
 }
 
-// TestLostTwin: a pod does not start after the provider has deleted its data, until the user asks for an empty volume.
+// TestLostTwin checks that after the provider has deleted a PVC's twin, no pod starts until the user requests an empty
+// volume.
 func TestLostTwin(t *testing.T) {
 	f := newFixture(t)
 	f.createPVC("data", "", spillwayClass)
@@ -91,23 +93,24 @@ func TestLostTwin(t *testing.T) {
 	f.awaitEvent("data", "VolumeLost", "is gone")
 	pod := f.startReader(anywhere, "data")
 	f.awaitEvent(pod, "VolumeLost", "persistentvolumeclaim data")
-	f.noTwin(pod)
+	f.expectNoTwin(pod)
 	f.patchPV(f.pvc("data").Spec.VolumeName, `{"metadata":{"annotations":{"spillway.dev/twin-state":"Pending"}}}`)
 	if report := f.finish(pod); !strings.Contains(report, "no such file") {
 		t.Errorf("the pod reports %q", report)
 	}
 }
 
-// TestOrdinaryClass: a pod that is put on the virtual node with a volume of home gets no twin, and an Event names the PVC.
+// TestOrdinaryClass checks that a pod on the virtual node that mounts a local volume gets no twin, and an Event that
+// names the PVC.
 func TestOrdinaryClass(t *testing.T) {
 	f := newFixture(t)
 	f.createPVC("uploads", "", "storageClassName: "+lab.ClassShared+", accessModes: [ReadWriteMany]")
 	pod := f.startReader(peer, "uploads")
 	f.awaitEvent(pod, "VolumeUnavailable", "persistentvolumeclaim uploads")
-	f.noTwin(pod)
+	f.expectNoTwin(pod)
 }
 
-// TestOwnedByPod: a PVC that a pod owns follows like any other, as Spark's do.
+// TestOwnedByPod checks that a PVC owned by a pod, as Spark creates them, is reflected like any other.
 func TestOwnedByPod(t *testing.T) {
 	f := newFixture(t)
 	driver := f.newPod("driver", peer, "", "sleep")
@@ -120,13 +123,14 @@ func TestOwnedByPod(t *testing.T) {
 	owner := fmt.Sprintf("ownerReferences: [{apiVersion: v1, kind: Pod, name: driver, uid: %s, controller: true}]", f.createPod(driver).UID)
 	f.createPVC("driver-exec-1-pvc-0", owner, spillwayClass)
 	f.write(peer, "driver-exec-1-pvc-0")
-	f.awaitEvent("driver-data", "ProvisioningSucceeded", "") // of the peer's own PVC for the ephemeral volume
+	f.awaitEvent("driver-data", "ProvisioningSucceeded", "") // from the peer's own PVC for the ephemeral volume
 	f.check(f.pods.Delete(t.Context(), "driver", metav1.DeleteOptions{}))
 	awaitGone(f, f.twins.Get, "driver-exec-1-pvc-0")
 	awaitGone(f, f.twins.Get, "driver-data")
 }
 
-// TestMistypedClass: the provider's Event comes home, and the pod starts when the annotation is corrected.
+// TestMistypedClass checks that the provider's Event is reflected home, and that the pod starts once the annotation is
+// corrected.
 func TestMistypedClass(t *testing.T) {
 	f := newFixture(t)
 	f.createPVC("data", remoteClass("dsik"), spillwayClass)
@@ -136,7 +140,7 @@ func TestMistypedClass(t *testing.T) {
 	f.finish(pod)
 }
 
-// TestProvisionerRefuses: what the provider's CSI driver says comes home.
+// TestProvisionerRefuses checks that an error of the provider's CSI driver is reflected home as an Event.
 func TestProvisionerRefuses(t *testing.T) {
 	f := newFixture(t)
 	f.createPVC("data", "", spillwayClass+", accessModes: [ReadWriteMany]")
@@ -144,19 +148,19 @@ func TestProvisionerRefuses(t *testing.T) {
 	f.awaitEvent("data", "ProvisioningFailed", "rpc error")
 }
 
-const requestMore = `{"spec":{"resources":{"requests":{"storage":"128Mi"}}}}`
+const expandPatch = `{"spec":{"resources":{"requests":{"storage":"128Mi"}}}}`
 
-// TestRefusedResize: a resize that the provider refuses is reported, and blocks no pod.
+// TestRefusedResize checks that a resize that the provider rejects is reported and blocks no pod.
 func TestRefusedResize(t *testing.T) {
 	f := newFixture(t)
 	f.createPVC("data", remoteClass(lab.ClassFixed), spillwayClass)
 	f.write(peer, "data")
-	f.patchPVC("data", requestMore)
+	f.patchPVC("data", expandPatch)
 	f.awaitEvent("data", "RefusedByProvider", "support resize")
 	f.read(anywhere, "data")
 }
 
-// TestResize: the PVC reports more capacity only after a kubelet has expanded its file system.
+// TestResize checks that a PVC reports its new capacity only after a kubelet has expanded the file system.
 func TestResize(t *testing.T) {
 	t.Parallel()
 	for _, where := range []string{home, peer} {
@@ -165,7 +169,7 @@ func TestResize(t *testing.T) {
 			f.createPVC("data", "", spillwayClass)
 			f.write(where, "data")
 			f.awaitDetached("data")
-			f.patchPVC("data", requestMore)
+			f.patchPVC("data", expandPatch)
 			awaitStatus := func(capacity string, pending bool) {
 				framework.Eventually(t, timeout, "the PVC has "+capacity, func(ctx context.Context) error {
 					pvc, err := f.pvcs.Get(ctx, "data", metav1.GetOptions{})
