@@ -1,5 +1,4 @@
-// Package observe holds the tests of what Spillway tells of itself while it works: measures and traces, compared with what the API servers
-// counted.
+// Package observe tests Spillway's metrics and traces, and compares its request counts with those of the API servers.
 //
 //	go test -v ./e2e/observe
 //

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// receiver is a collector that keeps the names of spans by trace. Safe for concurrent use.
+// receiver is an OTLP collector that stores span names by trace. It is safe for concurrent use.
 type receiver struct {
 	address string
 
@@ -25,10 +25,10 @@ type receiver struct {
 	traces map[string]map[string]bool // guarded by mu; names by trace id
 }
 
-func receive(t *testing.T) *receiver {
+func startReceiver(t *testing.T) *receiver {
 	r := &receiver{traces: map[string]map[string]bool{}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if err := r.take(request); err != nil {
+		if err := r.handleExport(request); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 		}
 	}))
@@ -37,7 +37,7 @@ func receive(t *testing.T) *receiver {
 	return r
 }
 
-func (r *receiver) take(request *http.Request) error {
+func (r *receiver) handleExport(request *http.Request) error {
 	body := io.Reader(request.Body)
 	if request.Header.Get("Content-Encoding") == "gzip" {
 		unzipped, err := gzip.NewReader(request.Body)
@@ -67,8 +67,8 @@ func (r *receiver) take(request *http.Request) error {
 	return nil
 }
 
-// names are those of the spans of a pod's trace.
-func (r *receiver) names(uid string) map[string]bool {
+// spanNames returns the names of the spans in a pod's trace.
+func (r *receiver) spanNames(uid string) map[string]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := map[string]bool{}
