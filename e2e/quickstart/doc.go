@@ -1,7 +1,8 @@
-// Package quickstart runs the commands of README.md and docs/quickstart.md: those for the lab, as they stand there, on real nodes, and looks
-// whether they print what the pages show beside them.
+// Package quickstart runs the lab commands of README.md and docs/quickstart.md verbatim on real nodes, and checks that
+// they print the output shown there.
 //
-// It is tests only; root only. It knows how the pages are written and nothing of what the commands do.
+// The package contains only tests, and they require root. It depends only on the format of the pages, not on what the
+// commands do.
 //
 //	go test -v -run 'TestReadme|TestQuickstart' ./e2e/quickstart
 //

@@ -10,18 +10,18 @@ import (
 	"testing"
 )
 
-// step is a block of commands of the page.
+// step is a block of commands on a page.
 type step struct {
-	line   int    // of the page, where it begins
+	line   int    // where the block starts
 	script string // the commands
-	want   string // what the page shows that they print; empty: nothing
+	want   string // the output that the page shows, if any
 }
 
-// steps are the blocks that begin with "```sh lab", each with the "```text" block that follows it.
-func steps(page string) ([]step, error) {
+// parseSteps returns the "```sh lab" blocks of a page, each with the "```text" block that follows it.
+func parseSteps(page string) ([]step, error) {
 	var out []step
 	var block []string
-	fence, last := "", "" // what the open and the closed block before are
+	fence, last := "", "" // the opening fences of the current and the previous block
 	for i, line := range strings.Split(page, "\n") {
 		info, isFence := strings.CutPrefix(line, "```")
 		switch {
@@ -49,9 +49,9 @@ func steps(page string) ([]step, error) {
 	return out, nil
 }
 
-// missing is the first line of want that got does not have after those before; empty when all are there, in their order. In a line
-// … stands for anything, and all white space is alike. Lines of got that want does not show are passed over.
-func missing(want, got string) string {
+// firstMissingLine returns the first line of want that does not appear in order in got, or "" if all do. "…" matches
+// any text, runs of white space are equivalent, and extra lines in got are ignored.
+func firstMissingLine(want, got string) string {
 	lines := strings.Split(got, "\n")
 	for _, wanted := range strings.Split(want, "\n") {
 		wanted = strings.Join(strings.Fields(wanted), " ")
@@ -63,18 +63,18 @@ func missing(want, got string) string {
 			parts[i] = regexp.QuoteMeta(strings.TrimSpace(parts[i]))
 		}
 		pattern := regexp.MustCompile("^ ?" + strings.Join(parts, ".*") + " ?$")
-		at := slices.IndexFunc(lines, func(line string) bool { return pattern.MatchString(strings.Join(strings.Fields(line), " ")) })
-		if at < 0 {
+		index := slices.IndexFunc(lines, func(line string) bool { return pattern.MatchString(strings.Join(strings.Fields(line), " ")) })
+		if index < 0 {
 			return wanted
 		}
-		lines = lines[at+1:]
+		lines = lines[index+1:]
 	}
 	return ""
 }
 
-func TestSteps(t *testing.T) {
+func TestParseSteps(t *testing.T) {
 	const page = "# A\n\n```sh\nnot this\n```\n\n```sh lab\nfirst\nsecond\n```\n\nIt says\n\n```text\nall\n```\n\n```sh lab\nthird\n```\n\n```yaml\na: b\n```\n\n```text\nnot its\n```\n"
-	got, err := steps(page)
+	got, err := parseSteps(page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,25 +82,25 @@ func TestSteps(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if _, err := steps("```sh lab\nfirst\n"); err == nil {
-		t.Error("a block that does not end was taken")
+	if _, err := parseSteps("```sh lab\nfirst\n"); err == nil {
+		t.Error("an unclosed block was accepted")
 	}
 }
 
-func TestMissing(t *testing.T) {
+func TestFirstMissingLine(t *testing.T) {
 	const got = "NAME    READY   NODE\nweb-1   1/1     spillway-cloud\nweb-2   0/1     spillway-cloud\ndone\n"
 	for name, row := range map[string]struct{ want, missing string }{
-		"as it is":          {got, ""},
-		"lines in between":  {"NAME READY NODE\ndone", ""},
-		"any name":          {"web-… 1/1 spillway-cloud", ""},
-		"another order":     {"done\nNAME READY NODE", "NAME READY NODE"},
-		"each line once":    {"web-… 1/1 …\nweb-… 1/1 …", "web-… 1/1 …"},
-		"part of a line":    {"web-1 1/1", "web-1 1/1"},
-		"only dots":         {"…\n\ndone", ""},
-		"characters are it": {"w.b-1 1/1 spillway-cloud", "w.b-1 1/1 spillway-cloud"},
+		"identical":        {got, ""},
+		"lines in between": {"NAME READY NODE\ndone", ""},
+		"wildcard":         {"web-… 1/1 spillway-cloud", ""},
+		"wrong order":      {"done\nNAME READY NODE", "NAME READY NODE"},
+		"each line once":   {"web-… 1/1 …\nweb-… 1/1 …", "web-… 1/1 …"},
+		"part of a line":   {"web-1 1/1", "web-1 1/1"},
+		"only a wildcard":  {"…\n\ndone", ""},
+		"no regexp syntax": {"w.b-1 1/1 spillway-cloud", "w.b-1 1/1 spillway-cloud"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if m := missing(row.want, got); m != row.missing {
+			if m := firstMissingLine(row.want, got); m != row.missing {
 				t.Errorf("missing %q, want %q", m, row.missing)
 			}
 		})

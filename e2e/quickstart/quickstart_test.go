@@ -16,34 +16,33 @@ import (
 )
 
 const (
-	root = "../.." // of the module
+	moduleRoot = "../.."
 	// blockTimeout is the deadline of one block, which may compile the programs on saturated cores.
 	blockTimeout = 20 * time.Minute
 )
 
-// TestReadme and TestQuickstart do what the pages say.
-func TestReadme(t *testing.T)     { follow(t, "README.md", "try") }
-func TestQuickstart(t *testing.T) { follow(t, "docs/quickstart.md", "quickstart") }
+func TestReadme(t *testing.T)     { runPage(t, "README.md", "try") }
+func TestQuickstart(t *testing.T) { runPage(t, "docs/quickstart.md", "quickstart") }
 
-// follow runs the commands of a page one after the other, and looks whether they print what stands beside them.
-func follow(t *testing.T, page, labName string) {
+// runPage runs the commands of a page in order, and checks that they print the output shown.
+func runPage(t *testing.T, page, labName string) {
 	t.Helper()
 	framework.NeedsRealNodes(t)
-	text, err := os.ReadFile(filepath.Join(root, page))
+	text, err := os.ReadFile(filepath.Join(moduleRoot, page))
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, err := steps(string(text))
+	all, err := parseSteps(string(text))
 	if err != nil || len(all) == 0 {
 		t.Fatalf("%s has %d blocks of commands for the lab: %v", page, len(all), err)
 	}
-	if lab.Alive(labName) { // somebody may have started it by hand
-		t.Fatalf("lab %[1]s runs already, and %[2]s starts one of that name: end it with `bin/lab down %[1]s`", labName, page)
+	if lab.Alive(labName) { // it may have been started by hand
+		t.Fatalf("lab %[1]s is already running, and %[2]s starts one with that name: stop it with `bin/lab down %[1]s`", labName, page)
 	}
 	shell := newShell(t)
 	t.Cleanup(func() {
 		if err := lab.DownNamed(context.Background(), labName, true); err != nil {
-			t.Log(err) // the page has taken it down
+			t.Log(err) // the page has already stopped the lab
 		}
 	})
 	for _, s := range all {
@@ -52,16 +51,16 @@ func follow(t *testing.T, page, labName string) {
 		if err != nil {
 			t.Fatalf("%s, line %d: %v", page, s.line, err)
 		}
-		if line := missing(s.want, got); line != "" {
+		if line := firstMissingLine(s.want, got); line != "" {
 			t.Errorf("%s, line %d: the page shows a line that is not printed: %q", page, s.line, line)
 		}
 	}
 }
 
-// shell runs one block after the other as one terminal would: exported variables stay.
+// shell runs blocks as one terminal session would: exported variables persist between them.
 type shell struct {
 	t     *testing.T
-	state string // file with the variables
+	state string // the file that stores the variables
 	path  string
 }
 
@@ -81,9 +80,9 @@ func newShell(t *testing.T) *shell {
 func (s *shell) run(script string) (string, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), blockTimeout)
 	defer cancel()
-	whole := fmt.Sprintf("set -eo pipefail\nif [ -f %[1]s ]; then . %[1]s; fi\n%s\nexport -p >%[1]s\n", s.state, script)
-	cmd := exec.CommandContext(ctx, "bash", "-c", whole)
-	cmd.Dir, cmd.Env, cmd.WaitDelay = root, append(os.Environ(), "PATH="+s.path), time.Second
+	wrapped := fmt.Sprintf("set -eo pipefail\nif [ -f %[1]s ]; then . %[1]s; fi\n%s\nexport -p >%[1]s\n", s.state, script)
+	cmd := exec.CommandContext(ctx, "bash", "-c", wrapped)
+	cmd.Dir, cmd.Env, cmd.WaitDelay = moduleRoot, append(os.Environ(), "PATH="+s.path), time.Second
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
