@@ -1,8 +1,9 @@
-// Package moves shows that the moves of provider/placement do with Kubernetes' own controllers, scheduler, budgets and API server what they
-// do with those of its simulation: there are always as many Ready pods as replicas, and each pod moves once.
+// Package moves runs the moves of provider/placement against the real Kubernetes controllers, scheduler,
+// PodDisruptionBudgets and API server. They must behave as in that package's simulation: a Deployment never has fewer
+// Ready pods than replicas, and each pod moves once.
 //
-// It is tests only, on a lab of one cluster in which some nodes play a peer. New pods have a gate, which the test opens to
-// where they go.
+// The package contains only tests. They use one cluster, in which some nodes stand in for a peer. New pods have a
+// scheduling gate, which the test removes when it assigns their destination.
 //
 //suite:needs cores=0.3 memory=1GiB takes=20s
 package moves

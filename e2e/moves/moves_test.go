@@ -29,20 +29,20 @@ import (
 )
 
 const (
-	namespace = "shop"
-	west      = "west"
-	atMost    = 2 * time.Minute // timeout for one request
+	namespace   = "shop"
+	west        = "west"
+	waitTimeout = 2 * time.Minute // of each wait
 )
 
-// world is a cluster with a node of its own and one that plays a peer.
-type world struct {
+// fixture is a cluster with local nodes and nodes that stand in for a peer.
+type fixture struct {
 	*testing.T
-	client  kubernetes.Interface
-	caches  *placer.Caches
-	mover   placer.Mover
-	changed chan struct{}
-	to      string       // where new pods go
-	least   atomic.Int64 // Ready pods of the workload that is moved, ever
+	client      kubernetes.Interface
+	caches      *placer.Caches
+	mover       placer.Mover
+	changed     chan struct{}
+	destination string       // of new pods
+	minReady    atomic.Int64 // the lowest number of Ready pods seen during the last runMoves
 }
 
 func TestMoves(t *testing.T) {
@@ -70,48 +70,48 @@ func TestMoves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, test := range map[string]func(*world){"Deployment": deployment, "TurnsRound": turnsRound, "StatefulSet": statefulSet} {
+	for name, test := range map[string]func(*fixture){"Deployment": testDeployment, "ReverseMidway": testReverseMidway, "StatefulSet": testStatefulSet} {
 		t.Run(name, func(t *testing.T) {
-			w := &world{T: t, client: client, mover: placer.NewMover(client, record.NewFakeRecorder(1000)), changed: make(chan struct{}, 1)}
-			w.caches = placer.NewCaches(client, func() {
+			f := &fixture{T: t, client: client, mover: placer.NewMover(client, record.NewFakeRecorder(1000)), changed: make(chan struct{}, 1)}
+			f.caches = placer.NewCaches(client, func() {
 				select {
-				case w.changed <- struct{}{}:
+				case f.changed <- struct{}{}:
 				default:
 				}
 			})
 			ctx, stop := context.WithCancel(t.Context())
-			ended := make(chan struct{})
-			go func() { w.caches.Run(ctx); close(ended) }()
-			defer func() { stop(); <-ended }()
-			test(w)
+			stopped := make(chan struct{})
+			go func() { f.caches.Run(ctx); close(stopped) }()
+			defer func() { stop(); <-stopped }()
+			test(f)
 		})
 	}
 }
 
-func (w *world) must(err error) {
-	w.Helper()
+func (f *fixture) must(err error) {
+	f.Helper()
 	if err != nil {
-		w.Fatal(err)
+		f.Fatal(err)
 	}
 }
 
-// place opens the gates of pods, to where new ones go.
-func (w *world) place(found placement.Workload) {
-	w.Helper()
+// place removes the scheduling gate from the workload's pods and directs them to the current destination.
+func (f *fixture) place(found placement.Workload) {
+	f.Helper()
 	for _, m := range found.Members {
 		if len(m.Spec.SchedulingGates) == 0 {
 			continue
 		}
 		spec := map[string]any{"schedulingGates": nil}
-		if w.to != placement.Home {
-			spec["nodeSelector"] = map[string]string{v1alpha1.LabelPeer: w.to}
-			spec["tolerations"] = append(m.Spec.Tolerations, corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Value: w.to})
+		if f.destination != placement.Home {
+			spec["nodeSelector"] = map[string]string{v1alpha1.LabelPeer: f.destination}
+			spec["tolerations"] = append(m.Spec.Tolerations, corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Value: f.destination})
 		}
 		patch, err := json.Marshal(map[string]any{"spec": spec})
-		w.must(err)
-		_, err = w.client.CoreV1().Pods(namespace).Patch(w.Context(), m.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+		f.must(err)
+		_, err = f.client.CoreV1().Pods(namespace).Patch(f.Context(), m.Name, types.MergePatchType, patch, metav1.PatchOptions{})
 		if !apierrors.IsNotFound(err) {
-			w.must(err)
+			f.must(err)
 		}
 	}
 }
@@ -127,70 +127,71 @@ func template(app string) (*metav1.LabelSelector, corev1.PodTemplateSpec) {
 	}
 }
 
-// makeDeployment makes a Deployment with a budget that lets none of its pods be missing, and waits for it.
-func (w *world) makeDeployment(name string, replicas int32) {
+// createDeployment creates a Deployment with a PodDisruptionBudget that allows no disruption, and waits until its pods
+// are Ready.
+func (f *fixture) createDeployment(name string, replicas int32) {
 	selector, pods := template(name)
-	_, err := w.client.AppsV1().Deployments(namespace).Create(w.Context(), &appsv1.Deployment{
+	_, err := f.client.AppsV1().Deployments(namespace).Create(f.Context(), &appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec:       appsv1.DeploymentSpec{Replicas: &replicas, Selector: selector, Template: pods},
 	}, metav1.CreateOptions{})
-	w.must(err)
-	_, err = w.client.PolicyV1().PodDisruptionBudgets(namespace).Create(w.Context(), &policyv1.PodDisruptionBudget{
+	f.must(err)
+	_, err = f.client.PolicyV1().PodDisruptionBudgets(namespace).Create(f.Context(), &policyv1.PodDisruptionBudget{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec:       policyv1.PodDisruptionBudgetSpec{Selector: selector, MinAvailable: new(intstr.FromInt32(replicas))},
 	}, metav1.CreateOptions{})
-	w.must(err)
-	w.follow(v1alpha1.WorkloadDeployment, name, placement.DesiredPlacement{To: placement.Home, Count: int(replicas)}, nil)
-	w.until("all pods are Ready", func() bool {
-		found, _ := w.caches.Find(namespace, v1alpha1.WorkloadDeployment, name)
+	f.must(err)
+	f.runMoves(v1alpha1.WorkloadDeployment, name, placement.DesiredPlacement{To: placement.Home, Count: int(replicas)}, nil)
+	f.waitFor("all pods are Ready", func() bool {
+		found, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, name)
 		ready := slices.DeleteFunc(found.Members, func(m placement.Member) bool { return !placement.Ready(m.Pod) })
 		return len(ready) == int(replicas)
 	})
 }
 
-// follow makes moves until a wish is fulfilled, or enough says so after a move. It returns the moves, and sets w.least to how many Ready
-// pods there were at least, those that were let go of too.
-func (w *world) follow(kind v1alpha1.WorkloadKind, name string, wish placement.DesiredPlacement, enough func(moves []string) bool) []string {
-	w.Helper()
-	ctx, cancel := context.WithTimeout(w.Context(), atMost)
+// runMoves applies moves until the workload has the desired placement or shouldStop returns true, and returns the
+// moves. It sets minReady, which also counts pods that were released from their ReplicaSet.
+func (f *fixture) runMoves(kind v1alpha1.WorkloadKind, name string, desired placement.DesiredPlacement, shouldStop func(moves []string) bool) []string {
+	f.Helper()
+	ctx, cancel := context.WithTimeout(f.Context(), waitTimeout)
 	defer cancel()
-	w.least.Store(1 << 30)
+	f.minReady.Store(1 << 30)
 	var log []string
 	for {
 		select {
 		case <-ctx.Done():
-			w.Fatalf("%s %s: not as wished after %s; moves %q\n%s", kind, name, atMost, log, w.seen(kind, name))
-		case <-w.changed:
-		case <-time.After(200 * time.Millisecond): // a budget may have changed its mind
+			f.Fatalf("%s %s: desired placement not reached after %s; moves %q\n%s", kind, name, waitTimeout, log, f.describe(kind, name))
+		case <-f.changed:
+		case <-time.After(200 * time.Millisecond): // a PodDisruptionBudget's status may have changed
 		}
-		found, ok := w.caches.Find(namespace, kind, name)
-		if !ok || !w.caches.Synced() {
+		found, ok := f.caches.Find(namespace, kind, name)
+		if !ok || !f.caches.Synced() {
 			continue
 		}
-		w.count(found)
-		w.place(found)
-		moves, done := placement.Next(found, wish, time.Now())
+		f.recordReady(found)
+		f.place(found)
+		moves, done := placement.Next(found, desired, time.Now())
 		for _, m := range moves {
-			refused, err := w.mover.Move(ctx, m)
-			w.must(err)
+			refused, err := f.mover.Move(ctx, m)
+			f.must(err)
 			if !refused {
 				log = append(log, string(m.Kind)+" "+m.Pod.Name)
 			}
 		}
-		if done || enough != nil && enough(log) {
+		if done || shouldStop != nil && shouldStop(log) {
 			return log
 		}
 	}
 }
 
-// seen is what there is, for people.
-func (w *world) seen(kind v1alpha1.WorkloadKind, name string) string {
+// describe returns the workload's pods and the PodDisruptionBudgets for a failure message.
+func (f *fixture) describe(kind v1alpha1.WorkloadKind, name string) string {
 	var b strings.Builder
-	found, _ := w.caches.Find(namespace, kind, name)
+	found, _ := f.caches.Find(namespace, kind, name)
 	for _, m := range found.Members {
-		fmt.Fprintf(&b, "%s at %q ready %v ending %v labels %v\n", m.Name, m.Place, placement.Ready(m.Pod), m.DeletionTimestamp, m.Labels)
+		fmt.Fprintf(&b, "%s at %q ready %v terminating %v labels %v\n", m.Name, m.Place, placement.Ready(m.Pod), m.DeletionTimestamp, m.Labels)
 	}
-	budgets, err := w.client.PolicyV1().PodDisruptionBudgets(namespace).List(w.Context(), metav1.ListOptions{})
+	budgets, err := f.client.PolicyV1().PodDisruptionBudgets(namespace).List(f.Context(), metav1.ListOptions{})
 	if err != nil {
 		fmt.Fprintf(&b, "budgets: %v\n", err)
 		return b.String()
@@ -201,107 +202,108 @@ func (w *world) seen(kind v1alpha1.WorkloadKind, name string) string {
 	return b.String()
 }
 
-func (w *world) count(found placement.Workload) {
+func (f *fixture) recordReady(found placement.Workload) {
 	ready := int64(0)
 	for _, m := range found.Members {
 		if placement.Ready(m.Pod) {
 			ready++
 		}
 	}
-	w.least.Store(min(w.least.Load(), ready))
+	f.minReady.Store(min(f.minReady.Load(), ready))
 }
 
-// expect says that each pod was moved once, with so many moves in all.
-func (w *world) expect(log []string, want int) {
-	w.Helper()
+// expectMoves checks the number of distinct moves in log.
+func (f *fixture) expectMoves(log []string, want int) {
+	f.Helper()
 	seen := map[string]bool{}
 	for _, m := range log {
-		seen[m] = true // asked for again while a cache was late
+		seen[m] = true // a stale cache can repeat a move
 	}
 	if len(seen) != want {
 		text, _ := json.Marshal(log)
-		w.Errorf("%d moves, want %d: %s", len(seen), want, text)
+		f.Errorf("%d moves, want %d: %s", len(seen), want, text)
 	}
 }
 
-// deployment moves all pods there and back under a budget that lets none be missing.
-func deployment(w *world) {
-	w.makeDeployment("web", 6)
+// testDeployment moves all pods to the peer and back under a PodDisruptionBudget that allows no disruption.
+func testDeployment(f *fixture) {
+	f.createDeployment("web", 6)
 	for _, to := range []string{west, placement.Home} {
-		w.to = to
-		log := w.follow(v1alpha1.WorkloadDeployment, "web", placement.DesiredPlacement{To: to, Count: 6, AtOnce: 2, Why: "Because."}, nil)
-		w.expect(log, 12) // each is let go of, and evicted
-		if n := w.least.Load(); n < 6 {
-			w.Errorf("to %q: %d Ready pods of 6", to, n)
+		f.destination = to
+		log := f.runMoves(v1alpha1.WorkloadDeployment, "web", placement.DesiredPlacement{To: to, Count: 6, AtOnce: 2, Why: "Because."}, nil)
+		f.expectMoves(log, 12) // each pod is released and then evicted
+		if n := f.minReady.Load(); n < 6 {
+			f.Errorf("to %q: %d Ready pods of 6", to, n)
 		}
 	}
 }
 
-// turnsRound comes back half-way. What was let go of and is still there stays.
-func turnsRound(w *world) {
-	w.makeDeployment("turn", 4)
-	w.to = "north" // a peer without nodes
-	wish := placement.DesiredPlacement{To: w.to, Count: 4, AtOnce: 2, Why: "Because."}
-	w.follow(v1alpha1.WorkloadDeployment, "turn", wish, func(moves []string) bool { return len(moves) >= 2 })
-	w.until("the ReplicaSet has made others", func() bool {
-		found, _ := w.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
-		w.place(found)
+// testReverseMidway changes the destination back to home during a move. Released pods that still run must be adopted
+// again.
+func testReverseMidway(f *fixture) {
+	f.createDeployment("turn", 4)
+	f.destination = "north" // a peer without nodes
+	desired := placement.DesiredPlacement{To: f.destination, Count: 4, AtOnce: 2, Why: "Because."}
+	f.runMoves(v1alpha1.WorkloadDeployment, "turn", desired, func(moves []string) bool { return len(moves) >= 2 })
+	f.waitFor("the ReplicaSet has created replacements", func() bool {
+		found, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
+		f.place(found)
 		return len(found.Members) == 6 && !slices.ContainsFunc(found.Members, func(m placement.Member) bool { return len(m.Spec.SchedulingGates) > 0 })
 	})
-	w.to, wish.To = placement.Home, placement.Home
-	before, _ := w.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
-	w.follow(v1alpha1.WorkloadDeployment, "turn", wish, nil)
-	if n := w.least.Load(); n < 4 {
-		w.Errorf("%d Ready pods of 4", n)
+	f.destination, desired.To = placement.Home, placement.Home
+	before, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
+	f.runMoves(v1alpha1.WorkloadDeployment, "turn", desired, nil)
+	if n := f.minReady.Load(); n < 4 {
+		f.Errorf("%d Ready pods of 4", n)
 	}
 	old := map[types.UID]bool{}
 	for _, m := range before.Members {
 		old[m.UID] = placement.Ready(m.Pod)
 	}
-	after, _ := w.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
+	after, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
 	for _, m := range after.Members {
 		if m.DeletionTimestamp == nil && !old[m.UID] {
-			w.Errorf("pod %s is new, although nobody needed to leave", m.Name)
+			f.Errorf("pod %s is new, although no pod had to move", m.Name)
 		}
 		if owner := metav1.GetControllerOf(m.Pod); owner == nil || m.Labels[v1alpha1.LabelMoving] != "" {
-			w.Errorf("pod %s was not taken back: labels %v, owner %v", m.Name, m.Labels, owner)
+			f.Errorf("pod %s was not adopted again: labels %v, owner %v", m.Name, m.Labels, owner)
 		}
 	}
 }
 
-func (w *world) until(what string, f func() bool) {
-	w.Helper()
-	deadline := time.After(atMost)
-	for !f() {
+func (f *fixture) waitFor(what string, condition func() bool) {
+	f.Helper()
+	deadline := time.After(waitTimeout)
+	for !condition() {
 		select {
 		case <-deadline:
-			w.Fatalf("%s: not in %s", what, atMost)
-		case <-w.changed:
+			f.Fatalf("%s: timed out after %s", what, waitTimeout)
+		case <-f.changed:
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }
 
-// statefulSet moves ordinal by ordinal.
-func statefulSet(w *world) {
+// testStatefulSet checks that a StatefulSet moves one ordinal at a time, the highest first.
+func testStatefulSet(f *fixture) {
 	selector, pods := template("db")
-	_, err := w.client.AppsV1().StatefulSets(namespace).Create(w.Context(), &appsv1.StatefulSet{
+	_, err := f.client.AppsV1().StatefulSets(namespace).Create(f.Context(), &appsv1.StatefulSet{
 		ObjectMeta: metav1.ObjectMeta{Name: "db"},
 		Spec:       appsv1.StatefulSetSpec{Replicas: new(int32(3)), Selector: selector, Template: pods, ServiceName: "db"},
 	}, metav1.CreateOptions{})
-	w.must(err)
-	wish := placement.DesiredPlacement{To: placement.Home, Count: 3, AtOnce: 3, Why: "Because."}
-	w.follow(v1alpha1.WorkloadStatefulSet, "db", wish, nil)
+	f.must(err)
+	desired := placement.DesiredPlacement{To: placement.Home, Count: 3, AtOnce: 3, Why: "Because."}
+	f.runMoves(v1alpha1.WorkloadStatefulSet, "db", desired, nil)
 	for _, to := range []string{west, placement.Home} {
-		w.to = to
-		wish.To = to
-		log := w.follow(v1alpha1.WorkloadStatefulSet, "db", wish, nil)
-		w.expect(log, 3)
-		if n := w.least.Load(); n < 2 {
-			w.Errorf("to %q: %d Ready pods of 3", to, n)
+		f.destination = to
+		desired.To = to
+		log := f.runMoves(v1alpha1.WorkloadStatefulSet, "db", desired, nil)
+		f.expectMoves(log, 3)
+		if n := f.minReady.Load(); n < 2 {
+			f.Errorf("to %q: %d Ready pods of 3", to, n)
 		}
 		if log[0] != "Evict db-2" || log[len(log)-1] != "Evict db-0" {
-			w.Errorf("to %q: moves %q, want the highest ordinal first", to, log)
+			f.Errorf("to %q: moves %q, want the highest ordinal first", to, log)
 		}
 	}
 }
