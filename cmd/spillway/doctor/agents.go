@@ -17,87 +17,87 @@ import (
 )
 
 const (
-	// agentTimeout bounds one report.
-	agentTimeout = 5 * time.Second
-	// agentsAtOnce are asked at the same time.
-	agentsAtOnce = 16
-	// tokenLife is the shortest that Kubernetes allows, in seconds.
-	tokenLife = 600
+	// agentTimeout bounds the request for one report or token.
+	agentTimeout        = 5 * time.Second
+	maxConcurrentAgents = 16
+	// tokenExpirationSeconds is the minimum that Kubernetes allows.
+	tokenExpirationSeconds = 600
 )
 
-// agents are those of one cluster. They are reached through its API server, and may ask who reads their reports.
-type agents struct {
-	cluster *cluster.Cluster
-	asked   bool   // for a token
-	token   string // empty: see why
-	why     string // there is no token
+// agentClient reads the reports of one cluster's agents through the API server's node proxy. Agents may require a
+// token.
+type agentClient struct {
+	cluster        *cluster.Cluster
+	tokenRequested bool
+	token          string // empty if the request failed
+	tokenError     string
 }
 
-// introduce requests the token by which agents know who asks, once.
-func (a *agents) introduce(ctx context.Context) {
-	if a.asked {
+// ensureToken requests the token that authenticates the caller to agents. It tries only once.
+func (a *agentClient) ensureToken(ctx context.Context) {
+	if a.tokenRequested {
 		return
 	}
-	a.asked = true
+	a.tokenRequested = true
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
-	life := int64(tokenLife)
-	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{Audiences: []string{report.Audience}, ExpirationSeconds: &life}}
-	answer, err := a.cluster.Kube.CoreV1().ServiceAccounts(cluster.NodeNamespace).CreateToken(ctx, report.Reader, request, metav1.CreateOptions{})
+	expiration := int64(tokenExpirationSeconds)
+	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{Audiences: []string{report.Audience}, ExpirationSeconds: &expiration}}
+	response, err := a.cluster.Kube.CoreV1().ServiceAccounts(cluster.NodeNamespace).CreateToken(ctx, report.Reader, request, metav1.CreateOptions{})
 	switch {
 	case err == nil:
-		a.token = answer.Status.Token
+		a.token = response.Status.Token
 	case apierrors.IsForbidden(err):
-		a.why = fmt.Sprintf("you may not create serviceaccounts/token for %s in namespace %s", report.Reader, cluster.NodeNamespace)
+		a.tokenError = fmt.Sprintf("you may not create serviceaccounts/token for %s in namespace %s", report.Reader, cluster.NodeNamespace)
 	default:
-		a.why = fmt.Sprintf("there is no token for ServiceAccount %s/%s: %s", cluster.NodeNamespace, report.Reader, cluster.StatusMessage(err))
+		a.tokenError = fmt.Sprintf("cannot create a token for ServiceAccount %s/%s: %s", cluster.NodeNamespace, report.Reader, cluster.StatusMessage(err))
 	}
 }
 
-// ask reads the reports of all agents.
-func (s *sideView) ask(ctx context.Context, a *agents) {
-	a.introduce(ctx)
+// fetchReports reads the reports of all nodes concurrently.
+func (s *clusterState) fetchReports(ctx context.Context, a *agentClient) {
+	a.ensureToken(ctx)
 	var group sync.WaitGroup
-	turn := make(chan struct{}, agentsAtOnce)
+	semaphore := make(chan struct{}, maxConcurrentAgents)
 	for i := range s.nodes {
 		group.Go(func() {
-			turn <- struct{}{}
-			defer func() { <-turn }()
-			a.read(ctx, &s.nodes[i])
+			semaphore <- struct{}{}
+			defer func() { <-semaphore }()
+			a.fetchReport(ctx, &s.nodes[i])
 		})
 	}
 	group.Wait()
 }
 
-// read asks the agent of a node. why is set when it does not answer.
-func (a *agents) read(ctx context.Context, node *nodeView) {
+// fetchReport sets node.report, or node.reportError if the request fails.
+func (a *agentClient) fetchReport(ctx context.Context, node *nodeState) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
-	node.report, node.why, node.closed = nil, "", false
+	node.report, node.reportError, node.unauthorized = nil, "", false
 	data, err := a.get(ctx, node.name)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		node.why = fmt.Sprintf("no answer within %s", agentTimeout)
+		node.reportError = fmt.Sprintf("no response within %s", agentTimeout)
 	case apierrors.IsUnauthorized(err):
-		node.why, node.closed = a.why, true
-		if a.why == "" {
-			node.why = "it does not take the token of " + report.Reader
+		node.reportError, node.unauthorized = a.tokenError, true
+		if a.tokenError == "" {
+			node.reportError = "it rejects the token of " + report.Reader
 		}
 	case err != nil:
-		node.why = refusal(data, err)
+		node.reportError = errorMessage(data, err)
 	default:
-		said := &report.Node{}
-		if err := json.Unmarshal(data, said); err != nil {
-			node.why = fmt.Sprintf("what answers is no agent of this version: %s", err)
+		decoded := &report.Node{}
+		if err := json.Unmarshal(data, decoded); err != nil {
+			node.reportError = fmt.Sprintf("the response is not a report of this agent version: %s", err)
 			return
 		}
-		node.report = said
+		node.report = decoded
 	}
 }
 
-// get reads a report. An agent of before knows neither TLS nor tokens, and is asked without; so is one that the user may reach under its plain
-// name alone.
-func (a *agents) get(ctx context.Context, node string) ([]byte, error) {
+// get requests a report over TLS with the token, and falls back to plain HTTP. Older agents support neither TLS nor
+// tokens, and RBAC may allow the user to proxy only to the node name without the https: prefix.
+func (a *agentClient) get(ctx context.Context, node string) ([]byte, error) {
 	const path = "/api/v1/nodes/%s%s:%d/proxy/report"
 	client := a.cluster.Kube.Discovery().RESTClient()
 	if a.token != "" {
@@ -110,8 +110,9 @@ func (a *agents) get(ctx context.Context, node string) ([]byte, error) {
 	return client.Get().AbsPath(fmt.Sprintf(path, "", node, cluster.AgentPort)).Do(ctx).Raw()
 }
 
-// refusal is what an API server said with an error: the client leaves what it does not read as an object in the body.
-func refusal(body []byte, err error) string {
+// errorMessage returns the API server's message for a failed raw request. client-go leaves the Status undecoded in the
+// body.
+func errorMessage(body []byte, err error) string {
 	var status metav1.Status
 	if json.Unmarshal(body, &status) == nil && status.Message != "" {
 		return status.Message

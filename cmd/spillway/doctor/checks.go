@@ -24,29 +24,29 @@ const (
 	hopSkipped = "skipped"
 )
 
-// finding is what a check says: a sentence and, when it failed, what to do.
+// finding is the result of a check. fix is set if it failed.
 type finding struct {
-	outcome, what, fix string
+	outcome, message, fix string
 }
 
-// check is one hop of the path between two pod networks.
+// check tests one hop of the path between two pod networks.
 type check struct {
 	name     string
-	external bool // it makes sense without a tunnel of ours too
-	judge    func(inspection) finding
+	external bool // also applies in tunnel mode External
+	run      func(snapshot) finding
 }
 
-// checks are the hops in the order in which they depend on each other: the first that fails is the cause.
+// checks returns the checks in dependency order, so the first failure is the root cause.
 func checks() []check {
 	return []check{
 		{"peering", true, checkPeerings},
-		{"controllers", true, checkAlive},
+		{"controllers", true, checkControllers},
 		{"networks", false, checkNetworks},
 		{"agents", false, checkAgents},
 		{"kernel", false, checkKernels},
-		{"pod network", false, checkNetwork},
+		{"pod network", false, checkPodNetwork},
 		{"gateways", false, checkGateways},
-		{"names", false, checkNames},
+		{"names", false, checkDNSNames},
 		{"keys", false, checkKeys},
 		{"endpoint and firewall", false, checkEndpoints},
 		{"handshake", false, checkHandshakes},
@@ -61,7 +61,7 @@ func checks() []check {
 	}
 }
 
-// hop is a check and what it said.
+// hop is the reported result of one check.
 type hop struct {
 	Name    string `json:"name"`
 	Outcome string `json:"outcome"` // ok, failed or skipped
@@ -69,146 +69,146 @@ type hop struct {
 	Fix     string `json:"fix,omitempty"`
 }
 
-// walk makes all checks. first is the first hop that failed; nil: none.
-func walk(in inspection) (hops []hop, first *hop) {
-	external := in.mode() == v1alpha1.TunnelModeExternal
+// runChecks runs all checks. first is the first failed hop, or nil.
+func runChecks(snap snapshot) (hops []hop, first *hop) {
+	external := snap.mode() == v1alpha1.TunnelModeExternal
 	for _, c := range checks() {
-		f := skipped("the networks are joined by others")
+		f := skipped("the networks are connected externally")
 		if !external || c.external {
-			f = c.judge(in)
+			f = c.run(snap)
 		}
-		hops = append(hops, hop{c.name, f.outcome, f.what, f.fix})
+		hops = append(hops, hop{c.name, f.outcome, f.message, f.fix})
 		if f.outcome == hopFailed && first == nil {
-			first = &hop{c.name, f.outcome, f.what, f.fix}
+			first = &hop{c.name, f.outcome, f.message, f.fix}
 		}
 		if c.name == "peering" && f.outcome == hopFailed {
-			return hops, first // nothing else has a meaning
+			return hops, first // all other checks need valid Peerings
 		}
 	}
 	return hops, first
 }
 
-func fine(format string, args ...any) finding {
-	return finding{outcome: hopOK, what: fmt.Sprintf(format, args...)}
+func passed(format string, args ...any) finding {
+	return finding{outcome: hopOK, message: fmt.Sprintf(format, args...)}
 }
 
-func broken(fix, format string, args ...any) finding {
-	return finding{outcome: hopFailed, what: fmt.Sprintf(format, args...), fix: fix}
+func failed(fix, format string, args ...any) finding {
+	return finding{outcome: hopFailed, message: fmt.Sprintf(format, args...), fix: fix}
 }
 
 func skipped(format string, args ...any) finding {
-	return finding{outcome: hopSkipped, what: fmt.Sprintf(format, args...)}
+	return finding{outcome: hopSkipped, message: fmt.Sprintf(format, args...)}
 }
 
-func checkPeerings(in inspection) finding {
-	for _, s := range in.sides {
+func checkPeerings(snap snapshot) finding {
+	for _, s := range snap.clusters {
 		switch mode := peerings.ModeOf(s.peering); {
 		case s.peering == nil:
-			return broken("Peer them: spillway peer with both contexts.", "%s has no Peering for the other cluster", s.context)
+			return failed("Peer them: spillway peer with both contexts.", "%s has no Peering for the other cluster", s.context)
 		case mode == v1alpha1.TunnelModeOff:
-			return broken("Ask for one: spillway peer --tunnel Tunnel with both contexts (a node of each cluster must be labelled "+v1alpha1.LabelGateway+").",
-				"%s: the tunnel is Off, so pods are not reached across clusters", s.context)
-		case mode != in.mode():
-			return broken("Choose one mode for both: spillway peer --tunnel with both contexts.", "the clusters do not agree: %s has mode %s, %s has %s",
-				in.sides[0].context, in.mode(), s.context, mode)
+			return failed("Enable the tunnel: spillway peer --tunnel Tunnel with both contexts (a node of each cluster must be labelled "+v1alpha1.LabelGateway+").",
+				"%s: the tunnel is Off, so pods cannot be reached across clusters", s.context)
+		case mode != snap.mode():
+			return failed("Choose one mode for both: spillway peer --tunnel with both contexts.", "the clusters do not agree: %s has mode %s, %s has %s",
+				snap.clusters[0].context, snap.mode(), s.context, mode)
 		case s.peering.DeletionTimestamp != nil:
-			return broken("Wait until it is gone, then peer again.", "%s: the Peering %s is being removed", s.context, s.peering.Name)
+			return failed("Wait until it is gone, then peer again.", "%s: the Peering %s is being removed", s.context, s.peering.Name)
 		}
 	}
-	if _, _, ok := in.pair(); !ok {
-		return fine("mode %s (the other cluster was not looked at: name it with --remote-context)", in.mode())
+	if _, _, ok := snap.pair(); !ok {
+		return passed("mode %s (the other cluster was not inspected: specify it with --remote-context)", snap.mode())
 	}
-	return fine("mode %s in both clusters", in.mode())
+	return passed("mode %s in both clusters", snap.mode())
 }
 
-func checkAlive(in inspection) finding {
-	for _, s := range in.sides {
-		if s.idle != "" {
-			return broken("Look at it: "+s.ref().Kubectl("-n", v1alpha1.SystemNamespace, "get deploy,pods")+"; logs deploy/spillway-controller.",
-				"%s: no spillwayd controller works: %s", s.context, s.idle)
+func checkControllers(snap snapshot) finding {
+	for _, s := range snap.clusters {
+		if s.controllerDown != "" {
+			return failed("Check it: "+s.ref().Kubectl("-n", v1alpha1.SystemNamespace, "get deploy,pods")+"; logs deploy/spillway-controller.",
+				"%s: no spillwayd controller is running: %s", s.context, s.controllerDown)
 		}
 	}
-	return fine("they work")
+	return passed("running")
 }
 
-// checkNetworks: each cluster has said what the other must know, and the other knows it.
-func checkNetworks(in inspection) finding {
-	const again = "Run spillway peer again with the same contexts: it tells each cluster of the other."
-	for _, s := range in.sides {
+// checkNetworks checks that each cluster has published its network and has the other's current one.
+func checkNetworks(snap snapshot) finding {
+	const peerAgain = "Run spillway peer again with the same contexts: it copies each cluster's network to the other."
+	for _, s := range snap.clusters {
 		up := meta.FindStatusCondition(s.peering.Status.Conditions, v1alpha1.ConditionTunnelUp)
 		if peerings.LocalOf(s.peering) == nil {
-			words := "its controller has not said why"
+			reason := "its controller has reported no reason"
 			if up != nil {
-				words = fmt.Sprintf("%s: %s", up.Reason, up.Message)
+				reason = fmt.Sprintf("%s: %s", up.Reason, up.Message)
 			}
-			return broken("Solve the problem in the message.", "%s has not said what its network is like (%s)", s.context, words)
+			return failed("Solve the problem in the message.", "%s has not published its network (%s)", s.context, reason)
 		}
 		if peerings.RemoteOf(s.peering) == nil {
-			return broken(again, "%s does not know the peer's network", s.context)
+			return failed(peerAgain, "%s does not know the peer's network", s.context)
 		}
 		if up != nil && up.Reason == v1alpha1.ReasonKeyTaken {
-			return broken(peerings.NewKeys(s.flags), "%s refuses the peer's keys: %s", s.context, up.Message)
+			return failed(peerings.NewKeys(s.flags), "%s rejects the peer's keys: %s", s.context, up.Message)
 		}
 		if up != nil && up.Reason == v1alpha1.ReasonRangesRefused {
-			return broken("Correct the ranges of the peer, then run spillway peer again.", "%s refuses the peer's addresses: %s", s.context, up.Message)
+			return failed("Correct the peer's CIDRs, then run spillway peer again.", "%s rejects the peer's CIDRs: %s", s.context, up.Message)
 		}
 	}
-	a, b, ok := in.pair()
+	a, b, ok := snap.pair()
 	if !ok {
-		return fine("%s knows the peer's network", in.sides[0].context)
+		return passed("%s knows the peer's network", snap.clusters[0].context)
 	}
-	for _, pair := range [][2]sideView{{a, b}, {b, a}} {
+	for _, pair := range [][2]clusterState{{a, b}, {b, a}} {
 		if !peerings.Knows(pair[0].peering, pair[1].peering) {
-			return broken(again, "%s knows an older state of %s's network", pair[0].context, pair[1].context)
+			return failed(peerAgain, "%s has an outdated copy of %s's network", pair[0].context, pair[1].context)
 		}
 	}
-	return fine("each knows the other's")
+	return passed("each cluster knows the other's network")
 }
 
-func checkAgents(in inspection) finding {
-	total, away := 0, 0
-	for _, s := range in.sides {
-		var silent []string
+func checkAgents(snap snapshot) finding {
+	total, notReady := 0, 0
+	for _, s := range snap.clusters {
+		var unresponsive []string
 		for _, n := range s.nodes {
 			switch {
 			case n.report != nil:
 				total++
-			case n.closed:
-				return broken(fmt.Sprintf("Ask an administrator of that cluster for the right to create serviceaccounts/token for %s in namespace %s. If there "+
-					"is no such ServiceAccount, %s makes it.",
-					report.Reader, cluster.NodeNamespace, s.ref().Spillway("upgrade")), "%s: the agent of %s shows its report only to those it knows, and %s", s.context, n.name, n.why)
+			case n.unauthorized:
+				return failed(fmt.Sprintf("Ask an administrator of that cluster for permission to create serviceaccounts/token for %s in namespace %s. If there "+
+					"is no such ServiceAccount, %s creates it.",
+					report.Reader, cluster.NodeNamespace, s.ref().Spillway("upgrade")), "%s: the agent of %s requires authentication, and %s", s.context, n.name, n.reportError)
 			case n.ready:
-				silent = append(silent, fmt.Sprintf("%s (%s)", n.name, n.why))
+				unresponsive = append(unresponsive, fmt.Sprintf("%s (%s)", n.name, n.reportError))
 			default:
-				away++ // the node is down, and nobody expects its agent to answer
+				notReady++ // the node is down, so no response is expected
 			}
 		}
-		if len(silent) > 0 {
-			return broken(fmt.Sprintf("Look at the DaemonSet: %s. The API server must reach TCP %d of the nodes, and you "+
-				"need the right to get nodes/proxy.",
-				s.ref().Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), cluster.AgentPort), "%s: no answer from the agent of %s", s.context, console.JoinMessages(silent))
+		if len(unresponsive) > 0 {
+			return failed(fmt.Sprintf("Check the DaemonSet: %s. The API server must reach TCP %d of the nodes, and you "+
+				"need permission to get nodes/proxy.",
+				s.ref().Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), cluster.AgentPort), "%s: no response from the agent of %s", s.context, console.JoinMessages(unresponsive))
 		}
 	}
-	if away > 0 {
-		return fine("%s answered, %d not Ready", console.Plural(total, "node"), away)
+	if notReady > 0 {
+		return passed("%s responded, %d not Ready", console.Plural(total, "node"), notReady)
 	}
-	return fine("%s answered", console.Plural(total, "node"))
+	return passed("%s responded", console.Plural(total, "node"))
 }
 
-// checkKernels: what an agent itself complains about comes before everything that follows from it.
-func checkKernels(in inspection) finding {
+// checkKernels reports the errors of the agents themselves, which would cause later checks to fail.
+func checkKernels(snap snapshot) finding {
 	var kinds []string
-	for _, s := range in.sides {
+	for _, s := range snap.clusters {
 		for _, n := range s.nodes {
 			if n.report == nil {
 				continue
 			}
-			words := n.report.Problems
+			problems := n.report.Problems
 			if n.report.Tunnel.LastError != "" {
-				words = append(slices.Clone(words), n.report.Tunnel.LastError)
+				problems = append(slices.Clone(problems), n.report.Tunnel.LastError)
 			}
-			if len(words) > 0 {
-				return broken(agentRemedy(s.flags, n), "%s, node %s: %s", s.context, n.name, console.JoinMessages(words))
+			if len(problems) > 0 {
+				return failed(agentAdvice(s.flags, n), "%s, node %s: %s", s.context, n.name, console.JoinMessages(problems))
 			}
 			if len(n.report.Slots) > 0 {
 				kind := "WireGuard in the agent"
@@ -220,100 +220,101 @@ func checkKernels(in inspection) finding {
 		}
 	}
 	if len(kinds) == 0 {
-		return skipped("no gateway says anything about it")
+		return skipped("no gateway has reported")
 	}
-	return fine("%s", strings.Join(kinds, ", "))
+	return passed("%s", strings.Join(kinds, ", "))
 }
 
-// agentRemedy returns the advice for the cause that an agent reports. Older agents report none.
-func agentRemedy(ref cluster.KubeconfigRef, n nodeView) string {
+// agentAdvice returns the advice for the cause that an agent reports. Older agents report none.
+func agentAdvice(ref cluster.KubeconfigRef, n nodeState) string {
 	switch n.report.Cause {
 	case report.CauseForwardingDisabled:
-		return "Turn forwarding on at that node: sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1."
+		return "Enable forwarding on that node: sysctl -w net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1."
 	case report.CauseVXLANUnavailable:
-		return "Load the module at that node: modprobe vxlan."
+		return "Load the module on that node: modprobe vxlan."
 	case report.CauseNftablesUnavailable:
-		return "Load the modules at that node: modprobe -a nf_tables nft_ct nft_nat nft_masq; the kernel needs nftables (5.10 or newer)."
+		return "Load the modules on that node: modprobe -a nf_tables nft_ct nft_nat nft_masq; the kernel needs nftables (5.10 or newer)."
 	case report.CauseTUNUnavailable:
-		return "Load the module at that node: modprobe wireguard, or tun for WireGuard in the agent."
+		return "Load the module on that node: modprobe wireguard, or tun for WireGuard in the agent."
 	case report.CausePermissionDenied:
 		return "The agent needs the capability NET_ADMIN and the host network: compare the DaemonSet with the chart's."
 	case report.CausePortInUse:
-		return "Another program has the agent's port at that node: ss -lunp shows which."
+		return "Another program uses the agent's port on that node: ss -lunp shows which."
 	}
-	return fmt.Sprintf("Solve that problem; the agent tries again. Its log: %s, and logs of the one on node %s.",
+	return fmt.Sprintf("Solve that problem; the agent retries. For details, run %s and read the logs of the pod on node %s.",
 		ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), n.name)
 }
 
-// checkNetwork names the pod networks, how Spillway knows where pods are, where the DNS of a provider answers, and what of their settings is in the
-// way.
-func checkNetwork(in inspection) finding {
-	var words []string
-	for _, s := range in.sides {
+// checkPodNetwork fails if a CNI setting blocks the tunnel. Otherwise it reports each cluster's CNI, how Spillway
+// locates pods, and a provider's DNS servers.
+func checkPodNetwork(snap snapshot) finding {
+	var details []string
+	for _, s := range snap.clusters {
 		if s.obstacle.What != "" {
-			return broken(s.obstacle.Fix, "%s: %s", s.context, s.obstacle.What)
+			return failed(s.obstacle.Fix, "%s: %s", s.context, s.obstacle.What)
 		}
 		source := podnet.PodCIDRs
 		if s.peering != nil && s.peering.Status.Tunnel != nil {
 			source = podnet.Source(s.peering.Status.Tunnel.PodSource)
 		}
-		words = append(words, fmt.Sprintf("%s: %s, %s", s.context, cmp.Or(s.network, "unknown"), podnetwork.How(source))+upstream(s.peering))
+		details = append(details, fmt.Sprintf("%s: %s, %s", s.context, cmp.Or(s.cni, "unknown"), podnetwork.How(source))+describeUpstreamDNS(s.peering))
 	}
-	return fine("%s", strings.Join(words, "; "))
+	return passed("%s", strings.Join(details, "; "))
 }
 
-// upstream says where the agents of a provider ask for the names of its cluster; empty: it is none, or does not say.
-func upstream(p *v1alpha1.Peering) string {
+// describeUpstreamDNS lists the DNS servers to which a provider's agents forward cluster names. It returns "" if p is
+// not a provider's Peering or reports none.
+func describeUpstreamDNS(p *v1alpha1.Peering) string {
 	if p == nil || p.Status.Tenant == nil || p.Status.Tenant.DNS == nil || len(p.Status.Tenant.DNS.Upstream) == 0 {
 		return ""
 	}
 	return ", DNS at " + strings.Join(p.Status.Tenant.DNS.Upstream, " and ")
 }
 
-// checkGateways: every slot is held by exactly one node that may hold it.
-func checkGateways(in inspection) finding {
-	var words []string
-	for _, s := range in.sides {
+// checkGateways checks that exactly one Ready node holds each gateway slot.
+func checkGateways(snap snapshot) finding {
+	var details []string
+	for _, s := range snap.clusters {
 		gateways := s.gateways()
 		if len(gateways) == 0 {
-			return broken("Make one: "+s.ref().Kubectl("label node NODE", v1alpha1.LabelGateway+"="),
+			return failed("Label one: "+s.ref().Kubectl("label node NODE", v1alpha1.LabelGateway+"="),
 				"%s: no node is labelled as a gateway", s.context)
 		}
-		for slot := range in.slots() {
+		for slot := range snap.slotCount() {
 			holders := s.holders(slot)
 			switch {
 			case len(holders) == 0:
-				return broken(fmt.Sprintf("Check that a gateway (%s) is Ready and that its agent runs; its log says why it does not take the slot. The Lease is %s%d "+
+				return failed(fmt.Sprintf("Check that a gateway (%s) is Ready and that its agent runs; its log says why it does not take the slot. The Lease is %s%d "+
 					"in %s.", strings.Join(gateways, ", "), v1alpha1.GatewayPrefix, slot, v1alpha1.SystemNamespace),
 					"%s: no node holds gateway slot %d", s.context, slot)
 			case len(holders) > 1:
-				return broken("Check that the nodes of that cluster reach each other (the gateways' membership, TCP and UDP) and the API server; the Lease settles it.",
+				return failed("Check that the nodes of that cluster reach each other (the gateways' membership, TCP and UDP) and the API server; the Lease decides the holder.",
 					"%s: slot %d is held by %s and %s", s.context, slot, holders[0].name, holders[1].name)
 			case !holders[0].ready:
-				return broken("Bring the node back, or label another as gateway.", "%s: node %s, which holds slot %d, is not Ready", s.context, holders[0].name, slot)
+				return failed("Bring the node back, or label another as gateway.", "%s: node %s, which holds slot %d, is not Ready", s.context, holders[0].name, slot)
 			}
-			words = append(words, fmt.Sprintf("%s: slot %d on %s", s.context, slot, holders[0].name))
+			details = append(details, fmt.Sprintf("%s: slot %d on %s", s.context, slot, holders[0].name))
 		}
 	}
-	if len(words) == 0 {
+	if len(details) == 0 {
 		return skipped("the clusters do not know yet which slots there are")
 	}
-	return fine("%s", strings.Join(words, ", "))
+	return passed("%s", strings.Join(details, ", "))
 }
 
-func checkNames(in inspection) finding {
-	var good []string
-	for _, s := range in.sides {
-		for _, n := range s.names {
+func checkDNSNames(snap snapshot) finding {
+	var resolved []string
+	for _, s := range snap.clusters {
+		for _, n := range s.lookups {
 			if n.err != "" {
-				return broken("Correct the name in the peer's endpoints (spillway peer --remote-endpoint), or the DNS that gateways use.",
-					"the peer's endpoint %s does not resolve, seen from here: %s", n.name, n.err)
+				return failed("Correct the name in the peer's endpoints (spillway peer --remote-endpoint), or the DNS that gateways use.",
+					"the peer's endpoint %s does not resolve on this machine: %s", n.name, n.err)
 			}
-			good = append(good, n.name)
+			resolved = append(resolved, n.name)
 		}
 	}
-	if len(good) == 0 {
-		return skipped("endpoints are addresses")
+	if len(resolved) == 0 {
+		return skipped("all endpoints are IP addresses")
 	}
-	return fine("%s", strings.Join(good, ", "))
+	return passed("%s", strings.Join(resolved, ", "))
 }

@@ -1,6 +1,7 @@
-// Package doctor is `spillway doctor`: it walks the path between the pods of two clusters, hop by hop, and names the first that fails.
+// Package doctor implements `spillway doctor`, which checks the path between the pods of two clusters hop by hop and
+// reports the first failure.
 //
-// gather.go looks at both clusters; walk, in checks.go, goes through the checks, which judge what it saw and read nothing themselves.
+// gather.go reads a snapshot of both clusters. The checks, listed in checks.go, are pure functions of the snapshot.
 package doctor
 
 import (
@@ -18,41 +19,41 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// doctorWish is what a user wants examined.
-type doctorWish struct {
+// options holds the arguments and flags of the command.
+type options struct {
 	local, remote cluster.KubeconfigRef
-	remoteGiven   bool
-	name          string // of the Peering; empty: the one with the remote, or the only one
+	hasRemote     bool
+	name          string // Peering name; if empty, the Peering with the remote cluster, or the only one
 	pods          bool
 	image         string
 	timeout       time.Duration
 	format        string
 }
 
-// Diagnosis is what doctor prints.
+// Diagnosis is the output of doctor.
 type Diagnosis struct {
 	Command string             `json:"command"`
 	OK      bool               `json:"ok"`
 	Local   *cluster.Side      `json:"local,omitempty"`
 	Remote  *cluster.Side      `json:"remote,omitempty"`
 	Hops    []hop              `json:"hops"`
-	Failed  *hop               `json:"failed,omitempty"` // the first that failed
-	Error   *console.JSONError `json:"error,omitempty"`  // why the path could not be walked
+	Failed  *hop               `json:"failed,omitempty"` // the first failed hop
+	Error   *console.JSONError `json:"error,omitempty"`  // why the checks could not run
 	Seconds float64            `json:"seconds"`
 }
 
 func Command(term console.Terminal) *cobra.Command {
-	var wish doctorWish
+	var opts options
 	cmd := &cobra.Command{
 		Use:   "doctor [NAME]",
 		Short: "Find out where the network between two clusters fails",
 		Long: `Check every hop between a pod here and one in the peer: Peerings, controllers, agents, kernels, gateways,
 names, keys, firewall, handshake, addresses, packet size, routes, translation and probes. With --pods, two small pods
-also talk to each other. The first hop that fails is the cause of all later failures. The command says how to repair it,
-and ends with exit status 1.
+also connect to each other. The first hop that fails is the cause of all later failures. The command says how to fix it,
+and exits with status 1.
 
-Name the other cluster too (--remote-context): only both ends together can tell in which direction packets get lost. You
-can leave out NAME if there is only one Peering, or if --remote-context says which.`,
+Specify the other cluster too (--remote-context): both ends are needed to tell in which direction packets are lost. You
+can omit NAME if there is only one Peering, or if --remote-context identifies it.`,
 		Example: `  spillway doctor
   spillway doctor cloud --context home --remote-context cloud
 
@@ -61,84 +62,84 @@ can leave out NAME if there is only one Peering, or if --remote-context says whi
 		Args: console.AtMostOneName,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				wish.name = args[0]
+				opts.name = args[0]
 			}
-			if err := wish.complete(); err != nil {
+			if err := opts.complete(); err != nil {
 				return err
 			}
-			return runDoctor(cmd.Context(), term, wish)
+			return runDoctor(cmd.Context(), term, opts)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	cluster.AddFlags(flags, &wish.local, &wish.remote)
-	flags.BoolVar(&wish.pods, "pods", false, "also start a small pod here and one in the peer, and let them talk to each other")
-	flags.StringVar(&wish.image, "image", "", "image of those pods, which takes the arguments of spillwayd (default: the one that spillwayd runs in this cluster)")
-	flags.DurationVar(&wish.timeout, "timeout", 2*time.Minute, "how long all of it may take")
-	flags.StringVarP(&wish.format, "output", "o", "", "print json or yaml")
+	cluster.AddFlags(flags, &opts.local, &opts.remote)
+	flags.BoolVar(&opts.pods, "pods", false, "also start a small pod here and one in the peer, and test the connection between them")
+	flags.StringVar(&opts.image, "image", "", "image of those pods; must accept the arguments of spillwayd (default: this cluster's spillwayd image)")
+	flags.DurationVar(&opts.timeout, "timeout", 2*time.Minute, "time limit for all checks")
+	flags.StringVarP(&opts.format, "output", "o", "", "print json or yaml")
 	return cmd
 }
 
-// complete checks the flags and fills in what follows from others.
-func (w *doctorWish) complete() error {
-	if w.name != "" {
-		if err := peerings.CheckName("NAME", w.name); err != nil {
+// complete validates the flags and sets defaults.
+func (o *options) complete() error {
+	if o.name != "" {
+		if err := peerings.CheckName("NAME", o.name); err != nil {
 			return err
 		}
 	}
-	if w.timeout <= 0 {
-		return console.Usagef("Give a time like 60s or 2m.", "--timeout %s is not a time to wait", w.timeout)
+	if o.timeout <= 0 {
+		return console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", o.timeout)
 	}
-	w.remoteGiven = w.remote != cluster.KubeconfigRef{}
-	w.remote = cluster.RemoteRef(w.local, w.remote)
-	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
+	o.hasRemote = o.remote != cluster.KubeconfigRef{}
+	o.remote = cluster.RemoteRef(o.local, o.remote)
+	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
 }
 
-// doctorRun is one run of doctor.
-type doctorRun struct {
-	wish         doctorWish
-	steps        *console.Steps
-	home, remote *cluster.Cluster // remote nil: not named
-	atHome       *v1alpha1.Peering
-	atRemote     *v1alpha1.Peering
+// runner holds the state of one run.
+type runner struct {
+	opts          options
+	steps         *console.Steps
+	home, remote  *cluster.Cluster // remote is nil without --remote-context
+	homePeering   *v1alpha1.Peering
+	remotePeering *v1alpha1.Peering
 }
 
-func runDoctor(ctx context.Context, term console.Terminal, wish doctorWish) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
+	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
-	d := &doctorRun{wish: wish, steps: console.NewSteps(term, wish.format)}
-	d.steps.W = term.Err // what is shown on the way there; the findings go to out
+	d := &runner{opts: opts, steps: console.NewSteps(term, opts.format)}
+	d.steps.W = term.Err // progress goes to stderr, results to stdout
 	d.steps.Style = console.StyleFor(term.Err)
-	in, err := d.examine(ctx)
+	snap, err := d.gather(ctx)
 	result := Diagnosis{Command: "doctor", Hops: []hop{}}
-	if d.atHome != nil {
-		result.Local = cluster.SideOf(d.home, d.atHome.Name)
+	if d.homePeering != nil {
+		result.Local = cluster.SideOf(d.home, d.homePeering.Name)
 	}
-	if d.atRemote != nil {
-		result.Remote = cluster.SideOf(d.remote, d.atRemote.Name)
+	if d.remotePeering != nil {
+		result.Remote = cluster.SideOf(d.remote, d.remotePeering.Name)
 	}
 	if err == nil {
-		result.Hops, result.Failed = walk(in)
-		err = result.verdict()
+		result.Hops, result.Failed = runChecks(snap)
+		err = result.err()
 	}
-	if wish.format == "" {
+	if opts.format == "" {
 		d.steps.Clear()
 		if printErr := result.print(term.Out); err == nil {
 			err = printErr
 		}
 	}
-	return console.Finish(term, d.steps, wish.format, &result, err)
+	return console.Finish(term, d.steps, opts.format, &result, err)
 }
 
-// Ended adds how the command went. That a hop fails is no error of its own.
-func (d *Diagnosis) Ended(s *console.Steps, bad *console.JSONError) {
-	if d.OK, d.Seconds = bad == nil, console.Seconds(s.Elapsed()); d.Failed == nil {
-		d.Error = bad
+// Ended records the outcome of the command. A failed hop is reported in Failed, not in Error.
+func (d *Diagnosis) Ended(s *console.Steps, failure *console.JSONError) {
+	if d.OK, d.Seconds = failure == nil, console.Seconds(s.Elapsed()); d.Failed == nil {
+		d.Error = failure
 	}
 }
 
-// verdict is the error that the first failing hop makes.
-func (d Diagnosis) verdict() error {
+// err returns the error for the first failed hop, or nil.
+func (d Diagnosis) err() error {
 	if d.Failed == nil {
 		return nil
 	}
@@ -160,50 +161,50 @@ func (d *Diagnosis) print(w io.Writer) error {
 	return nil
 }
 
-// examine gathers what the checks look at.
-func (d *doctorRun) examine(ctx context.Context) (in inspection, err error) {
-	if d.home, err = cluster.Open(d.wish.local, "cluster"); err != nil {
-		return in, err
+// gather reads the snapshot that the checks need.
+func (d *runner) gather(ctx context.Context) (snap snapshot, err error) {
+	if d.home, err = cluster.Open(d.opts.local, "cluster"); err != nil {
+		return snap, err
 	}
-	if d.wish.remoteGiven {
-		if d.remote, err = cluster.Open(d.wish.remote, "other cluster"); err != nil {
-			return in, err
+	if d.opts.hasRemote {
+		if d.remote, err = cluster.Open(d.opts.remote, "other cluster"); err != nil {
+			return snap, err
 		}
 	}
-	if err := d.find(ctx); err != nil {
-		return in, err
+	if err := d.findPeerings(ctx); err != nil {
+		return snap, err
 	}
-	in.sides = []sideView{{context: d.home.Context, flags: d.home.Flags, peering: d.atHome}}
-	clusters := []*agents{{cluster: d.home}}
+	snap.clusters = []clusterState{{context: d.home.Context, flags: d.home.Flags, peering: d.homePeering}}
+	clients := []*agentClient{{cluster: d.home}}
 	if d.remote != nil {
-		in.sides = append(in.sides, sideView{context: d.remote.Context, flags: d.remote.Flags, peering: d.atRemote})
-		clusters = append(clusters, &agents{cluster: d.remote})
+		snap.clusters = append(snap.clusters, clusterState{context: d.remote.Context, flags: d.remote.Flags, peering: d.remotePeering})
+		clients = append(clients, &agentClient{cluster: d.remote})
 	}
-	for i, a := range clusters {
-		d.steps.Current("looking at " + a.cluster.Title())
-		if in.sides[i].peering == nil {
+	for i, a := range clients {
+		d.steps.Current("inspecting " + a.cluster.Title())
+		if snap.clusters[i].peering == nil {
 			continue
 		}
-		if err := in.sides[i].gather(ctx, a); err != nil {
-			return in, err
+		if err := snap.clusters[i].gather(ctx, a); err != nil {
+			return snap, err
 		}
 	}
-	if in.anyDown() {
-		d.steps.Current(fmt.Sprintf("counting packets for %s", countFor))
-		if err := in.count(ctx, clusters); err != nil {
-			return in, err
+	if snap.hasPathDown() {
+		d.steps.Current(fmt.Sprintf("counting packets for %s", trafficSampleDuration))
+		if err := snap.sampleTraffic(ctx, clients); err != nil {
+			return snap, err
 		}
 	}
-	if d.wish.pods && in.mode() != v1alpha1.TunnelModeOff {
-		d.steps.Current("making pods")
-		in.pods = d.tryPods(ctx)
+	if d.opts.pods && snap.mode() != v1alpha1.TunnelModeOff {
+		d.steps.Current("creating pods")
+		snap.pods = d.runTestPods(ctx)
 	}
-	in.now = d.home.Clock.Now()
-	return in, nil
+	snap.now = d.home.Clock.Now()
+	return snap, nil
 }
 
-// find reads the Peerings of both clusters.
-func (d *doctorRun) find(ctx context.Context) error {
+// findPeerings finds the Peering of each cluster for the other.
+func (d *runner) findPeerings(ctx context.Context) error {
 	for _, c := range []*cluster.Cluster{d.home, d.remote} {
 		if c == nil {
 			continue
@@ -222,16 +223,16 @@ func (d *doctorRun) find(ctx context.Context) error {
 	if len(list.Items) == 0 {
 		return console.Problemf(peerings.HowToPeer(d.home.Ref()), "%s is not peered with any cluster", d.home.Title())
 	}
-	if d.atHome, err = peerings.Pick(d.home, list.Items, d.wish.name, d.remote); err != nil || d.remote == nil {
+	if d.homePeering, err = peerings.Pick(d.home, list.Items, d.opts.name, d.remote); err != nil || d.remote == nil {
 		return err
 	}
-	there, err := d.remote.Peerings.List(ctx, metav1.ListOptions{})
+	remoteList, err := d.remote.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(d.remote, "list Peerings", err)
 	}
-	for i := range there.Items {
-		if there.Items[i].Spec.ClusterID == d.home.ID {
-			d.atRemote = &there.Items[i]
+	for i := range remoteList.Items {
+		if remoteList.Items[i].Spec.ClusterID == d.home.ID {
+			d.remotePeering = &remoteList.Items[i]
 		}
 	}
 	return nil

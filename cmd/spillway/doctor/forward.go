@@ -12,13 +12,13 @@ import (
 
 // checkForwardPolicy reports nodes whose firewall drops forwarded packets by default. Most network plug-ins accept the packets of a node's
 // own pods, so the check only fails for a gateway that forwards for other nodes, or if packets are being lost.
-func checkForwardPolicy(in inspection) finding {
-	if in.silent() {
-		return skipped("no agent answered")
+func checkForwardPolicy(snap snapshot) finding {
+	if snap.hasNoReports() {
+		return skipped("no agent responded")
 	}
 	var found, fixes []string
 	onGateway := false
-	for _, s := range in.sides {
+	for _, s := range snap.clusters {
 		for _, d := range s.dropPolicies() {
 			nodes := strings.Join(d.nodes, ", ")
 			if len(d.nodes) > 1 && len(d.nodes) == len(s.nodes) {
@@ -29,14 +29,14 @@ func checkForwardPolicy(in inspection) finding {
 			onGateway = onGateway || d.onGateway && len(s.nodes) > 1
 		}
 	}
-	what, fix := strings.Join(found, "; "), strings.Join(fixes, "; ")
+	message, fix := strings.Join(found, "; "), strings.Join(fixes, "; ")
 	switch {
 	case len(found) == 0:
-		return fine("no agent reports a DROP policy for Spillway's links")
-	case onGateway || in.losesForwardedPackets():
-		return broken("Accept Spillway's links: "+fix+". Add the rules to the firewall's configuration too, so that they survive a reboot.", "%s", what)
+		return passed("no agent reports a DROP policy for Spillway's links")
+	case onGateway || snap.losesForwardedPackets():
+		return failed("Accept Spillway's links: "+fix+". Add the rules to the firewall's configuration too, so that they survive a reboot.", "%s", message)
 	}
-	return fine("%s. If pods there cannot reach the peer, %s", what, fix)
+	return passed("%s. If pods there cannot reach the peer, %s", message, fix)
 }
 
 // dropPolicy groups the nodes that need the same command.
@@ -46,7 +46,7 @@ type dropPolicy struct {
 	onGateway      bool
 }
 
-func (s sideView) dropPolicies() []dropPolicy {
+func (s clusterState) dropPolicies() []dropPolicy {
 	var out []dropPolicy
 	for _, n := range s.nodes {
 		if n.report == nil {
@@ -65,11 +65,11 @@ func (s sideView) dropPolicies() []dropPolicy {
 }
 
 // losesForwardedPackets reports whether probes or test pods fail to reach pods.
-func (in inspection) losesForwardedPackets() bool {
-	if in.pods != nil && (in.pods.OutboundError != "" || in.pods.InboundError != "") {
+func (snap snapshot) losesForwardedPackets() bool {
+	if snap.pods != nil && (snap.pods.OutboundError != "" || snap.pods.InboundError != "") {
 		return true
 	}
-	return slices.ContainsFunc(in.sides, func(s sideView) bool {
+	return slices.ContainsFunc(snap.clusters, func(s clusterState) bool {
 		up := meta.FindStatusCondition(s.peering.Status.Conditions, v1alpha1.ConditionTunnelUp)
 		return up != nil && up.Reason == v1alpha1.ReasonPodsUnreached
 	})

@@ -21,20 +21,20 @@ import (
 )
 
 const (
-	// countFor is how long packets are counted: a handshake without answer is tried again after 5 s.
-	countFor    = 6 * time.Second
-	nameTimeout = 3 * time.Second
+	// trafficSampleDuration must exceed the 5 s after which WireGuard retries an unanswered handshake.
+	trafficSampleDuration = 6 * time.Second
+	dnsTimeout            = 3 * time.Second
 )
 
-// gather fills in everything but the Peering. What the user may not read is left out.
-func (s *sideView) gather(ctx context.Context, a *agents) error {
+// gather fills in all fields but the Peering. The CNI stays unknown if the user may not read it.
+func (s *clusterState) gather(ctx context.Context, a *agentClient) error {
 	c := a.cluster
 	alive, why, err := cluster.ControllerAlive(ctx, c, false)
 	if err != nil {
 		return err
 	}
 	if !alive {
-		s.idle = why
+		s.controllerDown = why
 	}
 	list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -43,27 +43,27 @@ func (s *sideView) gather(ctx context.Context, a *agents) error {
 	s.nodes = nil
 	for i := range list.Items {
 		if _, virtual := list.Items[i].Labels[v1alpha1.LabelPeer]; !virtual {
-			s.nodes = append(s.nodes, viewNode(&list.Items[i]))
+			s.nodes = append(s.nodes, newNodeState(&list.Items[i]))
 		}
 	}
-	slices.SortFunc(s.nodes, func(a, b nodeView) int { return strings.Compare(a.name, b.name) })
-	s.network, s.obstacle = findNetwork(ctx, c)
-	s.names = resolve(ctx, s.peering)
+	slices.SortFunc(s.nodes, func(a, b nodeState) int { return strings.Compare(a.name, b.name) })
+	s.cni, s.obstacle = detectCNI(ctx, c)
+	s.lookups = resolveEndpoints(ctx, s.peering)
 	if peerings.ModeOf(s.peering) == v1alpha1.TunnelModeTunnel {
-		s.ask(ctx, a)
+		s.fetchReports(ctx, a)
 	}
 	return nil
 }
 
-func viewNode(n *corev1.Node) nodeView {
-	v := nodeView{name: n.Name, kernel: n.Status.NodeInfo.KernelVersion, ready: cluster.IsNodeReady(n)}
+func newNodeState(n *corev1.Node) nodeState {
+	v := nodeState{name: n.Name, kernel: n.Status.NodeInfo.KernelVersion, ready: cluster.IsNodeReady(n)}
 	_, v.gateway = n.Labels[v1alpha1.LabelGateway]
 	return v
 }
 
-// anyDown says whether a path is not up, so that it is worth to count packets.
-func (in inspection) anyDown() bool {
-	for _, s := range in.sides {
+// hasPathDown reports whether any path to the peer is down.
+func (snap snapshot) hasPathDown() bool {
+	for _, s := range snap.clusters {
 		for _, n := range s.nodes {
 			if n.report != nil && slices.ContainsFunc(n.report.Paths, func(p report.Path) bool { return p.Peer == s.peering.Name && !p.Up }) {
 				return true
@@ -73,36 +73,37 @@ func (in inspection) anyDown() bool {
 	return false
 }
 
-// count replaces the bytes of all paths by those of the next countFor: what passed long ago says nothing of now.
-func (in *inspection) count(ctx context.Context, clusters []*agents) error {
+// sampleTraffic replaces the cumulative byte counters of all paths with their increase over trafficSampleDuration,
+// because past traffic says nothing about the current state.
+func (snap *snapshot) sampleTraffic(ctx context.Context, clients []*agentClient) error {
 	type key struct {
 		side, slot int
 		peer, node string
 	}
 	before := map[key]report.Path{}
-	each := func(do func(key, *report.Path)) {
-		for i, s := range in.sides {
+	forEachPath := func(fn func(key, *report.Path)) {
+		for i, s := range snap.clusters {
 			for _, n := range s.nodes {
 				if n.report == nil {
 					continue
 				}
 				for j := range n.report.Paths {
 					path := &n.report.Paths[j]
-					do(key{i, path.Slot, path.Peer, n.name}, path)
+					fn(key{i, path.Slot, path.Peer, n.name}, path)
 				}
 			}
 		}
 	}
-	each(func(k key, p *report.Path) { before[k] = *p })
+	forEachPath(func(k key, p *report.Path) { before[k] = *p })
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(countFor):
+	case <-time.After(trafficSampleDuration):
 	}
-	for i, a := range clusters {
-		in.sides[i].ask(ctx, a)
+	for i, a := range clients {
+		snap.clusters[i].fetchReports(ctx, a)
 	}
-	each(func(k key, p *report.Path) {
+	forEachPath(func(k key, p *report.Path) {
 		if old, ok := before[k]; ok && old.RxBytes <= p.RxBytes && old.TxBytes <= p.TxBytes {
 			p.RxBytes -= old.RxBytes
 			p.TxBytes -= old.TxBytes
@@ -111,8 +112,8 @@ func (in *inspection) count(ctx context.Context, clusters []*agents) error {
 	return nil
 }
 
-// findNetwork names the pod network of c, and a setting of it that is in the way.
-func findNetwork(ctx context.Context, c *cluster.Cluster) (string, podnetwork.Obstacle) {
+// detectCNI returns the name of the cluster's CNI and any setting of it that blocks the tunnel.
+func detectCNI(ctx context.Context, c *cluster.Cluster) (string, podnetwork.Obstacle) {
 	list, err := c.Kube.AppsV1().DaemonSets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return "", podnetwork.Obstacle{}
@@ -120,37 +121,37 @@ func findNetwork(ctx context.Context, c *cluster.Cluster) (string, podnetwork.Ob
 	sets := podnetwork.Scheduled(list.Items)
 	obstacle, err := podnetwork.Find(ctx, c, sets)
 	if err != nil {
-		return podnetwork.Name(sets), podnetwork.Obstacle{} // the hops will tell
+		return podnetwork.Name(sets), podnetwork.Obstacle{} // later checks detect the effects of such a setting
 	}
 	return podnetwork.Name(sets), obstacle
 }
 
-// resolve looks up the DNS names among the endpoints of p's peer. It does so from here, where names may be known that
-// gateways do not know, and the other way round.
-func resolve(ctx context.Context, p *v1alpha1.Peering) []nameView {
+// resolveEndpoints resolves the DNS names among the peer's endpoints. It uses this machine's resolver, whose results
+// may differ from those on the gateways.
+func resolveEndpoints(ctx context.Context, p *v1alpha1.Peering) []dnsLookup {
 	remote := peerings.RemoteOf(p)
 	if remote == nil {
 		return nil
 	}
-	var names []nameView
+	var names []dnsLookup
 	for _, slot := range remote.Gateways {
 		for _, endpoint := range slices.Concat(slot.Endpoints, slot.TLSEndpoints) {
 			host, _, err := net.SplitHostPort(endpoint)
 			if err != nil {
 				continue
 			}
-			if _, err := netip.ParseAddr(host); err == nil || slices.ContainsFunc(names, func(n nameView) bool { return n.name == host }) {
+			if _, err := netip.ParseAddr(host); err == nil || slices.ContainsFunc(names, func(n dnsLookup) bool { return n.name == host }) {
 				continue
 			}
-			names = append(names, nameView{host, lookUp(ctx, host)})
+			names = append(names, dnsLookup{host, lookupError(ctx, host)})
 		}
 	}
 	return names
 }
 
-// lookUp is empty when name has an address.
-func lookUp(ctx context.Context, name string) string {
-	ctx, cancel := context.WithTimeout(ctx, nameTimeout)
+// lookupError resolves name and returns the error message, or "" on success.
+func lookupError(ctx context.Context, name string) string {
+	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
 	if _, err := net.DefaultResolver.LookupHost(ctx, name); err != nil {
 		var dns *net.DNSError
@@ -162,22 +163,22 @@ func lookUp(ctx context.Context, name string) string {
 	return ""
 }
 
-// tryPods makes a pod here and one in the peer and lets each reach the other.
-func (d *doctorRun) tryPods(ctx context.Context) *bench.Connectivity {
-	home, peering := d.home, d.atHome
+// runTestPods creates a pod in each cluster and tests connectivity in both directions.
+func (d *runner) runTestPods(ctx context.Context) *bench.Connectivity {
+	home, peering := d.home, d.homePeering
 	if peering.Spec.Borrow == nil {
-		if d.atRemote == nil || d.atRemote.Spec.Borrow == nil {
-			return &bench.Connectivity{SetupError: "this cluster borrows nothing from the peer, so no pod of it can run there; try it from the other cluster"}
+		if d.remotePeering == nil || d.remotePeering.Spec.Borrow == nil {
+			return &bench.Connectivity{SetupError: "this cluster does not borrow from the peer, so it cannot run pods there; try it from the other cluster"}
 		}
-		home, peering = d.remote, d.atRemote // the consumer is the other one
+		home, peering = d.remote, d.remotePeering // the remote cluster is the consumer
 	}
-	b, err := bench.NewFixture(ctx, home, peering, d.wish.image, d.steps)
+	fixture, err := bench.NewFixture(ctx, home, peering, d.opts.image, d.steps)
 	if err != nil {
 		return &bench.Connectivity{SetupError: err.Error()}
 	}
-	trips := b.CheckConnectivity(ctx)
-	if err := b.Cleanup(ctx); err != nil && trips.SetupError == "" {
-		trips.SetupError = err.Error()
+	result := fixture.CheckConnectivity(ctx)
+	if err := fixture.Cleanup(ctx); err != nil && result.SetupError == "" {
+		result.SetupError = err.Error()
 	}
-	return trips
+	return result
 }
