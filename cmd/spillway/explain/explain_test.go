@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// setPodCondition puts c on pod, in place of that of its type.
+// setPodCondition adds c to pod, replacing a condition of the same type.
 func setPodCondition(pod *corev1.Pod, c corev1.PodCondition) {
 	if old := translate.Condition(pod.Status.Conditions, c.Type); old != nil {
 		*old = c
@@ -26,8 +26,8 @@ func setPodCondition(pod *corev1.Pod, c corev1.PodCondition) {
 	pod.Status.Conditions = append(pod.Status.Conditions, c)
 }
 
-// offloaded is a pod that runs in the peer cloud, with nothing wrong.
-func offloaded() podFacts {
+// offloadedPodFacts returns the facts of a healthy pod that runs in the peer cloud.
+func offloadedPodFacts() podFacts {
 	optional := true
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-0", UID: "uid-web-0"}}
 	pod.Spec = corev1.PodSpec{
@@ -50,30 +50,30 @@ func offloaded() podFacts {
 	for _, kind := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionTunnelUp, v1alpha1.ConditionNodeReady, v1alpha1.ConditionReady} {
 		p.Status.Conditions = append(p.Status.Conditions, metav1.Condition{Type: kind, Status: metav1.ConditionTrue})
 	}
-	f := podFacts{now: clustertest.Ago(0).Time, context: "home", pod: pod, node: node, peering: &p, borrowing: []v1alpha1.Peering{p}, peeringsRead: true,
-		virtual:   []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}}}},
-		namespace: &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}},
-		needs:     needsOf(&pod.Spec), twin: twinFacts{looked: true, context: "cloud", namespace: "shop-1f2e3d4c", pod: twin}}
-	for i := range f.needs {
-		f.needs[i].Home, f.needs[i].Provider = PresenceThere, PresenceThere
+	f := podFacts{now: clustertest.Ago(0).Time, context: "home", pod: pod, node: node, peering: &p, providers: []v1alpha1.Peering{p}, peeringsListed: true,
+		virtualNodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}}}},
+		namespace:    &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}},
+		dependencies: podDependencies(&pod.Spec), twin: twinFacts{inspected: true, context: "cloud", namespace: "shop-1f2e3d4c", pod: twin}}
+	for i := range f.dependencies {
+		f.dependencies[i].Home, f.dependencies[i].Provider = PresenceThere, PresenceThere
 	}
-	f.follows = []Need{{Kind: kindService, Name: "web", Home: PresenceThere, Provider: PresenceThere},
+	f.related = []Need{{Kind: kindService, Name: "web", Home: PresenceThere, Provider: PresenceThere},
 		{Kind: KindSecret, Name: "spillway-token-uid-web-0", Home: presenceMissing, Provider: PresenceThere}}
 	f.twin.events = []corev1.Event{{Reason: "Started", Message: "Started container web", LastTimestamp: clustertest.Ago(time.Hour), Count: 1}}
 	return f
 }
 
-// unbind takes the pod of f from its node.
+// unbind makes the pod unscheduled.
 func (f *podFacts) unbind() {
 	f.pod.Spec.NodeName, f.pod.Status = "", corev1.PodStatus{Phase: corev1.PodPending}
-	f.node, f.peering, f.twin, f.follows = nil, nil, twinFacts{}, nil
-	for i := range f.needs {
-		f.needs[i].Provider = presenceUnknown
+	f.node, f.peering, f.twin, f.related = nil, nil, twinFacts{}, nil
+	for i := range f.dependencies {
+		f.dependencies[i].Provider = presenceUnknown
 	}
 }
 
-// unstarted takes back that the pod of f has run, and gives it this reason.
-func (f *podFacts) unstarted(reason, message string) {
+// setNotStarted makes the pod Pending without a twin. If reason is set, it adds the Offloaded condition and an Event.
+func (f *podFacts) setNotStarted(reason, message string) {
 	f.pod.Status = corev1.PodStatus{Phase: corev1.PodPending}
 	if reason != "" {
 		setPodCondition(f.pod, corev1.PodCondition{Type: conditionOffloaded, Status: corev1.ConditionFalse, Reason: reason, Message: message,
@@ -83,8 +83,7 @@ func (f *podFacts) unstarted(reason, message string) {
 	f.twin.pod, f.twin.events = nil, nil
 }
 
-// local puts the pod of f on a real node.
-func (f *podFacts) local() {
+func (f *podFacts) bindToRealNode() {
 	f.unbind()
 	f.pod.Spec.NodeName, f.pod.Spec.Tolerations = "worker-1", nil
 	f.node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker-1"}}
@@ -93,16 +92,19 @@ func (f *podFacts) local() {
 	setPodCondition(f.pod, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
 }
 
-// govern has a policy govern the pods of the namespace, and Migrations.
-func (f *podFacts) govern(spec v1alpha1.OffloadPolicySpec, migrations ...*v1alpha1.Migration) {
+// setPolicy sets one OffloadPolicy for all pods of the namespace, and the given Migrations.
+func (f *podFacts) setPolicy(spec v1alpha1.OffloadPolicySpec, migrations ...*v1alpha1.Migration) {
 	f.policies = policy.NewSet([]*v1alpha1.OffloadPolicy{{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: spec}}, migrations)
 }
 
-// moved makes the pod one of StatefulSet web, which is migrated to a place.
-func (f *podFacts) moved(to string, phase v1alpha1.MigrationPhase, share int32) *v1alpha1.Migration {
+// migrateTo makes StatefulSet web the pod's owner and returns a Migration of it to a peer, or home if to is empty.
+func (f *podFacts) migrateTo(to string, phase v1alpha1.MigrationPhase, share int32) *v1alpha1.Migration {
 	yes := true
 	f.pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "web", Controller: &yes}}
-	f.pod.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration to-there has placed it"}
+	f.pod.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "Migration to-there sends it to " + to}
+	if to == "" {
+		f.pod.Annotations[v1alpha1.AnnotationPlacement] = "Migration to-there sends it home"
+	}
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "to-there"}}
 	m.Spec.To = v1alpha1.Destination{Peer: to, Home: to == ""}
 	m.Status.Phase, m.Status.Share = phase, share
@@ -110,8 +112,8 @@ func (f *podFacts) moved(to string, phase v1alpha1.MigrationPhase, share int32) 
 	return m
 }
 
-// wait makes the only container of the pod wait.
-func (f *podFacts) wait(reason, message string) {
+// setWaiting puts the pod's only container into the waiting state.
+func (f *podFacts) setWaiting(reason, message string) {
 	f.pod.Status.Phase = corev1.PodPending
 	setPodCondition(f.pod, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: "ContainersNotReady",
 		Message: "containers with unready status: [web]", LastTransitionTime: clustertest.Ago(2 * time.Minute)})
@@ -122,191 +124,196 @@ func (f *podFacts) wait(reason, message string) {
 	}
 }
 
-// lose cuts the peer off.
-func (f *podFacts) lose() {
+// losePeer makes the peer unreachable.
+func (f *podFacts) losePeer() {
 	f.node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown,
 		LastTransitionTime: clustertest.Ago(3 * time.Minute)}}
 	p := f.peering
 	p.Status.Conditions[2] = metav1.Condition{Type: v1alpha1.ConditionNodeReady, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonUnreachable,
-		Message: "no answer for 3m0s: dial tcp 203.0.113.7:6443: i/o timeout"}
+		Message: "https://203.0.113.7:6443 has not responded for 3m0s: the state of the pods there is unknown, and they are left unchanged: " +
+			"dial tcp 203.0.113.7:6443: i/o timeout"}
 	p.Status.Conditions[3] = p.Status.Conditions[2]
 	p.Status.Conditions[3].Type = v1alpha1.ConditionReady
-	f.twin = twinFacts{looked: true, context: "cloud", why: "the API server of the provider (context \"cloud\") does not answer."}
+	f.twin = twinFacts{inspected: true, context: "cloud", errMessage: "the API server of the provider (context \"cloud\") does not answer."}
 }
 
-const quotaWords = `spillway-cloud: pods "web-0" is forbidden: exceeded quota: spillway, requested: requests.cpu=4, used: requests.cpu=30, limited: requests.cpu=32`
+const quotaMessage = `spillway-cloud: pods "web-0" is forbidden: exceeded quota: spillway, requested: requests.cpu=4, used: requests.cpu=30, limited: requests.cpu=32`
 
-// schedulerSays is the condition of a pod that has no node.
-func (f *podFacts) schedulerSays(words string) {
-	setPodCondition(f.pod, corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: "Unschedulable", Message: words,
+// setUnschedulable sets the PodScheduled condition to False with the scheduler's message.
+func (f *podFacts) setUnschedulable(message string) {
+	setPodCondition(f.pod, corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: "Unschedulable", Message: message,
 		LastTransitionTime: clustertest.Ago(4 * time.Minute)})
 }
 
-// stories are ways to change a pod that runs in a peer; the name says into what.
-func stories() map[string]func(*podFacts) {
+// podCases returns named mutations of offloadedPodFacts.
+func podCases() map[string]func(*podFacts) {
 	return map[string]func(*podFacts){
 		"offloaded and running":        func(*podFacts) {},
-		"offloaded, no remote context": func(f *podFacts) { f.twin = twinFacts{hint: "cloud"}; f.needsUnseen() },
-		"local":                        func(f *podFacts) { f.local() },
-		"local, not ready":             func(f *podFacts) { f.local(); f.wait("ErrImagePull", "pull access denied") },
+		"offloaded, no remote context": func(f *podFacts) { f.twin = twinFacts{suggestedContext: "cloud"}; f.clearProviderPresence() },
+		"local":                        func(f *podFacts) { f.bindToRealNode() },
+		"local, not ready":             func(f *podFacts) { f.bindToRealNode(); f.setWaiting("ErrImagePull", "pull access denied") },
 		"local, by namespace": func(f *podFacts) {
 			tolerations := f.pod.Spec.Tolerations
-			f.local()
+			f.bindToRealNode()
 			f.pod.Spec.Tolerations, f.namespace.Labels = tolerations, nil
 		},
 		"local, by choice": func(f *podFacts) {
 			tolerations := f.pod.Spec.Tolerations
-			f.local()
+			f.bindToRealNode()
 			f.pod.Spec.Tolerations = tolerations
 		},
-		"offloaded, a claim that stays": func(f *podFacts) {
-			f.unstarted("", "")
+		"offloaded, PVC not copied": func(f *podFacts) {
+			f.setNotStarted("", "")
 			f.twin.pod = nil
-			f.needs = append(f.needs, Need{Kind: kindClaim, Name: "data", Home: PresenceThere, Provider: presenceMissing})
+			f.dependencies = append(f.dependencies, Need{Kind: kindPVC, Name: "data", Home: PresenceThere, Provider: presenceMissing})
 		},
-		"local, by policy": func(f *podFacts) { f.local(); f.govern(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever}) },
+		"local, by policy": func(f *podFacts) {
+			f.bindToRealNode()
+			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever})
+		},
 		"local, no peer of the policy": func(f *podFacts) {
-			f.local()
-			f.govern(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "elsewhere"}}})
+			f.bindToRealNode()
+			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "elsewhere"}}})
 		},
 		"local, may overflow": func(f *podFacts) {
-			f.local()
-			f.govern(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
+			f.bindToRealNode()
+			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
 		},
 		"offloaded by a Migration": func(f *podFacts) {
-			f.govern(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "elsewhere"}}},
-				f.moved("cloud", v1alpha1.MigrationCompleted, 100))
+			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "elsewhere"}}},
+				f.migrateTo("cloud", v1alpha1.MigrationCompleted, 100))
 		},
 		"local by a Migration": func(f *podFacts) {
-			f.local()
-			f.govern(v1alpha1.OffloadPolicySpec{}, f.moved("", v1alpha1.MigrationCompleted, 100))
+			f.bindToRealNode()
+			f.setPolicy(v1alpha1.OffloadPolicySpec{}, f.migrateTo("", v1alpha1.MigrationCompleted, 100))
 		},
 		"pending, by a Migration": func(f *podFacts) {
 			f.unbind()
-			f.govern(v1alpha1.OffloadPolicySpec{}, f.moved("elsewhere", v1alpha1.MigrationMoving, 100))
-			f.schedulerSays("0/4 nodes are available: 4 node(s) didn't match Pod's node affinity/selector.")
+			f.setPolicy(v1alpha1.OffloadPolicySpec{}, f.migrateTo("elsewhere", v1alpha1.MigrationMoving, 100))
+			f.setUnschedulable("0/4 nodes are available: 4 node(s) didn't match Pod's node affinity/selector.")
 		},
 		"pending, to be placed": func(f *podFacts) {
 			f.unbind()
-			f.govern(v1alpha1.OffloadPolicySpec{}, f.moved("cloud", v1alpha1.MigrationMoving, 50))
+			f.setPolicy(v1alpha1.OffloadPolicySpec{}, f.migrateTo("cloud", v1alpha1.MigrationMoving, 50))
 			f.pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
 		},
-		"pending, nobody places it": func(f *podFacts) {
+		"pending, gated without a controller": func(f *podFacts) {
 			f.unbind()
 			f.pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
-			f.idle = "the Lease spillway-system/spillwayd was last renewed 90s ago"
+			f.controllerDown = "the Lease spillway-system/spillwayd was last renewed 90s ago"
 		},
 		"pending, may overflow": func(f *podFacts) {
 			f.unbind()
 			f.pod.Spec.Tolerations = nil
-			f.govern(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
-			f.schedulerSays("0/4 nodes are available: 1 node(s) had untolerated taint {spillway.dev/virtual-node: cloud}, 3 Insufficient cpu.")
+			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
+			f.setUnschedulable("0/4 nodes are available: 1 node(s) had untolerated taint {spillway.dev/virtual-node: cloud}, 3 Insufficient cpu.")
 		},
-		"offloaded, a misfit": func(f *podFacts) {
-			f.govern(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "elsewhere"}}})
+		"offloaded, policy violation": func(f *podFacts) {
+			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "elsewhere"}}})
 		},
-		"lost, to be made elsewhere": func(f *podFacts) {
-			f.lose()
-			f.govern(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, OnPeerLost: v1alpha1.PeerLost{Action: v1alpha1.PeerLostRecreateAfter}})
+		"lost, to be recreated elsewhere": func(f *podFacts) {
+			f.losePeer()
+			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, OnPeerLost: v1alpha1.PeerLost{Action: v1alpha1.PeerLostRecreateAfter}})
 		},
-		"local, not peered": func(f *podFacts) { f.local(); f.borrowing, f.virtual = nil, nil },
+		"local, not peered": func(f *podFacts) { f.bindToRealNode(); f.providers, f.virtualNodes = nil, nil },
 		"pending": func(f *podFacts) {
 			f.unbind()
-			f.schedulerSays("0/4 nodes are available: 1 Insufficient memory, 3 Insufficient cpu.")
+			f.setUnschedulable("0/4 nodes are available: 1 Insufficient memory, 3 Insufficient cpu.")
 		},
 		"pending, no toleration": func(f *podFacts) {
 			f.unbind()
 			f.pod.Spec.Tolerations, f.namespace.Labels = nil, nil
-			f.schedulerSays("0/4 nodes are available: 1 node(s) had untolerated taint {spillway.dev/virtual-node: }, 3 Insufficient cpu.")
+			f.setUnschedulable("0/4 nodes are available: 1 node(s) had untolerated taint {spillway.dev/virtual-node: }, 3 Insufficient cpu.")
 		},
-		"pending, not looked at": func(f *podFacts) { f.unbind(); f.borrowing, f.virtual = nil, nil },
+		"pending, not processed": func(f *podFacts) { f.unbind(); f.providers, f.virtualNodes = nil, nil },
 		"pending, gated": func(f *podFacts) {
 			f.unbind()
 			f.pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "example.org/quota"}}
 		},
-		"refused by quota": func(f *podFacts) { f.unstarted(offloadRefused, quotaWords) },
+		"refused by quota": func(f *podFacts) { f.setNotStarted(reasonRefused, quotaMessage) },
 		"refused by pod security": func(f *podFacts) {
-			f.unstarted(offloadRefused, `spillway-cloud: pods "web-0" is forbidden: violates PodSecurity "baseline:latest": host namespaces (hostNetwork=true)`)
+			f.setNotStarted(reasonRefused, `spillway-cloud: pods "web-0" is forbidden: violates PodSecurity "baseline:latest": host namespaces (hostNetwork=true)`)
 		},
 		"refused by a webhook": func(f *podFacts) {
-			f.unstarted(offloadRefused, `spillway-cloud: admission webhook "rules.example.org" denied the request: no latest tags`)
+			f.setNotStarted(reasonRefused, `spillway-cloud: admission webhook "rules.example.org" denied the request: no latest tags`)
 		},
 		"name taken": func(f *podFacts) {
-			f.unstarted(offloadNameTaken, "a ConfigMap settings that is not Spillway's is there already")
+			f.setNotStarted(reasonNameTaken, "a ConfigMap settings that is not Spillway's is there already")
 		},
-		"no room there": func(f *podFacts) { f.noRoom() },
+		"twin unschedulable": func(f *podFacts) { f.setTwinUnschedulable() },
 		"namespace not labelled": func(f *podFacts) {
 			f.namespace.Labels = nil
-			f.unstarted(offloadNotAllowed, "namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled")
+			f.setNotStarted(reasonNotAllowed, "namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled, "+
+				"or create an OffloadPolicy in it")
 		},
 		"of a DaemonSet": func(f *podFacts) {
 			yes := true
 			f.pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: "agent", Controller: &yes}}
-			f.unstarted(offloadNotAllowed, "pods of DaemonSets run on real nodes only: let DaemonSet agent select nodes without the label type=virtual-kubelet")
+			f.setNotStarted(reasonNotAllowed, "pods of DaemonSets run on real nodes only: let DaemonSet agent select nodes without the label type=virtual-kubelet")
 		},
-		"peer lost": func(f *podFacts) { f.lose(); f.needsUnseen() },
+		"peer lost": func(f *podFacts) { f.losePeer(); f.clearProviderPresence() },
 		"peer lost, being deleted": func(f *podFacts) {
-			f.lose()
-			f.needsUnseen()
+			f.losePeer()
+			f.clearProviderPresence()
 			at := clustertest.Ago(time.Minute)
 			f.pod.DeletionTimestamp = &at
 		},
-		"controller away": func(f *podFacts) { f.idle = "the Lease spillway-system/spillwayd was last renewed 90s ago" },
+		"controller down": func(f *podFacts) { f.controllerDown = "the Lease spillway-system/spillwayd was last renewed 90s ago" },
 		"Peering gone": func(f *podFacts) {
-			f.peering, f.borrowing, f.twin = nil, nil, twinFacts{looked: true, context: "cloud", why: "no Peering of this cluster says which cluster the provider is."}
-			f.needsUnseen()
+			f.peering, f.providers, f.twin = nil, nil, twinFacts{inspected: true, context: "cloud", errMessage: "no Peering of this cluster identifies the provider."}
+			f.clearProviderPresence()
 		},
 		"Peerings not read": func(f *podFacts) {
-			f.twin, f.peering, f.borrowing, f.peeringsRead = twinFacts{}, nil, nil, false
-			f.needsUnseen()
+			f.twin, f.peering, f.providers, f.peeringsListed = twinFacts{}, nil, nil, false
+			f.clearProviderPresence()
 		},
 		"node gone": func(f *podFacts) { f.unbind(); f.pod.Spec.NodeName, f.nodeGone = "spillway-old", true },
-		"may read little": func(f *podFacts) {
-			f.twin, f.node, f.peering, f.borrowing, f.namespace, f.virtual = twinFacts{}, nil, nil, nil, nil, nil
-			f.peeringsRead = false
-			for i := range f.needs {
-				f.needs[i].Home = presenceUnknown
+		"few permissions": func(f *podFacts) {
+			f.twin, f.node, f.peering, f.providers, f.namespace, f.virtualNodes = twinFacts{}, nil, nil, nil, nil, nil
+			f.peeringsListed = false
+			for i := range f.dependencies {
+				f.dependencies[i].Home = presenceUnknown
 			}
-			f.needsUnseen()
+			f.clearProviderPresence()
 		},
 		"Secret missing": func(f *podFacts) {
-			f.wait("CreateContainerConfigError", `secret "tls" not found`)
-			f.needs[2].Home, f.needs[2].Provider = presenceMissing, presenceMissing
+			f.setWaiting("CreateContainerConfigError", `secret "tls" not found`)
+			f.dependencies[2].Home, f.dependencies[2].Provider = presenceMissing, presenceMissing
 		},
-		"Secret of another": func(f *podFacts) { f.wait("", ""); f.needs[2].Provider = PresenceForeign },
-		"image not pulled":  func(f *podFacts) { f.wait("ImagePullBackOff", `Back-off pulling image "shop/web:7"`) },
+		"foreign Secret":   func(f *podFacts) { f.setWaiting("", ""); f.dependencies[2].Provider = PresenceForeign },
+		"image not pulled": func(f *podFacts) { f.setWaiting("ImagePullBackOff", `Back-off pulling image "shop/web:7"`) },
 		"provider warns": func(f *podFacts) {
 			f.twin.events = append(f.twin.events,
 				corev1.Event{Type: corev1.EventTypeWarning, Reason: "Unhealthy", Message: "Readiness probe failed: 503",
 					LastTimestamp: clustertest.Ago(20 * time.Minute), Count: 2},
 				corev1.Event{Type: corev1.EventTypeWarning, Reason: "BackOff", Message: "Back-off restarting failed container web in pod web-0_shop-1f2e3d4c",
 					LastTimestamp: clustertest.Ago(5 * time.Minute), Count: 9})
-			f.events = []corev1.Event{f.tells("BackOff", "Back-off restarting failed container web in pod web-0_shop")}
+			f.events = []corev1.Event{f.providerEvent("BackOff", "Back-off restarting failed container web in pod web-0_shop")}
 		},
-		"provider warned, not looked at": func(f *podFacts) {
-			f.twin = twinFacts{hint: "cloud"}
-			f.needsUnseen()
-			f.events = []corev1.Event{f.tells("FailedMount", "no volume for pod web-0_shop")}
+		"provider warned, not inspected": func(f *podFacts) {
+			f.twin = twinFacts{suggestedContext: "cloud"}
+			f.clearProviderPresence()
+			f.events = []corev1.Event{f.providerEvent("FailedMount", "no volume for pod web-0_shop")}
 		},
-		"no tokens there": func(f *podFacts) { f.follows[1].Provider = presenceMissing },
+		"token Secret missing": func(f *podFacts) { f.related[1].Provider = presenceMissing },
 		"crashing": func(f *podFacts) {
-			f.wait("CrashLoopBackOff", "back-off 40s restarting failed container")
+			f.setWaiting("CrashLoopBackOff", "back-off 40s restarting failed container")
 			f.pod.Status.Phase = corev1.PodRunning
 			f.pod.Status.ContainerStatuses[0].RestartCount = 4
 			f.pod.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: 137, Reason: "OOMKilled",
 				FinishedAt: clustertest.Ago(20 * time.Second)}
 		},
-		"no namespace there": func(f *podFacts) { f.unstarted("", ""); f.twin.namespace = "" },
-		"no twin":            func(f *podFacts) { f.unstarted("", "") },
-		"twin of another":    func(f *podFacts) { f.unstarted("", ""); f.twin.foreign = true },
-		"Secret on its way":  func(f *podFacts) { f.unstarted("", ""); f.needs[2].Provider = presenceMissing },
-		"starting for long": func(f *podFacts) {
-			f.wait("ContainerCreating", "")
+		"no tenant namespace":   func(f *podFacts) { f.setNotStarted("", ""); f.twin.namespace = "" },
+		"no twin":               func(f *podFacts) { f.setNotStarted("", "") },
+		"foreign twin":          func(f *podFacts) { f.setNotStarted("", ""); f.twin.foreign = true },
+		"Secret not copied yet": func(f *podFacts) { f.setNotStarted("", ""); f.dependencies[2].Provider = presenceMissing },
+		"slow start": func(f *podFacts) {
+			f.setWaiting("ContainerCreating", "")
 			f.pod.CreationTimestamp, f.twin = clustertest.Ago(10*time.Minute), twinFacts{}
 			f.events = []corev1.Event{{Reason: "FailedMount", Message: "MountVolume.SetUp failed for volume \"tls\"",
 				Series: &corev1.EventSeries{Count: 7, LastObservedTime: metav1.NewMicroTime(clustertest.Ago(30 * time.Second).Time)}}}
 		},
-		"starting": func(f *podFacts) { f.wait("", "") },
+		"starting": func(f *podFacts) { f.setWaiting("", "") },
 		"running, not ready": func(f *podFacts) {
 			setPodCondition(f.pod, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: "ContainersNotReady",
 				Message: "containers with unready status: [web]", LastTransitionTime: clustertest.Ago(time.Minute)})
@@ -314,7 +321,7 @@ func stories() map[string]func(*podFacts) {
 		"being deleted":    func(f *podFacts) { at := clustertest.Ago(-20 * time.Second); f.pod.DeletionTimestamp = &at },
 		"deletion is slow": func(f *podFacts) { at := clustertest.Ago(10 * time.Minute); f.pod.DeletionTimestamp = &at },
 		"succeeded":        func(f *podFacts) { f.pod.Status = corev1.PodStatus{Phase: corev1.PodSucceeded} },
-		"taken away": func(f *podFacts) {
+		"deleted by the provider": func(f *podFacts) {
 			f.pod.Status = corev1.PodStatus{Phase: corev1.PodFailed}
 			setPodCondition(f.pod, corev1.PodCondition{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByProvider",
 				Message: "the pod was deleted in the cluster that ran it", LastTransitionTime: clustertest.Ago(time.Minute)})
@@ -323,59 +330,59 @@ func stories() map[string]func(*podFacts) {
 	}
 }
 
-// noRoom lets the provider's scheduler find no node.
-func (f *podFacts) noRoom() {
-	f.unstarted(offloadNoRoom, "0/3 nodes are available: 3 Insufficient cpu.")
+// setTwinUnschedulable makes the twin unschedulable in the provider.
+func (f *podFacts) setTwinUnschedulable() {
+	f.setNotStarted(reasonUnschedulable, "0/3 nodes are available: 3 Insufficient cpu.")
 	f.twin.pod = &corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending}}
 }
 
-// tells is an Event at home of what the provider said.
-func (f *podFacts) tells(reason, message string) corev1.Event {
+// providerEvent returns the copy at home of a Warning Event of the twin.
+func (f *podFacts) providerEvent(reason, message string) corev1.Event {
 	return corev1.Event{Type: corev1.EventTypeWarning, Reason: reason, Message: message, LastTimestamp: clustertest.Ago(5 * time.Minute), Count: 9,
 		ReportingController: "spillway", ReportingInstance: f.pod.Spec.NodeName}
 }
 
-// needsUnseen: nobody looked at the provider.
-func (f *podFacts) needsUnseen() {
-	for i := range f.needs {
-		f.needs[i].Provider = presenceUnknown
+// clearProviderPresence resets the presence of all objects in the provider to unknown.
+func (f *podFacts) clearProviderPresence() {
+	for i := range f.dependencies {
+		f.dependencies[i].Provider = presenceUnknown
 	}
-	for i := range f.follows {
-		f.follows[i].Provider = presenceUnknown
+	for i := range f.related {
+		f.related[i].Provider = presenceUnknown
 	}
 }
 
-// storyOf is what explain prints of f.
-func storyOf(t *testing.T, f podFacts) string {
+func renderPodReport(t *testing.T, f podFacts) string {
 	var text strings.Builder
-	if err := tell(f).print(&text); err != nil {
+	if err := newPodReport(f).print(&text); err != nil {
 		t.Fatal(err)
 	}
 	return text.String()
 }
 
-// without leaves the lines of a story that the usual one does not have.
-func without(text, usual string) string {
+// linesNotIn returns the lines of text that baseline does not contain.
+func linesNotIn(text, baseline string) string {
 	var differing strings.Builder
 	for line := range strings.Lines(text) {
-		if !strings.Contains("\n"+usual, "\n"+line) {
+		if !strings.Contains("\n"+baseline, "\n"+line) {
 			differing.WriteString(line)
 		}
 	}
 	return differing.String()
 }
 
-// TestTell compares what explain says with testdata/explain.txtar.
-func TestTell(t *testing.T) {
-	cases := stories()
+// TestPodReport compares the reports with testdata/explain.txtar. Most cases record only the lines that differ from the
+// report of a healthy pod.
+func TestPodReport(t *testing.T) {
+	cases := podCases()
 	got := map[string]string{}
-	usual := storyOf(t, offloaded())
+	baseline := renderPodReport(t, offloadedPodFacts())
 	for _, name := range slices.Sorted(maps.Keys(cases)) {
-		f := offloaded()
+		f := offloadedPodFacts()
 		cases[name](&f)
-		text := storyOf(t, f)
+		text := renderPodReport(t, f)
 		if !slices.Contains([]string{"offloaded and running", "local", "pending", "refused by quota", "peer lost", "namespace not labelled"}, name) {
-			text = without(text, usual)
+			text = linesNotIn(text, baseline)
 		}
 		got[name] = text
 	}

@@ -17,69 +17,69 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// What a pod says of its offloading: conditions and reasons that the controller writes on it.
+// The condition that the controller sets on a pod that its peer does not run, and its reasons.
 const (
 	conditionOffloaded = v1alpha1.PodConditionOffloaded
 
-	offloadNotAllowed = "OffloadNotAllowed"
-	offloadRefused    = "RefusedByProvider"
-	offloadNameTaken  = "NameTakenAtProvider"
-	offloadNoRoom     = "Unschedulable"
+	reasonNotAllowed    = "OffloadNotAllowed"
+	reasonRefused       = "RefusedByProvider"
+	reasonNameTaken     = "NameTakenAtProvider"
+	reasonUnschedulable = "Unschedulable"
 
-	offloadVolumeLost        = "VolumeLost"
-	offloadVolumeUnavailable = "VolumeUnavailable"
+	reasonVolumeLost        = "VolumeLost"
+	reasonVolumeUnavailable = "VolumeUnavailable"
 )
 
-// podFacts is everything that the story of a pod is made of. Plain values; what the user may not read is absent.
+// podFacts holds the inputs of a PodReport. Objects that the user may not read are left unset.
 type podFacts struct {
-	now          time.Time
-	context      string                // of the kubeconfig
-	flags        cluster.KubeconfigRef // for suggested commands
-	pod          *corev1.Pod
-	namespace    *corev1.Namespace // nil: it may not be read
-	policies     policy.Set        // of the namespace
-	node         *corev1.Node      // nil: the pod has none, or it may not be read
-	nodeGone     bool              // the pod is bound to a node that does not exist
-	peering      *v1alpha1.Peering // of the virtual node that the pod is bound to
-	borrowing    []v1alpha1.Peering
-	peeringsRead bool          // false: they may not be read
-	virtual      []corev1.Node // all virtual nodes
-	idle         string        // why no controller works at home; empty: one does, or it may not be read
-	needs        []Need
-	follows      []Need                 // what else is at the provider for the pod, although it does not name it
-	calls        []translate.ServiceRef // Services that pods in peers do not find
-	hidden       *peerings.Hidden       // why they do not; nil if that is not known
-	events       []corev1.Event         // of the pod
-	volumes      volumes.Verdict        // zero also if the user may not read volumes
-	pvcWarnings  []corev1.Event         // of the PVCs of a pod that has not started
-	twin         twinFacts
-	traffic      trafficReport
+	now            time.Time
+	context        string                // kubeconfig context
+	flags          cluster.KubeconfigRef // for suggested commands
+	pod            *corev1.Pod
+	namespace      *corev1.Namespace // nil if forbidden
+	policies       policy.Set        // policies of the pod's namespace
+	node           *corev1.Node      // nil if the pod is unscheduled or reading nodes is forbidden
+	nodeGone       bool              // the pod is bound to a node that does not exist
+	peering        *v1alpha1.Peering // Peering of the pod's virtual node
+	providers      []v1alpha1.Peering
+	peeringsListed bool // false if listing Peerings is forbidden
+	virtualNodes   []corev1.Node
+	controllerDown string // why no controller is running at home; empty if one is, or if unknown
+	dependencies   []Need
+	related        []Need                 // objects copied for the pod that its spec does not reference
+	hiddenServices []translate.ServiceRef // referenced Services that pods in peers cannot resolve
+	hidden         *peerings.Hidden       // why those Services are hidden; nil if unknown
+	events         []corev1.Event         // Events of the pod
+	volumes        volumes.Verdict        // zero also if the user may not read volumes
+	pvcWarnings    []corev1.Event         // Warning Events of the PVCs, if the pod has not started
+	twin           twinFacts
+	traffic        trafficReport
 }
 
-// twinFacts is what the provider shows. Zero: nobody looked.
+// twinFacts holds what was read from the provider. It is zero if the provider was not inspected.
 type twinFacts struct {
-	looked    bool
-	hint      string                // a context of the kubeconfig that seems to lead to the provider, where the user named none
-	context   string                // of the kubeconfig; empty: the user named none
-	flags     cluster.KubeconfigRef // for suggested commands
-	why       string                // why nothing could be read there
-	namespace string                // of the twin; empty: the provider has opened none
-	pod       *corev1.Pod           // nil: there is none
-	foreign   bool                  // the pod of that name there is not the twin
-	events    []corev1.Event        // of the twin
+	inspected        bool
+	suggestedContext string                // context that appears to be the provider's, if the user specified none
+	context          string                // kubeconfig context; empty if the user specified none
+	flags            cluster.KubeconfigRef // for suggested commands
+	errMessage       string                // why reading from the provider failed
+	namespace        string                // tenant namespace; empty if the provider has not created it
+	pod              *corev1.Pod           // nil if there is no twin
+	foreign          bool                  // a pod of that name exists but is not the twin
+	events           []corev1.Event        // Events of the twin
 }
 
-// presence says whether an object is somewhere.
+// presence is the state of an object in one cluster.
 type presence string
 
 const (
-	presenceUnknown presence = "unknown" // nobody looked, or it may not be read
+	presenceUnknown presence = "unknown" // not checked, or forbidden
 	PresenceThere   presence = "there"
 	presenceMissing presence = "missing"
-	PresenceForeign presence = "foreign" // an object of that name is there and is not ours
+	PresenceForeign presence = "foreign" // an object of that name exists but was not copied from this cluster
 )
 
-// Need is a ConfigMap, Secret or claim that a pod names.
+// Dependency is an object that a pod uses, with its presence in both clusters.
 type Need struct {
 	Kind     string   `json:"kind"`
 	Name     string   `json:"name"`
@@ -88,16 +88,16 @@ type Need struct {
 	Provider presence `json:"provider"`
 }
 
-// Kinds of need.
+// Kinds of Dependency.
 const (
 	KindConfigMap = "ConfigMap"
 	KindSecret    = "Secret"
-	kindClaim     = "PersistentVolumeClaim"
+	kindPVC       = "PersistentVolumeClaim"
 )
 
-// needsOf returns the ConfigMaps, Secrets and claims that spec names in its namespace, sorted by kind and name, each once: what follows a pod
-// to a peer.
-func needsOf(spec *corev1.PodSpec) []Need {
+// podDependencies returns the ConfigMaps, Secrets and PVCs that spec references, deduplicated and sorted by kind and
+// name. These objects follow a pod to a peer.
+func podDependencies(spec *corev1.PodSpec) []Need {
 	var list []Need
 	add := func(kind, name string, optional bool) {
 		list = append(list, Need{Kind: kind, Name: name, Optional: optional, Home: presenceUnknown, Provider: presenceUnknown})
@@ -110,47 +110,48 @@ func needsOf(spec *corev1.PodSpec) []Need {
 		add(kind, r.Name, r.Optional)
 	}
 	for i := range spec.Volumes {
-		if claim := spec.Volumes[i].PersistentVolumeClaim; claim != nil {
-			add(kindClaim, claim.ClaimName, false)
+		if pvc := spec.Volumes[i].PersistentVolumeClaim; pvc != nil {
+			add(kindPVC, pvc.ClaimName, false)
 		}
 	}
 	slices.SortFunc(list, func(a, b Need) int { return strings.Compare(a.Kind+"/"+a.Name, b.Kind+"/"+b.Name) })
 	return slices.CompactFunc(list, func(a, b Need) bool { return a.Kind == b.Kind && a.Name == b.Name })
 }
 
-// peerName is the Peering that the pod's node stands for; empty for a real node, and for none. Where the node may not be
-// read, the Peerings tell.
+// peerName returns the name of the Peering of the pod's virtual node, or "" if the pod is unscheduled or on a real
+// node. If the node cannot be read, it falls back to the status of the Peerings.
 func (f podFacts) peerName() string {
 	if f.node != nil {
 		return f.node.Labels[v1alpha1.LabelPeer]
 	}
-	for i := range f.borrowing {
-		if slices.ContainsFunc(f.borrowing[i].Status.Nodes, func(n v1alpha1.VirtualNode) bool { return n.Name == f.pod.Spec.NodeName }) {
-			return f.borrowing[i].Name
+	for i := range f.providers {
+		if slices.ContainsFunc(f.providers[i].Status.Nodes, func(n v1alpha1.VirtualNode) bool { return n.Name == f.pod.Spec.NodeName }) {
+			return f.providers[i].Name
 		}
 	}
 	return ""
 }
 
-// mayLeave says whether the namespace lets its pods leave the cluster. known is false when it may not be read.
-func (f podFacts) mayLeave() (allowed, known bool) {
+// namespaceAllowsOffload reports whether the namespace's pods may be offloaded. known is false if the namespace cannot
+// be read.
+func (f podFacts) namespaceAllowsOffload() (allowed, known bool) {
 	if f.namespace == nil {
 		return false, false
 	}
 	return f.policies.ClosedReason(f.namespace) == "", true
 }
 
-// whyClosed says why no pod of the namespace may leave; empty when pods may.
-func (f podFacts) whyClosed() string {
+// namespaceClosedReason returns why no pod of the namespace may be offloaded, or "" if some may.
+func (f podFacts) namespaceClosedReason() string {
 	if _, labelled := f.namespace.Labels[v1alpha1.LabelOffload]; f.policies.Len() == 0 && !labelled {
-		return fmt.Sprintf("namespace %s does not allow it (no label %s=%s, no OffloadPolicy)", f.namespace.Name, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
+		return fmt.Sprintf("namespace %s does not allow offloading (no label %s=%s, no OffloadPolicy)", f.namespace.Name, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
 	}
 	return f.policies.ClosedReason(f.namespace)
 }
 
-// verdict is what the policies say about the pod where it is; the zero value for a pod that is not on a virtual node, or whose
-// namespace may not be read.
-func (f podFacts) verdict() policy.Verdict {
+// policyVerdict evaluates the policies for the pod on its current node. It returns the zero value if the pod is not on
+// a virtual node, or if the namespace or node cannot be read.
+func (f podFacts) policyVerdict() policy.Verdict {
 	name := f.peerName()
 	if name == "" || f.namespace == nil || f.node == nil {
 		return policy.Verdict{}
@@ -158,9 +159,9 @@ func (f podFacts) verdict() policy.Verdict {
 	return f.policies.Evaluate(f.namespace, f.pod, policy.VirtualNode{Peer: name, Labels: f.node.Labels})
 }
 
-// course is where a Migration sends the pod; false when none does, a policy keeps it at home, or a data residency rule
-// excludes that place.
-func (f podFacts) course() (policy.MigrationPlacement, bool) {
+// migrationPlacement returns where a Migration places the pod. It returns false if no Migration applies, a policy keeps
+// the pod at home, or a data residency rule excludes the destination.
+func (f podFacts) migrationPlacement() (policy.MigrationPlacement, bool) {
 	if p := f.policies.For(f.pod.Labels); p != nil && p.Spec.When == v1alpha1.OffloadNever {
 		return policy.MigrationPlacement{}, false
 	}
@@ -168,9 +169,9 @@ func (f podFacts) course() (policy.MigrationPlacement, bool) {
 	return c, ok && f.policies.Excluded(c.Place) == ""
 }
 
-// keptBy says what keptHome says, of a Migration.
-func (f podFacts) keptBy(c policy.MigrationPlacement) string {
-	known := slices.ContainsFunc(f.virtual, func(n corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] == c.Place })
+// keptByMigration returns why a Migration keeps the pod off all virtual nodes, or "" if it does not.
+func (f podFacts) keptByMigration(c policy.MigrationPlacement) string {
+	known := slices.ContainsFunc(f.virtualNodes, func(n corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] == c.Place })
 	switch {
 	case c.Divided:
 		return ""
@@ -182,19 +183,21 @@ func (f podFacts) keptBy(c policy.MigrationPlacement) string {
 	return ""
 }
 
-// overflows says when a pod that its policy keeps at home at first leaves; empty when that is not so, or it was let out by now.
-func (f podFacts) overflows() string {
+// burstMessage explains when a pod with a Burst policy is offloaded. It returns "" if no such policy applies or the pod
+// already tolerates virtual nodes.
+func (f podFacts) burstMessage() string {
 	p := f.policies.For(f.pod.Labels)
-	if _, moved := f.course(); moved || p == nil || p.Spec.When != v1alpha1.OffloadBurst || f.tolerates() {
+	if _, moved := f.migrationPlacement(); moved || p == nil || p.Spec.When != v1alpha1.OffloadBurst || f.toleratesVirtualNode() {
 		return ""
 	}
-	return fmt.Sprintf("OffloadPolicy %s lets it leave when it finds no room at home", p.Name)
+	return fmt.Sprintf("OffloadPolicy %s offloads it when there is no capacity at home", p.Name)
 }
 
-// keptHome says why a Migration or the policies keep the pod at home, or from the peers that there are; empty when they do not.
-func (f podFacts) keptHome() string {
-	if c, ok := f.course(); ok {
-		return f.keptBy(c)
+// keptByPolicy returns why a Migration or policy keeps the pod at home or out of all existing peers, or "" if none
+// does.
+func (f podFacts) keptByPolicy() string {
+	if c, ok := f.migrationPlacement(); ok {
+		return f.keptByMigration(c)
 	}
 	p := f.policies.For(f.pod.Labels)
 	switch {
@@ -203,37 +206,36 @@ func (f podFacts) keptHome() string {
 	case p.Spec.When == v1alpha1.OffloadNever:
 		return fmt.Sprintf("OffloadPolicy %s keeps it at home", p.Name)
 	}
-	for i := range f.virtual {
-		place := policy.VirtualNode{Peer: f.virtual[i].Labels[v1alpha1.LabelPeer], Labels: f.virtual[i].Labels}
-		if f.policies.Evaluate(f.namespace, f.pod, place).Refusal == "" {
+	for i := range f.virtualNodes {
+		node := policy.VirtualNode{Peer: f.virtualNodes[i].Labels[v1alpha1.LabelPeer], Labels: f.virtualNodes[i].Labels}
+		if f.policies.Evaluate(f.namespace, f.pod, node).Refusal == "" {
 			return ""
 		}
 	}
-	return fmt.Sprintf("OffloadPolicy %s lets it run in no peer that there is", p.Name)
+	return fmt.Sprintf("OffloadPolicy %s allows none of the existing peers", p.Name)
 }
 
-// tolerates says whether the pod tolerates the taint of a virtual node, under any name or that of a peer. Where no virtual node is
-// known, any toleration of that taint will do.
-func (f podFacts) tolerates() bool {
+// toleratesVirtualNode reports whether the pod tolerates the virtual node taint, either without a value or with the
+// name of a peer. If no virtual node is known, any toleration for the taint's key counts.
+func (f podFacts) toleratesVirtualNode() bool {
 	taints := []corev1.Taint{{Key: v1alpha1.TaintVirtualNode, Effect: corev1.TaintEffectNoSchedule}}
-	for i := range f.virtual {
+	for i := range f.virtualNodes {
 		taints = append(taints, corev1.Taint{
-			Key: v1alpha1.TaintVirtualNode, Value: f.virtual[i].Labels[v1alpha1.LabelPeer], Effect: corev1.TaintEffectNoSchedule,
+			Key: v1alpha1.TaintVirtualNode, Value: f.virtualNodes[i].Labels[v1alpha1.LabelPeer], Effect: corev1.TaintEffectNoSchedule,
 		})
 	}
 	return slices.ContainsFunc(f.pod.Spec.Tolerations, func(t corev1.Toleration) bool {
-		return len(f.virtual) == 0 && t.Key == v1alpha1.TaintVirtualNode ||
+		return len(f.virtualNodes) == 0 && t.Key == v1alpha1.TaintVirtualNode ||
 			slices.ContainsFunc(taints, func(taint corev1.Taint) bool { return t.ToleratesTaint(klog.Logger{}, &taint, false) })
 	})
 }
 
-// podReady says whether the pod is Ready.
-func podReady(pod *corev1.Pod) bool {
+func isPodReady(pod *corev1.Pod) bool {
 	c := translate.Condition(pod.Status.Conditions, corev1.PodReady)
 	return c != nil && c.Status == corev1.ConditionTrue
 }
 
-// hasRun says whether a container of the pod has ever run.
+// hasRun reports whether any container of the pod has ever started.
 func hasRun(pod *corev1.Pod) bool {
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if c.ContainerID != "" {

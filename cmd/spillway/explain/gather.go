@@ -22,46 +22,46 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// metadataOnly asks an API server for the metadata of an object alone: Secrets then stay where they are.
+// metadataOnly is the Accept header that requests only an object's metadata, so that Secret data is never transferred.
 const metadataOnly = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
 
-// openHome reaches the cluster of wish, and finds the namespace that the user means.
-func openHome(ctx context.Context, wish explainWish) (raw *clientcmdapi.Config, home *cluster.Cluster, namespace string, err error) {
-	if raw, err = cluster.Load(wish.local.Kubeconfig); err != nil {
+// openHome connects to the local cluster and resolves the namespace.
+func openHome(ctx context.Context, opts options) (raw *clientcmdapi.Config, home *cluster.Cluster, namespace string, err error) {
+	if raw, err = cluster.Load(opts.local.Kubeconfig); err != nil {
 		return nil, nil, "", err
 	}
-	if home, err = cluster.OpenContext(raw, wish.local, "cluster"); err != nil {
+	if home, err = cluster.OpenContext(raw, opts.local, "cluster"); err != nil {
 		return nil, nil, "", err
 	}
-	return raw, home, cmp.Or(wish.namespace, raw.Contexts[home.Context].Namespace, metav1.NamespaceDefault), cluster.Probe(ctx, home)
+	return raw, home, cmp.Or(opts.namespace, raw.Contexts[home.Context].Namespace, metav1.NamespaceDefault), cluster.Probe(ctx, home)
 }
 
-// gatherPod reads everything about the pod of wish.
-func gatherPod(ctx context.Context, wish explainWish) (podFacts, error) {
-	raw, home, namespace, err := openHome(ctx, wish)
+// gatherPod reads the facts about the pod that opts names.
+func gatherPod(ctx context.Context, opts options) (podFacts, error) {
+	raw, home, namespace, err := openHome(ctx, opts)
 	if err != nil {
 		return podFacts{}, err
 	}
 	f := podFacts{context: home.Context, flags: home.Flags}
-	if f.pod, err = readPod(ctx, home, namespace, wish.name); err != nil {
+	if f.pod, err = readPod(ctx, home, namespace, opts.name); err != nil {
 		return f, err
 	}
 	if err := f.gatherHome(ctx, home); err != nil {
 		return f, err
 	}
 	switch {
-	case wish.remoteGiven:
-		f.gatherTwin(ctx, home, wish.remote)
+	case opts.hasRemote:
+		f.gatherTwin(ctx, home, opts.remote)
 	case f.peering != nil && f.peering.Spec.API != nil:
 		if names := cluster.ContextsOf(raw, f.peering.Spec.API.Server, f.peering.Spec.API.CABundle); len(names) > 0 {
-			f.twin.hint = names[0]
+			f.twin.suggestedContext = names[0]
 		}
 	}
 	f.now = home.Clock.Now()
 	return f, nil
 }
 
-// readPod reads a pod of c; if there is none, the error names what the user may have meant.
+// readPod gets a pod. If it does not exist, the error suggests similar pods.
 func readPod(ctx context.Context, c *cluster.Cluster, namespace, name string) (*corev1.Pod, error) {
 	pod, err := c.Kube.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
@@ -85,35 +85,36 @@ func readPod(ctx context.Context, c *cluster.Cluster, namespace, name string) (*
 	for i := range list.Items {
 		names = append(names, list.Items[i].Name)
 	}
-	do := cmp.Or(meant("pod", name, namespaces, names), "See which there are: "+c.Ref().Kubectl("get pods --all-namespaces"))
-	return nil, console.Problemf(do, "there is no pod %q in namespace %q of %s", name, namespace, c.Title())
+	advice := cmp.Or(suggestName("pod", name, namespaces, names), "To list pods: "+c.Ref().Kubectl("get pods --all-namespaces"))
+	return nil, console.Problemf(advice, "there is no pod %q in namespace %q of %s", name, namespace, c.Title())
 }
 
-// meant guesses which object a user meant by a name that does not exist in the namespace: one beside it that begins like it, as the pods of a
-// Deployment do, or one of the same name elsewhere. Empty: there is neither.
-func meant(kind, name string, elsewhere, beside []string) string {
+// suggestName returns a hint for a name that was not found, or "" if there is none. It suggests siblings in the
+// namespace that have name as a prefix, such as the pods of a Deployment, or else the other namespaces that contain the
+// name.
+func suggestName(kind, name string, otherNamespaces, siblings []string) string {
 	var namespaces, names []string
-	for _, namespace := range elsewhere {
+	for _, namespace := range otherNamespaces {
 		namespaces = append(namespaces, "-n "+namespace)
 	}
-	for _, other := range beside {
+	for _, other := range siblings {
 		if strings.HasPrefix(other, name) {
 			names = append(names, kind+"/"+other)
 		}
 	}
-	const most = 5
-	names = names[:min(most, len(names))]
-	namespaces = namespaces[:min(most, len(namespaces))]
+	const maxSuggestions = 5
+	names = names[:min(maxSuggestions, len(names))]
+	namespaces = namespaces[:min(maxSuggestions, len(namespaces))]
 	switch {
 	case len(names) > 0:
 		return "Did you mean " + strings.Join(names, " or ") + "?"
 	case len(namespaces) > 0:
-		return "There is one of that name elsewhere: " + strings.Join(namespaces, " or ") + "."
+		return "The name exists in another namespace: " + strings.Join(namespaces, " or ") + "."
 	}
 	return ""
 }
 
-// gatherHome reads what the pod's own cluster knows of it.
+// gatherHome reads the facts from the pod's own cluster.
 func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err error) {
 	if f.namespace, err = cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().Get(ctx, f.pod.Namespace, metav1.GetOptions{})); err != nil {
 		return cluster.WrapError(c, "read namespace "+f.pod.Namespace, err)
@@ -132,7 +133,7 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 		return cluster.WrapError(c, "list the virtual nodes", err)
 	}
 	if nodes != nil {
-		f.virtual = nodes.Items
+		f.virtualNodes = nodes.Items
 	}
 	if err := f.gatherPolicies(ctx, c); err != nil {
 		return err
@@ -143,22 +144,22 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 	if err := f.gatherResidency(ctx, c); err != nil {
 		return err
 	}
-	if f.events, err = eventsOf(ctx, c, f.pod); err != nil {
+	if f.events, err = listPodEvents(ctx, c, f.pod); err != nil {
 		return err
 	}
 	if err := f.gatherVolumes(ctx, c); err != nil {
 		return err
 	}
-	f.needs = needsOf(&f.pod.Spec)
-	findNeeds(f.needs, func(n *Need) { n.Home = lookFor(ctx, c, f.pod.Namespace, *n, "") })
-	if err := f.gatherCalls(ctx, c); err != nil {
+	f.dependencies = podDependencies(&f.pod.Spec)
+	forEachParallel(f.dependencies, func(n *Need) { n.Home = getPresence(ctx, c, f.pod.Namespace, *n, "") })
+	if err := f.gatherHiddenServices(ctx, c); err != nil {
 		return err
 	}
 	f.traffic = f.checkTraffic(ctx, c)
-	return f.gatherFollows(ctx, c)
+	return f.gatherRelated(ctx, c)
 }
 
-// gatherPolicies reads the OffloadPolicies and Migrations of the pod's namespace. A cluster that does not know the kinds has none.
+// gatherPolicies reads the OffloadPolicies and Migrations of the pod's namespace. Missing CRDs are not an error.
 func (f *podFacts) gatherPolicies(ctx context.Context, c *cluster.Cluster) error {
 	list, err := cluster.IgnoreForbidden(c.Policies(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -170,45 +171,46 @@ func (f *podFacts) gatherPolicies(ctx context.Context, c *cluster.Cluster) error
 			policies = append(policies, &list.Items[i])
 		}
 	}
-	moving, err := cluster.IgnoreForbidden(c.Migrations(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
+	migrationList, err := cluster.IgnoreForbidden(c.Migrations(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(c, "list Migrations", err)
 	}
 	var migrations []*v1alpha1.Migration
-	if moving != nil {
-		for i := range moving.Items {
-			migrations = append(migrations, &moving.Items[i])
+	if migrationList != nil {
+		for i := range migrationList.Items {
+			migrations = append(migrations, &migrationList.Items[i])
 		}
 	}
 	f.policies = policy.NewSet(policies, migrations)
 	return nil
 }
 
-// gatherPeerings reads the Peerings that borrow, that of the pod's node among them, and whether the controller works.
+// gatherPeerings reads the Peerings that borrow, finds the one for the pod's node, and checks that the controller is
+// running.
 func (f *podFacts) gatherPeerings(ctx context.Context, c *cluster.Cluster) error {
 	list, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
 	if err != nil {
 		return cluster.WrapError(c, "list Peerings", err)
 	}
-	if f.peeringsRead = list != nil; f.peeringsRead {
+	if f.peeringsListed = list != nil; f.peeringsListed {
 		for i := range list.Items {
 			if list.Items[i].Spec.Borrow != nil {
-				f.borrowing = append(f.borrowing, list.Items[i])
+				f.providers = append(f.providers, list.Items[i])
 			}
 		}
 	}
 	if name := f.peerName(); name != "" {
-		f.peering = peerings.Find(f.borrowing, name)
+		f.peering = peerings.Find(f.providers, name)
 	}
 	alive, why, err := cluster.ControllerAlive(ctx, c, false)
 	if err == nil && !alive {
-		f.idle = why
+		f.controllerDown = why
 	}
 	return nil
 }
 
-// eventsOf lists the Events of a pod. None if they may not be read.
-func eventsOf(ctx context.Context, c *cluster.Cluster, pod *corev1.Pod) ([]corev1.Event, error) {
+// listPodEvents lists the Events of a pod. It returns none if that is forbidden.
+func listPodEvents(ctx context.Context, c *cluster.Cluster, pod *corev1.Pod) ([]corev1.Event, error) {
 	list, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(pod.Namespace).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.OneTermEqualSelector("involvedObject.uid", string(pod.UID)).String(),
 	}))
@@ -221,18 +223,18 @@ func eventsOf(ctx context.Context, c *cluster.Cluster, pod *corev1.Pod) ([]corev
 	return list.Items, nil
 }
 
-// findNeeds calls look for every need at once.
-func findNeeds(list []Need, look func(*Need)) {
+// forEachParallel calls fn concurrently for each element of list and waits for all calls.
+func forEachParallel(list []Need, fn func(*Need)) {
 	var group sync.WaitGroup
 	for i := range list {
-		group.Go(func() { look(&list[i]) })
+		group.Go(func() { fn(&list[i]) })
 	}
 	group.Wait()
 }
 
-// lookFor says whether the object of n is in a namespace of c, with the origin label if origin is not empty. Only its
-// metadata is read.
-func lookFor(ctx context.Context, c *cluster.Cluster, namespace string, n Need, origin string) presence {
+// getPresence checks whether the object n exists in a namespace of c. If origin is set, an object without that origin
+// label is foreign. Only metadata is read.
+func getPresence(ctx context.Context, c *cluster.Cluster, namespace string, n Need, origin string) presence {
 	path := fmt.Sprintf("/api/v1/namespaces/%s/%ss/%s", namespace, strings.ToLower(n.Kind), n.Name)
 	data, err := c.Kube.Discovery().RESTClient().Get().AbsPath(path).SetHeader("Accept", metadataOnly).Do(ctx).Raw()
 	var object metav1.PartialObjectMetadata
@@ -247,25 +249,26 @@ func lookFor(ctx context.Context, c *cluster.Cluster, namespace string, n Need, 
 	return PresenceThere
 }
 
-// gatherTwin reads what the provider of the kubeconfig context knows of the pod. What goes wrong there is part of the story.
-func (f *podFacts) gatherTwin(ctx context.Context, home *cluster.Cluster, where cluster.KubeconfigRef) {
-	f.twin.looked = true
-	c, err := cluster.Open(where, "provider")
+// gatherTwin reads the facts from the provider. An error is recorded in the facts, because the rest of the report is
+// still useful.
+func (f *podFacts) gatherTwin(ctx context.Context, home *cluster.Cluster, remote cluster.KubeconfigRef) {
+	f.twin.inspected = true
+	c, err := cluster.Open(remote, "provider")
 	if err == nil {
 		f.twin.context, f.twin.flags = c.Context, c.Flags
 		err = f.gatherProvider(ctx, home, c)
 	}
 	if err != nil {
-		f.twin.why = strings.TrimSpace(err.Error())
+		f.twin.errMessage = strings.TrimSpace(err.Error())
 	}
 }
 
 func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster) error {
 	switch {
 	case f.peerName() == "":
-		return nil // not offloaded: nothing is to be found
+		return nil // the pod is not offloaded
 	case f.peering == nil:
-		return console.Problemf("", "no Peering of this cluster says which cluster the provider is")
+		return console.Problemf("", "no Peering of this cluster identifies the provider")
 	}
 	if err := cluster.Probe(ctx, c); err != nil {
 		return err
@@ -274,7 +277,7 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 		return err
 	}
 	if c.ID != f.peering.Spec.ClusterID {
-		return console.Problemf("Name the context of the peer.", "%s is not the cluster that Peering %q stands for", c.Title(), f.peering.Name)
+		return console.Problemf("Specify the context of the peer.", "%s is not the cluster that Peering %q refers to", c.Title(), f.peering.Name)
 	}
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -288,13 +291,13 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 	if f.twin.namespace = tenantNamespace(&list.Items[i], f.pod.Namespace); f.twin.namespace == "" {
 		return nil
 	}
-	for _, list := range [][]Need{f.needs, f.follows} {
-		findNeeds(list, func(n *Need) { n.Provider = lookFor(ctx, c, f.twin.namespace, *n, home.ID) })
+	for _, list := range [][]Need{f.dependencies, f.related} {
+		forEachParallel(list, func(n *Need) { n.Provider = getPresence(ctx, c, f.twin.namespace, *n, home.ID) })
 	}
 	return f.gatherTwinPod(ctx, c, home.ID)
 }
 
-// gatherTwinPod reads the twin, if it is one, and its Events.
+// gatherTwinPod reads the twin and its Events. A pod of the same name with a different origin is marked as foreign.
 func (f *podFacts) gatherTwinPod(ctx context.Context, c *cluster.Cluster, origin string) error {
 	pod, err := c.Kube.CoreV1().Pods(f.twin.namespace).Get(ctx, f.pod.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -308,11 +311,11 @@ func (f *podFacts) gatherTwinPod(ctx context.Context, c *cluster.Cluster, origin
 		return nil
 	}
 	f.twin.pod = pod
-	f.twin.events, err = eventsOf(ctx, c, pod)
+	f.twin.events, err = listPodEvents(ctx, c, pod)
 	return err
 }
 
-// tenantNamespace is what a provider calls the consumer's namespace of this name. Empty: it has opened none.
+// tenantNamespace returns the provider's name for a consumer namespace, or "" if the provider has not created it.
 func tenantNamespace(p *v1alpha1.Peering, name string) string {
 	if p.Status.Tenant == nil {
 		return ""

@@ -14,11 +14,11 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 )
 
-// TestLookFor_AsksForMetadataAlone: the content of a Secret does not even travel.
-func TestLookFor_AsksForMetadataAlone(t *testing.T) {
-	asked := make(chan string, 1)
+// The data of a Secret must never be transferred.
+func TestGetPresence_RequestsOnlyMetadata(t *testing.T) {
+	requests := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked <- r.URL.Path + " " + strings.Join(r.Header.Values("Accept"), " and ")
+		requests <- r.URL.Path + " " + strings.Join(r.Header.Values("Accept"), " and ")
 		clustertest.Answer(w, clustertest.Stored("shop", "tls", nil, nil))
 	}))
 	defer server.Close()
@@ -26,15 +26,15 @@ func TestLookFor_AsksForMetadataAlone(t *testing.T) {
 	if err := c.Connect(&rest.Config{Host: server.URL}); err != nil {
 		t.Fatal(err)
 	}
-	if got := lookFor(t.Context(), c, "shop", Need{Kind: KindSecret, Name: "tls"}, ""); got != PresenceThere {
-		t.Errorf("the Secret is %s", got)
+	if got := getPresence(t.Context(), c, "shop", Need{Kind: KindSecret, Name: "tls"}, ""); got != PresenceThere {
+		t.Errorf("presence = %s, want %s", got, PresenceThere)
 	}
-	if got, want := <-asked, "/api/v1/namespaces/shop/secrets/tls application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"; got != want {
-		t.Errorf("asked for %q, want %q", got, want)
+	if got, want := <-requests, "/api/v1/namespaces/shop/secrets/tls application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"; got != want {
+		t.Errorf("request = %q, want %q", got, want)
 	}
 }
 
-func TestNeedsOf(t *testing.T) {
+func TestPodDependencies(t *testing.T) {
 	yes := true
 	name := func(s string) corev1.LocalObjectReference { return corev1.LocalObjectReference{Name: s} }
 	spec := &corev1.PodSpec{
@@ -58,7 +58,7 @@ func TestNeedsOf(t *testing.T) {
 		},
 	}
 	var got []string
-	for _, n := range needsOf(spec) {
+	for _, n := range podDependencies(spec) {
 		text := n.Kind + "/" + n.Name
 		if n.Optional {
 			text += "?"

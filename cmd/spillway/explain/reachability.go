@@ -16,7 +16,7 @@ import (
 // trafficReport lists the load balancers and network policies that cut off pods in a peer.
 type trafficReport struct {
 	Findings   []reachability.Finding `json:"findings,omitempty"`
-	Incomplete string                 `json:"incomplete,omitempty"` // why there may be more
+	Incomplete string                 `json:"incomplete,omitempty"` // why findings may be missing
 }
 
 // loadNetwork turns an error into a warning, because the rest of the explanation is still useful.
@@ -30,11 +30,11 @@ func loadNetwork(ctx context.Context, c *cluster.Cluster, namespace string) (net
 
 // checkTraffic checks the pod against its peer. A pod at home is checked against all peers, since a Migration may send it to any.
 func (f podFacts) checkTraffic(ctx context.Context, c *cluster.Cluster) trafficReport {
-	peers := []string{f.peerName()} // unnamed if the user may read neither nodes nor Peerings
-	if f.peerName() == "" && f.peeringsRead {
+	peers := []string{f.peerName()} // the name is empty if the user may read neither nodes nor Peerings
+	if f.peerName() == "" && f.peeringsListed {
 		peers = nil
-		for i := range f.borrowing {
-			peers = append(peers, f.borrowing[i].Name)
+		for i := range f.providers {
+			peers = append(peers, f.providers[i].Name)
 		}
 	}
 	if len(peers) == 0 {
@@ -46,7 +46,7 @@ func (f podFacts) checkTraffic(ctx context.Context, c *cluster.Cluster) trafficR
 
 func (f serviceFacts) checkTraffic(ctx context.Context, c *cluster.Cluster) trafficReport {
 	borrows := slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool { return p.Spec.Borrow != nil })
-	if f.service == nil || f.tenant || !borrows && !f.clusters.Unread {
+	if f.service == nil || f.inTenantNamespace || !borrows && !f.clusters.Unread {
 		return trafficReport{}
 	}
 	network, warning := loadNetwork(ctx, c, f.namespace)
@@ -62,10 +62,10 @@ func (r trafficReport) print(text *strings.Builder) {
 		if f.Advisory {
 			label = "may be lost"
 		}
-		line(text, label, "%s", f.Problem)
-		line(text, "", "%s", f.Remedy)
+		writeField(text, label, "%s", f.Problem)
+		writeField(text, "", "%s", f.Remedy)
 	}
 	if r.Incomplete != "" {
-		line(text, "unknown", "%s", r.Incomplete)
+		writeField(text, "unknown", "%s", r.Incomplete)
 	}
 }

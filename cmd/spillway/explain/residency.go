@@ -19,12 +19,12 @@ import (
 // gatherResidency adds the data residency rules to the policies, as far as the user may read them.
 func (f *podFacts) gatherResidency(ctx context.Context, c *cluster.Cluster) (err error) {
 	namespace := cmp.Or(f.namespace, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.pod.Namespace}})
-	f.policies, err = peerings.Restrict(ctx, c, f.policies, namespace, f.borrowing)
+	f.policies, err = peerings.Restrict(ctx, c, f.policies, namespace, f.providers)
 	return err
 }
 
-// keptByObject names the Secret or ConfigMap that keeps the pod at home; empty if none does. What the webhook wrote on the pod also answers
-// a user who may not list Secrets.
+// keptByObject returns a message that names the Secret or ConfigMap that keeps the pod at home, or "" if none does. If
+// the user may not list Secrets, it falls back to the label and annotation that the webhook set.
 func (f podFacts) keptByObject() string {
 	if why := f.policies.KeptAtHome(&f.pod.Spec); why != "" {
 		return why
@@ -35,45 +35,46 @@ func (f podFacts) keptByObject() string {
 	return ""
 }
 
-func (f podFacts) howToRelease() string {
-	return fmt.Sprintf("To let it leave, remove the reference from its template or the label from the object, then create the pod again. To list such objects: %s",
+func (f podFacts) unpinAdvice() string {
+	return fmt.Sprintf("To allow offloading, remove the reference from its template or the label from the object, then create the pod again. To list such objects: %s",
 		f.kubectl("get secrets,configmaps", "-l "+v1alpha1.LabelOffload+" --show-labels"))
 }
 
-func (f podFacts) howToAllow() string {
+func (f podFacts) allowPeerAdvice() string {
 	return fmt.Sprintf("To allow the peer, a cluster administrator changes the annotation %s of namespace %s, or the labels of the Peering: %s",
 		residency.Annotation, f.pod.Namespace, f.ref().Kubectl("get peerings --show-labels"))
 }
 
-// exclusions returns the messages of the namespace's rule for the peers that the pod could use without it, and whether it may use any other.
-func (f podFacts) exclusions() (messages []string, others bool) {
+// exclusions returns the messages of the namespace's data residency rule for the peers that the pod could otherwise
+// use, and whether any allowed peer remains.
+func (f podFacts) exclusions() (messages []string, anyAllowed bool) {
 	if f.namespace == nil {
 		return nil, true
 	}
 	unrestricted := f.policies.Restrict(f.namespace, nil, nil)
-	for i := range f.virtual {
-		at := policy.VirtualNode{Peer: f.virtual[i].Labels[v1alpha1.LabelPeer], Labels: f.virtual[i].Labels}
-		why := f.policies.Excluded(at.Peer)
+	for i := range f.virtualNodes {
+		node := policy.VirtualNode{Peer: f.virtualNodes[i].Labels[v1alpha1.LabelPeer], Labels: f.virtualNodes[i].Labels}
+		why := f.policies.Excluded(node.Peer)
 		switch {
-		case unrestricted.Evaluate(f.namespace, f.pod, at).Refusal != "":
+		case unrestricted.Evaluate(f.namespace, f.pod, node).Refusal != "":
 		case why == "":
-			others = true
+			anyAllowed = true
 		case len(messages) == 0 || messages[len(messages)-1] != why: // an invalid selector has one message for all peers
 			messages = append(messages, why)
 		}
 	}
-	return messages, others
+	return messages, anyAllowed
 }
 
-// excludedEverywhere names the namespace's rule if it leaves the pod no peer.
-func (f podFacts) excludedEverywhere() string {
-	if messages, others := f.exclusions(); len(messages) > 0 && !others {
+// allPeersExcludedMessage returns the message of the namespace's rule if it excludes every candidate peer, or else "".
+func (f podFacts) allPeersExcludedMessage() string {
+	if messages, anyAllowed := f.exclusions(); len(messages) > 0 && !anyAllowed {
 		return messages[0]
 	}
 	return ""
 }
 
-// exclusionAdvice says which peers the namespace's rule closes to a pending pod, and what to do.
+// exclusionAdvice lists the peers that the namespace's rule excludes for a pending pod, and how to allow them.
 func (f podFacts) exclusionAdvice() []string {
 	const maxNamed = 3
 	messages, _ := f.exclusions()
@@ -81,48 +82,49 @@ func (f podFacts) exclusionAdvice() []string {
 	for _, m := range messages[:min(len(messages), maxNamed)] {
 		next = append(next, "A data residency rule applies: "+console.Sentence(m))
 	}
-	if avoided := f.pod.Annotations[v1alpha1.AnnotationExcludedPeers]; len(next) == 0 && avoided != "" {
-		next = append(next, fmt.Sprintf("When it was created, the annotation %s of its namespace excluded these peers: %s.", residency.Annotation, avoided))
+	if excluded := f.pod.Annotations[v1alpha1.AnnotationExcludedPeers]; len(next) == 0 && excluded != "" {
+		next = append(next, fmt.Sprintf("When it was created, the annotation %s of its namespace excluded these peers: %s.", residency.Annotation, excluded))
 	}
-	if rule := peerings.UncheckedRule(f.namespace); rule != "" && !f.peeringsRead {
+	if rule := peerings.UncheckedRule(f.namespace); rule != "" && !f.peeringsListed {
 		next = append(next, console.Sentence(rule))
 	}
 	if len(next) == 0 {
 		return nil
 	}
-	return append(next, f.howToAllow())
+	return append(next, f.allowPeerAdvice())
 }
 
-// brokenRule names the data residency rule that forbids the pod in its peer, and says how to change it; empty if none does.
-func (f podFacts) brokenRule() (why, change string) {
+// violatedRule returns the data residency rule that forbids the pod in its peer, and how to change it. why is empty if
+// no rule does.
+func (f podFacts) violatedRule() (why, change string) {
 	if why := f.policies.Excluded(f.peerName()); why != "" {
-		return why, f.howToAllow()
+		return why, f.allowPeerAdvice()
 	}
-	return f.keptByObject(), f.howToRelease()
+	return f.keptByObject(), f.unpinAdvice()
 }
 
-// judgeForbidden: a data residency rule keeps the pod from starting in its peer.
-func judgeForbidden(f podFacts) *ruling {
-	why, change := f.brokenRule()
+// diagnoseResidencyBlocked applies if a data residency rule keeps the pod from starting in its peer.
+func diagnoseResidencyBlocked(f podFacts) *verdict {
+	why, change := f.violatedRule()
 	if why == "" || hasRun(f.pod) || f.twin.pod != nil || f.pod.DeletionTimestamp != nil {
 		return nil
 	}
-	return &ruling{text: fmt.Sprintf("is bound to the virtual node %s but may not go there: %s", f.pod.Spec.NodeName, why),
-		next: []string{"To have its controller create one where it may run: " + f.kubectl("delete pod", f.pod.Name), change}}
+	return &verdict{text: fmt.Sprintf("is bound to the virtual node %s but may not run there: %s", f.pod.Spec.NodeName, why),
+		advice: []string{"To have its controller create a replacement where it is allowed: " + f.kubectl("delete pod", f.pod.Name), change}}
 }
 
-// judgeViolation: the pod was in its peer before a data residency rule forbade that.
-func judgeViolation(f podFacts) *ruling {
-	why, change := f.brokenRule()
+// diagnoseResidencyViolation applies if the pod was already in its peer when a data residency rule forbade it.
+func diagnoseResidencyViolation(f podFacts) *verdict {
+	why, change := f.violatedRule()
 	if why == "" {
 		return nil
 	}
 	if f.namespace != nil && f.peering != nil && residency.Check(f.namespace, f.peering).Verdict == residency.Invalid {
-		return &ruling{text: fmt.Sprintf("stays in the peer %s, but %s", f.peerName(), why),
-			next: []string{"A cluster administrator corrects the annotation: " + f.ref().Kubectl("edit namespace", f.pod.Namespace)}}
+		return &verdict{text: fmt.Sprintf("stays in the peer %s, but %s", f.peerName(), why),
+			advice: []string{"A cluster administrator corrects the annotation: " + f.ref().Kubectl("edit namespace", f.pod.Namespace)}}
 	}
-	return &ruling{text: fmt.Sprintf("is in the peer %s in violation of a data residency rule: %s", f.peerName(), why), next: []string{
-		"It keeps what it has there until it terminates. To move it: " + f.kubectl("delete pod", f.pod.Name) + "; spillway migrate moves a whole workload.",
+	return &verdict{text: fmt.Sprintf("is in the peer %s in violation of a data residency rule: %s", f.peerName(), why), advice: []string{
+		"Its copied objects stay there until it terminates. To move it: " + f.kubectl("delete pod", f.pod.Name) + "; spillway migrate moves a whole workload.",
 		change,
 	}}
 }

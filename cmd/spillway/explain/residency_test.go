@@ -10,50 +10,50 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// ruledOn is the ruling on a pod under a selector, unless it is empty, and with a Secret of this name that stays at home.
-func ruledOn(selector, secret string, change func(*podFacts)) string {
-	f := offloaded()
-	f.govern(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways})
+// explainWithResidency returns the verdict and advice for a pod whose namespace has the peer selector and whose Secret
+// of the given name must stay at home. Both are optional.
+func explainWithResidency(selector, secret string, change func(*podFacts)) string {
+	f := offloadedPodFacts()
+	f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways})
 	if selector != "" {
 		f.namespace.Annotations = map[string]string{residency.Annotation: selector}
 	}
 	change(&f)
-	f.policies = f.policies.Restrict(f.namespace, cluster.Pointers(f.borrowing), func(_ residency.Kind, name string) bool { return name == secret })
-	v := judge(f)
-	return strings.Join(append([]string{v.text}, v.next...), "\n") + "\n"
+	f.policies = f.policies.Restrict(f.namespace, cluster.Pointers(f.providers), func(_ residency.Kind, name string) bool { return name == secret })
+	v := diagnosePod(f)
+	return strings.Join(append([]string{v.text}, v.advice...), "\n") + "\n"
 }
 
-// TestJudge_Residency compares what explain says of data residency rules with testdata/residency.txtar.
-func TestJudge_Residency(t *testing.T) {
+func TestDiagnosePod_Residency(t *testing.T) {
 	running := func(*podFacts) {}
-	refused := func(f *podFacts) { f.unstarted(offloadNotAllowed, "it may not") }
+	refused := func(f *podFacts) { f.setNotStarted(reasonNotAllowed, "offloading is not allowed") }
 	golden.Compare(t, "residency", map[string]string{
-		"pending, excluded": ruledOn("region=eu", "", (*podFacts).unbind),
-		"pending, kept":     ruledOn("", "tls", (*podFacts).unbind),
-		"pending, Peerings may not be listed": ruledOn("region=eu", "", func(f *podFacts) {
+		"pending, excluded": explainWithResidency("region=eu", "", (*podFacts).unbind),
+		"pending, kept":     explainWithResidency("", "tls", (*podFacts).unbind),
+		"pending, Peerings may not be listed": explainWithResidency("region=eu", "", func(f *podFacts) {
 			f.unbind()
-			f.borrowing, f.peeringsRead, f.pod.Annotations = nil, false, map[string]string{v1alpha1.AnnotationExcludedPeers: "cloud"}
+			f.providers, f.peeringsListed, f.pod.Annotations = nil, false, map[string]string{v1alpha1.AnnotationExcludedPeers: "cloud"}
 		}),
-		"refused, excluded": ruledOn("region=eu", "", refused),
-		"refused, kept":     ruledOn("", "tls", refused),
-		"at home, excluded": ruledOn("region=eu", "", (*podFacts).local),
-		"at home, kept":     ruledOn("", "tls", (*podFacts).local),
-		"at home, Secrets may not be listed": ruledOn("", "", func(f *podFacts) {
-			f.local()
+		"refused, excluded": explainWithResidency("region=eu", "", refused),
+		"refused, kept":     explainWithResidency("", "tls", refused),
+		"at home, excluded": explainWithResidency("region=eu", "", (*podFacts).bindToRealNode),
+		"at home, kept":     explainWithResidency("", "tls", (*podFacts).bindToRealNode),
+		"at home, Secrets may not be listed": explainWithResidency("", "", func(f *podFacts) {
+			f.bindToRealNode()
 			f.pod.Labels = map[string]string{v1alpha1.LabelKeptAtHome: "true"}
 			f.pod.Annotations = map[string]string{v1alpha1.AnnotationPlacement: residency.DisabledMessage(residency.Secret, "tls")}
 		}),
-		"running, excluded":         ruledOn("region=eu", "", running),
-		"running, disabled Secret":  ruledOn("", "tls", running),
-		"running, invalid selector": ruledOn("region=", "", running),
+		"running, excluded":         explainWithResidency("region=eu", "", running),
+		"running, disabled Secret":  explainWithResidency("", "tls", running),
+		"running, invalid selector": explainWithResidency("region=", "", running),
 	})
 }
 
-func TestShares_ExcludedPeer(t *testing.T) {
-	f := webExported()
-	f.rules = offloaded().namespace
-	f.rules.Annotations = map[string]string{residency.Annotation: "region=eu"}
-	if s := f.shares()[0]; s.Has || s.wanted || !strings.Contains(s.Says, "may not use peer cloud") {
-		t.Errorf("%+v", s)
+func TestDeliveries_ExcludedPeer(t *testing.T) {
+	f := exportedServiceFacts()
+	f.namespaceObject = offloadedPodFacts().namespace
+	f.namespaceObject.Annotations = map[string]string{residency.Annotation: "region=eu"}
+	if s := f.deliveries()[0]; s.Has || s.expected || !strings.Contains(s.Says, "may not use peer cloud") {
+		t.Errorf("delivery = %+v, want peer cloud to be excluded", s)
 	}
 }

@@ -11,24 +11,24 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// What a user types to change how a Service is exported.
+// This file builds the commands that a ServiceReport suggests.
 
 func (f serviceFacts) ref() cluster.KubeconfigRef { return f.flags.WithContext(f.context) }
 
-func (f serviceFacts) howToExport() string {
+func (f serviceFacts) exportCommand() string {
 	return f.ref().Spillway("export", f.name, "-n", f.namespace)
 }
 
-// howToEnd says how the ServiceExport goes for good.
-func (f serviceFacts) howToEnd() string {
-	if f.implied() {
-		return "To delete the ServiceExport, remove the labels or annotations of the Service that ask for it."
+// unexportAdvice explains how to delete the ServiceExport so that it is not recreated.
+func (f serviceFacts) unexportAdvice() string {
+	if f.isImplied() {
+		return "To delete the ServiceExport, remove the labels or annotations of the Service that request it."
 	}
 	return "To delete the ServiceExport: " + f.ref().Spillway("unexport", f.name, "-n", f.namespace)
 }
 
-// howToExchange adds the namespace to those whose Services are exchanged with a peer.
-func (f serviceFacts) howToExchange(p *v1alpha1.Peering) string {
+// exchangeAdvice explains how to add the namespace to those whose Services are exchanged with a peer.
+func (f serviceFacts) exchangeAdvice(p *v1alpha1.Peering) string {
 	namespaces := []string{f.namespace}
 	if p.Spec.Services != nil {
 		namespaces = slices.Concat(p.Spec.Services.Namespaces, namespaces)
@@ -49,17 +49,17 @@ func (f serviceFacts) howToExchange(p *v1alpha1.Peering) string {
 	return text
 }
 
-// peerRef refers to the context that leads to a peer, or to a placeholder if the kubeconfig has none.
+// peerRef returns the kubeconfig context of a peer, or a placeholder if there is none.
 func (f serviceFacts) peerRef(p *v1alpha1.Peering) cluster.KubeconfigRef {
 	return f.flags.WithContext(cmp.Or(f.contexts[p.Name], "PEER"))
 }
 
-// kubectl is a command for the Service's namespace.
+// kubectl returns a kubectl command for the Service's namespace.
 func (f serviceFacts) kubectl(rest string) string {
 	return f.ref().Kubectl("-n", f.namespace, rest)
 }
 
-// logs is the command that shows what the controller says.
-func (f serviceFacts) logs() string {
+// logsCommand returns the command that prints the controller's logs.
+func (f serviceFacts) logsCommand() string {
 	return f.ref().ControllerLogs()
 }

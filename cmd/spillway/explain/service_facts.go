@@ -20,57 +20,57 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// serviceFacts is everything that the story of a Service is made of. Plain values.
+// serviceFacts holds the inputs of a ServiceReport.
 type serviceFacts struct {
-	context   string                // of the kubeconfig
-	flags     cluster.KubeconfigRef // for suggested commands
-	namespace string
-	name      string
-	service   *corev1.Service   // nil: this cluster has none of that name
-	ready     int               // endpoints of the Service in this cluster
-	tenant    bool              // the namespace belongs to another cluster
-	rules     *corev1.Namespace // with its data residency rule; nil if it may not be read
-	off       bool              // Spillway exchanges no Services here
-	idle      string            // why no controller works here; empty: one does, or it may not be read
-	export    *mcs.ServiceExport
-	imported  *mcs.ServiceImport
-	endpoints []discoveryv1.EndpointSlice // of the import
-	clusters  exchanged.Clusters
-	contexts  map[string]string // of the kubeconfig, for the clusters of Peerings
-	traffic   trafficReport
-	refused   string // why the API server refuses to create the ServiceImport, from its latest Event
+	context           string                // kubeconfig context
+	flags             cluster.KubeconfigRef // for suggested commands
+	namespace         string
+	name              string
+	service           *corev1.Service   // nil if this cluster has no such Service
+	readyEndpoints    int               // in this cluster
+	inTenantNamespace bool              // the namespace belongs to another cluster
+	namespaceObject   *corev1.Namespace // for its data residency rule; nil if it cannot be read
+	exchangeDisabled  bool
+	controllerDown    string // why no controller is running; empty if one is, or if unknown
+	export            *mcs.ServiceExport
+	serviceImport     *mcs.ServiceImport
+	endpoints         []discoveryv1.EndpointSlice // EndpointSlices of the ServiceImport
+	clusters          exchanged.Clusters
+	contexts          map[string]string // kubeconfig contexts by Peering name
+	traffic           trafficReport
+	importError       string // why the API server rejects the ServiceImport, from the latest Event
 }
 
-// peerShare says whether a peer has an exported Service.
-type peerShare struct {
+// peerDelivery reports whether a peer has received an exported Service.
+type peerDelivery struct {
 	Peer string `json:"peer"`
 	Has  bool   `json:"has"`
-	Says string `json:"says"` // how that stands
+	Says string `json:"says"`
 
-	wanted bool   // the peer should have it
-	next   string // what changes it
+	expected bool // the export is addressed to the peer
+	advice   string
 }
 
-// shares say of each peer whether it has the Service from this cluster.
-func (f serviceFacts) shares() []peerShare {
-	if f.export == nil || f.off || f.tenant || f.refusal() != "" {
+// deliveries returns the delivery state of this cluster's export for each peer.
+func (f serviceFacts) deliveries() []peerDelivery {
+	if f.export == nil || f.exchangeDisabled || f.inTenantNamespace || f.invalidExportMessage() != "" {
 		return nil
 	}
-	var list []peerShare
+	var list []peerDelivery
 	for i := range f.clusters.Peerings {
 		p := &f.clusters.Peerings[i]
-		s := peerShare{Peer: p.Name}
+		s := peerDelivery{Peer: p.Name}
 		to := f.export.Annotations[v1alpha1.AnnotationExportTo]
-		switch excluded := f.excluded(p); {
+		switch excluded := f.exclusionMessage(p); {
 		case excluded != "":
 			s.Says = "does not get it: " + excluded
-		case !f.exchangedWith(p):
+		case !f.isExchangedWith(p):
 			s.Says = "does not get it: its Peering does not list the namespace " + f.namespace + " in spec.services"
-			s.next = f.howToExchange(p)
+			s.advice = f.exchangeAdvice(p)
 		case !clusterset.IsExportedTo(to, p.Name):
 			s.Says = "does not get it: the annotation " + v1alpha1.AnnotationExportTo + " of the ServiceExport names only " + to
 			known := slices.DeleteFunc(strings.Split(strings.ReplaceAll(to, " ", ""), ","), func(name string) bool { return peerings.Find(f.clusters.Peerings, name) == nil })
-			s.next = "To export it to " + p.Name + ", too: " + f.howToExport() + " --to " + strings.Join(append(known, p.Name), ",")
+			s.advice = "To export it to " + p.Name + ", too: " + f.exportCommand() + " --to " + strings.Join(append(known, p.Name), ",")
 		default:
 			s = f.deliveryTo(p)
 		}
@@ -79,30 +79,31 @@ func (f serviceFacts) shares() []peerShare {
 	return list
 }
 
-// excluded says why the namespace's data residency rule excludes a peer; empty if it does not. An invalid rule withdraws no export.
-func (f serviceFacts) excluded(p *v1alpha1.Peering) string {
-	if f.rules == nil {
+// exclusionMessage returns why the namespace's data residency rule excludes a peer, or "" if it does not. An invalid
+// rule withdraws no export.
+func (f serviceFacts) exclusionMessage(p *v1alpha1.Peering) string {
+	if f.namespaceObject == nil {
 		return ""
 	}
-	if rule := residency.Check(f.rules, p); rule.Verdict == residency.Excluded {
+	if rule := residency.Check(f.namespaceObject, p); rule.Verdict == residency.Excluded {
 		return rule.Message
 	}
 	return ""
 }
 
 // deliveryTo reports whether a peer that the export is addressed to has received it.
-func (f serviceFacts) deliveryTo(p *v1alpha1.Peering) peerShare {
-	s := peerShare{Peer: p.Name, wanted: true}
-	ready := f.said(mcs.ServiceExportConditionReady)
+func (f serviceFacts) deliveryTo(p *v1alpha1.Peering) peerDelivery {
+	s := peerDelivery{Peer: p.Name, expected: true}
+	ready := f.exportCondition(mcs.ServiceExportConditionReady)
 	delivery := meta.FindStatusCondition(f.export.Status.Conditions, v1alpha1.ConditionExportPeerPrefix+p.Name)
 	switch {
 	case ready == nil:
-		s.Says = "does not have it yet: the controller has not looked at the ServiceExport"
+		s.Says = "does not have it yet: the controller has not processed the ServiceExport"
 	case delivery != nil && delivery.Status == metav1.ConditionTrue:
 		s.Has, s.Says = true, "has it"
 	case delivery != nil && delivery.Reason == v1alpha1.ReasonExportNamespaceMissing:
 		s.Says = "does not have it: the namespace is missing there"
-		s.next = "To import it in " + p.Name + ", create the namespace: " + f.peerRef(p).Kubectl("create namespace", f.namespace)
+		s.advice = "To import it in " + p.Name + ", create the namespace: " + f.peerRef(p).Kubectl("create namespace", f.namespace)
 	case delivery != nil:
 		s.Says = "does not have it yet: " + cmp.Or(delivery.Message, delivery.Reason)
 	case slices.ContainsFunc(f.export.Status.Conditions, exchanged.IsPeerCondition):
@@ -115,31 +116,30 @@ func (f serviceFacts) deliveryTo(p *v1alpha1.Peering) peerShare {
 	return s
 }
 
-// said is a condition of the ServiceExport; nil: there is none.
-func (f serviceFacts) said(kind mcs.ServiceExportConditionType) *metav1.Condition {
+// exportCondition returns a condition of the ServiceExport, or nil if either is missing.
+func (f serviceFacts) exportCondition(kind mcs.ServiceExportConditionType) *metav1.Condition {
 	if f.export == nil {
 		return nil
 	}
 	return meta.FindStatusCondition(f.export.Status.Conditions, string(kind))
 }
 
-// refusal says why the Service cannot be exported although there is a ServiceExport; empty: it can.
-func (f serviceFacts) refusal() string {
-	if valid := f.said(mcs.ServiceExportConditionValid); valid != nil && valid.Status == metav1.ConditionFalse {
+// invalidExportMessage returns why the ServiceExport is not valid, or "" if it is valid or missing.
+func (f serviceFacts) invalidExportMessage() string {
+	if valid := f.exportCondition(mcs.ServiceExportConditionValid); valid != nil && valid.Status == metav1.ConditionFalse {
 		return valid.Message
 	}
 	return ""
 }
 
-// conflict says where the exports of several clusters disagree, with the names that the clusters have here. Older
-// controllers write cluster ids.
-func (f serviceFacts) conflict() string {
-	c := f.said(mcs.ServiceExportConditionConflict)
+// conflictMessage returns the message of the ServiceExport's Conflict condition, or "" if there is no conflict.
+func (f serviceFacts) conflictMessage() string {
+	c := f.exportCondition(mcs.ServiceExportConditionConflict)
 	if c == nil || c.Status != metav1.ConditionTrue {
 		return ""
 	}
 	text := c.Message
-	for _, of := range f.answering() {
+	for _, of := range f.exporters() {
 		text = strings.ReplaceAll(text, "cluster "+of.ID, clusterName(of.Cluster))
 	}
 	return text
@@ -147,26 +147,26 @@ func (f serviceFacts) conflict() string {
 
 // warnings lists the settings of the Service and its ServiceExport that have no effect.
 func (f serviceFacts) warnings() []clusterset.Warning {
-	if f.off || f.tenant {
+	if f.exchangeDisabled || f.inTenantNamespace {
 		return nil
 	}
 	var out []clusterset.Warning
 	if f.export != nil && !f.clusters.Unread {
 		var peers []string
 		for i := range f.clusters.Peerings {
-			if p := &f.clusters.Peerings[i]; f.exchangedWith(p) {
+			if p := &f.clusters.Peerings[i]; f.isExchangedWith(p) {
 				peers = append(peers, p.Name)
 			}
 		}
-		out = clusterset.ExportWarnings(f.export, mcs.ServiceImportSpec{}, peers) // judgeNodeLocal covers the import
-	} else if c := f.said(v1alpha1.ConditionExportEffective); c != nil && c.Status == metav1.ConditionFalse {
+		out = clusterset.ExportWarnings(f.export, mcs.ServiceImportSpec{}, peers) // diagnoseNodeLocal covers the import
+	} else if c := f.exportCondition(v1alpha1.ConditionExportEffective); c != nil && c.Status == metav1.ConditionFalse {
 		return []clusterset.Warning{{Reason: c.Reason, Message: c.Message}}
 	}
 	out = append(out, clusterset.ServiceWarnings(f.service)...)
-	if f.imported == nil || f.clusters.Own == "" {
+	if f.serviceImport == nil || f.clusters.Own == "" {
 		return out
 	}
-	imported := clusterset.Import{Spec: f.imported.Spec}
+	imported := clusterset.Import{Spec: f.serviceImport.Spec}
 	for _, s := range f.endpoints {
 		imported.Slices = append(imported.Slices, clusterset.ClusterSlice{
 			Cluster: s.Labels[mcs.LabelSourceCluster], Slice: clusterset.Slice{Ports: s.Ports, Endpoints: s.Endpoints},
@@ -175,7 +175,7 @@ func (f serviceFacts) warnings() []clusterset.Warning {
 	return append(out, imported.JoinWarnings(f.service, clusterset.Name(f.clusters.Own))...)
 }
 
-// clusterName is how a sentence names a cluster.
+// clusterName formats a cluster's name for use in a sentence.
 func clusterName(name string) string {
 	if name == exchanged.Here {
 		return "this cluster"
@@ -183,47 +183,47 @@ func clusterName(name string) string {
 	return "cluster " + name
 }
 
-// implied says whether the ServiceExport follows from what the Service says.
-func (f serviceFacts) implied() bool {
+// isImplied reports whether the ServiceExport was created from labels or annotations of the Service.
+func (f serviceFacts) isImplied() bool {
 	return f.export != nil && f.export.Labels[v1alpha1.LabelExchange] == v1alpha1.ExchangeImplied
 }
 
-// exchangedWith says whether Services of the namespace are exchanged by a Peering.
-func (f serviceFacts) exchangedWith(p *v1alpha1.Peering) bool {
+// isExchangedWith reports whether p exchanges the Services of the namespace.
+func (f serviceFacts) isExchangedWith(p *v1alpha1.Peering) bool {
 	return p.Spec.Services != nil && clusterset.IncludesNamespace(p.Spec.Services.Namespaces, f.namespace)
 }
 
-// answer is what an import has from one cluster.
-type answer struct {
-	Cluster string `json:"cluster"` // its Peering here, or here, or its id
-	ID      string `json:"id"`      // its name among the clusters
+// exporter is a cluster that contributes endpoints to a ServiceImport.
+type exporter struct {
+	Cluster string `json:"cluster"` // name of its Peering, "here", or its cluster id
+	ID      string `json:"id"`      // its name in the cluster set
 	Ready   int    `json:"readyEndpoints"`
-	Why     string `json:"why,omitempty"` // why none is ready
+	Why     string `json:"why,omitempty"` // why no endpoint is ready
 
-	next string
+	advice string
 }
 
-// place of this cluster is before the others.
-func (a answer) place() int {
+// sortRank sorts this cluster before the others.
+func (a exporter) sortRank() int {
 	if a.Cluster == exchanged.Here {
 		return 0
 	}
 	return 1
 }
 
-// answering are the clusters that export the Service, as the import has them.
-func (f serviceFacts) answering() []answer {
-	if f.imported == nil {
+// exporters returns the clusters that the ServiceImport lists, this cluster first.
+func (f serviceFacts) exporters() []exporter {
+	if f.serviceImport == nil {
 		return nil
 	}
-	var list []answer
-	for _, c := range f.imported.Status.Clusters {
-		a := answer{Cluster: f.clusters.NameOf(c.Cluster), ID: c.Cluster}
+	var list []exporter
+	for _, c := range f.serviceImport.Status.Clusters {
+		a := exporter{Cluster: f.clusters.NameOf(c.Cluster), ID: c.Cluster}
 		dropped := false
 		for i := range f.endpoints {
 			switch s := &f.endpoints[i]; {
 			case s.Labels[mcs.LabelSourceCluster] != c.Cluster:
-			case clusterset.PortsDropped(f.imported.Spec, s.Ports):
+			case clusterset.PortsDropped(f.serviceImport.Spec, s.Ports):
 				dropped = true
 			default:
 				a.Ready += clusterset.CountReady([]*discoveryv1.EndpointSlice{s})
@@ -232,18 +232,20 @@ func (f serviceFacts) answering() []answer {
 		switch {
 		case a.Ready > 0:
 		case dropped:
-			a.Why, a.next = "it exports no port of the import", "Use the same protocol and port number in all clusters."
+			a.Why, a.advice = "it exports no port of the import", "Use the same protocol and port number in all clusters."
 		default:
-			a.Why, a.next = f.whySilent(a.Cluster)
+			a.Why, a.advice = f.noEndpointsReason(a.Cluster)
 		}
 		list = append(list, a)
 	}
-	slices.SortFunc(list, func(a, b answer) int { return cmp.Or(a.place()-b.place(), strings.Compare(a.Cluster, b.Cluster)) })
+	slices.SortFunc(list, func(a, b exporter) int {
+		return cmp.Or(a.sortRank()-b.sortRank(), strings.Compare(a.Cluster, b.Cluster))
+	})
 	return list
 }
 
-// whySilent says why no endpoint of a cluster is ready, and how to find out more.
-func (f serviceFacts) whySilent(name string) (why, next string) {
+// noEndpointsReason returns why a cluster has no ready endpoint, and how to investigate.
+func (f serviceFacts) noEndpointsReason(name string) (reason, advice string) {
 	p := peerings.Find(f.clusters.Peerings, name)
 	switch {
 	case name == exchanged.Here && f.service != nil && len(f.service.Spec.Selector) > 0:
@@ -254,5 +256,5 @@ func (f serviceFacts) whySilent(name string) (why, next string) {
 	if up := peerings.Condition(p, v1alpha1.ConditionTunnelUp); up != nil && up.Status != metav1.ConditionTrue {
 		return "the tunnel to it is not up", peerings.Advise(f.flags, p, *up)
 	}
-	return "none of its pods is Ready", "To see why none answers in " + name + ": " + f.peerRef(p).Spillway("explain", "service/"+f.name, "-n", f.namespace)
+	return "none of its pods is Ready", "To see why no pod is Ready in" + name + ": " + f.peerRef(p).Spillway("explain", "service/"+f.name, "-n", f.namespace)
 }

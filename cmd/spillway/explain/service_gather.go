@@ -22,17 +22,17 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// exchangeFlag is what the controller is started with where Spillway exchanges Services.
+// exchangeFlag is the controller flag that enables Service exchange.
 const exchangeFlag = "--exchange-services"
 
-// gatherService reads everything about the Service of wish.
-func gatherService(ctx context.Context, wish explainWish) (serviceFacts, error) {
-	raw, home, namespace, err := openHome(ctx, wish)
+// gatherService reads the facts about the Service that opts names.
+func gatherService(ctx context.Context, opts options) (serviceFacts, error) {
+	raw, home, namespace, err := openHome(ctx, opts)
 	if err != nil {
 		return serviceFacts{}, err
 	}
-	f := serviceFacts{context: home.Context, flags: home.Flags, namespace: namespace, name: wish.name}
-	for _, read := range []func(context.Context, *cluster.Cluster) error{f.readService, f.readKinds} {
+	f := serviceFacts{context: home.Context, flags: home.Flags, namespace: namespace, name: opts.name}
+	for _, read := range []func(context.Context, *cluster.Cluster) error{f.readService, f.readExportAndImport} {
 		if err := read(ctx, home); err != nil {
 			return f, err
 		}
@@ -40,33 +40,34 @@ func gatherService(ctx context.Context, wish explainWish) (serviceFacts, error) 
 	if f.clusters, err = exchanged.Read(ctx, home); err != nil {
 		return f, err
 	}
-	if err := f.readRefusal(ctx, home); err != nil {
+	if err := f.readImportError(ctx, home); err != nil {
 		return f, err
 	}
-	if f.service == nil && f.export == nil && f.imported == nil && f.refused == "" {
-		return f, f.missing(ctx, home)
+	if f.service == nil && f.export == nil && f.serviceImport == nil && f.importError == "" {
+		return f, f.notFoundError(ctx, home)
 	}
-	f.contexts = contextsOf(raw, f.clusters.Peerings)
+	f.contexts = peerContexts(raw, f.clusters.Peerings)
 	f.traffic = f.checkTraffic(ctx, home)
-	if d := cluster.ControllerDeployment(ctx, home); d != nil && !exchanges(&d.Spec.Template.Spec) {
-		f.off = true
+	if d := cluster.ControllerDeployment(ctx, home); d != nil && !hasExchangeFlag(&d.Spec.Template.Spec) {
+		f.exchangeDisabled = true
 	}
 	alive, why, err := cluster.ControllerAlive(ctx, home, false)
 	if err == nil && !alive {
-		f.idle = why
+		f.controllerDown = why
 	}
 	return f, nil
 }
 
-// exchanges says whether the controller's pods exchange Services.
-func exchanges(spec *corev1.PodSpec) bool {
+// hasExchangeFlag reports whether the controller's pod spec enables Service exchange.
+func hasExchangeFlag(spec *corev1.PodSpec) bool {
 	return slices.ContainsFunc(spec.Containers, func(c corev1.Container) bool {
 		return slices.ContainsFunc(c.Args, func(arg string) bool { return arg == exchangeFlag || arg == exchangeFlag+"=true" })
 	})
 }
 
-// contextsOf finds the clusters of Peerings among the contexts of a kubeconfig. A provider is not told where its consumers are.
-func contextsOf(raw *clientcmdapi.Config, all []v1alpha1.Peering) map[string]string {
+// peerContexts maps Peering names to kubeconfig contexts. Consumers are omitted, because a provider does not know their
+// API servers.
+func peerContexts(raw *clientcmdapi.Config, all []v1alpha1.Peering) map[string]string {
 	found := map[string]string{}
 	for i := range all {
 		if api := all[i].Spec.API; api != nil {
@@ -84,8 +85,8 @@ func (f *serviceFacts) readService(ctx context.Context, c *cluster.Cluster) erro
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(c, "read namespace "+f.namespace, err)
 	}
-	f.rules = namespace
-	f.tenant = namespace != nil && namespace.Labels[v1alpha1.LabelTenant] != ""
+	f.namespaceObject = namespace
+	f.inTenantNamespace = namespace != nil && namespace.Labels[v1alpha1.LabelTenant] != ""
 	f.service, err = c.Kube.CoreV1().Services(f.namespace).Get(ctx, f.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		f.service = nil
@@ -100,18 +101,19 @@ func (f *serviceFacts) readService(ctx context.Context, c *cluster.Cluster) erro
 	if err != nil {
 		return cluster.WrapError(c, "list the EndpointSlices of Service "+f.name, err)
 	}
-	f.ready = clusterset.CountReady(cluster.Pointers(own.Items))
+	f.readyEndpoints = clusterset.CountReady(cluster.Pointers(own.Items))
 	return nil
 }
 
-// readKinds reads the ServiceExport, and the ServiceImport with its endpoints. A cluster that does not know these kinds exchanges nothing.
-func (f *serviceFacts) readKinds(ctx context.Context, c *cluster.Cluster) error {
+// readExportAndImport reads the ServiceExport, the ServiceImport and its EndpointSlices. Missing CRDs mean that
+// exchange is disabled.
+func (f *serviceFacts) readExportAndImport(ctx context.Context, c *cluster.Cluster) error {
 	client, err := mcsclient.NewForConfig(c.Config)
 	if err != nil {
 		return err
 	}
 	exports, err := client.ServiceExports(f.namespace).List(ctx, cluster.ByName(f.name))
-	if f.off = apierrors.IsNotFound(err); f.off {
+	if f.exchangeDisabled = apierrors.IsNotFound(err); f.exchangeDisabled {
 		return nil
 	}
 	if err != nil {
@@ -127,7 +129,7 @@ func (f *serviceFacts) readKinds(ctx context.Context, c *cluster.Cluster) error 
 	if len(imports.Items) == 0 {
 		return nil
 	}
-	f.imported = &imports.Items[0]
+	f.serviceImport = &imports.Items[0]
 	endpoints, err := c.Kube.DiscoveryV1().EndpointSlices(f.namespace).List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelServiceName + "=" + f.name})
 	if err != nil {
 		return cluster.WrapError(c, "list the EndpointSlices of ServiceImport "+f.name, err)
@@ -136,14 +138,14 @@ func (f *serviceFacts) readKinds(ctx context.Context, c *cluster.Cluster) error 
 	return nil
 }
 
-// readRefusal finds out why there is no ServiceImport, if the API server refuses to create it. Events outlive their
-// cause, so they count only while a condition confirms a failure, or if the user may not read Peerings.
-func (f *serviceFacts) readRefusal(ctx context.Context, c *cluster.Cluster) error {
-	export := f.said(mcs.ServiceExportConditionReady)
+// readImportError finds out whether the ServiceImport is missing because the API server rejects it. Events outlive
+// their cause, so they count only while a condition confirms a failure, or if the user may not read Peerings.
+func (f *serviceFacts) readImportError(ctx context.Context, c *cluster.Cluster) error {
+	export := f.exportCondition(mcs.ServiceExportConditionReady)
 	failing := export != nil && export.Reason == string(mcs.ServiceExportReasonFailed) || slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool {
 		return meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionServicesExchanged)
 	})
-	if f.off || f.imported != nil || !failing && !f.clusters.Unread {
+	if f.exchangeDisabled || f.serviceImport != nil || !failing && !f.clusters.Unread {
 		return nil
 	}
 	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(f.namespace).List(ctx, metav1.ListOptions{
@@ -153,32 +155,32 @@ func (f *serviceFacts) readRefusal(ctx context.Context, c *cluster.Cluster) erro
 		return cluster.WrapError(c, "list Events", err)
 	}
 	if events != nil && len(events.Items) > 0 {
-		f.refused = slices.MaxFunc(events.Items, func(a, b corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) }).Message
+		f.importError = slices.MaxFunc(events.Items, func(a, b corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) }).Message
 	}
 	return nil
 }
 
-// missing is the problem that no cluster has a Service of this name, as far as this one knows. It names what the user may have meant.
-func (f serviceFacts) missing(ctx context.Context, c *cluster.Cluster) error {
-	what := fmt.Sprintf("there is no Service %q in namespace %q of %s, and no other cluster exports one to it", f.name, f.namespace, c.Title())
-	var elsewhere, beside []string
+// notFoundError returns the error for a Service that is neither local nor imported, with suggestions.
+func (f serviceFacts) notFoundError(ctx context.Context, c *cluster.Cluster) error {
+	message := fmt.Sprintf("there is no Service %q in namespace %q of %s, and no other cluster exports one to it", f.name, f.namespace, c.Title())
+	var otherNamespaces, siblings []string
 	if list, err := c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, cluster.ByName(f.name)); err == nil { // only for a hint
 		for i := range list.Items {
-			elsewhere = append(elsewhere, list.Items[i].Namespace)
+			otherNamespaces = append(otherNamespaces, list.Items[i].Namespace)
 		}
 	}
 	if list, err := c.Kube.CoreV1().Services(f.namespace).List(ctx, metav1.ListOptions{}); err == nil {
 		for i := range list.Items {
-			beside = append(beside, list.Items[i].Name)
+			siblings = append(siblings, list.Items[i].Name)
 		}
 	}
-	if hint := meant("service", f.name, elsewhere, beside); hint != "" {
-		return console.Problemf(hint, "%s", what)
+	if hint := suggestName("service", f.name, otherNamespaces, siblings); hint != "" {
+		return console.Problemf(hint, "%s", message)
 	}
-	do := fmt.Sprintf("See which there are: %s. If another cluster has it, export it there: %s",
+	advice := fmt.Sprintf("To list Services: %s. If another cluster has it, export it there: %s",
 		f.ref().Spillway("status services"), f.flags.WithContext("OTHER").Spillway("export", f.name, "-n", f.namespace))
-	if f.off {
-		do = "See which there are: " + f.kubectl("get services") + ". To use Services of other clusters: " + exchanged.HowToEnable(f.ref())
+	if f.exchangeDisabled {
+		advice = "To list Services: " + f.kubectl("get services") + ". To use Services of other clusters: " + exchanged.HowToEnable(f.ref())
 	}
-	return console.Problemf(do, "%s", what)
+	return console.Problemf(advice, "%s", message)
 }

@@ -18,33 +18,33 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// webExported is a Service that this cluster and cloud export to each other, with nothing wrong. west has other namespaces.
-func webExported() serviceFacts {
-	at := metav1.ObjectMeta{Namespace: "shop", Name: "web"}
-	f := serviceFacts{context: "home", namespace: "shop", name: "web", ready: 2, contexts: map[string]string{"cloud": "cloud-admin"}}
-	f.service = &corev1.Service{ObjectMeta: at, Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, Selector: map[string]string{"app": "web"}}}
-	f.export = &mcs.ServiceExport{ObjectMeta: at}
-	f.says(mcs.ServiceExportConditionValid, metav1.ConditionTrue, "")
-	f.says(mcs.ServiceExportConditionReady, metav1.ConditionTrue, "exported to cloud")
+// exportedServiceFacts returns the facts of a healthy Service that this cluster and cloud export to each other. The
+// peer west exchanges a different namespace.
+func exportedServiceFacts() serviceFacts {
+	objectMeta := metav1.ObjectMeta{Namespace: "shop", Name: "web"}
+	f := serviceFacts{context: "home", namespace: "shop", name: "web", readyEndpoints: 2, contexts: map[string]string{"cloud": "cloud-admin"}}
+	f.service = &corev1.Service{ObjectMeta: objectMeta, Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, Selector: map[string]string{"app": "web"}}}
+	f.export = &mcs.ServiceExport{ObjectMeta: objectMeta}
+	f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionTrue, "")
+	f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, "exported to cloud")
 	f.setDelivery("cloud", v1alpha1.ReasonExportDelivered, "")
-	f.imported = &mcs.ServiceImport{ObjectMeta: at, Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}}}
-	f.imported.Labels = map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
-	f.clusters = exchanged.Clusters{Own: "id-home", Peerings: []v1alpha1.Peering{withPeer("cloud", "shop"), withPeer("west", "db")}}
-	f.from("id-home", 2)
-	f.from("id-cloud", 1)
+	f.serviceImport = &mcs.ServiceImport{ObjectMeta: objectMeta, Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}}}
+	f.serviceImport.Labels = map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
+	f.clusters = exchanged.Clusters{Own: "id-home", Peerings: []v1alpha1.Peering{newPeering("cloud", "shop"), newPeering("west", "db")}}
+	f.addExporter("id-home", 2)
+	f.addExporter("id-cloud", 1)
 	return f
 }
 
-// withPeer is a Peering that borrows, and exchanges the Services of a namespace.
-func withPeer(name, namespace string) v1alpha1.Peering {
+// newPeering returns a Peering that borrows and exchanges the Services of a namespace.
+func newPeering(name, namespace string) v1alpha1.Peering {
 	return v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{
 		ClusterID: "id-" + name, Borrow: &v1alpha1.Borrow{}, Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel},
 		Services: &v1alpha1.ServiceExchange{Namespaces: []string{namespace}},
 	}}
 }
 
-// says puts a condition on the ServiceExport.
-func (f *serviceFacts) says(kind mcs.ServiceExportConditionType, status metav1.ConditionStatus, message string) {
+func (f *serviceFacts) setExportCondition(kind mcs.ServiceExportConditionType, status metav1.ConditionStatus, message string) {
 	c := metav1.Condition{Type: string(kind), Status: status, Message: message}
 	for i := range f.export.Status.Conditions {
 		if f.export.Status.Conditions[i].Type == c.Type {
@@ -60,9 +60,9 @@ func (f *serviceFacts) setDelivery(peer, reason, message string) {
 	meta.SetStatusCondition(&f.export.Status.Conditions, clustertest.ExportDelivery(peer, reason, message))
 }
 
-// from adds endpoints of a cluster to the import, and one that is not ready.
-func (f *serviceFacts) from(cluster string, ready int) {
-	f.imported.Status.Clusters = append(f.imported.Status.Clusters, mcs.ClusterStatus{Cluster: cluster})
+// addExporter adds a cluster to the import, with the given number of ready endpoints and one that is not ready.
+func (f *serviceFacts) addExporter(cluster string, ready int) {
+	f.serviceImport.Status.Clusters = append(f.serviceImport.Status.Clusters, mcs.ClusterStatus{Cluster: cluster})
 	s := discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{mcs.LabelSourceCluster: cluster}}}
 	for i := range ready + 1 {
 		s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(i < ready)}})
@@ -70,220 +70,221 @@ func (f *serviceFacts) from(cluster string, ready int) {
 	f.endpoints = append(f.endpoints, s)
 }
 
-// only leaves an import with the endpoints of these clusters.
-func (f *serviceFacts) only(clusters map[string]int) {
-	f.imported.Status.Clusters, f.endpoints = nil, nil
+// setExporters replaces the import's clusters. The map values are numbers of ready endpoints.
+func (f *serviceFacts) setExporters(clusters map[string]int) {
+	f.serviceImport.Status.Clusters, f.endpoints = nil, nil
 	for _, cluster := range []string{"id-home", "id-cloud"} {
 		if ready, ok := clusters[cluster]; ok {
-			f.from(cluster, ready)
+			f.addExporter(cluster, ready)
 		}
 	}
 }
 
-// unexported takes the ServiceExport and all that follows from it away.
-func (f *serviceFacts) unexported() { f.export, f.imported, f.endpoints = nil, nil, nil }
+// removeExport removes the ServiceExport, the ServiceImport and its endpoints.
+func (f *serviceFacts) removeExport() { f.export, f.serviceImport, f.endpoints = nil, nil, nil }
 
-// serviceStories are changes to webExported.
-func serviceStories() map[string]func(*serviceFacts) {
-	note := func(f *serviceFacts, key, value string) { f.service.Annotations = map[string]string{key: value} }
+// serviceCases returns named mutations of exportedServiceFacts.
+func serviceCases() map[string]func(*serviceFacts) {
+	annotate := func(f *serviceFacts, key, value string) { f.service.Annotations = map[string]string{key: value} }
 	return map[string]func(*serviceFacts){
 		"exported": func(*serviceFacts) {},
 		"exported by labels": func(f *serviceFacts) {
 			f.export.Labels = map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImplied}
 		},
-		"not exported": func(f *serviceFacts) { f.unexported() },
+		"not exported": func(f *serviceFacts) { f.removeExport() },
 		"not exported, no Peering": func(f *serviceFacts) {
-			f.unexported()
+			f.removeExport()
 			f.clusters.Peerings = nil
 		},
 		"not exported, namespace not listed": func(f *serviceFacts) {
-			f.unexported()
-			lender := withPeer("north", "*") // it is told nowhere where this consumer is
-			lender.Spec.Borrow, lender.Spec.Share, lender.Spec.Tunnel = nil, &v1alpha1.Share{}, nil
+			f.removeExport()
+			consumer := newPeering("north", "*") // a provider does not know the consumer's API server
+			consumer.Spec.Borrow, consumer.Spec.Share, consumer.Spec.Tunnel = nil, &v1alpha1.Share{}, nil
 			f.namespace = "kube-system"
-			f.clusters.Peerings = append(f.clusters.Peerings, lender)
+			f.clusters.Peerings = append(f.clusters.Peerings, consumer)
 		},
 		"not exported, others do": func(f *serviceFacts) {
 			f.export = nil
-			f.only(map[string]int{"id-cloud": 1})
+			f.setExporters(map[string]int{"id-cloud": 1})
 		},
-		"labels ask in vain": func(f *serviceFacts) {
-			f.unexported()
+		"labels request an export, namespace not listed": func(f *serviceFacts) {
+			f.removeExport()
 			f.service.Labels = map[string]string{"mirror.linkerd.io/exported": "true"}
 			f.clusters.Peerings = f.clusters.Peerings[1:]
 		},
-		"labels ask, just now": func(f *serviceFacts) {
-			f.unexported()
+		"labels request an export, not created yet": func(f *serviceFacts) {
+			f.removeExport()
 			f.service.Labels = map[string]string{"mirror.linkerd.io/exported": "true"}
 		},
 		"ExternalName, others export": func(f *serviceFacts) {
 			f.export = nil
-			f.only(map[string]int{"id-cloud": 1})
+			f.setExporters(map[string]int{"id-cloud": 1})
 			f.service.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "web.example.org"}
 		},
-		"not exported, another program does": func(f *serviceFacts) {
-			f.export, f.off, f.imported.Labels, f.clusters.Peerings = nil, true, nil, nil
-			f.only(map[string]int{"id-cloud": 1})
+		"not exported, another controller does": func(f *serviceFacts) {
+			f.export, f.exchangeDisabled, f.serviceImport.Labels, f.clusters.Peerings = nil, true, nil, nil
+			f.setExporters(map[string]int{"id-cloud": 1})
 		},
 		"ExternalName": func(f *serviceFacts) {
-			f.unexported()
+			f.removeExport()
 			f.service.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "web.example.org"}
 		},
 		"exchange is off": func(f *serviceFacts) {
-			f.unexported()
-			f.off, f.clusters.Peerings = true, f.clusters.Peerings[1:]
+			f.removeExport()
+			f.exchangeDisabled, f.clusters.Peerings = true, f.clusters.Peerings[1:]
 		},
 		"namespace of a tenant": func(f *serviceFacts) {
-			f.unexported()
-			f.tenant = true
+			f.removeExport()
+			f.inTenantNamespace = true
 		},
 		"only in another cluster": func(f *serviceFacts) {
-			f.service, f.export, f.ready = nil, nil, 0
-			f.only(map[string]int{"id-cloud": 1})
+			f.service, f.export, f.readyEndpoints = nil, nil, 0
+			f.setExporters(map[string]int{"id-cloud": 1})
 		},
 		"ServiceExport without a Service": func(f *serviceFacts) {
-			f.service, f.imported, f.ready = nil, nil, 0
-			f.says(mcs.ServiceExportConditionValid, metav1.ConditionFalse, "there is no Service web in this namespace: it is exported as soon as there is one")
-			f.says(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "there is nothing to export")
+			f.service, f.serviceImport, f.readyEndpoints = nil, nil, 0
+			f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionFalse, "there is no Service web in this namespace: it will be exported once it exists")
+			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "there is nothing to export")
 		},
 		"ServiceExport without a Service, others export": func(f *serviceFacts) {
-			f.service, f.ready = nil, 0
-			f.only(map[string]int{"id-cloud": 1})
-			f.says(mcs.ServiceExportConditionValid, metav1.ConditionFalse, "there is no Service web in this namespace: it is exported as soon as there is one")
+			f.service, f.readyEndpoints = nil, 0
+			f.setExporters(map[string]int{"id-cloud": 1})
+			f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionFalse, "there is no Service web in this namespace: it will be exported once it exists")
 		},
 		"new": func(f *serviceFacts) {
-			f.imported, f.export.Status.Conditions = nil, nil
+			f.serviceImport, f.export.Status.Conditions = nil, nil
 		},
 		"new, no controller": func(f *serviceFacts) {
-			f.imported, f.export.Status.Conditions, f.idle = nil, nil, "there is no Lease spillway-system/spillwayd"
+			f.serviceImport, f.export.Status.Conditions, f.controllerDown = nil, nil, "there is no Lease spillway-system/spillwayd"
 		},
-		"controller away": func(f *serviceFacts) { f.idle = "there is no Lease spillway-system/spillwayd" },
-		"for nobody": func(f *serviceFacts) {
+		"controller down": func(f *serviceFacts) { f.controllerDown = "there is no Lease spillway-system/spillwayd" },
+		"for no peer": func(f *serviceFacts) {
 			f.clusters.Peerings = f.clusters.Peerings[1:]
-			f.only(map[string]int{"id-home": 2})
-			f.says(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "no peer gets it: list the namespace shop in spec.services.namespaces of a Peering")
+			f.setExporters(map[string]int{"id-home": 2})
+			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not exported to any peer: list the namespace shop in spec.services.namespaces of a Peering")
 		},
 		"for one peer": func(f *serviceFacts) {
-			f.clusters.Peerings = append(f.clusters.Peerings, withPeer("north", "*"))
+			f.clusters.Peerings = append(f.clusters.Peerings, newPeering("north", "*"))
 			f.export.Annotations = map[string]string{v1alpha1.AnnotationExportTo: "cloud, south"}
 		},
 		"namespace missing there": func(f *serviceFacts) {
-			f.clusters.Peerings = append(f.clusters.Peerings, withPeer("north", "*"), withPeer("south", "*"))
-			f.says(mcs.ServiceExportConditionReady, metav1.ConditionTrue,
-				"exported to cloud. north, south: no namespace shop there, so that nothing is imported until somebody makes it")
+			f.clusters.Peerings = append(f.clusters.Peerings, newPeering("north", "*"), newPeering("south", "*"))
+			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionTrue,
+				"exported to cloud. north, south: no namespace shop there, so nothing is imported until it is created")
 			f.setDelivery("north", v1alpha1.ReasonExportNamespaceMissing, "")
 			f.setDelivery("south", v1alpha1.ReasonExportNamespaceMissing, "")
 		},
-		"on its way": func(f *serviceFacts) {
-			f.clusters.Peerings = append(f.clusters.Peerings, withPeer("north", "*"), withPeer("south", "*"))
-			f.says(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to north: the peer has not answered yet; south: on its way")
-			f.setDelivery("north", v1alpha1.ReasonExportSendFailed, "the peer has not answered yet")
-			f.setDelivery("south", v1alpha1.ReasonExportPending, "on its way")
+		"not delivered yet": func(f *serviceFacts) {
+			f.clusters.Peerings = append(f.clusters.Peerings, newPeering("north", "*"), newPeering("south", "*"))
+			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to north: the peer has not responded yet; south: being sent")
+			f.setDelivery("north", v1alpha1.ReasonExportSendFailed, "the peer has not responded yet")
+			f.setDelivery("south", v1alpha1.ReasonExportPending, "being sent")
 		},
-		"new peer": func(f *serviceFacts) { f.clusters.Peerings = append(f.clusters.Peerings, withPeer("north", "*")) },
+		"new peer": func(f *serviceFacts) { f.clusters.Peerings = append(f.clusters.Peerings, newPeering("north", "*")) },
 		"older controller": func(f *serviceFacts) {
 			meta.RemoveStatusCondition(&f.export.Status.Conditions, v1alpha1.ConditionExportPeerPrefix+"cloud")
 		},
 		"older controller, not ready": func(f *serviceFacts) {
 			meta.RemoveStatusCondition(&f.export.Status.Conditions, v1alpha1.ConditionExportPeerPrefix+"cloud")
-			f.says(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to cloud: on its way")
+			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to cloud: on its way")
 		},
 		"conflict": func(f *serviceFacts) {
-			f.says(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP of the oldest export, in cluster id-cloud, counts; 1 of 2 clusters differ")
+			f.setExportCondition(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP of the oldest export, in cluster id-cloud, counts; 1 of 2 clusters differ")
 		},
 		"conflict with this one": func(f *serviceFacts) {
-			f.says(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP of the oldest export, in cluster id-home, counts; 1 of 2 clusters differ")
+			f.setExportCondition(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP of the oldest export, in cluster id-home, counts; 1 of 2 clusters differ")
 		},
-		"pods of one cluster not ready": func(f *serviceFacts) { f.only(map[string]int{"id-home": 2, "id-cloud": 0}) },
+		"pods of one cluster not ready": func(f *serviceFacts) { f.setExporters(map[string]int{"id-home": 2, "id-cloud": 0}) },
 		"tunnel down": func(f *serviceFacts) {
-			f.only(map[string]int{"id-home": 2, "id-cloud": 0})
+			f.setExporters(map[string]int{"id-home": 2, "id-cloud": 0})
 			f.clusters.Peerings[0].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonNoHandshake}}
 		},
 		"no pod ready": func(f *serviceFacts) {
-			f.ready = 0
-			f.only(map[string]int{"id-home": 0, "id-cloud": 0})
+			f.readyEndpoints = 0
+			f.setExporters(map[string]int{"id-home": 0, "id-cloud": 0})
 		},
-		"other addresses": func(f *serviceFacts) {
-			f.imported.Spec.IPs = nil
-			f.imported.Status.Conditions = []metav1.Condition{{Type: string(mcs.ServiceImportConditionReady), Status: metav1.ConditionFalse,
-				Message: "the exported Service has [IPv6] addresses only, and Services of this cluster have none of these"}}
+		"unsupported IP family": func(f *serviceFacts) {
+			f.serviceImport.Spec.IPs = nil
+			f.serviceImport.Status.Conditions = []metav1.Condition{{Type: string(mcs.ServiceImportConditionReady), Status: metav1.ConditionFalse,
+				Message: "the exported Service has only the IP families [IPv6], which this cluster does not support for Services"}}
 		},
-		"headless": func(f *serviceFacts) { f.imported.Spec.Type, f.imported.Spec.IPs = mcs.Headless, nil },
-		"managed by another program": func(f *serviceFacts) {
-			f.imported.Labels = nil
+		"headless": func(f *serviceFacts) { f.serviceImport.Spec.Type, f.serviceImport.Spec.IPs = mcs.Headless, nil },
+		"managed by another controller": func(f *serviceFacts) {
+			f.serviceImport.Labels = nil
 		},
-		"few rights":       func(f *serviceFacts) { f.clusters = exchanged.Clusters{Unread: true} },
-		"joined, fallback": func(f *serviceFacts) { note(f, v1alpha1.AnnotationJoin, "fallback") },
-		"joined, a share":  func(f *serviceFacts) { note(f, v1alpha1.AnnotationJoin, "20%") },
+		"few permissions":  func(f *serviceFacts) { f.clusters = exchanged.Clusters{Unread: true} },
+		"joined, fallback": func(f *serviceFacts) { annotate(f, v1alpha1.AnnotationJoin, "fallback") },
+		"joined, a share":  func(f *serviceFacts) { annotate(f, v1alpha1.AnnotationJoin, "20%") },
 		"joined by Cilium, misspelt": func(f *serviceFacts) {
-			note(f, v1alpha1.AnnotationJoin, "120%")
+			annotate(f, v1alpha1.AnnotationJoin, "120%")
 			f.service.Annotations["service.cilium.io/global"] = "true"
 		},
 		"joined by Cilium, remote affinity": func(f *serviceFacts) {
 			f.service.Annotations = map[string]string{"service.cilium.io/global": "true", "service.cilium.io/affinity": "remote"}
 		},
 		"joined, node-local": func(f *serviceFacts) {
-			note(f, v1alpha1.AnnotationJoin, "Always")
+			annotate(f, v1alpha1.AnnotationJoin, "Always")
 			f.service.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal)
 		},
 		"joined, port dropped": func(f *serviceFacts) {
-			note(f, v1alpha1.AnnotationJoin, "Always")
+			annotate(f, v1alpha1.AnnotationJoin, "Always")
 			f.service.Spec.Ports = []corev1.ServicePort{{Name: "http", Port: 80}}
-			f.imported.Spec.Ports = []mcs.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80}}
+			f.serviceImport.Spec.Ports = []mcs.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80}}
 			f.endpoints[1].Ports = []discoveryv1.EndpointPort{{Name: ptr.To("dropped-tcp-8080")}}
 		},
 		"node-local": func(f *serviceFacts) {
-			f.imported.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal)
+			f.serviceImport.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal)
 		},
 		"node-local, only in another cluster": func(f *serviceFacts) {
-			f.service, f.export, f.ready = nil, nil, 0
-			f.only(map[string]int{"id-cloud": 1})
-			f.imported.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal)
+			f.service, f.export, f.readyEndpoints = nil, nil, 0
+			f.setExporters(map[string]int{"id-cloud": 1})
+			f.serviceImport.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal)
 		},
 		"only exporter unreachable": func(f *serviceFacts) {
-			f.service, f.export, f.ready = nil, nil, 0
-			f.only(map[string]int{"id-cloud": 0})
-			f.imported.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionFalse, Reason: "ExportersUnreachable"}}
+			f.service, f.export, f.readyEndpoints = nil, nil, 0
+			f.setExporters(map[string]int{"id-cloud": 0})
+			f.serviceImport.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionFalse, Reason: "ExportersUnreachable"}}
 			f.clusters.Peerings[0].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonNoHandshake}}
 		},
 		"import refused": func(f *serviceFacts) {
-			f.unexported()
-			f.service, f.refused = nil, "create ServiceImport shop/web: exceeded quota: objects"
+			f.removeExport()
+			f.service, f.importError = nil, "create ServiceImport shop/web: exceeded quota: objects"
 		},
-		"joined by Cilium": func(f *serviceFacts) { note(f, "service.cilium.io/global", "true") },
-		"joined, misspelt": func(f *serviceFacts) { note(f, v1alpha1.AnnotationJoin, "Sometimes") },
-		"joined, but alone": func(f *serviceFacts) {
-			note(f, v1alpha1.AnnotationJoin, "Always")
-			f.only(map[string]int{"id-home": 2})
+		"joined by Cilium": func(f *serviceFacts) { annotate(f, "service.cilium.io/global", "true") },
+		"joined, misspelt": func(f *serviceFacts) { annotate(f, v1alpha1.AnnotationJoin, "Sometimes") },
+		"joined, no other exporter": func(f *serviceFacts) {
+			annotate(f, v1alpha1.AnnotationJoin, "Always")
+			f.setExporters(map[string]int{"id-home": 2})
 		},
-		"joined, and needed": func(f *serviceFacts) {
-			note(f, v1alpha1.AnnotationJoin, "Fallback")
-			f.ready = 0
-			f.only(map[string]int{"id-home": 0, "id-cloud": 1})
+		"joined, falling back": func(f *serviceFacts) {
+			annotate(f, v1alpha1.AnnotationJoin, "Fallback")
+			f.readyEndpoints = 0
+			f.setExporters(map[string]int{"id-home": 0, "id-cloud": 1})
 		},
 	}
 }
 
-// TestTellService compares what explain says of Services with testdata/service.txtar.
-func TestTellService(t *testing.T) {
+// TestServiceReport compares the reports with testdata/service.txtar. Most cases record only the lines that differ from
+// the report of a healthy Service.
+func TestServiceReport(t *testing.T) {
 	got := map[string]string{}
-	said := func(f serviceFacts) string {
-		story := tellService(f)
+	render := func(f serviceFacts) string {
+		report := newServiceReport(f)
 		text := strings.Builder{}
-		if err := story.print(&text); err != nil {
+		if err := report.print(&text); err != nil {
 			t.Fatal(err)
 		}
-		if !story.OK {
+		if !report.OK {
 			text.WriteString("(not ok)\n")
 		}
 		return text.String()
 	}
-	usual := said(webExported())
-	for name, change := range serviceStories() {
-		f := webExported()
+	baseline := render(exportedServiceFacts())
+	for name, change := range serviceCases() {
+		f := exportedServiceFacts()
 		change(&f)
-		if got[name] = said(f); !slices.Contains([]string{"exported", "not exported", "only in another cluster", "namespace missing there"}, name) {
-			got[name] = without(got[name], usual)
+		if got[name] = render(f); !slices.Contains([]string{"exported", "not exported", "only in another cluster", "namespace missing there"}, name) {
+			got[name] = linesNotIn(got[name], baseline)
 		}
 	}
 	golden.Compare(t, "service", got)

@@ -16,193 +16,195 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// judgeService returns the ruling of the first rule that applies.
-func judgeService(f serviceFacts) ruling {
-	for _, rule := range []func(serviceFacts) *ruling{judgeOff, judgeTenant, judgeUnimported, judgeUnusable, judgeNodeLocal, judgeSilent} {
+// diagnoseService returns the verdict of the first rule that applies.
+func diagnoseService(f serviceFacts) verdict {
+	for _, rule := range []func(serviceFacts) *verdict{diagnoseExchangeDisabled, diagnoseTenantNamespace, diagnoseNotImported, diagnoseImportNotReady, diagnoseNodeLocal, diagnoseNoEndpoints} {
 		if v := rule(f); v != nil {
 			return *v
 		}
 	}
-	return judgeAnswering(f)
+	return diagnoseServing(f)
 }
 
-// foreign says whether another program manages the ServiceImport.
-func (f serviceFacts) foreign() bool {
-	return f.imported != nil && f.imported.Labels[v1alpha1.LabelExchange] != v1alpha1.ExchangeImport
+// isForeignImport reports whether another controller manages the ServiceImport.
+func (f serviceFacts) isForeignImport() bool {
+	return f.serviceImport != nil && f.serviceImport.Labels[v1alpha1.LabelExchange] != v1alpha1.ExchangeImport
 }
 
-// judgeOff: nobody exchanges Services here.
-func judgeOff(f serviceFacts) *ruling {
-	if !f.off || f.foreign() {
+// diagnoseExchangeDisabled applies if neither Spillway nor another controller exchanges Services in this cluster.
+func diagnoseExchangeDisabled(f serviceFacts) *verdict {
+	if !f.exchangeDisabled || f.isForeignImport() {
 		return nil
 	}
-	return &ruling{text: "is not exported: Spillway does not exchange Services in this cluster", next: f.steps()}
+	return &verdict{text: "is not exported: Spillway does not exchange Services in this cluster", advice: f.setupAdvice()}
 }
 
-// judgeTenant: the Service is here for another cluster.
-func judgeTenant(f serviceFacts) *ruling {
-	if !f.tenant {
+// diagnoseTenantNamespace applies if the Service is in a tenant namespace.
+func diagnoseTenantNamespace(f serviceFacts) *verdict {
+	if !f.inTenantNamespace {
 		return nil
 	}
-	return &ruling{text: "is not exported: the namespace belongs to another cluster, which exports its Services itself", ok: true}
+	return &verdict{text: "is not exported: the namespace belongs to another cluster, which exports its Services itself", ok: true}
 }
 
-// judgeUnimported: no cluster exports it, as far as is known here.
-func judgeUnimported(f serviceFacts) *ruling {
-	if f.imported != nil {
+// diagnoseNotImported applies if there is no ServiceImport.
+func diagnoseNotImported(f serviceFacts) *verdict {
+	if f.serviceImport != nil {
 		return nil
 	}
-	if f.refused != "" {
-		return &ruling{text: "is not imported: " + f.refused, next: []string{"Raise the quota or change the admission policy that refuses it. Spillway retries by itself."}}
+	if f.importError != "" {
+		return &verdict{text: "is not imported: " + f.importError, advice: []string{"Raise the quota or change the admission policy that rejects it. Spillway retries automatically."}}
 	}
 	if f.export == nil {
-		return judgeUnexported(f)
+		return diagnoseNotExported(f)
 	}
 	switch {
-	case f.refusal() != "":
-		return &ruling{text: "is not exported: " + f.refusal(), next: []string{f.howToEnd()}}
-	case f.idle != "":
-		return &ruling{text: "is not exported yet: no spillwayd controller works here: " + f.idle, next: []string{f.logs()}}
+	case f.invalidExportMessage() != "":
+		return &verdict{text: "is not exported: " + f.invalidExportMessage(), advice: []string{f.unexportAdvice()}}
+	case f.controllerDown != "":
+		return &verdict{text: "is not exported yet: no spillwayd controller is running here: " + f.controllerDown, advice: []string{f.logsCommand()}}
 	}
-	return &ruling{text: "is not exported yet: the controller has not made a ServiceImport of its ServiceExport", next: []string{"Wait some seconds. If it stays: " + f.logs()}}
+	return &verdict{text: "is not exported yet: the controller has not created a ServiceImport for its ServiceExport", advice: []string{"Wait a few seconds. If this persists: " + f.logsCommand()}}
 }
 
-// judgeUnexported: there is not even a ServiceExport.
-func judgeUnexported(f serviceFacts) *ruling {
-	wait := []string{"Wait some seconds. If it stays: " + f.logs()}
-	switch asked := clusterset.SharingOf(f.service).Export; {
-	case f.unfit() != "":
-		return &ruling{text: "is not exported: " + f.unfit(), ok: true}
-	case asked && f.anyExchanges():
-		return &ruling{text: "is not exported yet: the controller has not made the ServiceExport that its labels or annotations ask for", next: wait}
-	case asked:
-		return &ruling{text: "is not exported: its labels or annotations ask for it, but no Peering exchanges Services of its namespace", next: f.steps()}
+// diagnoseNotExported returns the verdict for a Service with neither a ServiceImport nor a ServiceExport.
+func diagnoseNotExported(f serviceFacts) *verdict {
+	wait := []string{"Wait a few seconds. If this persists: " + f.logsCommand()}
+	switch requested := clusterset.SharingOf(f.service).Export; {
+	case f.unexportableReason() != "":
+		return &verdict{text: "is not exported: " + f.unexportableReason(), ok: true}
+	case requested && f.isExchangedWithAnyPeer():
+		return &verdict{text: "is not exported yet: the controller has not created the ServiceExport that its labels or annotations request", advice: wait}
+	case requested:
+		return &verdict{text: "is not exported: its labels or annotations request an export, but no Peering exchanges Services of its namespace", advice: f.setupAdvice()}
 	}
-	return &ruling{text: "is not exported: there is no ServiceExport for it", ok: true, next: f.steps()}
+	return &verdict{text: "is not exported: there is no ServiceExport for it", ok: true, advice: f.setupAdvice()}
 }
 
-// unfit says why no cluster could export such a Service; empty: this one could.
-func (f serviceFacts) unfit() string {
-	wish := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: f.name}}
-	if _, refusal := clusterset.NewExport(wish, f.service, nil); refusal != nil {
+// unexportableReason returns why the Service cannot be exported, or "" if it can.
+func (f serviceFacts) unexportableReason() string {
+	opts := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: f.name}}
+	if _, refusal := clusterset.NewExport(opts, f.service, nil); refusal != nil {
 		return refusal.Message
 	}
 	return ""
 }
 
-// anyExchanges says whether Services of the namespace are exchanged with any peer, or may be: the user may not read Peerings.
-func (f serviceFacts) anyExchanges() bool {
-	return f.clusters.Unread || slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool { return f.exchangedWith(&p) })
+// isExchangedWithAnyPeer reports whether any Peering exchanges the Services of the namespace. It assumes so if the user
+// may not read Peerings.
+func (f serviceFacts) isExchangedWithAnyPeer() bool {
+	return f.clusters.Unread || slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool { return f.isExchangedWith(&p) })
 }
 
-// judgeUnusable: the import has no address that this cluster could use.
-func judgeUnusable(f serviceFacts) *ruling {
-	c := meta.FindStatusCondition(f.imported.Status.Conditions, string(mcs.ServiceImportConditionReady))
+// diagnoseImportNotReady applies if the ServiceImport has no address that this cluster can use.
+func diagnoseImportNotReady(f serviceFacts) *verdict {
+	c := meta.FindStatusCondition(f.serviceImport.Status.Conditions, string(mcs.ServiceImportConditionReady))
 	if c == nil || c.Status != metav1.ConditionFalse {
 		return nil
 	}
 	if slices.Contains([]string{clusterset.ReasonTrafficPolicyLocal, clusterset.ReasonExportersUnreachable, clusterset.ReasonNoReadyEndpoints}, c.Reason) {
 		return nil // the following rules give details
 	}
-	return &ruling{text: "cannot be used here: " + cmp.Or(c.Message, c.Reason)}
+	return &verdict{text: "cannot be used here: " + cmp.Or(c.Message, c.Reason)}
 }
 
-// judgeNodeLocal reports an import whose address does not lead to other clusters, whatever endpoints they have.
-func judgeNodeLocal(f serviceFacts) *ruling {
-	if !clusterset.NodeLocal(f.imported.Spec) {
+// diagnoseNodeLocal applies if the import never routes to other clusters, whatever endpoints they have.
+func diagnoseNodeLocal(f serviceFacts) *verdict {
+	if !clusterset.NodeLocal(f.serviceImport.Spec) {
 		return nil
 	}
-	text := "does not answer"
-	if slices.ContainsFunc(f.answering(), func(a answer) bool { return a.Cluster == exchanged.Here && a.Ready > 0 }) {
-		text = "answers only on the nodes of this cluster that run one of its pods"
+	text := "is unavailable"
+	if slices.ContainsFunc(f.exporters(), func(a exporter) bool { return a.Cluster == exchanged.Here && a.Ready > 0 }) {
+		text = "is available only on the nodes of this cluster that run one of its pods"
 	}
-	return &ruling{
-		text: text + ": it is exported with internalTrafficPolicy: Local, which never leads to another cluster",
-		next: []string{"In each cluster that exports it: " + f.flags.Kubectl("-n", f.namespace, "patch service", f.name) + ` -p '{"spec":{"internalTrafficPolicy":"Cluster"}}'`},
+	return &verdict{
+		text:   text + ": it is exported with internalTrafficPolicy: Local, which never routes to another cluster",
+		advice: []string{"In each cluster that exports it: " + f.flags.Kubectl("-n", f.namespace, "patch service", f.name) + ` -p '{"spec":{"internalTrafficPolicy":"Cluster"}}'`},
 	}
 }
 
-// judgeSilent: clusters export it, and none has a ready endpoint.
-func judgeSilent(f serviceFacts) *ruling {
-	all := f.answering()
-	if slices.ContainsFunc(all, func(a answer) bool { return a.Ready > 0 }) {
+// diagnoseNoEndpoints applies if no exporting cluster has a ready endpoint.
+func diagnoseNoEndpoints(f serviceFacts) *verdict {
+	all := f.exporters()
+	if slices.ContainsFunc(all, func(a exporter) bool { return a.Ready > 0 }) {
 		return nil
 	}
 	if len(all) == 0 {
-		return &ruling{text: "does not answer yet: its ServiceImport names no cluster that exports it", next: []string{"Wait some seconds. If it stays: " + f.logs()}}
+		return &verdict{text: "is not available yet: its ServiceImport lists no cluster that exports it", advice: []string{"Wait a few seconds. If this persists: " + f.logsCommand()}}
 	}
 	var names []string
 	for _, a := range all {
 		names = append(names, a.Cluster)
 	}
-	return &ruling{text: "does not answer: no endpoint is ready in the clusters that export it: " + strings.Join(names, ", ")}
+	return &verdict{text: "is unavailable: no endpoint is ready in the clusters that export it: " + strings.Join(names, ", ")}
 }
 
-// judgeAnswering: it can be used. What is wrong all the same follows.
-func judgeAnswering(f serviceFacts) ruling {
+// diagnoseServing returns the verdict for a Service with ready endpoints, including its first remaining problem.
+func diagnoseServing(f serviceFacts) verdict {
 	var names []string
-	for _, a := range f.answering() {
+	for _, a := range f.exporters() {
 		if a.Ready > 0 {
 			names = append(names, a.Cluster)
 		}
 	}
-	v := ruling{text: fmt.Sprintf("answers in %s: %s", console.Plural(len(names), "cluster"), strings.Join(names, ", "))}
-	but, next := f.trouble()
+	v := verdict{text: fmt.Sprintf("is served by %s: %s", console.Plural(len(names), "cluster"), strings.Join(names, ", "))}
+	problem, next := f.firstProblem()
 	switch {
-	case but != "":
-		v.text += "; but " + but
-		v.next = next
+	case problem != "":
+		v.text += "; but " + problem
+		v.advice = next
 	case f.service != nil && f.export == nil:
 		v.text, v.ok = v.text+"; the Service of this cluster is not exported", true
-		v.next = f.steps()
+		v.advice = f.setupAdvice()
 	default:
 		v.ok = true
 	}
 	return v
 }
 
-// trouble is the first thing that is wrong with a Service that answers; what its rows below advise is not repeated.
-func (f serviceFacts) trouble() (but string, next []string) {
-	shares, answers := f.shares(), f.answering()
-	lacks := slices.IndexFunc(shares, func(s peerShare) bool { return s.wanted && !s.Has })
-	silent := slices.IndexFunc(answers, func(a answer) bool { return a.Ready == 0 })
+// firstProblem returns the first problem of a Service that has ready endpoints. It omits advice that the deliveries and
+// exporters already carry.
+func (f serviceFacts) firstProblem() (problem string, next []string) {
+	deliveries, exporters := f.deliveries(), f.exporters()
+	undelivered := slices.IndexFunc(deliveries, func(s peerDelivery) bool { return s.expected && !s.Has })
+	notReady := slices.IndexFunc(exporters, func(a exporter) bool { return a.Ready == 0 })
 	switch {
-	case f.foreign() && !f.off:
-		return "another program manages its ServiceImport, and Spillway leaves that alone",
-			[]string{"Let only one program manage ServiceImports. To switch it off in Spillway: " + f.ref().Spillway("upgrade") + " --set services.enabled=false"}
-	case f.idle != "" && !f.foreign():
-		return "changes have no effect, because no spillwayd controller works here: " + f.idle, []string{f.logs()}
-	case f.refusal() != "":
-		return "not from this cluster: " + f.refusal(), []string{f.howToEnd()}
-	case f.export != nil && !f.foreign() && !f.clusters.Unread && !slices.ContainsFunc(shares, func(s peerShare) bool { return s.wanted }):
-		return "no peer gets it from this cluster", f.steps()
-	case lacks >= 0:
-		return shares[lacks].Peer + " " + shares[lacks].Says, nil
-	case f.conflict() != "":
-		return "the clusters that export it disagree", []string{"Change the Service in one of the clusters, so that they agree.", f.howToEnd()}
-	case silent >= 0:
-		return "not in " + clusterName(answers[silent].Cluster) + ": " + answers[silent].Why, nil
+	case f.isForeignImport() && !f.exchangeDisabled:
+		return "another controller manages its ServiceImport, so Spillway does not update it",
+			[]string{"Let only one controller manage ServiceImports. To disable this in Spillway: " + f.ref().Spillway("upgrade") + " --set services.enabled=false"}
+	case f.controllerDown != "" && !f.isForeignImport():
+		return "changes have no effect, because no spillwayd controller is running here: " + f.controllerDown, []string{f.logsCommand()}
+	case f.invalidExportMessage() != "":
+		return "not by this cluster: " + f.invalidExportMessage(), []string{f.unexportAdvice()}
+	case f.export != nil && !f.isForeignImport() && !f.clusters.Unread && !slices.ContainsFunc(deliveries, func(s peerDelivery) bool { return s.expected }):
+		return "no peer gets it from this cluster", f.setupAdvice()
+	case undelivered >= 0:
+		return deliveries[undelivered].Peer + " " + deliveries[undelivered].Says, nil
+	case f.conflictMessage() != "":
+		return "the clusters that export it disagree", []string{"Change the Service in one of the clusters, so that they agree.", f.unexportAdvice()}
+	case notReady >= 0:
+		return "not by " + clusterName(exporters[notReady].Cluster) + ": " + exporters[notReady].Why, nil
 	}
 	return "", nil
 }
 
-// steps are what lets peers use the Service of this cluster, as far as it is missing, in the order in which to type it.
-func (f serviceFacts) steps() []string {
+// setupAdvice returns the remaining steps to export the Service to peers, in order.
+func (f serviceFacts) setupAdvice() []string {
 	var next []string
-	if f.off && !f.foreign() {
+	if f.exchangeDisabled && !f.isForeignImport() {
 		next = append(next, "To let Spillway exchange Services, here and in each peer: "+exchanged.HowToEnable(f.ref()))
 	}
 	switch all := f.clusters.Peerings; {
-	case f.anyExchanges(), f.foreign():
+	case f.isExchangedWithAnyPeer(), f.isForeignImport():
 	case len(all) == 0:
 		next = append(next, "To peer this cluster with another: "+f.ref().Spillway("peer")+" --remote-context OTHER --services "+f.namespace)
-	case f.export == nil || f.off: // else each peer has its line
+	case f.export == nil || f.exchangeDisabled: // otherwise each peer's delivery carries this advice
 		for i := range all {
-			next = append(next, f.howToExchange(&all[i]))
+			next = append(next, f.exchangeAdvice(&all[i]))
 		}
 	}
-	if f.export == nil && f.unfit() == "" && !clusterset.SharingOf(f.service).Export {
-		next = append(next, "To export the Service: "+f.howToExport())
+	if f.export == nil && f.unexportableReason() == "" && !clusterset.SharingOf(f.service).Export {
+		next = append(next, "To export the Service: "+f.exportCommand())
 	}
 	return next
 }

@@ -7,27 +7,27 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 )
 
-// The parts of a Story as people read them. They are written to a builder, which takes everything.
+// This file renders the sections of a PodReport. It writes to a strings.Builder, so there are no errors to handle.
 
-// line writes a fact below a headline.
-func line(text *strings.Builder, name, format string, args ...any) {
+// writeField writes one indented name and value below a section heading.
+func writeField(text *strings.Builder, name, format string, args ...any) {
 	fmt.Fprintf(text, "  %-14s %s\n", name, fmt.Sprintf(format, args...))
 }
 
-func (s Story) printWhere(text *strings.Builder) {
+func (s Story) printLocation(text *strings.Builder) {
 	w := s.Where
 	fmt.Fprint(text, "\nWhere\n")
 	switch w.NodeKind {
 	case "":
-		line(text, "node", "none")
+		writeField(text, "node", "none")
 	case "virtual":
-		line(text, "node", "%s, a virtual node: it stands for Peering %s%s", w.Node, w.Peering, w.readiness())
+		writeField(text, "node", "%s, the virtual node of Peering %s%s", w.Node, w.Peering, w.readinessSuffix())
 	case "real":
-		line(text, "node", "%s, a real node of this cluster%s", w.Node, w.readiness())
+		writeField(text, "node", "%s, a real node of this cluster%s", w.Node, w.readinessSuffix())
 	case "gone":
-		line(text, "node", "%s, which does not exist", w.Node)
+		writeField(text, "node", "%s, which does not exist", w.Node)
 	default:
-		line(text, "node", "%s (it may not be read)", w.Node)
+		writeField(text, "node", "%s (no permission to read it)", w.Node)
 	}
 	phase := console.OrDash(w.Phase)
 	if w.Ready {
@@ -36,45 +36,45 @@ func (s Story) printWhere(text *strings.Builder) {
 	if w.Deleting {
 		phase += ", being deleted"
 	}
-	line(text, "phase", "%s", phase)
+	writeField(text, "phase", "%s", phase)
 	if w.Scheduler != "" {
-		line(text, "scheduler", "%s", w.Scheduler)
+		writeField(text, "scheduler", "%s", w.Scheduler)
 	}
 	switch {
 	case w.MayLeave == nil:
-		line(text, "namespace", "%s (it may not be read)", s.Namespace)
+		writeField(text, "namespace", "%s (no permission to read it)", s.Namespace)
 	case *w.MayLeave:
-		line(text, "namespace", "%s lets pods leave the cluster", s.Namespace)
+		writeField(text, "namespace", "%s allows offloading", s.Namespace)
 	default:
-		line(text, "namespace", "%s", strings.TrimPrefix(w.Closed, "namespace "))
+		writeField(text, "namespace", "%s", strings.TrimPrefix(w.Closed, "namespace "))
 	}
 	if w.Policy != "" {
-		line(text, "policy", "OffloadPolicy %s governs the pod: %s", w.Policy, w.PolicyWhen)
+		writeField(text, "policy", "OffloadPolicy %s governs the pod: %s", w.Policy, w.PolicyWhen)
 	}
 	if len(w.Unreadable) > 0 {
-		line(text, "unreadable", "OffloadPolicy %s, which is for this pod or may be: see %s", strings.Join(w.Unreadable, ", "), s.flags.Spillway("status"))
+		writeField(text, "unreadable", "OffloadPolicy %s, which may apply to this pod: see %s", strings.Join(w.Unreadable, ", "), s.flags.Spillway("status"))
 	}
 	if w.Migration != "" {
-		line(text, "migration", "Migration %s says where new pods of its workload go: %s, with a share of %d %%", w.Migration, w.MigrationAt, w.Share)
+		writeField(text, "migration", "Migration %s places new pods of its workload: %s, with a share of %d %%", w.Migration, w.MigrationAt, w.Share)
 	}
 	if w.Placed != "" {
-		line(text, "placed", "%s", w.Placed)
+		writeField(text, "placed", "%s", w.Placed)
 	}
 	if w.Misfit != "" && w.Closed == "" {
-		line(text, "", "it may no longer be there: %s", w.Misfit)
+		writeField(text, "", "it is no longer allowed there: %s", w.Misfit)
 	}
 	if w.Tolerates {
-		line(text, "toleration", "the pod tolerates the taint spillway.dev/virtual-node")
+		writeField(text, "toleration", "the pod tolerates the taint spillway.dev/virtual-node")
 	} else {
-		line(text, "toleration", "none of the taint spillway.dev/virtual-node: it is not bound to virtual nodes")
+		writeField(text, "toleration", "none for the taint spillway.dev/virtual-node: it is not scheduled to virtual nodes")
 	}
 	w.Placement.print(text)
 	if len(w.VirtualNodes) > 0 && w.NodeKind == "" {
-		line(text, "virtual nodes", "%s", strings.Join(w.VirtualNodes, ", "))
+		writeField(text, "virtual nodes", "%s", strings.Join(w.VirtualNodes, ", "))
 	}
 }
 
-func (w whereabouts) readiness() string {
+func (w location) readinessSuffix() string {
 	if w.NodeReady == "" || w.NodeReady == "True" {
 		return ""
 	}
@@ -89,22 +89,22 @@ func (s Story) printTwin(text *strings.Builder) {
 	fmt.Fprint(text, "\nTwin\n")
 	switch {
 	case t.State == string(PresenceThere):
-		line(text, "pod", "%s/%s (context %s)", t.Namespace, t.Name, t.Context)
-		line(text, "node", "%s", console.OrDash(t.Node))
+		writeField(text, "pod", "%s/%s (context %s)", t.Namespace, t.Name, t.Context)
+		writeField(text, "node", "%s", console.OrDash(t.Node))
 		phase := console.OrDash(t.Phase)
 		if t.Ready {
 			phase += ", Ready"
 		}
-		line(text, "phase", "%s", phase)
+		writeField(text, "phase", "%s", phase)
 	case t.State == string(presenceMissing) && t.Namespace == "":
-		line(text, "pod", "none: the provider has no namespace for %s yet", s.Namespace)
+		writeField(text, "pod", "none: the provider has no namespace for %s yet", s.Namespace)
 	case t.State == string(presenceMissing):
-		line(text, "pod", "none: there is no %s/%s (context %s)", t.Namespace, t.Name, t.Context)
+		writeField(text, "pod", "none: there is no %s/%s (context %s)", t.Namespace, t.Name, t.Context)
 	case t.State == string(PresenceForeign):
-		line(text, "pod", "none: %s/%s (context %s) belongs to another", t.Namespace, t.Name, t.Context)
+		writeField(text, "pod", "none: %s/%s (context %s) is not this pod's twin", t.Namespace, t.Name, t.Context)
 	default:
-		line(text, "pod", "%s, in the namespace that the provider has for %s", t.Name, s.Namespace)
-		line(text, "not looked at", "%s", t.Why)
+		writeField(text, "pod", "%s, in the provider's tenant namespace for %s", t.Name, s.Namespace)
+		writeField(text, "not inspected", "%s", t.Why)
 	}
 	address := t.PodIP
 	switch {
@@ -114,64 +114,64 @@ func (s Story) printTwin(text *strings.Builder) {
 		address = t.SeenAs + ", as seen here"
 	}
 	if address != "" {
-		line(text, "address", "%s", address)
+		writeField(text, "address", "%s", address)
 	}
 	if w := t.Warning; w != nil {
-		line(text, "last warning", "%s: %s (%s)", w.Reason, console.OrDash(w.Message), w.when())
+		writeField(text, "last warning", "%s: %s (%s)", w.Reason, console.OrDash(w.Message), w.formatAge())
 	}
 }
 
-func (s Story) printNeeds(text *strings.Builder) {
+func (s Story) printDependencies(text *strings.Builder) {
 	if len(s.Needs) == 0 {
 		return
 	}
-	fmt.Fprint(text, "\nNeeds\n")
+	fmt.Fprint(text, "\nDependencies\n")
 	for _, n := range s.Needs {
-		fmt.Fprintf(text, "  %-14s %-24s %s\n", n.Kind, n.Name, n.words(s.Twin != nil))
+		fmt.Fprintf(text, "  %-14s %-24s %s\n", n.Kind, n.Name, n.describe(s.Twin != nil))
 	}
 }
 
-func (s Story) printFollows(text *strings.Builder) {
+func (s Story) printRelated(text *strings.Builder) {
 	if len(s.Follows) > 0 {
-		fmt.Fprint(text, "\nFollows\n")
+		fmt.Fprint(text, "\nRelated objects\n")
 	}
 	for _, n := range s.Follows {
-		fmt.Fprintf(text, "  %-14s %-24s %s\n", n.Kind, n.Name, n.followWords())
+		fmt.Fprintf(text, "  %-14s %-24s %s\n", n.Kind, n.Name, n.describeRelated())
 	}
 }
 
-// words say where the object is; offloaded: it has to follow the pod.
-func (n Need) words(offloaded bool) string {
-	words := map[presence]string{PresenceThere: "here", presenceMissing: "missing here", presenceUnknown: "may not be read"}[n.Home]
+// describe describes where the object exists. The provider is included only if the pod is offloaded.
+func (n Need) describe(offloaded bool) string {
+	text := map[presence]string{PresenceThere: "here", presenceMissing: "missing here", presenceUnknown: "could not be read"}[n.Home]
 	if n.Optional {
-		words += ", optional"
+		text += ", optional"
 	}
 	if !offloaded {
-		return words
+		return text
 	}
 	switch n.Provider {
 	case PresenceThere:
-		return words + ", at the provider too"
+		return text + ", at the provider too"
 	case presenceMissing:
-		return words + ", not at the provider"
+		return text + ", not at the provider"
 	case PresenceForeign:
-		return words + ", at the provider another of that name"
+		return text + ", the provider has a different object of that name"
 	}
-	return words + "; follows the pod"
+	return text + "; follows the pod"
 }
 
-func (p peerHealth) print(text *strings.Builder, style console.Style) {
+func (p peeringStatus) print(text *strings.Builder, style console.Style) {
 	fmt.Fprintf(text, "\nPeering %s\n", p.Name)
 	for _, c := range p.Conditions {
 		if c.Status == "True" {
-			line(text, c.Type, "%s", style.Good(c.Status))
+			writeField(text, c.Type, "%s", style.Good(c.Status))
 			continue
 		}
-		line(text, c.Type, "%s (%s): %s", style.Bad(c.Status), c.Reason, console.OrDash(c.Message))
+		writeField(text, c.Type, "%s (%s): %s", style.Bad(c.Status), c.Reason, console.OrDash(c.Message))
 	}
 }
 
-func (s saying) print(text *strings.Builder) {
+func (s timelineEntry) print(text *strings.Builder) {
 	what := s.Source + ": " + console.OrDash(s.Reason)
 	if s.Count > 1 {
 		what += fmt.Sprintf(" (%d times)", s.Count)
@@ -179,10 +179,10 @@ func (s saying) print(text *strings.Builder) {
 	if s.Message != "" {
 		what += ": " + s.Message
 	}
-	fmt.Fprintf(text, "  %-14s %s\n", s.when(), what)
+	fmt.Fprintf(text, "  %-14s %s\n", s.formatAge(), what)
 }
 
-func (s saying) when() string {
+func (s timelineEntry) formatAge() string {
 	if s.age == "" {
 		return "now"
 	}

@@ -17,38 +17,38 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// The rules for a pod that is bound to a virtual node, in the order of judge.
+// This file holds the rules for a pod on a virtual node, in the order in which diagnosePod applies them.
 
-// judgeNotAllowed: the pod is on a virtual node and may not leave the cluster.
-func judgeNotAllowed(f podFacts) *ruling {
+// diagnoseNotAllowed applies if the pod is on a virtual node but may not be offloaded.
+func diagnoseNotAllowed(f podFacts) *verdict {
 	c := translate.Condition(f.pod.Status.Conditions, conditionOffloaded)
-	said := c != nil && c.Status == corev1.ConditionFalse && c.Reason == offloadNotAllowed
-	allowed, known := f.mayLeave()
-	if !said && (!known || allowed || hasRun(f.pod)) {
+	reported := c != nil && c.Status == corev1.ConditionFalse && c.Reason == reasonNotAllowed
+	allowed, known := f.namespaceAllowsOffload()
+	if !reported && (!known || allowed || hasRun(f.pod)) {
 		return nil
 	}
-	v := &ruling{text: fmt.Sprintf("is bound to the virtual node %s but may not leave the cluster", f.pod.Spec.NodeName)}
-	if said && (allowed || !known) {
+	v := &verdict{text: fmt.Sprintf("is bound to the virtual node %s but may not be offloaded", f.pod.Spec.NodeName)}
+	if reported && (allowed || !known) {
 		v.text += ": " + c.Message
 	}
 	if known && !allowed {
-		v.text += ": " + f.whyClosed()
-		v.next = append(v.next, "To allow it: "+f.labelNamespace())
+		v.text += ": " + f.namespaceClosedReason()
+		v.advice = append(v.advice, "To allow it: "+f.labelNamespaceCommand())
 	}
 	if owner := metav1.GetControllerOf(f.pod); owner != nil && owner.Kind == "DaemonSet" {
-		return v // its message says what to change
+		return v // the condition's message says what to change
 	}
-	v.next = append(v.next, fmt.Sprintf("To keep it here: take the toleration of %s from the pod's template, then %s", v1alpha1.TaintVirtualNode,
+	v.advice = append(v.advice, fmt.Sprintf("To keep it here: remove the toleration of %s from the pod's template, then %s", v1alpha1.TaintVirtualNode,
 		f.kubectl("delete pod", f.pod.Name)))
 	return v
 }
 
-// judgeLost: the peer does not answer, so all that is known is old.
-func judgeLost(f podFacts) *ruling {
-	what := fmt.Sprintf("belongs to the peer %s, but ", f.peerName())
-	if f.peering == nil && f.peeringsRead {
-		return &ruling{text: what + "there is no Peering of that name that borrows",
-			next: []string{"The virtual node is a remnant; look at the Peerings: " + f.ref().Spillway("status")}}
+// diagnosePeerLost applies if the peer is unreachable, which makes the pod's status stale.
+func diagnosePeerLost(f podFacts) *verdict {
+	prefix := fmt.Sprintf("belongs to the peer %s, but ", f.peerName())
+	if f.peering == nil && f.peeringsListed {
+		return &verdict{text: prefix + "there is no Peering of that name that borrows",
+			advice: []string{"The virtual node is orphaned; check the Peerings: " + f.ref().Spillway("status")}}
 	}
 	var since string
 	if f.node != nil {
@@ -62,135 +62,135 @@ func judgeLost(f podFacts) *ruling {
 	} else if f.peering != nil && peerings.Holds(f.peering, v1alpha1.ConditionNodeReady) {
 		return nil
 	}
-	v := &ruling{text: what + "that is not reachable" + since + "; the pod keeps the state that was last known and may well run on"}
-	if f.idle != "" {
-		v.text = what + "no spillwayd controller works here" + since + ": " + f.idle
-		v.next = []string{f.startController()}
+	v := &verdict{text: prefix + "the peer is unreachable" + since + "; the pod keeps its last known status and may still be running"}
+	if f.controllerDown != "" {
+		v.text = prefix + "no spillwayd controller is running here" + since + ": " + f.controllerDown
+		v.advice = []string{f.controllerAdvice()}
 		return v
 	}
-	if after := f.verdict().RecreateAfter; after > 0 {
-		v.text += fmt.Sprintf("; OffloadPolicy %s has another made elsewhere once the peer has been silent for %s", f.verdict().Policy, after)
+	if after := f.policyVerdict().RecreateAfter; after > 0 {
+		v.text += fmt.Sprintf("; OffloadPolicy %s recreates it elsewhere once the peer has been unreachable for %s", f.policyVerdict().Policy, after)
 	}
-	why, do := peerings.WhyNot(f.flags, f.peering, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
-	v.next = []string{console.Sentence(why) + " " + do}
+	why, advice := peerings.WhyNot(f.flags, f.peering, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+	v.advice = []string{console.Sentence(why) + " " + advice}
 	if f.pod.DeletionTimestamp != nil {
-		v.next = append(v.next, "The pod is being deleted; it goes once the peer is back and its twin has ended.")
+		v.advice = append(v.advice, "The pod is being deleted; it is removed once the peer is back and its twin has terminated.")
 	}
 	return v
 }
 
-func (f podFacts) startController() string {
-	return "Pods of peers run on without it, but nothing follows. Look at it: " + f.ref().ControllerLogs()
+func (f podFacts) controllerAdvice() string {
+	return "Pods in peers keep running without it, but no changes are synced. Check its logs: " + f.ref().ControllerLogs()
 }
 
-// judgeDeleting: the pod is to end.
-func judgeDeleting(f podFacts) *ruling {
+// diagnoseTerminating applies if the pod is being deleted.
+func diagnoseTerminating(f podFacts) *verdict {
 	if f.pod.DeletionTimestamp == nil {
 		return nil
 	}
-	v := &ruling{text: "is being deleted; it goes when its twin in the peer " + f.peerName() + " has ended", ok: f.now.Before(f.pod.DeletionTimestamp.Time)}
+	v := &verdict{text: "is being deleted; it is removed when its twin in the peer " + f.peerName() + " has terminated", ok: f.now.Before(f.pod.DeletionTimestamp.Time)}
 	if !v.ok {
-		v.text += fmt.Sprintf(", which should have been %s ago", duration.HumanDuration(f.now.Sub(f.pod.DeletionTimestamp.Time)))
-		v.next = []string{"Look for finalizers here and at the provider, and at the twin's node there."}
+		v.text += fmt.Sprintf(", which was due %s ago", duration.HumanDuration(f.now.Sub(f.pod.DeletionTimestamp.Time)))
+		v.advice = []string{"Check for finalizers here and at the provider, and check the twin's node."}
 	}
-	if f.idle != "" {
-		v.ok, v.next = false, append(v.next, f.startController())
+	if f.controllerDown != "" {
+		v.ok, v.advice = false, append(v.advice, f.controllerAdvice())
 	}
 	return v
 }
 
-// judgeIdle: nobody keeps the twin equal.
-func judgeIdle(f podFacts) *ruling {
-	if f.idle == "" {
+// diagnoseControllerDown applies if no controller is running to sync the twin.
+func diagnoseControllerDown(f podFacts) *verdict {
+	if f.controllerDown == "" {
 		return nil
 	}
-	return &ruling{text: fmt.Sprintf("belongs to the peer %s, but no spillwayd controller works here: %s", f.peerName(), f.idle),
-		next: []string{f.startController()}}
+	return &verdict{text: fmt.Sprintf("belongs to the peer %s, but no spillwayd controller is running here: %s", f.peerName(), f.controllerDown),
+		advice: []string{f.controllerAdvice()}}
 }
 
-// judgeRefused: the provider does not take the twin, or finds no node for it.
-func judgeRefused(f podFacts) *ruling {
+// diagnoseRejected applies if the provider rejects the twin or cannot schedule it.
+func diagnoseRejected(f podFacts) *verdict {
 	c := translate.Condition(f.pod.Status.Conditions, conditionOffloaded)
 	if c == nil || c.Status != corev1.ConditionFalse {
 		return nil
 	}
-	const again = "Spillway tries again every 30 s."
-	peer, words := f.peerName(), strings.TrimPrefix(c.Message, f.pod.Spec.NodeName+": ")
+	const retryNote = "Spillway retries every 30 s."
+	peer, message := f.peerName(), strings.TrimPrefix(c.Message, f.pod.Spec.NodeName+": ")
 	switch c.Reason {
-	case offloadNoRoom:
-		return &ruling{text: fmt.Sprintf("has a twin in the peer %s for which the scheduler there finds no node: %s", peer, words),
-			next: []string{"Ask the provider which of its nodes have room and which taints they carry; " + f.flags.Spillway("status") + " shows what it offers in all. The twin starts " +
-				"by itself when there is room."}}
-	case offloadVolumeLost, offloadVolumeUnavailable:
-		return &ruling{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, words)}
-	case offloadNameTaken:
-		return &ruling{text: fmt.Sprintf("cannot follow to the peer %s: %s", peer, words),
-			next: []string{"Another object in the tenant namespace has this name; let the provider remove it, or rename yours. " + again}}
+	case reasonUnschedulable:
+		return &verdict{text: fmt.Sprintf("has a twin in the peer %s for which the scheduler there finds no node: %s", peer, message),
+			advice: []string{"Ask the provider which of its nodes have capacity and which taints they have; " + f.flags.Spillway("status") + " shows the total that it offers. The twin starts " +
+				"automatically when there is capacity."}}
+	case reasonVolumeLost, reasonVolumeUnavailable:
+		return &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message)}
+	case reasonNameTaken:
+		return &verdict{text: fmt.Sprintf("cannot be created in the peer %s: %s", peer, message),
+			advice: []string{"Another object in the tenant namespace has this name; ask the provider to delete it, or rename yours. " + retryNote}}
 	}
-	return &ruling{text: fmt.Sprintf("was refused by the peer %s: %s", peer, words), next: []string{adviseRefusal(peer, words) + " " + again}}
+	return &verdict{text: fmt.Sprintf("was refused by the peer %s: %s", peer, message), advice: []string{rejectionAdvice(peer, message) + " " + retryNote}}
 }
 
-// adviseRefusal says what to do about the words with which an API server refused a pod. They are all that is known of the
-// cause, and this is for people.
-func adviseRefusal(peer, words string) string {
+// rejectionAdvice returns advice for an admission error of the provider's API server. All admission errors share one
+// reason, so it matches on the Kubernetes error text; an unknown text only makes the advice generic.
+func rejectionAdvice(peer, message string) string {
 	switch {
-	case strings.Contains(words, "exceeded quota"):
-		return fmt.Sprintf("More is asked for than %s lends: end pods there, let them request less, or let the provider share more (spillway peer --share, "+
+	case strings.Contains(message, "exceeded quota"):
+		return fmt.Sprintf("The requests exceed what %s lends: delete pods there, lower their requests, or ask the provider to share more (spillway peer --share, "+
 			"--share-resources).", peer)
-	case strings.Contains(words, "violates PodSecurity"):
-		return fmt.Sprintf("Let the pod ask for less (securityContext, host namespaces, volumes), or let %s allow more (spillway peer --pod-security).", peer)
-	case strings.Contains(words, "admission webhook"):
-		return fmt.Sprintf("A rule of %s forbids such pods: change the pod, or ask the administrators there.", peer)
+	case strings.Contains(message, "violates PodSecurity"):
+		return fmt.Sprintf("Reduce the pod's privileges (securityContext, host namespaces, volumes), or ask %s to allow more (spillway peer --pod-security).", peer)
+	case strings.Contains(message, "admission webhook"):
+		return fmt.Sprintf("An admission webhook of %s forbids such pods: change the pod, or ask the administrators there.", peer)
 	}
-	return fmt.Sprintf("Change what the words name, or ask the administrators of %s.", peer)
+	return fmt.Sprintf("Fix the problem in the message, or ask the administrators of %s.", peer)
 }
 
-// judgeNeeds: a ConfigMap, Secret or claim that the pod cannot start without is missing.
-func judgeNeeds(f podFacts) *ruling {
-	if podReady(f.pod) {
+// diagnoseDependencies applies if a required ConfigMap, Secret or PVC is missing.
+func diagnoseDependencies(f podFacts) *verdict {
+	if isPodReady(f.pod) {
 		return nil
 	}
-	for _, n := range f.needs {
-		what := n.Kind + " " + n.Name
+	for _, n := range f.dependencies {
+		object := n.Kind + " " + n.Name
 		switch {
 		case n.Optional:
 		case n.Home == presenceMissing:
-			return &ruling{text: "waits for " + what + ", which does not exist in namespace " + f.pod.Namespace,
-				next: []string{"Make " + what + ": it follows the pod, which then starts by itself."}}
+			return &verdict{text: "waits for " + object + ", which does not exist in namespace " + f.pod.Namespace,
+				advice: []string{"Create " + object + ": it follows the pod, which then starts automatically."}}
 		case n.Provider == PresenceForeign:
-			return &ruling{text: fmt.Sprintf("needs %s, but the namespace %s of the provider has another one of that name", what, f.twin.namespace),
-				next: []string{"Let the provider remove it, or rename yours."}}
-		case n.Home == PresenceThere && n.Provider == presenceMissing && f.twin.pod == nil && n.Kind == kindClaim:
-			return &ruling{text: fmt.Sprintf("waits for %s to reach the peer %s", what, f.peerName()),
-				next: []string{"Only claims of a class of Spillway's follow, to the peer where their first pod landed; see what its Events say: " +
+			return &verdict{text: fmt.Sprintf("needs %s, but the namespace %s of the provider has a different object of that name", object, f.twin.namespace),
+				advice: []string{"Ask the provider to delete it, or rename yours."}}
+		case n.Home == PresenceThere && n.Provider == presenceMissing && f.twin.pod == nil && n.Kind == kindPVC:
+			return &verdict{text: fmt.Sprintf("waits for %s to reach the peer %s", object, f.peerName()),
+				advice: []string{"Only PVCs of a Spillway StorageClass follow a pod, and only to the peer of their first pod. Check the PVC's Events: " +
 					f.kubectl("describe pvc", n.Name)}}
 		case n.Home == PresenceThere && n.Provider == presenceMissing && f.twin.pod == nil:
-			return &ruling{text: fmt.Sprintf("waits for %s to reach the peer %s", what, f.peerName()),
-				next: []string{"Wait some seconds. Tokens of ServiceAccounts (type kubernetes.io/service-account-token) never leave the cluster: do not mount them."}}
+			return &verdict{text: fmt.Sprintf("waits for %s to reach the peer %s", object, f.peerName()),
+				advice: []string{"Wait a few seconds. Tokens of ServiceAccounts (type kubernetes.io/service-account-token) never leave the cluster: do not mount them."}}
 		}
 	}
 	return nil
 }
 
-// judgeContainers: a container waits for a reason.
-func judgeContainers(f podFacts) *ruling {
-	words := waitingWords(f.pod)
-	if words == "" {
+// diagnoseContainers applies if a container is waiting for an abnormal reason.
+func diagnoseContainers(f podFacts) *verdict {
+	message := waitingMessage(f.pod)
+	if message == "" {
 		return nil
 	}
 	next := f.kubectl("logs", f.pod.Name+" --all-containers")
 	switch {
-	case strings.Contains(words, "ImagePull"), strings.Contains(words, "ErrImage"):
+	case strings.Contains(message, "ImagePull"), strings.Contains(message, "ErrImage"):
 		next = fmt.Sprintf("Check the image's name and that the nodes of %s can pull it; pull Secrets named in the pod follow it.", f.peerName())
-	case strings.Contains(words, "CreateContainerConfigError"):
+	case strings.Contains(message, "CreateContainerConfigError"):
 		next = "Create or correct what the message names: a ConfigMap, a Secret or a key in one."
 	}
-	return &ruling{text: fmt.Sprintf("is in the peer %s, but not running well: %s", f.peerName(), words), next: []string{next}}
+	return &verdict{text: fmt.Sprintf("is in the peer %s, but is not healthy: %s", f.peerName(), message), advice: []string{next}}
 }
 
-// waitingWords says what containers wait for. Empty: for nothing unusual.
-func waitingWords(pod *corev1.Pod) string {
-	var words []string
+// waitingMessage describes the containers that are waiting, ignoring normal startup. It returns "" if there are none.
+func waitingMessage(pod *corev1.Pod) string {
+	var messages []string
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		w := c.State.Waiting
 		if w == nil || w.Reason == "" || w.Reason == "ContainerCreating" || w.Reason == "PodInitializing" {
@@ -200,60 +200,61 @@ func waitingWords(pod *corev1.Pod) string {
 		if w.Message != "" {
 			text += ": " + w.Message
 		}
-		words = append(words, text)
+		messages = append(messages, text)
 	}
-	return strings.Join(words, "; ")
+	return strings.Join(messages, "; ")
 }
 
-// judgeNoTwin: the provider has no twin of the pod.
-func judgeNoTwin(f podFacts) *ruling {
+// diagnoseMissingTwin applies if the provider was inspected and has no twin of the pod.
+func diagnoseMissingTwin(f podFacts) *verdict {
 	switch {
-	case !f.twin.looked || f.twin.why != "" || f.twin.pod != nil:
+	case !f.twin.inspected || f.twin.errMessage != "" || f.twin.pod != nil:
 		return nil
 	case f.twin.namespace == "":
-		return &ruling{text: fmt.Sprintf("waits for the peer %s to open a namespace for %s", f.peerName(), f.pod.Namespace),
-			next: []string{"Wait some seconds; if it stays, look at the Peering there: " + f.twin.flags.WithContext(f.twin.context).Spillway("status")}}
+		return &verdict{text: fmt.Sprintf("waits for the peer %s to create a namespace for %s", f.peerName(), f.pod.Namespace),
+			advice: []string{"Wait a few seconds; if this persists, check the Peering there: " + f.twin.flags.WithContext(f.twin.context).Spillway("status")}}
 	case f.twin.foreign:
-		return &ruling{text: fmt.Sprintf("has no twin yet: the pod %s/%s of the provider belongs to another", f.twin.namespace, f.pod.Name),
-			next: []string{"The twin of an earlier pod of this name ends first. If the pod there is not Spillway's, let the provider remove it."}}
+		return &verdict{text: fmt.Sprintf("has no twin yet: the pod %s/%s already exists in the provider", f.twin.namespace, f.pod.Name),
+			advice: []string{"The twin of an earlier pod of this name must terminate first. If Spillway did not create that pod, ask the provider to delete it."}}
 	}
-	return &ruling{text: fmt.Sprintf("has no twin in the peer %s yet", f.peerName()),
-		next: []string{"Wait some seconds; if it stays: " + f.ref().ControllerLogs()}}
+	return &verdict{text: fmt.Sprintf("has no twin in the peer %s yet", f.peerName()),
+		advice: []string{"Wait a few seconds; if this persists: " + f.ref().ControllerLogs()}}
 }
 
-// judgeRunning: nothing known is in the way.
-func judgeRunning(f podFacts) ruling {
+// diagnoseRunning returns the verdict for an offloaded pod to which no other rule applies.
+func diagnoseRunning(f podFacts) verdict {
 	text := "runs in the peer " + f.peerName()
 	if f.twin.pod != nil && f.twin.pod.Spec.NodeName != "" {
 		text += ", on node " + f.twin.pod.Spec.NodeName + " there"
 	}
 	switch c := translate.Condition(f.pod.Status.Conditions, corev1.PodReady); {
-	case podReady(f.pod):
-		return ruling{text: text, ok: true}
+	case isPodReady(f.pod):
+		return verdict{text: text, ok: true}
 	case f.pod.Status.Phase != corev1.PodRunning:
-		return f.starting()
+		return f.diagnoseStarting()
 	case c != nil && c.Message != "":
-		return ruling{text: text + ", but is not Ready: " + c.Message, next: []string{f.kubectl("logs", f.pod.Name+" --all-containers")}}
+		return verdict{text: text + ", but is not Ready: " + c.Message, advice: []string{f.kubectl("logs", f.pod.Name+" --all-containers")}}
 	}
-	return ruling{text: text + ", but is not Ready", next: []string{f.kubectl("logs", f.pod.Name+" --all-containers")}}
+	return verdict{text: text + ", but is not Ready", advice: []string{f.kubectl("logs", f.pod.Name+" --all-containers")}}
 }
 
-// startPatience is how long a pod may be on its way before that is worth a word: large images take about as long.
-const startPatience = 2 * time.Minute
+// slowStartThreshold is how long a pod may take to start before that counts as a problem. Pulling a large image takes
+// about this long.
+const slowStartThreshold = 2 * time.Minute
 
-// starting is the ruling on a pod that the peer has taken and that has not started.
-func (f podFacts) starting() ruling {
-	v := ruling{text: fmt.Sprintf("is on its way to the peer %s and has not started yet", f.peerName()), ok: true}
-	began := f.pod.CreationTimestamp
+// diagnoseStarting returns the verdict for a pod that the peer has accepted but not yet started.
+func (f podFacts) diagnoseStarting() verdict {
+	v := verdict{text: fmt.Sprintf("was sent to the peer %s and has not started yet", f.peerName()), ok: true}
+	boundAt := f.pod.CreationTimestamp
 	if c := translate.Condition(f.pod.Status.Conditions, corev1.PodScheduled); c != nil && !c.LastTransitionTime.IsZero() {
-		began = c.LastTransitionTime
+		boundAt = c.LastTransitionTime
 	}
-	if age := f.now.Sub(began.Time); !began.IsZero() && age > startPatience {
+	if age := f.now.Sub(boundAt.Time); !boundAt.IsZero() && age > slowStartThreshold {
 		v.ok = false
 		v.text += fmt.Sprintf(", %s after it was bound", duration.HumanDuration(age))
-		v.next = []string{"What was said last, below, may tell what its start waits for."}
-		if !f.twin.looked {
-			v.next = append(v.next, "To see the provider's own words, add --remote-context.")
+		v.advice = []string{"The recent events below may show what it waits for."}
+		if !f.twin.inspected {
+			v.advice = append(v.advice, "To see the provider's Events and conditions, add --remote-context.")
 		}
 	}
 	return v

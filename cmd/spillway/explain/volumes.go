@@ -18,7 +18,7 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// gatherVolumes reads where the pod's PVCs let it run, and their Warnings if it has not started.
+// gatherVolumes reads how the pod's PVCs constrain its placement and, if it has not started, their Warning Events.
 func (f *podFacts) gatherVolumes(ctx context.Context, c *cluster.Cluster) error {
 	snapshot, err := peerings.ReadVolumes(ctx, c, f.pod.Namespace, &f.pod.Spec)
 	if err != nil {
@@ -31,7 +31,7 @@ func (f *podFacts) gatherVolumes(ctx context.Context, c *cluster.Cluster) error 
 		return nil
 	}
 	for _, name := range slices.Concat(translate.Claims(&f.pod.Spec), translate.EphemeralClaims(f.pod)) {
-		events, err := warningsOfPVC(ctx, c, f.pod.Namespace, name)
+		events, err := listPVCWarnings(ctx, c, f.pod.Namespace, name)
 		if err != nil {
 			return cluster.WrapError(c, "read the Events of PVC "+name, err)
 		}
@@ -40,8 +40,9 @@ func (f *podFacts) gatherVolumes(ctx context.Context, c *cluster.Cluster) error 
 	return nil
 }
 
-// warningsOfPVC lists the Warnings of a PVC, without those of an earlier PVC of that name. There are none if the user may not read them.
-func warningsOfPVC(ctx context.Context, c *cluster.Cluster, namespace, name string) ([]corev1.Event, error) {
+// listPVCWarnings lists the Warning Events of a PVC, excluding those of an earlier PVC of that name. It returns none if
+// that is forbidden.
+func listPVCWarnings(ctx context.Context, c *cluster.Cluster, namespace, name string) ([]corev1.Event, error) {
 	pvcs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumeClaims(namespace).List(ctx, cluster.ByName(name)))
 	if pvcs == nil || len(pvcs.Items) == 0 {
 		return nil, err
@@ -56,9 +57,9 @@ func warningsOfPVC(ctx context.Context, c *cluster.Cluster, namespace, name stri
 
 // pvcAdvice quotes the latest Warning of each PVC of a pod that has not started.
 func (f podFacts) pvcAdvice() []string {
-	latest := map[string]saying{}
+	latest := map[string]timelineEntry{}
 	var names []string
-	for i, s := range eventSayings(f.pvcWarnings, "") {
+	for i, s := range eventEntries(f.pvcWarnings, "") {
 		name := f.pvcWarnings[i].InvolvedObject.Name
 		last, seen := latest[name]
 		if !seen {
@@ -75,56 +76,58 @@ func (f podFacts) pvcAdvice() []string {
 	return out
 }
 
-// volumeRuling is the ruling on a pod that waits because of a PVC.
-func (f podFacts) volumeRuling(text string) *ruling {
+// volumeVerdict returns the verdict for a pod that is blocked by a PVC.
+func (f podFacts) volumeVerdict(text string) *verdict {
 	next := []string{"To fix this, " + console.Sentence(f.volumes.Advice)}
 	if f.volumes.HomeOnly() && f.policies.PeersOnly(f.pod) {
 		next = append(next, "To run it at home, set when: Allowed or exclude it from the podSelector, and create the pod again: "+
 			f.kubectl("edit", "offloadpolicy "+f.policies.For(f.pod.Labels).Name))
 	}
-	return &ruling{text: text + f.volumes.Message, next: next}
+	return &verdict{text: text + f.volumes.Message, advice: next}
 }
 
-// judgeVolumes: a PVC keeps the pod from being scheduled, or from starting in its peer.
-func judgeVolumes(f podFacts) *ruling {
+// diagnoseVolumes applies if a PVC keeps the pod from being scheduled or from starting in its peer.
+func diagnoseVolumes(f podFacts) *verdict {
 	v, peer := f.volumes, f.peerName()
 	switch {
 	case hasRun(f.pod) || f.pod.DeletionTimestamp != nil:
 	case peer != "":
 		if v.ExcludesPeers() || v.Peer != "" && v.Peer != peer {
-			return f.volumeRuling(fmt.Sprintf("cannot start in the peer %s: ", peer))
+			return f.volumeVerdict(fmt.Sprintf("cannot start in the peer %s: ", peer))
 		}
 	case f.pod.Spec.NodeName != "":
 	case v.HomeOnly() && f.policies.PeersOnly(f.pod):
-		return f.volumeRuling(fmt.Sprintf("may run in peers only (OffloadPolicy %s), but ", f.policies.For(f.pod.Labels).Name))
+		return f.volumeVerdict(fmt.Sprintf("may run in peers only (OffloadPolicy %s), but ", f.policies.For(f.pod.Labels).Name))
 	case v.Constraint == volumes.Unknown:
-		return f.volumeRuling("waits for a volume: ")
+		return f.volumeVerdict("waits for a volume: ")
 	}
 	return nil
 }
 
-// keptByVolume names the PVC that keeps the pod at home although a policy or a Migration selects it; empty if none does.
+// keptByVolume returns a message that names the PVC that keeps the pod at home although a policy or Migration selects
+// it, or "" if none does.
 func (f podFacts) keptByVolume() string {
-	if _, migrates := f.course(); !f.volumes.HomeOnly() || f.keptHome() != "" || !migrates && f.policies.For(f.pod.Labels) == nil {
+	if _, migrates := f.migrationPlacement(); !f.volumes.HomeOnly() || f.keptByPolicy() != "" || !migrates && f.policies.For(f.pod.Labels) == nil {
 		return ""
 	}
 	return f.volumes.Message
 }
 
-// constraintAdvice says how PVCs and required pod affinity restrict the peers of an unscheduled pod.
+// constraintAdvice describes how PVCs and required pod affinity restrict the peers of an unscheduled pod.
 func (f podFacts) constraintAdvice() (next []string) {
 	if f.volumes.Peer != "" {
 		next = append(next, console.Sentence(f.volumes.String()))
 	}
-	if p := f.policies.For(f.pod.Labels); p != nil && f.keptHome() == "" && podaffinity.NeedsBinding(f.pod) {
+	if p := f.policies.For(f.pod.Labels); p != nil && f.keptByPolicy() == "" && podaffinity.NeedsBinding(f.pod) {
 		next = append(next, "It has a required pod affinity: it goes to a peer only if the pods that it selects run there.")
 	}
 	return next
 }
 
-// gateWarning is the latest reason that Spillway gave for holding a pod at its gate because of a PVC. It answers users who may not read volumes.
+// gateWarning returns the message of Spillway's latest placement Event if a PVC keeps the pod gated. It serves users
+// who may not read volumes.
 func (f podFacts) gateWarning() string {
-	if p := placedBy(f); p != nil && p.Decision != nil &&
+	if p := newPlacementStatus(f); p != nil && p.Decision != nil &&
 		(p.Decision.Reason == placement.ReasonPVCCannotFollow || p.Decision.Reason == placement.ReasonWaitingForPVC) {
 		return p.Decision.Message
 	}

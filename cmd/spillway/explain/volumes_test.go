@@ -16,7 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// explainWithPVC returns the verdict and the advice for a pod that mounts a PVC. With the empty name, volumes may not be read.
+// explainWithPVC returns the verdict and advice for a pod that mounts a PVC. An empty pvc simulates a user who may not
+// read volumes.
 func explainWithPVC(when v1alpha1.OffloadWhen, pvc string, change func(*podFacts)) string {
 	s := &volumes.Snapshot{
 		Classes: []*storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner}, {ObjectMeta: metav1.ObjectMeta{Name: "nfs"}}},
@@ -28,25 +29,24 @@ func explainWithPVC(when v1alpha1.OffloadWhen, pvc string, change func(*podFacts
 	} {
 		s.PVCs = append(s.PVCs, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: spec})
 	}
-	f := offloaded()
-	f.govern(v1alpha1.OffloadPolicySpec{When: when})
+	f := offloadedPodFacts()
+	f.setPolicy(v1alpha1.OffloadPolicySpec{When: when})
 	change(&f)
 	if pvc != "" {
 		f.pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc}}}}
 		f.volumes = volumes.Check(s, f.pod)
 	}
-	story := tell(f)
-	return strings.Join(append([]string{story.Verdict}, story.Next...), "\n") + "\n"
+	report := newPodReport(f)
+	return strings.Join(append([]string{report.Verdict}, report.Next...), "\n") + "\n"
 }
 
-// TestExplain_Volumes compares what explain says of PVCs with testdata/volumes.txtar.
-func TestExplain_Volumes(t *testing.T) {
+func TestPodReport_Volumes(t *testing.T) {
 	const always, allowed = v1alpha1.OffloadAlways, v1alpha1.OffloadAllowed
 	gated := func(f *podFacts) {
 		f.unbind()
 		f.pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
 	}
-	bound := func(f *podFacts) { f.unstarted("", "") }
+	bound := func(f *podFacts) { f.setNotStarted("", "") }
 	golden.Compare(t, "volumes", map[string]string{
 		"Always, ordinary class":        explainWithPVC(always, "uploads", gated),
 		"Always, ordinary class, bound": explainWithPVC(always, "uploads", bound),
@@ -57,10 +57,10 @@ func TestExplain_Volumes(t *testing.T) {
 		"the twin PVC is lost": explainWithPVC(always, "new", func(f *podFacts) {
 			bound(f)
 			f.pod.Status.Conditions = append(f.pod.Status.Conditions, corev1.PodCondition{
-				Type: conditionOffloaded, Status: corev1.ConditionFalse, Reason: offloadVolumeLost, Message: "the data of PVC new is gone",
+				Type: conditionOffloaded, Status: corev1.ConditionFalse, Reason: reasonVolumeLost, Message: "the data of PVC new is gone",
 			})
 		}),
-		"Allowed, at home":       explainWithPVC(allowed, "uploads", (*podFacts).local),
+		"Allowed, at home":       explainWithPVC(allowed, "uploads", (*podFacts).bindToRealNode),
 		"Allowed, unscheduled":   explainWithPVC(allowed, "uploads", (*podFacts).unbind),
 		"missing":                explainWithPVC(allowed, "typo", gated),
 		"clone, gated":           explainWithPVC(always, "copy", gated),

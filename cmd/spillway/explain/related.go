@@ -13,11 +13,12 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// kindService is a kind of what follows a pod although the pod does not name it.
+// kindService is the kind of a Service, both as an argument and as a Dependency.
 const kindService = "Service"
 
-// gatherFollows lists what else is at the provider for an offloaded pod.
-func (f *podFacts) gatherFollows(ctx context.Context, c *cluster.Cluster) error {
+// gatherRelated lists the objects that the provider holds for an offloaded pod although its spec does not reference
+// them.
+func (f *podFacts) gatherRelated(ctx context.Context, c *cluster.Cluster) error {
 	if f.peerName() == "" {
 		return nil
 	}
@@ -26,16 +27,16 @@ func (f *podFacts) gatherFollows(ctx context.Context, c *cluster.Cluster) error 
 		return cluster.WrapError(c, "list the Services of namespace "+f.pod.Namespace, err)
 	}
 	if services != nil {
-		f.follows = servicesOf(f.pod, services.Items)
+		f.related = selectingServices(f.pod, services.Items)
 	}
 	if mountsToken(&f.pod.Spec) {
-		f.follows = append(f.follows, Need{Kind: KindSecret, Name: tokenSecret(f.pod), Home: presenceMissing, Provider: presenceUnknown})
+		f.related = append(f.related, Need{Kind: KindSecret, Name: tokenSecretName(f.pod), Home: presenceMissing, Provider: presenceUnknown})
 	}
 	return nil
 }
 
-// servicesOf are the Services that lead to a pod, sorted by name.
-func servicesOf(pod *corev1.Pod, services []corev1.Service) []Need {
+// selectingServices returns the Services that select pod, sorted by name.
+func selectingServices(pod *corev1.Pod, services []corev1.Service) []Need {
 	var list []Need
 	for i := range services {
 		selector := services[i].Spec.Selector
@@ -47,10 +48,10 @@ func servicesOf(pod *corev1.Pod, services []corev1.Service) []Need {
 	return list
 }
 
-// tokenSecret is the name of the Secret with the tokens of a pod. It is made at the provider and nowhere else.
-func tokenSecret(pod *corev1.Pod) string { return v1alpha1.TokenSecretPrefix + string(pod.UID) }
+// tokenSecretName returns the name of the Secret that holds the pod's tokens. It exists only in the provider.
+func tokenSecretName(pod *corev1.Pod) string { return v1alpha1.TokenSecretPrefix + string(pod.UID) }
 
-// mountsToken says whether a pod mounts a token of its ServiceAccount.
+// mountsToken reports whether spec mounts a projected ServiceAccount token.
 func mountsToken(spec *corev1.PodSpec) bool {
 	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool {
 		return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool {
@@ -59,8 +60,8 @@ func mountsToken(spec *corev1.PodSpec) bool {
 	})
 }
 
-// followWords say where something is that follows a pod without being named by it.
-func (n Need) followWords() string {
+// describeRelated describes where an entry of PodReport.Related exists.
+func (n Need) describeRelated() string {
 	what := "here"
 	if n.Kind == KindSecret {
 		what = "tokens of the pod's ServiceAccount"
@@ -71,9 +72,9 @@ func (n Need) followWords() string {
 	case n.Provider == PresenceThere:
 		return what + ", at the provider too"
 	case n.Provider == PresenceForeign:
-		return what + ", at the provider another of that name"
+		return what + ", the provider has a different object of that name"
 	case n.Provider == presenceMissing && n.Kind == KindSecret:
-		return what + ", not at the provider: they need a tunnel to the API server of here"
+		return what + ", not at the provider: they need a tunnel to this cluster's API server"
 	case n.Provider == presenceMissing:
 		return what + ", not at the provider"
 	}
@@ -83,31 +84,31 @@ func (n Need) followWords() string {
 	return what + "; follows the namespace"
 }
 
-// fromProvider says whether an Event at home tells what the provider said of the twin.
-func (f podFacts) fromProvider(e *corev1.Event) bool {
+// isProviderEvent reports whether an Event at home is a copy of an Event of the twin.
+func (f podFacts) isProviderEvent(e *corev1.Event) bool {
 	return e.ReportingController == "spillway" && e.ReportingInstance == f.pod.Spec.NodeName && e.ReportingInstance != ""
 }
 
-// eventsHere are the sayings of Events at home. What the provider said is told as its own, and only where its Events were not
-// read themselves.
-func (f podFacts) eventsHere() []saying {
-	var own, told []corev1.Event
+// localEventEntries returns the entries for the pod's Events at home. Copies of the twin's Events are attributed to the
+// provider, and omitted if the originals were read.
+func (f podFacts) localEventEntries() []timelineEntry {
+	var own, copied []corev1.Event
 	for i := range f.events {
-		if f.fromProvider(&f.events[i]) {
-			told = append(told, f.events[i])
+		if f.isProviderEvent(&f.events[i]) {
+			copied = append(copied, f.events[i])
 		} else {
 			own = append(own, f.events[i])
 		}
 	}
-	list := eventSayings(own, "event")
+	list := eventEntries(own, "event")
 	if len(f.twin.events) == 0 {
-		list = append(list, eventSayings(told, "event at the provider")...)
+		list = append(list, eventEntries(copied, "event at the provider")...)
 	}
 	return list
 }
 
-// lastWarning is the latest Warning of the provider; nil when there is none.
-func (f podFacts) lastWarning() *saying {
+// lastWarning returns the provider's latest Warning Event, or nil if there is none.
+func (f podFacts) lastWarning() *timelineEntry {
 	var warnings []corev1.Event
 	for _, e := range f.twin.events {
 		if e.Type == corev1.EventTypeWarning {
@@ -115,15 +116,15 @@ func (f podFacts) lastWarning() *saying {
 		}
 	}
 	for i := range f.events {
-		if len(f.twin.events) == 0 && f.fromProvider(&f.events[i]) {
+		if len(f.twin.events) == 0 && f.isProviderEvent(&f.events[i]) {
 			warnings = append(warnings, f.events[i])
 		}
 	}
-	all := eventSayings(warnings, "event at the provider")
+	all := eventEntries(warnings, "event at the provider")
 	if len(all) == 0 {
 		return nil
 	}
-	last := slices.MaxFunc(all, func(a, b saying) int {
+	last := slices.MaxFunc(all, func(a, b timelineEntry) int {
 		switch {
 		case a.At == nil || b.At == nil:
 			return 0

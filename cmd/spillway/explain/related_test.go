@@ -8,12 +8,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestServicesOf_ThoseThatLeadToThePod(t *testing.T) {
+func TestSelectingServices(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "web", "tier": "front"}}}
 	service := func(name string, selector map[string]string) corev1.Service {
 		return corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{Selector: selector}}
 	}
-	got := servicesOf(pod, []corev1.Service{
+	got := selectingServices(pod, []corev1.Service{
 		service("web", map[string]string{"app": "web"}), service("db", map[string]string{"app": "db"}), service("elsewhere", nil),
 		service("both", map[string]string{"app": "web", "tier": "front"}),
 	})
@@ -31,12 +31,12 @@ func TestMountsToken(t *testing.T) {
 		spec *corev1.PodSpec
 		want bool
 	}{
-		"nothing":        {&corev1.PodSpec{}, false},
-		"something else": {volume(corev1.VolumeProjection{Secret: &corev1.SecretProjection{}}), false},
-		"a token":        {volume(corev1.VolumeProjection{}, corev1.VolumeProjection{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{}}), true},
+		"no volumes":       {&corev1.PodSpec{}, false},
+		"projected Secret": {volume(corev1.VolumeProjection{Secret: &corev1.SecretProjection{}}), false},
+		"projected token":  {volume(corev1.VolumeProjection{}, corev1.VolumeProjection{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{}}), true},
 	} {
 		if got := mountsToken(row.spec); got != row.want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: mountsToken() = %v, want %v", name, got, row.want)
 		}
 	}
 }

@@ -1,0 +1,77 @@
+package explain
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/peering/policy"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+// hiddenService is a Service in another namespace that a pod references and that pods in peers cannot resolve.
+type hiddenService struct {
+	Service   string `json:"service"`
+	Namespace string `json:"namespace"`
+	Where     string `json:"where"`         // where the pod references it
+	Why       string `json:"why,omitempty"` // empty if labelling the namespace would share it
+}
+
+// gatherHiddenServices finds the hidden Services of a pod that is or may be offloaded.
+func (f *podFacts) gatherHiddenServices(ctx context.Context, c *cluster.Cluster) error {
+	if allowed, _ := f.namespaceAllowsOffload(); !allowed && f.peerName() == "" || f.peeringsListed && len(f.providers) == 0 {
+		return nil
+	}
+	hidden, err := peerings.HiddenServices(ctx, c, peerings.TargetsOf(f.providers, f.virtualNodes, f.isCandidatePeer))
+	if err != nil {
+		return cluster.WrapError(c, "list the Services of other namespaces", err)
+	}
+	if hidden == nil {
+		return nil
+	}
+	data := map[string]map[string]string{}
+	configMaps, _ := translate.References(&f.pod.Spec)
+	for _, name := range configMaps {
+		// missing ConfigMaps are reported as dependencies
+		if o, err := c.Kube.CoreV1().ConfigMaps(f.pod.Namespace).Get(ctx, name, metav1.GetOptions{}); err == nil {
+			data[name] = o.Data
+		}
+	}
+	f.hiddenServices, f.hidden = translate.ServiceRefs(f.pod.Namespace, &f.pod.Spec, data, hidden.Has), hidden
+	return nil
+}
+
+// isCandidatePeer reports whether the pod runs on node or, if it is not offloaded, may be placed there.
+func (f podFacts) isCandidatePeer(node policy.VirtualNode) bool {
+	if name := f.peerName(); name != "" || f.namespace == nil {
+		return name == node.Peer
+	}
+	return f.policies.Evaluate(f.namespace, f.pod, node).Refusal == ""
+}
+
+func (f podFacts) newHiddenService(ref translate.ServiceRef) hiddenService {
+	m := hiddenService{Service: ref.Service, Namespace: ref.Namespace, Where: ref.Where}
+	if f.hidden != nil {
+		m.Why = f.hidden.Why(ref.Namespace)
+	}
+	return m
+}
+
+func (s Story) printHiddenServices(text *strings.Builder) {
+	if len(s.Misses) > 0 {
+		fmt.Fprint(text, "\nNot resolvable in peers\n")
+	}
+	for _, m := range s.Misses {
+		fmt.Fprintf(text, "  %-14s %-24s %s\n", "Service", m.Service+"."+m.Namespace, "referenced by "+m.Where)
+		if m.Why != "" {
+			writeField(text, "", "%s", m.Why)
+			continue
+		}
+		writeField(text, "", "to share it: %s", s.flags.WithContext(s.Context).Kubectl("label namespace", m.Namespace, v1alpha1.LabelOffload+"="+v1alpha1.OffloadServices))
+	}
+}
