@@ -238,7 +238,7 @@ func podCases() map[string]func(*podFacts) {
 			f.setNotStarted(reasonRefused, `spillway-cloud: admission webhook "rules.example.org" denied the request: no latest tags`)
 		},
 		"name taken": func(f *podFacts) {
-			f.setNotStarted(reasonNameTaken, "a ConfigMap settings that is not Spillway's is there already")
+			f.setNotStarted(reasonNameTaken, "spillway-cloud: an object of that name exists there and was not created by Spillway")
 		},
 		"twin unschedulable": func(f *podFacts) { f.setTwinUnschedulable() },
 		"namespace not labelled": func(f *podFacts) {

@@ -138,11 +138,7 @@ func (f serviceFacts) conflictMessage() string {
 	if c == nil || c.Status != metav1.ConditionTrue {
 		return ""
 	}
-	text := c.Message
-	for _, of := range f.exporters() {
-		text = strings.ReplaceAll(text, "cluster "+of.ID, clusterName(of.Cluster))
-	}
-	return text
+	return c.Message
 }
 
 // warnings lists the settings of the Service and its ServiceExport that have no effect.

@@ -186,13 +186,15 @@ func serviceCases() map[string]func(*serviceFacts) {
 		},
 		"older controller, not ready": func(f *serviceFacts) {
 			meta.RemoveStatusCondition(&f.export.Status.Conditions, v1alpha1.ConditionExportPeerPrefix+"cloud")
-			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to cloud: on its way")
+			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to cloud: being sent")
 		},
 		"conflict": func(f *serviceFacts) {
-			f.setExportCondition(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP of the oldest export, in cluster id-cloud, counts; 1 of 2 clusters differ")
+			f.setExportCondition(mcs.ServiceExportConditionConflict, metav1.ConditionTrue,
+				"session affinity: ClientIP of cluster cloud, the oldest export, is used; dropped: None of this cluster")
 		},
 		"conflict with this one": func(f *serviceFacts) {
-			f.setExportCondition(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP of the oldest export, in cluster id-home, counts; 1 of 2 clusters differ")
+			f.setExportCondition(mcs.ServiceExportConditionConflict, metav1.ConditionTrue,
+				"session affinity: ClientIP of this cluster, the oldest export, is used; dropped: None of cluster cloud")
 		},
 		"pods of one cluster not ready": func(f *serviceFacts) { f.setExporters(map[string]int{"id-home": 2, "id-cloud": 0}) },
 		"tunnel down": func(f *serviceFacts) {

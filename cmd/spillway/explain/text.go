@@ -46,7 +46,7 @@ func (s Story) printLocation(text *strings.Builder) {
 	case *w.MayLeave:
 		writeField(text, "namespace", "%s allows offloading", s.Namespace)
 	default:
-		writeField(text, "namespace", "%s", strings.TrimPrefix(w.Closed, "namespace "))
+		writeField(text, "not allowed", "%s", w.Closed)
 	}
 	if w.Policy != "" {
 		writeField(text, "policy", "OffloadPolicy %s governs the pod: %s", w.Policy, w.PolicyWhen)

@@ -115,7 +115,7 @@ func diagnoseRejected(f podFacts) *verdict {
 		return nil
 	}
 	const retryNote = "Spillway retries every 30 s."
-	peer, message := f.peerName(), strings.TrimPrefix(c.Message, f.pod.Spec.NodeName+": ")
+	peer, message := f.peerName(), c.Message
 	switch c.Reason {
 	case reasonUnschedulable:
 		return &verdict{text: fmt.Sprintf("has a twin in the peer %s for which the scheduler there finds no node: %s", peer, message),
