@@ -9,6 +9,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -84,7 +85,7 @@ type tenantNamespace struct {
 	grant residency.Grant
 
 	bound, running bool // a pod other than a DaemonSet's is on the virtual node; one of these has a twin
-	// What these pods refer to: all of them, those that are allowed, and those that have a twin.
+	// The objects that those pods reference: any pod, an allowed pod, and a pod with a twin.
 	referred, wanted, inUse map[objectRef]bool
 }
 
@@ -110,11 +111,11 @@ func newTenantNamespace(peer legacyPeer, home *homeNamespace) *tenantNamespace {
 	return t
 }
 
-// hasTwin reports whether the status of a pod that has not terminated shows a twin, be it one that the peer cannot schedule.
+// hasTwin reports whether pod is not terminal and its status shows a twin, even an unschedulable one.
 func hasTwin(pod *corev1.Pod) bool {
 	c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded)
 	unschedulable := c != nil && c.Reason == translate.ReasonUnschedulable
-	return !cluster.Ended(pod) && (unschedulable || pod.Status.Phase == corev1.PodRunning || pod.Status.StartTime != nil)
+	return !podstatus.IsTerminal(pod) && (unschedulable || pod.Status.Phase == corev1.PodRunning || pod.Status.StartTime != nil)
 }
 
 func references(pod *corev1.Pod) []objectRef {
@@ -134,7 +135,7 @@ func references(pod *corev1.Pod) []objectRef {
 
 func (t *tenantNamespace) obsolete() []obsoleteCopy {
 	for _, ingress := range t.home.ingresses {
-		if t.stays(objectRef{residency.Ingress, ingress.Name}) {
+		if t.isRetained(objectRef{residency.Ingress, ingress.Name}) {
 			for _, name := range translate.IngressSecrets(ingress) {
 				ref := objectRef{residency.Secret, name}
 				t.wanted[ref], t.inUse[ref] = true, t.inUse[ref] || t.running
@@ -143,15 +144,15 @@ func (t *tenantNamespace) obsolete() []obsoleteCopy {
 	}
 	var out []obsoleteCopy
 	for ref, ifIngresses := range t.legacyCopies() {
-		if !t.stays(ref) {
+		if !t.isRetained(ref) {
 			out = append(out, obsoleteCopy{t.peer.peering.Name, t.home.Name, ref.kind, ref.name, ifIngresses})
 		}
 	}
 	return out
 }
 
-// stays reports whether the current controller leaves an existing copy in the peer.
-func (t *tenantNamespace) stays(ref objectRef) bool {
+// isRetained reports whether the current controller leaves an existing copy in the peer.
+func (t *tenantNamespace) isRetained(ref objectRef) bool {
 	flags := t.home.objects[ref]
 	o := residency.Object{Kind: ref.kind, Present: true, InUse: t.running, Disabled: flags.disabled, OnlyIfWanted: flags.onlyIfWanted}
 	switch ref.kind {

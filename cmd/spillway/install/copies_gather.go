@@ -114,13 +114,14 @@ func readNamespaces(ctx context.Context, c *cluster.Cluster, peers []legacyPeer)
 	return namespaces, err
 }
 
-// readObjects adds their objects to the namespaces. Of Secrets and ConfigMaps it requests only the metadata.
+// readObjects adds each namespace's objects to it. It requests only metadata where that is enough, so it reads no
+// Secret data.
 func readObjects(ctx context.Context, c *cluster.Cluster, namespaces map[string]*homeNamespace) error {
 	client, err := metadata.NewForConfig(c.Config)
 	if err != nil {
 		return fmt.Errorf("create metadata client: %w", err)
 	}
-	for _, of := range []struct {
+	for _, source := range []struct {
 		kind     residency.Kind
 		resource schema.GroupVersionResource
 		fields   string
@@ -130,9 +131,9 @@ func readObjects(ctx context.Context, c *cluster.Cluster, namespaces map[string]
 		{residency.Service, corev1.SchemeGroupVersion.WithResource("services"), ""},
 		{residency.NetworkPolicy, networkingv1.SchemeGroupVersion.WithResource("networkpolicies"), ""},
 	} {
-		if err := forEach(ctx, of.resource.Resource, client.Resource(of.resource).List, metav1.ListOptions{FieldSelector: of.fields}, func(o *metav1.PartialObjectMetadata) {
+		if err := forEach(ctx, source.resource.Resource, client.Resource(source.resource).List, metav1.ListOptions{FieldSelector: source.fields}, func(o *metav1.PartialObjectMetadata) {
 			if ns := namespaces[o.Namespace]; ns != nil {
-				ns.objects[objectRef{of.kind, o.Name}] = flagsOf(of.kind, o)
+				ns.objects[objectRef{source.kind, o.Name}] = flagsOf(source.kind, o)
 			}
 		}); err != nil {
 			return err

@@ -19,12 +19,13 @@ const (
 	maxCopyRows = 30
 )
 
-// reportObsoleteCopies says which copies an upgrade removes from peers. An error is reported, and does not stop the upgrade.
+// reportObsoleteCopies prints which copies an upgrade removes from peers. An error is printed and does not stop the
+// upgrade.
 func (i *installRun) reportObsoleteCopies(ctx context.Context) {
-	if i.had == nil {
+	if i.current == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(copiesTimeout, i.wish.timeout/4))
+	ctx, cancel := context.WithTimeout(ctx, min(copiesTimeout, i.options.timeout/4))
 	defer cancel()
 	var err error
 	if i.obsolete, err = findObsoleteCopies(ctx, i.home); err != nil {
@@ -42,7 +43,7 @@ func (i *installRun) reportObsoleteCopies(ctx context.Context) {
 	if slices.ContainsFunc(i.obsolete, func(c obsoleteCopy) bool { return c.IfIngresses }) {
 		count = "up to " + count
 	}
-	if !i.wish.dryRun {
+	if !i.options.dryRun {
 		i.steps.Note("the upgrade removes %s from peers that may not have them; afterwards, `%s` lists what remains", count, i.home.Flags.Spillway("audit"))
 		return
 	}

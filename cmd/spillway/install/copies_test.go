@@ -191,8 +191,8 @@ func TestReportObsoleteCopies(t *testing.T) {
 			c := legacyHome(t, test.openServices)
 			c.Home.Deny(test.denied)
 			var out strings.Builder
-			run := &installRun{wish: installWish{dryRun: test.dryRun, timeout: time.Hour}, home: c.Open(t, "home"),
-				steps: console.NewSteps(console.Terminal{Out: &out}, ""), had: &release.Release{Chart: &chart.Chart{Metadata: &chart.Metadata{}}}}
+			run := &installRun{options: installOptions{dryRun: test.dryRun, timeout: time.Hour}, home: c.Open(t, "home"),
+				steps: console.NewSteps(console.Terminal{Out: &out}, ""), current: &release.Release{Chart: &chart.Chart{Metadata: &chart.Metadata{}}}}
 			run.home.Flags = cluster.KubeconfigRef{} // keeps the temporary path out of the suggested command
 			run.reportObsoleteCopies(t.Context())
 			if diff := cmp.Diff(test.want, out.String()); diff != "" {

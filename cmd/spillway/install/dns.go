@@ -19,7 +19,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// ClustersetConfigMaps returns the names of the DNS ConfigMaps in kube-system that have the zone of exported Services, of those that the user may read.
+// ClustersetConfigMaps returns the names of the DNS ConfigMaps in kube-system that configure the zone of exported
+// Services. It skips those that the user may not read.
 func ClustersetConfigMaps(ctx context.Context, c *cluster.Cluster) (names []string) {
 	for _, name := range append([]string{dnsName, customDNSName}, nodeLocalDNSNames()...) {
 		config, err := c.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, name, metav1.GetOptions{})
@@ -64,24 +65,24 @@ func DetachCoreDNS(ctx context.Context, c *cluster.Cluster) (changed bool, err e
 	return err == nil, cluster.WrapError(c, "write ConfigMap "+dnsName, err)
 }
 
-// exchanges says whether a release with these values exchanges Services.
-func exchanges(values map[string]any) bool {
+// servicesEnabled reports whether values enable the exchange of Services.
+func servicesEnabled(values map[string]any) bool {
 	services, _ := values["services"].(map[string]any)
 	enabled, _ := services["enabled"].(bool)
 	return enabled
 }
 
-// nameServices has the cluster's DNS answer names of imported Services if the user wants that, and otherwise says what to do.
-func (i *installRun) nameServices(ctx context.Context) error {
-	if !exchanges(i.values) {
-		if i.wish.editDNS {
-			i.steps.Note("CoreDNS is as it was: --edit-coredns is for Services of other clusters, which need --set services.enabled=true.")
+// configureDNS makes CoreDNS resolve imported Services if --edit-coredns is set. Otherwise it prints instructions.
+func (i *installRun) configureDNS(ctx context.Context) error {
+	if !servicesEnabled(i.values) {
+		if i.options.editDNS {
+			i.steps.Note("CoreDNS is unchanged: --edit-coredns requires --set services.enabled=true.")
 		}
 		return nil
 	}
 	dns, err := i.readCoreDNS(ctx)
 	if err != nil {
-		i.steps.Note("Exported Services have no names here: this cluster's DNS is not CoreDNS, or not yours to read. Have it ask Spillway's agents: docs/services.md#names")
+		i.steps.Note("Exported Services do not resolve here: the cluster DNS is not CoreDNS, or you may not read its configuration. Forward the zone to Spillway's agents: docs/services.md#names")
 		return nil
 	}
 	switch edit, err := dns.plan(i.nameserver(ctx)); {
@@ -89,8 +90,8 @@ func (i *installRun) nameServices(ctx context.Context) error {
 		i.steps.Warned("CoreDNS is unchanged", err.Error())
 		i.steps.Note("Configure the zone %s yourself: docs/services.md#names", clusterset.Domain)
 	case edit == nil:
-	case !i.wish.editDNS:
-		i.steps.Note("Exported Services have no names here yet: CoreDNS does not serve %s. To let it, run this again with --edit-coredns, or change its configuration yourself: docs/services.md#names",
+	case !i.options.editDNS:
+		i.steps.Note("Exported Services do not resolve here yet: CoreDNS does not serve %s. Run this again with --edit-coredns, or change its configuration yourself: docs/services.md#names",
 			clusterset.Domain)
 	default:
 		if err := i.steps.Run("CoreDNS answers names under "+clusterset.Domain, func() (string, error) { return i.editDNS(ctx, edit, dns.deployment) }); err != nil {
@@ -136,7 +137,7 @@ func (i *installRun) checkNodeLocalDNS(ctx context.Context) {
 	}
 }
 
-// nameserver is where the agents answer pods of this cluster.
+// nameserver returns the address at which the agents answer DNS queries from this cluster's pods.
 func (i *installRun) nameserver(ctx context.Context) string {
 	api, err := i.home.Kube.CoreV1().Services(metav1.NamespaceDefault).Get(ctx, "kubernetes", metav1.GetOptions{})
 	if err == nil && strings.Contains(api.Spec.ClusterIP, ":") {
@@ -165,19 +166,19 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 		return "changed; it reloads ConfigMap " + config.Name + " within about two minutes", nil
 	}
 	if err = i.restartDNS(ctx); err == nil {
-		err = i.awaitDNS(ctx, server)
+		err = i.waitForDNSRollout(ctx, server)
 	}
 	if err == nil {
 		return "changed and restarted", nil
 	}
-	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.RequestTimeout)
+	revertCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.RequestTimeout)
 	defer cancel()
-	if undo := i.revertDNS(late, edit); undo != nil {
-		return "", console.Problemf("Put its old configuration back: "+i.home.Flags.Kubectl("edit configmap", config.Name, "-n kube-system"),
-			"CoreDNS does not work with its new configuration (%s), and it could not be taken back: %s", err, undo)
+	if revertErr := i.revertDNS(revertCtx, edit); revertErr != nil {
+		return "", console.Problemf("Restore its previous configuration: "+i.home.Flags.Kubectl("edit configmap", config.Name, "-n kube-system"),
+			"CoreDNS does not work with its new configuration (%s), and the change could not be reverted: %s", err, revertErr)
 	}
 	return "", console.Problemf("See why in the logs of its pods: "+i.home.Flags.Kubectl("logs -n kube-system deployment/coredns"),
-		"CoreDNS does not start with its new configuration, and has its old one back: %s", err)
+		"CoreDNS does not start with its new configuration, so the change was reverted: %s", err)
 }
 
 func (i *installRun) revertDNS(ctx context.Context, edit *dnsEdit) error {
@@ -201,14 +202,14 @@ func (i *installRun) restartDNS(ctx context.Context) error {
 	return cluster.WrapError(i.home, "restart Deployment "+dnsName, err)
 }
 
-// awaitDNS waits until all pods of the DNS are new and answer.
-func (i *installRun) awaitDNS(ctx context.Context, of *appsv1.Deployment) error {
+// waitForDNSRollout waits until all CoreDNS pods are updated and available.
+func (i *installRun) waitForDNSRollout(ctx context.Context, before *appsv1.Deployment) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
-		now, err := i.home.Kube.AppsV1().Deployments(of.Namespace).Get(ctx, of.Name, metav1.GetOptions{})
-		if err == nil && now.Status.ObservedGeneration >= now.Generation && now.Generation > of.Generation &&
-			now.Status.UpdatedReplicas == now.Status.Replicas && now.Status.AvailableReplicas == now.Status.Replicas && now.Status.Replicas > 0 {
+		latest, err := i.home.Kube.AppsV1().Deployments(before.Namespace).Get(ctx, before.Name, metav1.GetOptions{})
+		if err == nil && latest.Status.ObservedGeneration >= latest.Generation && latest.Generation > before.Generation &&
+			latest.Status.UpdatedReplicas == latest.Status.Replicas && latest.Status.AvailableReplicas == latest.Status.Replicas && latest.Status.Replicas > 0 {
 			return nil
 		}
 		select {

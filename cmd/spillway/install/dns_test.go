@@ -20,7 +20,7 @@ import (
 func newDNSRun(objects ...runtime.Object) (*installRun, *strings.Builder) {
 	out := &strings.Builder{}
 	return &installRun{
-		wish: installWish{editDNS: true}, values: map[string]any{"services": map[string]any{"enabled": true}},
+		options: installOptions{editDNS: true}, values: map[string]any{"services": map[string]any{"enabled": true}},
 		home: &cluster.Cluster{Context: "home", Kube: fake.NewClientset(objects...)}, steps: console.NewSteps(console.Terminal{Out: out, Err: out}, ""),
 	}, out
 }
@@ -38,7 +38,7 @@ func expectConfigMaps(t *testing.T, i *installRun, all ...*corev1.ConfigMap) {
 	}
 }
 
-func TestNameServices_WritesCustomConfigMap(t *testing.T) {
+func TestConfigureDNS_WritesCustomConfigMap(t *testing.T) {
 	for name, exists := range map[string]bool{"creates it": false, "keeps other keys": true} {
 		t.Run(name, func(t *testing.T) {
 			dns := newCoreDNS(k3sCorefile, 1)
@@ -47,7 +47,7 @@ func TestNameServices_WritesCustomConfigMap(t *testing.T) {
 				objects, want.Data["log.override"] = append(objects, dns.custom), "log"
 			}
 			i, _ := newDNSRun(objects...)
-			if err := i.nameServices(t.Context()); err != nil {
+			if err := i.configureDNS(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			expectConfigMaps(t, i, dns.config, want)
@@ -58,12 +58,12 @@ func TestNameServices_WritesCustomConfigMap(t *testing.T) {
 	}
 }
 
-func TestNameServices_RevertsAfterFailedRollout(t *testing.T) {
+func TestConfigureDNS_RevertsAfterFailedRollout(t *testing.T) {
 	for _, corefile := range []string{plainCorefile, aksCorefile} {
 		synctest.Test(t, func(t *testing.T) {
 			dns := newCoreDNS(corefile, 2)
 			i, _ := newDNSRun(dns.deployment, dns.config, dns.custom)
-			if err := i.nameServices(t.Context()); err == nil || !strings.Contains(err.Error(), "has its old one back") {
+			if err := i.configureDNS(t.Context()); err == nil || !strings.Contains(err.Error(), "the change was reverted") {
 				t.Errorf("error %v, want a reverted edit", err)
 			}
 			expectConfigMaps(t, i, dns.config, dns.custom)
@@ -71,11 +71,11 @@ func TestNameServices_RevertsAfterFailedRollout(t *testing.T) {
 	}
 }
 
-func TestNameServices_WarnsOfNodeLocalDNS(t *testing.T) {
+func TestConfigureDNS_WarnsOfNodeLocalDNS(t *testing.T) {
 	for name, corefile := range map[string]string{"node-local-dns": plainCorefile, "nodelocaldns": plainCorefile + multiclusterBlock} {
 		dns, cache := newCoreDNS(corefile, 1), dnsConfigMap(name, corefileKey, nodeLocalCorefile)
 		i, out := newDNSRun(dns.deployment, dns.config, cache)
-		if err := i.nameServices(t.Context()); err != nil {
+		if err := i.configureDNS(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range []string{"pods cannot resolve", "edit configmap " + name, "bind 169.254.20.10 10.96.0.10"} {

@@ -17,52 +17,56 @@ import (
 )
 
 const (
-	// GatewayInstalled is the value of the gateway label on nodes that install chose: uninstall takes it away again.
+	// GatewayInstalled is the value of the gateway label on nodes that install chose. uninstall removes labels with
+	// this value.
 	GatewayInstalled = "installed"
 
-	// chosenGateways is how many nodes are chosen: one carries the traffic, the other stands by.
-	chosenGateways = 2
+	// defaultGatewayCount allows for one active gateway and one standby.
+	defaultGatewayCount = 2
 
 	labelControlPlane = "node-role.kubernetes.io/control-plane"
+
+	// reasonNotReady excludes a node from the automatic choice, but not from --gateway-nodes.
+	reasonNotReady = "it is not Ready"
 )
 
-// chooseGateways says which nodes are to be labelled as gateways.
+// chooseGateways returns the nodes to label as gateways.
 func (i *installRun) chooseGateways() ([]string, error) {
-	if i.wish.noTunnel || i.wish.command == "upgrade" {
+	if i.options.noTunnel || i.options.command == "upgrade" {
 		return nil, nil
 	}
-	return pickGateways(i.facts.nodes, i.wish.gatewayNodes)
+	return pickGateways(i.state.nodes, i.options.gatewayNodes)
 }
 
-// pickGateways says which of nodes are to be labelled: those that the user named and that are none yet, or, when none is
-// labelled and none named, the first Ready workers by name.
-func pickGateways(nodes []corev1.Node, said []string) ([]string, error) {
-	if len(said) > 0 {
-		return namedGateways(nodes, said)
+// pickGateways returns the nodes to label: the requested nodes that are not gateways yet. If none is requested and the
+// cluster has no gateway, it returns the first Ready workers by name.
+func pickGateways(nodes []corev1.Node, requested []string) ([]string, error) {
+	if len(requested) > 0 {
+		return namedGateways(nodes, requested)
 	}
 	if slices.ContainsFunc(nodes, func(n corev1.Node) bool { return cluster.IsGateway(&n) }) {
 		return nil, nil
 	}
-	var workers, masters []string
+	var workers, controlPlane []string
 	for i := range nodes {
 		node := &nodes[i]
 		switch {
-		case unfitGateway(node) != "":
+		case ineligibleReason(node) != "":
 		case isControlPlane(node):
-			masters = append(masters, node.Name)
+			controlPlane = append(controlPlane, node.Name)
 		default:
 			workers = append(workers, node.Name)
 		}
 	}
 	if len(workers) == 0 {
-		workers = masters // a cluster of one node
+		workers = controlPlane // for example, a single-node cluster
 	}
 	slices.Sort(workers)
-	return workers[:min(len(workers), chosenGateways)], nil
+	return workers[:min(len(workers), defaultGatewayCount)], nil
 }
 
-func namedGateways(nodes []corev1.Node, said []string) ([]string, error) {
-	var wanted, known []string
+func namedGateways(nodes []corev1.Node, requested []string) ([]string, error) {
+	var toLabel, known []string
 	byName := map[string]*corev1.Node{}
 	for i := range nodes {
 		if !cluster.IsVirtual(&nodes[i]) {
@@ -71,23 +75,23 @@ func namedGateways(nodes []corev1.Node, said []string) ([]string, error) {
 		}
 	}
 	slices.Sort(known)
-	for _, name := range said {
+	for _, name := range requested {
 		node := byName[name]
 		if node == nil {
-			return nil, console.Problemf("There are: "+console.OrDash(strings.Join(known, ", "))+".", "--gateway-nodes names %q, and there is no such node", name)
+			return nil, console.Problemf("There are: "+console.OrDash(strings.Join(known, ", "))+".", "--gateway-nodes: node %q does not exist", name)
 		}
-		if why := unfitGateway(node); why != "" && why != "it is not Ready" {
-			return nil, console.Problemf("Name another.", "node %s cannot be a gateway: %s", name, why)
+		if reason := ineligibleReason(node); reason != "" && reason != reasonNotReady {
+			return nil, console.Problemf("Choose another node.", "node %s cannot be a gateway: %s", name, reason)
 		}
-		if !cluster.IsGateway(node) && !slices.Contains(wanted, name) {
-			wanted = append(wanted, name)
+		if !cluster.IsGateway(node) && !slices.Contains(toLabel, name) {
+			toLabel = append(toLabel, name)
 		}
 	}
-	return wanted, nil
+	return toLabel, nil
 }
 
-// unfitGateway says why node is not to be a gateway; empty: it may.
-func unfitGateway(node *corev1.Node) string {
+// ineligibleReason returns why node cannot be a gateway, or "" if it can.
+func ineligibleReason(node *corev1.Node) string {
 	switch {
 	case cluster.IsVirtual(node):
 		return "it is a virtual node"
@@ -96,7 +100,7 @@ func unfitGateway(node *corev1.Node) string {
 	case node.Spec.Unschedulable:
 		return "it is cordoned"
 	case !cluster.IsNodeReady(node):
-		return "it is not Ready"
+		return reasonNotReady
 	}
 	return ""
 }
@@ -107,7 +111,6 @@ func isControlPlane(node *corev1.Node) bool {
 	return labelled || tainted
 }
 
-// labelGateways labels the nodes that were chosen.
 func (i *installRun) labelGateways(ctx context.Context) error {
 	if len(i.gateways) == 0 {
 		return nil
@@ -123,13 +126,13 @@ func (i *installRun) labelGateways(ctx context.Context) error {
 	})
 }
 
-// LabelNode sets the gateway label of a node; takes it away for the empty value.
+// LabelNode sets the gateway label of a node. An empty value removes the label.
 func LabelNode(ctx context.Context, c *cluster.Cluster, name, value string) error {
-	var wanted any
+	var toLabel any
 	if value != "" {
-		wanted = value
+		toLabel = value
 	}
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"labels": map[string]any{v1alpha1.LabelGateway: wanted}}})
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"labels": map[string]any{v1alpha1.LabelGateway: toLabel}}})
 	if err != nil {
 		return fmt.Errorf("encode label of node %s: %w", name, err)
 	}

@@ -32,77 +32,79 @@ import (
 )
 
 const (
-	// ReleaseName is the name of Helm's release. The code of both programs has the names of the chart's objects fixed, so there
-	// is one release in a cluster, in v1alpha1.SystemNamespace.
+	// ReleaseName is the name of the Helm release. The CLI and spillwayd hard-code the names of the chart's objects, so
+	// a cluster has only one release, in v1alpha1.SystemNamespace.
 	ReleaseName = charts.ReleaseName
 
-	// keptRevisions bounds the history in the cluster: enough to go back some versions, and few Secrets.
-	keptRevisions = 10
+	// maxHistory limits the release's revisions, each of which is stored in a Secret.
+	maxHistory = 10
 
-	// ManagerInstall writes what the installation makes beside the chart, and the chart's objects.
+	// ManagerInstall is the field manager of the chart's objects and of everything else that install writes.
 	ManagerInstall = "spillway-install"
 )
 
-// Helm is Helm's library at work on one cluster, in Spillway's namespace.
+// Helm runs Helm actions in Spillway's namespace of one cluster.
 type Helm struct {
 	cluster *cluster.Cluster
 	Config  *action.Configuration
 
-	mu      sync.Mutex
-	objects int             // guarded by mu; that Helm has written, or found as they should be
-	each    func(count int) // guarded by mu; called with objects after each; may be nil
+	mu         sync.Mutex
+	objects    int             // number of objects that Helm has written or found unchanged; guarded by mu
+	onProgress func(count int) // called when objects changes; may be nil; guarded by mu
 }
 
-// NewHelm makes the library ready. It talks to no cluster.
+// NewHelm returns a Helm for c. It sends no request.
 func NewHelm(c *cluster.Cluster) (*Helm, error) {
 	kube.ManagedFieldsManager = ManagerInstall
 	h := &Helm{cluster: c, Config: &action.Configuration{}}
-	if err := h.Config.Init(&helmClients{config: c.Config}, v1alpha1.SystemNamespace, "secret", h.said); err != nil {
-		return nil, fmt.Errorf("prepare Helm: %w", err)
+	if err := h.Config.Init(&restClientGetter{config: c.Config}, v1alpha1.SystemNamespace, "secret", h.debugLog); err != nil {
+		return nil, fmt.Errorf("initialize Helm: %w", err)
 	}
 	return h, nil
 }
 
-// said takes what Helm says to itself. What there is to tell people, steps tell: of this only how far it is.
-func (h *Helm) said(format string, _ ...any) {
-	for _, about := range []string{"Created a new ", "Patch ", "Looks like there are no changes for "} {
-		if strings.HasPrefix(format, about) {
+// debugLog receives Helm's debug log. It prints nothing, and only counts the applied objects.
+func (h *Helm) debugLog(format string, _ ...any) {
+	for _, prefix := range []string{"Created a new ", "Patch ", "Looks like there are no changes for "} {
+		if strings.HasPrefix(format, prefix) {
 			h.mu.Lock()
-			if h.objects++; h.each != nil {
-				h.each(h.objects)
+			if h.objects++; h.onProgress != nil {
+				h.onProgress(h.objects)
 			}
 			h.mu.Unlock()
 		}
 	}
 }
 
-// follow has each called with the number of objects that are done, from now on.
-func (h *Helm) follow(each func(count int)) {
+// setProgressFunc resets the count of applied objects and sets the function that receives it.
+func (h *Helm) setProgressFunc(onProgress func(count int)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.objects, h.each = 0, each
+	h.objects, h.onProgress = 0, onProgress
 }
 
-// helmClients gives Helm the clients of a cluster.
-type helmClients struct {
+// restClientGetter implements genericclioptions.RESTClientGetter for a rest.Config.
+type restClientGetter struct {
 	config *rest.Config
 	cache  discovery.CachedDiscoveryInterface
 }
 
-func (g *helmClients) ToRESTConfig() (*rest.Config, error) { return rest.CopyConfig(g.config), nil }
+func (g *restClientGetter) ToRESTConfig() (*rest.Config, error) {
+	return rest.CopyConfig(g.config), nil
+}
 
-func (g *helmClients) ToDiscoveryClient() (discovery.CachedDiscoveryInterface, error) {
+func (g *restClientGetter) ToDiscoveryClient() (discovery.CachedDiscoveryInterface, error) {
 	if g.cache == nil {
-		plain, err := discovery.NewDiscoveryClientForConfig(g.config)
+		client, err := discovery.NewDiscoveryClientForConfig(g.config)
 		if err != nil {
 			return nil, err
 		}
-		g.cache = memory.NewMemCacheClient(plain)
+		g.cache = memory.NewMemCacheClient(client)
 	}
 	return g.cache, nil
 }
 
-func (g *helmClients) ToRESTMapper() (meta.RESTMapper, error) {
+func (g *restClientGetter) ToRESTMapper() (meta.RESTMapper, error) {
 	cache, err := g.ToDiscoveryClient()
 	if err != nil {
 		return nil, err
@@ -110,29 +112,29 @@ func (g *helmClients) ToRESTMapper() (meta.RESTMapper, error) {
 	return restmapper.NewDeferredDiscoveryRESTMapper(cache), nil
 }
 
-// ToRawKubeConfigLoader is asked for the namespace alone.
-func (g *helmClients) ToRawKubeConfigLoader() clientcmd.ClientConfig {
+// ToRawKubeConfigLoader returns a config that holds only the namespace, which is all that Helm reads from it.
+func (g *restClientGetter) ToRawKubeConfigLoader() clientcmd.ClientConfig {
 	overrides := &clientcmd.ConfigOverrides{Context: clientcmdapi.Context{Namespace: v1alpha1.SystemNamespace}}
 	return clientcmd.NewDefaultClientConfig(*clientcmdapi.NewConfig(), overrides)
 }
 
-// loadChart reads the chart at path, a folder or an archive; the embedded one when path is empty.
+// loadChart loads the chart directory or archive at path, or the embedded chart if path is empty.
 func loadChart(path string) (*chart.Chart, error) {
 	if path != "" {
 		loaded, err := loader.Load(path)
 		if err != nil {
-			return nil, console.Usagef("Give the path of a chart, a folder or a .tgz, or leave it out for the chart of this program.",
+			return nil, console.Usagef("Use a chart directory or a .tgz archive, or omit the flag to use the embedded chart.",
 				"--chart %s cannot be read: %s", path, err)
 		}
 		if loaded.Name() != ReleaseName {
-			return nil, console.Usagef("Give Spillway's own.", "--chart %s is the chart %q", path, loaded.Name())
+			return nil, console.Usagef("Use Spillway's chart.", "--chart %s is the chart %q", path, loaded.Name())
 		}
 		return loaded, nil
 	}
 	return charts.Load()
 }
 
-// Last is the newest release; nil: there is none.
+// Last returns the latest revision of the release, or nil if there is none.
 func (h *Helm) Last() (*release.Release, error) {
 	found, err := h.Config.Releases.Last(ReleaseName)
 	if errors.Is(err, driver.ErrReleaseNotFound) {
@@ -141,51 +143,51 @@ func (h *Helm) Last() (*release.Release, error) {
 	return found, cluster.WrapError(h.cluster, "read the Helm release "+ReleaseName, err)
 }
 
-// install makes the first release. With dry, it only says what it would be.
-func (h *Helm) install(ctx context.Context, ch *chart.Chart, values map[string]any, dry bool) (*release.Release, error) {
+// install creates the release.
+func (h *Helm) install(ctx context.Context, ch *chart.Chart, values map[string]any, dryRun bool) (*release.Release, error) {
 	i := action.NewInstall(h.Config)
 	i.ReleaseName, i.Namespace = ReleaseName, v1alpha1.SystemNamespace
-	i.DryRun = dry
-	i.DisableOpenAPIValidation = true // the API server checks, and says more
-	i.TakeOwnership = true            // what an interrupted installation, or kubectl, has left
-	i.Replace = true                  // a release whose uninstallation was interrupted
+	i.DryRun = dryRun
+	i.DisableOpenAPIValidation = true // the API server validates, with better messages
+	i.TakeOwnership = true            // adopt objects left by kubectl or by an interrupted install
+	i.Replace = true                  // reuse the name after an interrupted uninstall
 	i.Timeout = HelmTimeout(ctx)
-	if dry {
+	if dryRun {
 		i.DryRunOption = "server"
 	}
 	r, err := i.RunWithContext(ctx, ch, values)
 	return r, h.Explain("install the chart", err)
 }
 
-// Upgrade makes the next release, with these values and no others. With dry, it only says what it would be.
-func (h *Helm) Upgrade(ctx context.Context, ch *chart.Chart, values map[string]any, dry bool) (*release.Release, error) {
+// Upgrade creates the next revision with exactly these values; those of the release are not reused.
+func (h *Helm) Upgrade(ctx context.Context, ch *chart.Chart, values map[string]any, dryRun bool) (*release.Release, error) {
 	u := action.NewUpgrade(h.Config)
-	u.Namespace, u.MaxHistory = v1alpha1.SystemNamespace, keptRevisions
+	u.Namespace, u.MaxHistory = v1alpha1.SystemNamespace, maxHistory
 	u.ResetValues = true
-	u.DryRun = dry
+	u.DryRun = dryRun
 	u.DisableOpenAPIValidation = true
 	u.TakeOwnership = true
 	u.Timeout = HelmTimeout(ctx)
-	if dry {
+	if dryRun {
 		u.DryRunOption = "server"
 	}
 	r, err := u.RunWithContext(ctx, ReleaseName, ch, values)
 	return r, h.Explain("upgrade the release", err)
 }
 
-// Explain turns Helm's words into a problem.
-func (h *Helm) Explain(deed string, err error) error {
+// WrapError converts an error from Helm to a console.Problem.
+func (h *Helm) Explain(operation string, err error) error {
 	if err == nil {
 		return nil
 	}
 	var status apierrors.APIStatus
 	if errors.As(err, &status) || cluster.IsUnreachable(err) {
-		return cluster.WrapError(h.cluster, deed, err)
+		return cluster.WrapError(h.cluster, operation, err)
 	}
-	return console.Problemf("", "cannot %s in %s: %s", deed, h.cluster.Title(), strings.TrimSpace(err.Error()))
+	return console.Problemf("", "cannot %s in %s: %s", operation, h.cluster.Title(), strings.TrimSpace(err.Error()))
 }
 
-// HelmTimeout is how long Helm may wait for hooks, of which the chart has none.
+// HelmTimeout returns how long Helm may wait for hooks: until ctx's deadline, or a minute if it has none.
 func HelmTimeout(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return time.Until(deadline)
@@ -193,14 +195,14 @@ func HelmTimeout(ctx context.Context) time.Duration {
 	return time.Minute
 }
 
-// Objects are those of a manifest as the API server knows their kinds.
+// Objects parses a manifest and maps its objects to API resources.
 func (h *Helm) Objects(manifest string) (kube.ResourceList, error) {
 	found, err := h.Config.KubeClient.Build(bytes.NewBufferString(manifest), false)
 	return found, h.Explain("read the chart's objects", err)
 }
 
-// missing are the objects of a manifest that are not in the cluster, as kind namespace/name.
-func (h *Helm) missing(manifest string) ([]string, error) {
+// missingObjects returns the ObjectName of each object of manifest that does not exist in the cluster.
+func (h *Helm) missingObjects(manifest string) ([]string, error) {
 	found, err := h.Objects(manifest)
 	if err != nil {
 		return nil, err
@@ -221,7 +223,7 @@ func (h *Helm) missing(manifest string) ([]string, error) {
 	return names, err
 }
 
-// InfoName is kind namespace/name.
+// ObjectName formats an object as "kind namespace/name".
 func InfoName(info *resource.Info) string {
 	kind := info.Mapping.GroupVersionKind.Kind
 	if info.Namespace == "" {

@@ -1,6 +1,7 @@
-// Package install is `spillway install`, `upgrade` and `rollback`: it puts the chart into a cluster, after a look at whether it will work.
+// Package install implements `spillway install`, `spillway upgrade` and `spillway rollback`.
 //
-// The Helm library does the work, so that `helm` and GitOps can go on from there. preflight.go judges a cluster from facts alone.
+// The commands use the Helm library, so `helm` and GitOps tools can manage the resulting release. The preflight checks
+// in preflight.go are pure functions of a clusterState.
 package install
 
 import (
@@ -19,16 +20,16 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 )
 
-// installWish is what a user wants to be installed or upgraded.
-type installWish struct {
-	command       string // install or upgrade
+// installOptions holds the flags of install, upgrade and rollback.
+type installOptions struct {
+	command       string // install, upgrade or rollback
 	local         cluster.KubeconfigRef
 	values        valueFlags
-	chart         string   // a path; empty: the embedded one
-	gatewayNodes  []string // nil: chosen when there are none
+	chart         string   // path; empty means the embedded chart
+	gatewayNodes  []string // nil means choose automatically if the cluster has no gateway
 	noTunnel      bool
 	skipPreflight bool
-	force         bool // upgrade although versions are skipped or it goes back
+	force         bool // allow downgrades and skipped versions, and take over a pending release
 	dryRun        bool
 	noWait        bool
 	editDNS       bool
@@ -36,17 +37,17 @@ type installWish struct {
 	format        string
 }
 
-// installRun is one run of install or upgrade.
+// installRun holds the state of one run of install, upgrade or rollback.
 type installRun struct {
-	wish     installWish
+	options  installOptions
 	term     console.Terminal
 	steps    *console.Steps
 	home     *cluster.Cluster
 	helm     *Helm
 	chart    *chart.Chart
-	values   map[string]any // of the release to be
-	had      *release.Release
-	facts    facts
+	values   map[string]any // values of the next revision
+	current  *release.Release
+	state    clusterState
 	findings []console.Finding
 	gateways []string // nodes that this run labels
 	planned  []plannedObject
@@ -57,8 +58,9 @@ type installRun struct {
 	obsoleteError string // why obsolete is not known
 }
 
+// Command returns `spillway install`.
 func Command(term console.Terminal) *cobra.Command {
-	wish := installWish{command: "install"}
+	options := installOptions{command: "install"}
 	cmd := &cobra.Command{
 		Use:   "install",
 		Short: "Install Spillway in a cluster",
@@ -67,71 +69,70 @@ ordinary Helm release: spillway, in the namespace spillway-system.
 
 You can run it again at any time: it creates only what is missing, and keeps the values of the release unless you give
 new ones. If no node has the label spillway.dev/gateway, it chooses up to two nodes as gateways of the tunnel.`,
-		Example: `  # is the cluster fit, and what would be made?
+		Example: `  # run the preflight checks and list the objects to create
   spillway install --context home --dry-run
 
   # install
   spillway install --context home
 
-  # the nodes that carry the tunnel, a mirror of the image, and more memory
+  # choose the gateways, an image mirror and other values
   spillway install --gateway-nodes edge-0,edge-1 --set image.repository=mirror.example/spillwayd --values mine.yaml
 
-  # the objects alone, for review or GitOps
+  # print only the manifests, for review or GitOps
   spillway install --dry-run -o yaml`,
 		Args: console.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := wish.complete(); err != nil {
+			if err := options.validate(); err != nil {
 				return err
 			}
-			return runInstall(cmd.Context(), term, wish)
+			return runInstall(cmd.Context(), term, options)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	cluster.AddFlags(flags, &wish.local, nil)
-	addReleaseFlags(flags, &wish)
-	flags.StringSliceVar(&wish.gatewayNodes, "gateway-nodes", nil, "nodes to label as gateways of the tunnel (default: up to two when none is labelled)")
-	flags.BoolVar(&wish.noTunnel, "no-tunnel", false,
-		"install no agents on the nodes: pods of two clusters cannot reach each other, unless their networks are joined already")
+	cluster.AddFlags(flags, &options.local, nil)
+	addReleaseFlags(flags, &options)
+	flags.StringSliceVar(&options.gatewayNodes, "gateway-nodes", nil, "nodes to label as gateways of the tunnel (default: up to two when none is labelled)")
+	flags.BoolVar(&options.noTunnel, "no-tunnel", false,
+		"install no agents on the nodes: pods of two clusters cannot reach each other, unless their networks are already connected")
 	return cmd
 }
 
-// addReleaseFlags adds what install and upgrade have in common.
-func addReleaseFlags(flags *pflag.FlagSet, wish *installWish) {
-	flags.StringArrayVarP(&wish.values.files, "values", "f", nil, "YAML file with values of the chart (may be given several times; - reads stdin)")
-	flags.StringArrayVar(&wish.values.set, "set", nil, "one value of the chart, PATH=VALUE (may be given several times)")
-	flags.BoolVar(&wish.values.reset, "reset-values", false, "ignore the values of the release, and use only those that you give now")
-	flags.StringVar(&wish.chart, "chart", "", "folder or archive of Spillway's chart (default: the chart in this program)")
-	console.DryRunVar(flags, &wish.dryRun, "only check, and say what would change")
-	flags.BoolVar(&wish.skipPreflight, "skip-preflight", false, "do not check the cluster first")
-	flags.BoolVar(&wish.force, "force", false, "continue even if versions are skipped, or if another installation seems to be running")
-	console.WaitVar(flags, &wish.noWait)
-	flags.BoolVar(&wish.editDNS, "edit-coredns", false, "with services.enabled: let CoreDNS answer names under clusterset.local, and restart it")
-	flags.DurationVar(&wish.timeout, "timeout", 5*time.Minute, "how long to wait")
-	flags.StringVarP(&wish.format, "output", "o", "",
+// addReleaseFlags registers the flags that install and upgrade share.
+func addReleaseFlags(flags *pflag.FlagSet, options *installOptions) {
+	flags.StringArrayVarP(&options.values.files, "values", "f", nil, "YAML file with values of the chart (may be given several times; - reads stdin)")
+	flags.StringArrayVar(&options.values.set, "set", nil, "one value of the chart, PATH=VALUE (may be given several times)")
+	flags.BoolVar(&options.values.reset, "reset-values", false, "ignore the values of the release, and use only those that you give now")
+	flags.StringVar(&options.chart, "chart", "", "directory or archive of Spillway's chart (default: the embedded chart)")
+	console.DryRunVar(flags, &options.dryRun, "only run the checks and print what would change")
+	flags.BoolVar(&options.skipPreflight, "skip-preflight", false, "do not check the cluster first")
+	flags.BoolVar(&options.force, "force", false, "continue even if versions are skipped, or if another installation seems to be running")
+	console.WaitVar(flags, &options.noWait)
+	flags.BoolVar(&options.editDNS, "edit-coredns", false, "with services.enabled: let CoreDNS answer names under clusterset.local, and restart it")
+	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
+	flags.StringVarP(&options.format, "output", "o", "",
 		"print one object at the end, as json or yaml (the steps then go to stderr); with --dry-run, yaml prints the manifests")
 }
 
-// complete checks the flags.
-func (w *installWish) complete() error {
+func (w *installOptions) validate() error {
 	if w.timeout <= 0 {
-		return console.Usagef("Give a time like 60s or 5m.", "--timeout %s is not a time to wait", w.timeout)
+		return console.Usagef("Use a duration like 60s or 5m.", "--timeout %s must be positive", w.timeout)
 	}
 	if w.noTunnel && len(w.gatewayNodes) > 0 {
-		return console.Usagef("Leave one of the two out.", "--no-tunnel leaves out what --gateway-nodes is about")
+		return console.Usagef("Use only one of them.", "--no-tunnel and --gateway-nodes are mutually exclusive")
 	}
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
 
-// installed is what install and upgrade print with -o json or yaml.
-type installed struct {
-	Command   string             `json:"command"` // install or upgrade
+// installResult is what install, upgrade and rollback print with -o json or yaml.
+type installResult struct {
+	Command   string             `json:"command"` // install, upgrade or rollback
 	OK        bool               `json:"ok"`
 	Changed   bool               `json:"changed"` // something was written to the cluster
 	DryRun    bool               `json:"dryRun,omitempty"`
 	Cluster   *cluster.Side      `json:"cluster,omitempty"`
-	Version   string             `json:"version,omitempty"`  // of the chart that is to be there
-	From      string             `json:"from,omitempty"`     // of the chart that was there
+	Version   string             `json:"version,omitempty"`  // target chart version
+	From      string             `json:"from,omitempty"`     // previous chart version
 	Revision  int                `json:"revision,omitempty"` // of the Helm release
 	Preflight []console.Finding  `json:"preflight,omitempty"`
 	Gateways  []string           `json:"gateways,omitempty"` // nodes that were labelled
@@ -145,36 +146,36 @@ type installed struct {
 	ObsoleteCopiesError string         `json:"obsoleteCopiesError,omitempty"`
 }
 
-// runInstall installs or upgrades as wish says.
-func runInstall(ctx context.Context, term console.Terminal, wish installWish) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+// runInstall runs install or upgrade.
+func runInstall(ctx context.Context, term console.Terminal, options installOptions) error {
+	ctx, cancel := context.WithTimeout(ctx, options.timeout)
 	defer cancel()
-	run := &installRun{wish: wish, term: term, steps: console.NewSteps(term, wish.format)}
+	run := &installRun{options: options, term: term, steps: console.NewSteps(term, options.format)}
 	err := run.run(ctx)
 	result := run.result()
-	shown := wish.format
-	if err == nil && wish.dryRun && shown == console.FormatYAML {
+	format := options.format
+	if err == nil && options.dryRun && format == console.FormatYAML {
 		_, err = fmt.Fprint(term.Out, run.manifest)
-		shown = ""
+		format = ""
 	}
-	return console.FinishChange(run.term, run.steps, shown, &result, err)
+	return console.FinishChange(run.term, run.steps, format, &result, err)
 }
 
-func (i *installRun) result() installed {
-	result := installed{Command: i.wish.command, DryRun: i.wish.dryRun, Cluster: cluster.SideOf(i.home, ""), Preflight: i.findings,
+func (i *installRun) result() installResult {
+	result := installResult{Command: i.options.command, DryRun: i.options.dryRun, Cluster: cluster.SideOf(i.home, ""), Preflight: i.findings,
 		Gateways: i.gateways, Objects: i.planned, Revision: i.revision, ObsoleteCopies: i.obsolete, ObsoleteCopiesError: i.obsoleteError}
 	if i.chart != nil {
 		result.Version = i.chart.Metadata.Version
 	}
-	if i.had != nil {
-		result.From = i.had.Chart.Metadata.Version
+	if i.current != nil {
+		result.From = i.current.Chart.Metadata.Version
 	}
 	return result
 }
 
-// Ended is set by finish.
-func (r *installed) Ended(s *console.Steps, bad *console.JSONError) {
-	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
+// Ended records the steps and the error of the command.
+func (r *installResult) Ended(s *console.Steps, failure *console.JSONError) {
+	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }
 
 func (i *installRun) run(ctx context.Context) (err error) {
@@ -184,10 +185,10 @@ func (i *installRun) run(ctx context.Context) (err error) {
 	if err := i.steps.Run("the API server answers", func() (string, error) { return i.home.Server, Answers(ctx, i.home) }); err != nil {
 		return err
 	}
-	if i.had, err = i.helm.Last(); err != nil {
+	if i.current, err = i.helm.Last(); err != nil {
 		return err
 	}
-	if err := i.decideValues(); err != nil {
+	if err := i.resolveValues(); err != nil {
 		return err
 	}
 	if err := i.checkVersion(); err != nil {
@@ -199,41 +200,41 @@ func (i *installRun) run(ctx context.Context) (err error) {
 	if i.gateways, err = i.chooseGateways(); err != nil {
 		return err
 	}
-	if i.wish.dryRun {
-		return i.sayPlan(ctx)
+	if i.options.dryRun {
+		return i.printPlan(ctx)
 	}
 	i.reportObsoleteCopies(ctx)
 	return i.apply(ctx)
 }
 
-// open reads what the user named. It talks to no cluster.
+// open creates the clients and loads the chart and values. It sends no request to the cluster.
 func (i *installRun) open() (err error) {
-	if i.home, err = cluster.Open(i.wish.local, "cluster"); err != nil {
+	if i.home, err = cluster.Open(i.options.local, "cluster"); err != nil {
 		return err
 	}
 	if i.helm, err = NewHelm(i.home); err != nil {
 		return err
 	}
-	if i.chart, err = loadChart(i.wish.chart); err != nil {
+	if i.chart, err = loadChart(i.options.chart); err != nil {
 		return err
 	}
-	i.values, err = i.wish.values.read()
+	i.values, err = i.options.values.read()
 	return err
 }
 
-// decideValues puts what the user said over what the release has.
-func (i *installRun) decideValues() error {
-	if i.wish.noTunnel {
+// resolveValues merges the user's values over those of the release, and validates the result.
+func (i *installRun) resolveValues() error {
+	if i.options.noTunnel {
 		i.values = MergeValues(map[string]any{"node": map[string]any{"enabled": false}}, i.values)
 	}
-	if i.had != nil && !i.wish.values.reset {
-		i.values = MergeValues(i.values, keptValues(i.had.Config))
+	if i.current != nil && !i.options.values.reset {
+		i.values = MergeValues(i.values, reusableValues(i.current.Config))
 	}
 	return checkValues(i.chart, i.values)
 }
 
-// keptValues are those of a release that outlive it: all but the one with which an uninstallation began.
-func keptValues(values map[string]any) map[string]any {
+// reusableValues returns the values of a release without node.clean, which an interrupted uninstall leaves behind.
+func reusableValues(values map[string]any) map[string]any {
 	kept := maps.Clone(values)
 	if node, ok := kept["node"].(map[string]any); ok && IsCleaning(values) {
 		node = maps.Clone(node)
@@ -246,89 +247,91 @@ func keptValues(values map[string]any) map[string]any {
 	return kept
 }
 
-// apply makes everything and waits for it.
+// apply installs or upgrades the release and waits until it is ready.
 func (i *installRun) apply(ctx context.Context) error {
-	if err := i.steps.Run("namespace spillway-system is there", func() (string, error) { return i.ensureNamespace(ctx) }); err != nil {
+	if err := i.steps.Run("namespace spillway-system exists", func() (string, error) { return i.ensureNamespace(ctx) }); err != nil {
 		return err
 	}
 	if err := i.labelGateways(ctx); err != nil {
 		return err
 	}
-	if i.had != nil {
-		if err := i.helm.Unlock(i.had, i.wish.force); err != nil {
+	if i.current != nil {
+		if err := i.helm.Unlock(i.current, i.options.force); err != nil {
 			return err
 		}
-		next, err := i.dryRelease(ctx)
+		next, err := i.dryRunRelease(ctx)
 		if err == nil {
-			err = i.checkStored(ctx, next.Manifest)
+			err = i.checkStoredVersions(ctx, next.Manifest)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if err := i.steps.Run("the chart is installed", func() (string, error) { return i.release(ctx) }); err != nil {
-		return i.howToGoBack(err)
+	if err := i.steps.Run("the chart is installed", func() (string, error) { return i.applyRelease(ctx) }); err != nil {
+		return i.withRollbackHint(err)
 	}
-	if !i.wish.noWait {
-		if err := i.awaitReady(ctx); err != nil {
-			return i.howToGoBack(err)
+	if !i.options.noWait {
+		if err := i.waitForReady(ctx); err != nil {
+			return i.withRollbackHint(err)
 		}
 	}
-	if err := i.nameServices(ctx); err != nil {
+	if err := i.configureDNS(ctx); err != nil {
 		return err
 	}
-	i.farewell()
+	i.printSummary()
 	return nil
 }
 
-// release makes the next release, unless the one that is there is the same.
-func (i *installRun) release(ctx context.Context) (string, error) {
-	same, err := i.nothingToDo(ctx)
+// applyRelease creates the next revision unless the release is up to date.
+func (i *installRun) applyRelease(ctx context.Context) (string, error) {
+	upToDate, err := i.isUpToDate(ctx)
 	if err != nil {
 		return "", err
 	}
-	if same {
-		i.revision = i.had.Version
-		return fmt.Sprintf("%s, as it was", i.had.Chart.Metadata.Version), nil
+	if upToDate {
+		i.revision = i.current.Version
+		return fmt.Sprintf("%s, unchanged", i.current.Chart.Metadata.Version), nil
 	}
 	i.steps.Changed = true
-	if err := i.helm.Unlock(i.had, i.wish.force); err != nil {
+	if err := i.helm.Unlock(i.current, i.options.force); err != nil {
 		return "", err
 	}
-	i.helm.follow(func(count int) { i.steps.Progress("the chart: %s so far", console.Plural(count, "object")) })
-	defer i.helm.follow(nil)
-	var made *release.Release
-	if i.everDeployed() {
-		made, err = i.helm.Upgrade(ctx, i.chart, i.values, false)
+	i.helm.setProgressFunc(func(count int) { i.steps.Progress("the chart: %s so far", console.Plural(count, "object")) })
+	defer i.helm.setProgressFunc(nil)
+	var applied *release.Release
+	if i.wasEverDeployed() {
+		applied, err = i.helm.Upgrade(ctx, i.chart, i.values, false)
 	} else {
-		made, err = i.helm.install(ctx, i.chart, i.values, false)
+		applied, err = i.helm.install(ctx, i.chart, i.values, false)
 	}
 	if err != nil {
 		return "", err
 	}
-	i.revision = made.Version
-	return fmt.Sprintf("%s, revision %d", made.Chart.Metadata.Version, made.Version), nil
+	i.revision = applied.Version
+	return fmt.Sprintf("%s, revision %d", applied.Chart.Metadata.Version, applied.Version), nil
 }
 
-// nothingToDo says whether the release that is there is the one that is wanted, with all of its objects.
-func (i *installRun) nothingToDo(ctx context.Context) (bool, error) {
-	if i.had == nil || i.had.Info.Status != release.StatusDeployed {
+// isUpToDate reports whether the deployed release has the desired manifest, version and values, and all of its objects
+// exist.
+func (i *installRun) isUpToDate(ctx context.Context) (bool, error) {
+	if i.current == nil || i.current.Info.Status != release.StatusDeployed {
 		return false, nil
 	}
 	next, err := i.helm.Upgrade(ctx, i.chart, i.values, true)
 	if err != nil {
 		return false, err
 	}
-	if next.Manifest != i.had.Manifest || next.Chart.Metadata.Version != i.had.Chart.Metadata.Version || !sameValues(next.Config, i.had.Config) {
+	if next.Manifest != i.current.Manifest || next.Chart.Metadata.Version != i.current.Chart.Metadata.Version || !equalValues(next.Config, i.current.Config) {
 		return false, nil
 	}
-	missing, err := i.helm.missing(i.had.Manifest)
+	missing, err := i.helm.missingObjects(i.current.Manifest)
 	return len(missing) == 0, err
 }
 
-// everDeployed says whether Helm can upgrade: an installation that failed at once is made anew.
-func (i *installRun) everDeployed() bool {
-	if i.had == nil {
+// wasEverDeployed reports whether Helm can upgrade the release. If no revision has succeeded, it must be installed
+// again.
+func (i *installRun) wasEverDeployed() bool {
+	if i.current == nil {
 		return false
 	}
 	all, err := i.helm.Config.Releases.History(ReleaseName)
@@ -337,21 +340,21 @@ func (i *installRun) everDeployed() bool {
 	})
 }
 
-func (i *installRun) farewell() {
-	verdict := "Installed"
-	if i.wish.command == "upgrade" || i.had != nil {
-		verdict = "Upgraded"
+func (i *installRun) printSummary() {
+	verb := "Installed"
+	if i.options.command == "upgrade" || i.current != nil {
+		verb = "Upgraded"
 	}
 	if !i.steps.Changed {
-		i.steps.Headline("Spillway %s is installed already: nothing to do.", i.chart.Metadata.Version)
+		i.steps.Headline("Spillway %s is already installed: nothing to do.", i.chart.Metadata.Version)
 		return
 	}
-	text := fmt.Sprintf("%s in %s.", verdict, console.ShortDuration(i.steps.Elapsed()))
-	if i.wish.noWait {
+	text := fmt.Sprintf("%s in %s.", verb, console.ShortDuration(i.steps.Elapsed()))
+	if i.options.noWait {
 		text += " The command did not wait for its pods."
 	}
-	if i.had == nil {
-		text += " When the other cluster has it too:\n  " + i.home.Ref().Spillway("peer") + " --remote-context OTHER"
+	if i.current == nil {
+		text += " Once it is also installed in the other cluster:\n  " + i.home.Ref().Spillway("peer") + " --remote-context OTHER"
 	}
 	i.steps.Headline("%s", text)
 }

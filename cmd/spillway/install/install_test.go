@@ -19,33 +19,33 @@ import (
 
 func TestPickGateways(t *testing.T) {
 	cordoned := func(n *corev1.Node) { n.Spec.Unschedulable = true }
-	master, gateway := clustertest.Labelled(labelControlPlane, ""), clustertest.Labelled(v1alpha1.LabelGateway, "")
+	controlPlane, gateway := clustertest.Labelled(labelControlPlane, ""), clustertest.Labelled(v1alpha1.LabelGateway, "")
 	for name, row := range map[string]struct {
-		nodes []corev1.Node
-		said  []string
-		want  string // separated by spaces
-		bad   string // part of the error
+		nodes     []corev1.Node
+		requested []string
+		want      string // separated by spaces
+		wantErr   string // part of the error
 	}{
-		"two of three workers":       {[]corev1.Node{clustertest.RealNode("c"), clustertest.RealNode("a"), clustertest.RealNode("b")}, nil, "a b", ""},
-		"workers before the masters": {[]corev1.Node{clustertest.RealNode("a", master), clustertest.RealNode("b")}, nil, "b", ""},
-		"a cluster of one node":      {[]corev1.Node{clustertest.RealNode("a", master)}, nil, "a", ""},
-		"none that cannot": {[]corev1.Node{clustertest.RealNode("a", clustertest.NotReady), clustertest.RealNode("b", cordoned),
+		"two of three workers":               {[]corev1.Node{clustertest.RealNode("c"), clustertest.RealNode("a"), clustertest.RealNode("b")}, nil, "a b", ""},
+		"workers before control-plane nodes": {[]corev1.Node{clustertest.RealNode("a", controlPlane), clustertest.RealNode("b")}, nil, "b", ""},
+		"a cluster of one node":              {[]corev1.Node{clustertest.RealNode("a", controlPlane)}, nil, "a", ""},
+		"skips ineligible nodes": {[]corev1.Node{clustertest.RealNode("a", clustertest.NotReady), clustertest.RealNode("b", cordoned),
 			clustertest.RealNode("v", clustertest.Labelled(v1alpha1.LabelPeer, "x")), clustertest.RealNode("d")}, nil, "d", ""},
-		"somebody has chosen": {[]corev1.Node{clustertest.RealNode("a"), clustertest.RealNode("b", gateway)}, nil, "", ""},
+		"a gateway exists": {[]corev1.Node{clustertest.RealNode("a"), clustertest.RealNode("b", gateway)}, nil, "", ""},
 		"a virtual one does not count": {[]corev1.Node{clustertest.RealNode("a"),
 			clustertest.RealNode("v", gateway, clustertest.Labelled("type", "virtual-kubelet"))}, nil, "a", ""},
 		"no nodes": {nil, nil, "", ""},
 		"named": {[]corev1.Node{clustertest.RealNode("a"), clustertest.RealNode("b", gateway), clustertest.RealNode("c")},
 			[]string{"c", "b"}, "c", ""},
 		"named, not Ready yet": {[]corev1.Node{clustertest.RealNode("a", clustertest.NotReady)}, []string{"a"}, "a", ""},
-		"named, unknown":       {[]corev1.Node{clustertest.RealNode("a")}, []string{"x"}, "", `"x", and there is no such node. There are: a.`},
-		"named, virtual":       {[]corev1.Node{clustertest.RealNode("v", clustertest.Labelled(v1alpha1.LabelPeer, "x"))}, []string{"v"}, "", "no such node"},
+		"named, unknown":       {[]corev1.Node{clustertest.RealNode("a")}, []string{"x"}, "", `node "x" does not exist. There are: a.`},
+		"named, virtual":       {[]corev1.Node{clustertest.RealNode("v", clustertest.Labelled(v1alpha1.LabelPeer, "x"))}, []string{"v"}, "", "does not exist"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := pickGateways(row.nodes, row.said)
-			if row.bad != "" {
-				if err == nil || !strings.Contains(err.Error(), row.bad) {
-					t.Fatalf("error %v, want %q", err, row.bad)
+			got, err := pickGateways(row.nodes, row.requested)
+			if row.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), row.wantErr) {
+					t.Fatalf("error %v, want %q", err, row.wantErr)
 				}
 				return
 			}
@@ -56,29 +56,29 @@ func TestPickGateways(t *testing.T) {
 	}
 }
 
-func TestJudgeVersions(t *testing.T) {
-	for name, row := range map[string]struct{ from, to, bad string }{
-		"the same":            {"0.2.0", "0.2.0", ""},
-		"a patch":             {"0.2.0", "0.2.7", ""},
-		"the next":            {"0.2.3", "0.3.0", ""},
-		"the next major":      {"0.9.3", "1.0.0", ""},
-		"before the release":  {"0.3.0-rc.1", "0.3.0", ""},
-		"skips one":           {"0.2.0", "0.4.0", "Upgrade to 0.3 first"},
-		"skips a major":       {"1.2.0", "3.0.0", "more than one"},
-		"back":                {"0.3.0", "0.2.9", "newer than 0.2.9"},
-		"not to be compared":  {"0.3", "abc", "cannot be compared"},
-		"back to a candidate": {"0.3.0", "0.3.0-rc.1", "spillway rollback"},
+func TestCheckUpgradePath(t *testing.T) {
+	for name, row := range map[string]struct{ from, to, wantErr string }{
+		"the same":                  {"0.2.0", "0.2.0", ""},
+		"a patch":                   {"0.2.0", "0.2.7", ""},
+		"the next":                  {"0.2.3", "0.3.0", ""},
+		"the next major":            {"0.9.3", "1.0.0", ""},
+		"from a prerelease":         {"0.3.0-rc.1", "0.3.0", ""},
+		"skips one":                 {"0.2.0", "0.4.0", "Upgrade to 0.3 first"},
+		"skips a major":             {"1.2.0", "3.0.0", "more than one"},
+		"downgrade":                 {"0.3.0", "0.2.9", "newer than 0.2.9"},
+		"invalid versions":          {"0.3", "abc", "cannot be compared"},
+		"downgrade to a prerelease": {"0.3.0", "0.3.0-rc.1", "spillway rollback"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := judgeVersions(cluster.KubeconfigRef{}, row.from, row.to)
-			if row.bad == "" && err != nil || row.bad != "" && (err == nil || !strings.Contains(err.Error(), row.bad)) {
-				t.Errorf("error %v, want %q", err, row.bad)
+			err := checkUpgradePath(cluster.KubeconfigRef{}, row.from, row.to)
+			if row.wantErr == "" && err != nil || row.wantErr != "" && (err == nil || !strings.Contains(err.Error(), row.wantErr)) {
+				t.Errorf("error %v, want %q", err, row.wantErr)
 			}
 		})
 	}
 }
 
-// TestCheckValues shows what a user reads of wrong values: each with its path as in --set.
+// Each invalid value is reported with its path in --set syntax.
 func TestCheckValues(t *testing.T) {
 	ch, err := charts.Load()
 	if err != nil {
@@ -95,7 +95,7 @@ func TestCheckValues(t *testing.T) {
 		"an unknown top name": {map[string]any{"nodes": 3}, []string{"(top level): ", "nodes"}},
 		"out of range":        {map[string]any{"network": map[string]any{"port": 700000}}, []string{"network.port: "}},
 		"in a list":           {map[string]any{"network": map[string]any{"podRanges": []any{"10.0.0.0/8", 5}}}, []string{"network.podRanges[1]: "}},
-		"not one of a few":    {map[string]any{"image": map[string]any{"pullPolicy": "Sometimes"}}, []string{"image.pullPolicy: "}},
+		"not in the enum":     {map[string]any{"image": map[string]any{"pullPolicy": "Sometimes"}}, []string{"image.pullPolicy: "}},
 		"two at once": {map[string]any{"node": map[string]any{"enabled": 1}, "image": map[string]any{"tag": 5}},
 			[]string{"2 values", "node.enabled: ", "image.tag: "}},
 	} {
@@ -106,20 +106,20 @@ func TestCheckValues(t *testing.T) {
 			}
 			for _, want := range row.want {
 				if !strings.Contains(err.Error(), want) {
-					t.Errorf("%q does not say %q", err, want)
+					t.Errorf("%q does not contain %q", err, want)
 				}
 			}
 		})
 	}
 }
 
-func TestMergeValues_GivenOverThoseOfTheRelease(t *testing.T) {
-	had := map[string]any{"a": 1, "node": map[string]any{"clean": true, "httpPort": 9}}
-	got := MergeValues(map[string]any{"a": 2, "node": map[string]any{"enabled": false}}, keptValues(had))
+func TestMergeValues_OverridesReleaseValues(t *testing.T) {
+	current := map[string]any{"a": 1, "node": map[string]any{"clean": true, "httpPort": 9}}
+	got := MergeValues(map[string]any{"a": 2, "node": map[string]any{"enabled": false}}, reusableValues(current))
 	if diff := cmp.Diff(map[string]any{"a": 2, "node": map[string]any{"enabled": false, "httpPort": 9}}, got); diff != "" {
 		t.Error(diff)
 	}
-	if !IsCleaning(had) {
+	if !IsCleaning(current) {
 		t.Error("the values of the release were changed")
 	}
 }
@@ -128,13 +128,13 @@ func TestPlanObjects(t *testing.T) {
 	doc := func(kind, name, more string) string {
 		return "---\nkind: " + kind + "\nmetadata:\n  name: " + name + "\n" + more
 	}
-	had := doc("Service", "a", "spec: 1\n") + doc("Service", "b", "") + doc("Role", "c", "")
+	current := doc("Service", "a", "spec: 1\n") + doc("Service", "b", "") + doc("Role", "c", "")
 	next := doc("Service", "a", "spec: 2\n") + doc("Role", "c", "") + doc("Role", "d", "  namespace: x\n")
-	got, err := planObjects(had, next)
+	got, err := planObjects(current, next)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []plannedObject{{"Role c", deedKeep}, {"Role x/d", deedCreate}, {"Service a", deedChange}, {"Service b", deedDelete}}
+	want := []plannedObject{{"Role c", actionKeep}, {"Role x/d", actionCreate}, {"Service a", actionChange}, {"Service b", actionDelete}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
@@ -159,21 +159,21 @@ func TestRollout(t *testing.T) {
 		done bool
 		want string
 	}{
-		"all":                {judgeDeployment(deployment(2, 2, 2, 2), nil), true, "controller 2 of 2 ready"},
-		"not seen yet":       {judgeDeployment(deployment(1, 2, 2, 2), nil), false, "controller 2 of 2 ready"},
-		"an old one is left": {judgeDeployment(deployment(2, 3, 2, 3), nil), false, "controller 2 of 2 ready"},
-		"the image is away": {judgeDeployment(deployment(2, 2, 2, 1), []corev1.Pod{waiting("ImagePullBackOff", "not found")}), false,
+		"complete":                {deploymentRollout(deployment(2, 2, 2, 2), nil), true, "controller 2 of 2 ready"},
+		"generation not observed": {deploymentRollout(deployment(1, 2, 2, 2), nil), false, "controller 2 of 2 ready"},
+		"an old replica is left":  {deploymentRollout(deployment(2, 3, 2, 3), nil), false, "controller 2 of 2 ready"},
+		"image pull fails": {deploymentRollout(deployment(2, 2, 2, 1), []corev1.Pod{waiting("ImagePullBackOff", "not found")}), false,
 			"controller 1 of 2 ready (ImagePullBackOff: not found)"},
-		"it is only starting": {judgeDeployment(deployment(2, 2, 2, 1), []corev1.Pod{waiting("ContainerCreating", "")}), false, "controller 1 of 2 ready"},
-		"no room": {judgeDeployment(deployment(2, 2, 2, 0), []corev1.Pod{unschedulable, unschedulable}), false,
+		"still starting": {deploymentRollout(deployment(2, 2, 2, 1), []corev1.Pod{waiting("ContainerCreating", "")}), false, "controller 1 of 2 ready"},
+		"unschedulable": {deploymentRollout(deployment(2, 2, 2, 0), []corev1.Pod{unschedulable, unschedulable}), false,
 			"controller 0 of 2 ready (Unschedulable: 0/3 nodes are available)"},
-		"a probe": {judgeDeployment(deployment(2, 2, 2, 0), []corev1.Pod{probed}), false, "controller 0 of 2 ready (container c is running but not ready)"},
-		"agents": {judgeDaemonSet(&appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Generation: 1}, Status: appsv1.DaemonSetStatus{
+		"readiness probe fails": {deploymentRollout(deployment(2, 2, 2, 0), []corev1.Pod{probed}), false, "controller 0 of 2 ready (container c is running but not ready)"},
+		"agents": {daemonSetRollout(&appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Generation: 1}, Status: appsv1.DaemonSetStatus{
 			ObservedGeneration: 1, DesiredNumberScheduled: 4, NumberReady: 4, UpdatedNumberScheduled: 3}}, nil), false, "agents 3 of 4 ready"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if row.got.done() != row.done || row.got.String() != row.want {
-				t.Errorf("%t %q, want %t %q", row.got.done(), row.got, row.done, row.want)
+			if row.got.isComplete() != row.done || row.got.String() != row.want {
+				t.Errorf("%t %q, want %t %q", row.got.isComplete(), row.got, row.done, row.want)
 			}
 		})
 	}
@@ -187,20 +187,20 @@ func TestPickRevision(t *testing.T) {
 	history := []*release.Release{at(1, release.StatusSuperseded, nil), at(2, release.StatusSuperseded, nil), at(3, release.StatusFailed, nil),
 		at(4, release.StatusSuperseded, cleaning), at(5, release.StatusDeployed, nil)}
 	for name, row := range map[string]struct {
-		current, said, want int
-		bad                 string
+		current, requested, want int
+		wantErr                  string
 	}{
-		"the last that was in use": {5, 0, 2, ""},
-		"the one named":            {5, 3, 3, ""},
-		"none before":              {1, 0, 0, "no revision before 1"},
-		"none of that number":      {5, 9, 0, "no revision 9 before revision 5"},
+		"last deployed revision": {5, 0, 2, ""},
+		"requested revision":     {5, 3, 3, ""},
+		"no earlier revision":    {1, 0, 0, "no revision before 1"},
+		"unknown revision":       {5, 9, 0, "no revision 9 before revision 5"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := pickRevision(history, row.current, row.said)
+			got, err := pickRevision(history, row.current, row.requested)
 			switch {
-			case row.bad != "":
-				if err == nil || !strings.Contains(err.Error(), row.bad) {
-					t.Errorf("error %v, want %q", err, row.bad)
+			case row.wantErr != "":
+				if err == nil || !strings.Contains(err.Error(), row.wantErr) {
+					t.Errorf("error %v, want %q", err, row.wantErr)
 				}
 			case err != nil || got.Version != row.want:
 				t.Errorf("got %v, %v", got, err)
@@ -209,7 +209,7 @@ func TestPickRevision(t *testing.T) {
 	}
 }
 
-// TestPickRevision_AfterFailure: the release that a failed upgrade has left in use is the one to go back to.
+// After a failed upgrade, the previous revision is still deployed and is the rollback target.
 func TestPickRevision_AfterFailure(t *testing.T) {
 	at := func(version int, status release.Status) *release.Release {
 		return &release.Release{Version: version, Info: &release.Info{Status: status}, Chart: &chart.Chart{}}
@@ -220,12 +220,12 @@ func TestPickRevision_AfterFailure(t *testing.T) {
 	}
 }
 
-func TestStoredVersions_ThatTheOtherChartLacks(t *testing.T) {
-	var k customKind
+func TestMissingVersions(t *testing.T) {
+	var k crdVersions
 	k.Spec.Versions = append(k.Spec.Versions, struct {
 		Name string `json:"name"`
 	}{"v1beta1"})
-	if diff := cmp.Diff([]string{"v1alpha1"}, k.lacks([]string{"v1beta1", "v1alpha1"})); diff != "" {
+	if diff := cmp.Diff([]string{"v1alpha1"}, k.missingVersions([]string{"v1beta1", "v1alpha1"})); diff != "" {
 		t.Error(diff)
 	}
 }

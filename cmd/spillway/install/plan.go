@@ -17,51 +17,51 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 )
 
-// plannedObject is what would become of one object.
+// plannedObject is the planned action for one object.
 type plannedObject struct {
 	Object string `json:"object"` // kind namespace/name
 	Deed   string `json:"deed"`   // create, change, keep or delete
 }
 
-// Deeds of a plan.
+// Values of plannedObject.Action.
 const (
-	deedCreate = "create"
-	deedChange = "change"
-	deedKeep   = "keep"
-	deedDelete = "delete"
+	actionCreate = "create"
+	actionChange = "change"
+	actionKeep   = "keep"
+	actionDelete = "delete"
 )
 
-// planObjects says what turns the objects of manifest had into those of manifest next. Sorted by object.
-func planObjects(had, next string) ([]plannedObject, error) {
-	before, err := byObject(had)
+// planObjects returns the actions that turn the manifest current into next, sorted by object.
+func planObjects(current, next string) ([]plannedObject, error) {
+	before, err := splitManifest(current)
 	if err != nil {
 		return nil, err
 	}
-	after, err := byObject(next)
+	after, err := splitManifest(next)
 	if err != nil {
 		return nil, err
 	}
 	var plan []plannedObject
 	for name, text := range after {
-		deed := deedCreate
-		if old, there := before[name]; there && old == text {
-			deed = deedKeep
-		} else if there {
-			deed = deedChange
+		operation := actionCreate
+		if old, exists := before[name]; exists && old == text {
+			operation = actionKeep
+		} else if exists {
+			operation = actionChange
 		}
-		plan = append(plan, plannedObject{name, deed})
+		plan = append(plan, plannedObject{name, operation})
 	}
 	for name := range before {
-		if _, stays := after[name]; !stays {
-			plan = append(plan, plannedObject{name, deedDelete})
+		if _, kept := after[name]; !kept {
+			plan = append(plan, plannedObject{name, actionDelete})
 		}
 	}
 	slices.SortFunc(plan, func(a, b plannedObject) int { return strings.Compare(a.Object, b.Object) })
 	return plan, nil
 }
 
-// byObject splits a manifest by kind namespace/name.
-func byObject(manifest string) (map[string]string, error) {
+// splitManifest returns the documents of a manifest, keyed by "kind namespace/name".
+func splitManifest(manifest string) (map[string]string, error) {
 	objects := map[string]string{}
 	for _, text := range releaseutil.SplitManifests(manifest) {
 		var head struct {
@@ -85,22 +85,22 @@ func byObject(manifest string) (map[string]string, error) {
 	return objects, nil
 }
 
-// sayPlan says what would be done.
-func (i *installRun) sayPlan(ctx context.Context) error {
-	next, err := i.dryRelease(ctx)
+// printPlan prints the result of a dry run.
+func (i *installRun) printPlan(ctx context.Context) error {
+	next, err := i.dryRunRelease(ctx)
 	if err != nil {
 		return err
 	}
-	had := ""
-	if i.had != nil {
-		had = i.had.Manifest
+	current := ""
+	if i.current != nil {
+		current = i.current.Manifest
 	}
 	namespace, err := namespaceManifest()
 	if err != nil {
 		return err
 	}
 	i.manifest = namespace + next.Manifest
-	if i.planned, err = planObjects(had, next.Manifest); err != nil {
+	if i.planned, err = planObjects(current, next.Manifest); err != nil {
 		return err
 	}
 	if len(i.gateways) > 0 {
@@ -114,9 +114,9 @@ func (i *installRun) sayPlan(ctx context.Context) error {
 	return nil
 }
 
-// namespaceManifest is what install makes before the chart, for those who apply the manifests themselves.
+// namespaceManifest returns the manifest of Spillway's namespace, for users who apply the manifests themselves.
 func namespaceManifest() (string, error) {
-	want := wantNamespace()
+	want := desiredNamespace()
 	data, err := yaml.Marshal(map[string]any{"apiVersion": "v1", "kind": "Namespace",
 		"metadata": map[string]any{"name": want.Name, "labels": want.Labels, "annotations": want.Annotations}})
 	if err != nil {
@@ -125,65 +125,66 @@ func namespaceManifest() (string, error) {
 	return "---\n" + string(data), nil
 }
 
-func (i *installRun) dryRelease(ctx context.Context) (*release.Release, error) {
-	if i.everDeployed() {
+func (i *installRun) dryRunRelease(ctx context.Context) (*release.Release, error) {
+	if i.wasEverDeployed() {
 		return i.helm.Upgrade(ctx, i.chart, i.values, true)
 	}
 	return i.helm.install(ctx, i.chart, i.values, true)
 }
 
-// checkVersion refuses steps between versions that nobody has tested.
+// checkVersion rejects an upgrade without a release and, unless --force is set, untested upgrade paths.
 func (i *installRun) checkVersion() error {
-	if i.had == nil {
-		if i.wish.command == "upgrade" {
+	if i.current == nil {
+		if i.options.command == "upgrade" {
 			return console.Problemf("Install it: "+i.home.Ref().Spillway("install")+".", "there is no installation to upgrade in %s",
 				i.home.Title())
 		}
 		return nil
 	}
-	if i.wish.force {
+	if i.options.force {
 		return nil
 	}
-	return judgeVersions(i.home.Flags, i.had.Chart.Metadata.Version, i.chart.Metadata.Version)
+	return checkUpgradePath(i.home.Flags, i.current.Chart.Metadata.Version, i.chart.Metadata.Version)
 }
 
-// judgeVersions refuses to go back, and to skip a minor version.
-func judgeVersions(ref cluster.KubeconfigRef, from, to string) error {
+// checkUpgradePath rejects downgrades and upgrades that skip a minor version.
+func checkUpgradePath(ref cluster.KubeconfigRef, from, to string) error {
 	old, errOld := semver.ParseSemantic(from)
-	wanted, errNew := semver.ParseSemantic(to)
+	target, errNew := semver.ParseSemantic(to)
 	if errOld != nil || errNew != nil {
-		return console.Problemf("Repeat the command with --force if you know that they fit.", "versions %q and %q cannot be compared", from, to)
+		return console.Problemf("Repeat the command with --force if you know that they are compatible.", "versions %q and %q cannot be compared", from, to)
 	}
 	switch {
-	case wanted.LessThan(old):
-		return console.Problemf("Use a newer spillway program; or go back to the release before with: "+ref.Spillway("rollback")+". --force goes back all the same.",
+	case target.LessThan(old):
+		return console.Problemf("Use a newer spillway CLI, or roll back with: "+ref.Spillway("rollback")+". To downgrade anyway, use --force.",
 			"version %s is installed, which is newer than %s", from, to)
-	case wanted.Major() == old.Major() && wanted.Minor() > old.Minor()+1, wanted.Major() > old.Major()+1:
-		return console.Problemf(fmt.Sprintf("Upgrade to %d.%d first, with the spillway program of that version. --force skips it all the same.",
+	case target.Major() == old.Major() && target.Minor() > old.Minor()+1, target.Major() > old.Major()+1:
+		return console.Problemf(fmt.Sprintf("Upgrade to %d.%d first, with the spillway CLI of that version. To skip it anyway, use --force.",
 			old.Major(), old.Minor()+1),
 			"from %s to %s is more than one minor version", from, to)
 	}
 	return nil
 }
 
-// howToGoBack adds to a failed upgrade how to go back.
-func (i *installRun) howToGoBack(err error) error {
+// withRollbackHint adds the rollback command to the error of a failed upgrade.
+func (i *installRun) withRollbackHint(err error) error {
 	var p *console.Problem
-	if err == nil || i.had == nil || !i.steps.Changed || !errors.As(err, &p) {
+	if err == nil || i.current == nil || !i.steps.Changed || !errors.As(err, &p) {
 		return err
 	}
-	back := fmt.Sprintf("To go back to revision %d (version %s): %s.", i.had.Version, i.had.Chart.Metadata.Version, i.home.Ref().Spillway("rollback"))
-	return &console.Problem{Message: p.Message, Action: strings.TrimSpace(console.Sentence(p.Action) + " " + back), Cause: err}
+	hint := fmt.Sprintf("To roll back to revision %d (version %s): %s.", i.current.Version, i.current.Chart.Metadata.Version, i.home.Ref().Spillway("rollback"))
+	return &console.Problem{Message: p.Message, Action: strings.TrimSpace(console.Sentence(p.Action) + " " + hint), Cause: err}
 }
 
-// Answers is nil when c's API server answers and takes the credential.
+// ProbeAPIServer returns an error unless c's API server responds and accepts the credential. Unlike cluster.Probe, it
+// does not require Spillway's CRDs.
 func Answers(ctx context.Context, c *cluster.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	_, err := c.Get(ctx, "/api/v1")
 	if apierrors.IsForbidden(err) {
 		return console.Problemf("Log in, or use a context whose user the API server knows.",
-			"the API server of %s at %s does not even tell you what it serves (403): it takes you for anonymous", c.Title(), c.Server)
+			"the API server of %s at %s forbids API discovery (403): it treats you as anonymous", c.Title(), c.Server)
 	}
-	return cluster.WrapError(c, "read the list of kinds", err)
+	return cluster.WrapError(c, "discover API resources", err)
 }

@@ -21,58 +21,58 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Versions of Linux: the agents' nftables sets and maps need the first; from the second on WireGuard is in the kernel, before that
-// it runs in the agent and takes more of a core.
+// Linux versions. The agents' nftables sets and maps need minKernel. Before minWireGuardKernel, WireGuard runs in user
+// space and uses more CPU.
 const (
-	oldestKernel    = "5.10"
-	wireGuardKernel = "5.6"
+	minKernel          = "5.10"
+	minWireGuardKernel = "5.6"
 )
 
-func judgeKernels(f facts) console.Finding {
+func checkKernels(f clusterState) console.Finding {
 	const check = "kernels"
-	var old, slow, unknown []string
+	var old, noWireGuard, unknown []string
 	seen := map[string]bool{}
 	for _, node := range cluster.RealNodes(f.nodes) {
 		text := node.Status.NodeInfo.KernelVersion
-		v, err := semver.ParseGeneric(leadingNumbers(text))
+		v, err := semver.ParseGeneric(numericPrefix(text))
 		switch {
 		case err != nil:
 			unknown = append(unknown, node.Name)
-		case v.LessThan(semver.MustParseGeneric(wireGuardKernel)):
-			slow = append(slow, fmt.Sprintf("%s (%s)", node.Name, text))
-		case v.LessThan(semver.MustParseGeneric(oldestKernel)):
+		case v.LessThan(semver.MustParseGeneric(minWireGuardKernel)):
+			noWireGuard = append(noWireGuard, fmt.Sprintf("%s (%s)", node.Name, text))
+		case v.LessThan(semver.MustParseGeneric(minKernel)):
 			old = append(old, fmt.Sprintf("%s (%s)", node.Name, text))
 		default:
-			seen[leadingNumbers(text)] = true
+			seen[numericPrefix(text)] = true
 		}
 	}
 	switch {
-	case len(slow) > 0:
-		return console.Warn(check, "Upgrade these nodes to Linux "+oldestKernel+" or newer, or keep the agents off them with node.nodeSelector.",
-			"Linux before %s has no WireGuard in the kernel, and maybe not all of nftables: %s", wireGuardKernel, console.JoinMessages(slow))
+	case len(noWireGuard) > 0:
+		return console.Warn(check, "Upgrade these nodes to Linux "+minKernel+" or newer, or keep the agents off them with node.nodeSelector.",
+			"Linux before %s has no WireGuard in the kernel, and maybe not all of nftables: %s", minWireGuardKernel, console.JoinMessages(noWireGuard))
 	case len(old) > 0:
 		return console.Warn(check, "Upgrade these nodes, or keep the agents off them with node.nodeSelector.",
-			"Linux before %s may lack what the agents need of nftables: %s", oldestKernel, console.JoinMessages(old))
+			"Linux before %s may lack nftables features that the agents need: %s", minKernel, console.JoinMessages(old))
 	case len(seen) == 0:
-		return console.Warn(check, "Spillway needs Linux "+oldestKernel+" or newer.", "%s", unsaid(len(unknown)))
+		return console.Warn(check, "Spillway needs Linux "+minKernel+" or newer.", "%s", unknownKernelMessage(len(unknown)))
 	}
 	versions := make([]string, 0, len(seen))
 	for v := range seen {
 		versions = append(versions, v)
 	}
 	slices.Sort(versions)
-	return console.Pass(check, "Linux %s; agents use a WireGuard of their own where the kernel was built without", strings.Join(versions, ", "))
+	return console.Pass(check, "Linux %s; agents use user-space WireGuard if the kernel lacks it", strings.Join(versions, ", "))
 }
 
-func unsaid(n int) string {
+func unknownKernelMessage(n int) string {
 	if n == 1 {
-		return "1 node does not say which kernel it has"
+		return "1 node does not report its kernel version"
 	}
-	return fmt.Sprintf("%d nodes do not say which kernel they have", n)
+	return fmt.Sprintf("%d nodes do not report their kernel version", n)
 }
 
-// leadingNumbers is the part of a kernel's version before anything that is no number: 6.8.0 of 6.8.0-45-generic.
-func leadingNumbers(text string) string {
+// numericPrefix returns the numeric part of a kernel version: 6.8.0 for 6.8.0-45-generic.
+func numericPrefix(text string) string {
 	end := strings.IndexFunc(text, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })
 	if end >= 0 {
 		text = text[:end]
@@ -80,11 +80,11 @@ func leadingNumbers(text string) string {
 	return strings.Trim(text, ".")
 }
 
-// judgeNetwork names the pod network, and how Spillway knows where pods are.
-func judgeNetwork(f facts) console.Finding {
+// checkPodNetwork reports the CNI plugin and how Spillway detects the pod CIDRs.
+func checkPodNetwork(f clusterState) console.Finding {
 	const check = "pod network"
-	how := podnetwork.How(f.places.Source)
-	switch name := podnetwork.Name(f.networks); {
+	how := podnetwork.How(f.podNetwork.Source)
+	switch name := podnetwork.Name(f.cniDaemonSets); {
 	case f.obstacle.What != "":
 		return console.Warn(check, f.obstacle.Fix, "%s", f.obstacle.What)
 	case name == "":
@@ -94,39 +94,39 @@ func judgeNetwork(f facts) console.Finding {
 	}
 }
 
-func judgeRanges(f facts) console.Finding {
+func checkCIDRs(f clusterState) console.Finding {
 	const check = "ranges"
-	if len(f.podRanges) == 0 {
-		return console.Warn(check, "Spillway looks again when the first pods run. Or say them: --set network.podRanges={10.244.0.0/16}",
-			"no pod runs yet, and the nodes do not say which addresses pods have")
+	if len(f.podCIDRs) == 0 {
+		return console.Warn(check, "Spillway detects them when the first pods run. Or set them: --set network.podRanges={10.244.0.0/16}",
+			"no pod runs yet, and the nodes report no pod CIDRs")
 	}
-	for _, pod := range f.podRanges {
-		for _, service := range f.services {
+	for _, pod := range f.podCIDRs {
+		for _, service := range f.serviceCIDRs {
 			if pod.Overlaps(service) {
-				return console.Fail(check, "Change one of them in the cluster's configuration: no route can tell them apart.",
-					"the pod range %s overlaps with the Service range %s", pod, service)
+				return console.Fail(check, "Change one of them in the cluster's configuration: routes cannot distinguish them.",
+					"the pod CIDR %s overlaps with the Service CIDR %s", pod, service)
 			}
 		}
 	}
 	if finding, found := checkConfiguredPodCIDRs(check, f); found {
 		return finding
 	}
-	for _, own := range slices.Concat(f.podRanges, f.services) {
+	for _, own := range slices.Concat(f.podCIDRs, f.serviceCIDRs) {
 		for _, pool := range f.aliasPools {
 			if own.Overlaps(pool) {
-				return console.Warn(check, "Give other pools (network.aliasPools) if peers will overlap; aliases are taken from what is free.",
-					"the range %s overlaps with %s, from which peers with overlapping ranges get an alias", own, pool)
+				return console.Warn(check, "If the CIDRs of peers will overlap, set other pools in network.aliasPools. Aliases use only the free part of a pool.",
+					"the CIDR %s overlaps with %s, from which peers with overlapping CIDRs get an alias", own, pool)
 			}
 		}
 	}
-	if len(f.services) == 0 {
-		return console.Warn(check, "Spillway asks the API server for ServiceCIDRs; else say the range: network.serviceRanges.", "the Service range was not found")
+	if len(f.serviceCIDRs) == 0 {
+		return console.Warn(check, "Spillway reads it from the ServiceCIDR API. If that is unavailable, set network.serviceRanges.", "the Service CIDR was not found")
 	}
-	return console.Pass(check, "pods %s; Services %s", joinPrefixes(summary(f.podRanges)), joinPrefixes(f.services))
+	return console.Pass(check, "pods %s; Services %s", joinPrefixes(firstCIDRs(f.podCIDRs)), joinPrefixes(f.serviceCIDRs))
 }
 
 // checkConfiguredPodCIDRs compares network.podRanges, which replaces the detected CIDRs, with the IPs of the pods on real nodes.
-func checkConfiguredPodCIDRs(check string, f facts) (finding console.Finding, found bool) {
+func checkConfiguredPodCIDRs(check string, f clusterState) (finding console.Finding, found bool) {
 	var ips []netip.Addr
 	for _, node := range cluster.RealNodes(f.nodes) {
 		ips = append(ips, f.podIPs[node.Name]...)
@@ -148,65 +148,65 @@ func checkConfiguredPodCIDRs(check string, f facts) (finding console.Finding, fo
 		joinPrefixes(f.configuredPodCIDRs), total-len(outside), total, outside[0]), true
 }
 
-// summary leaves the first few of ranges.
-func summary(ranges []netip.Prefix) []netip.Prefix { return ranges[:min(len(ranges), 4)] }
+// firstCIDRs shortens a list for display.
+func firstCIDRs(cidrs []netip.Prefix) []netip.Prefix { return cidrs[:min(len(cidrs), 4)] }
 
-func joinPrefixes(ranges []netip.Prefix) string {
-	words := make([]string, len(ranges))
-	for i, r := range ranges {
-		words[i] = r.String()
+func joinPrefixes(cidrs []netip.Prefix) string {
+	texts := make([]string, len(cidrs))
+	for i, r := range cidrs {
+		texts[i] = r.String()
 	}
-	return strings.Join(words, ", ")
+	return strings.Join(texts, ", ")
 }
 
-// Ports of nodes on which the agents listen unless the values say otherwise, beside those of the gateway slots.
+// Host ports of the agents, in addition to those of the gateway slots. Values can override gossipPort.
 const (
 	vxlanPort  = 5380
 	gossipPort = 7947
 )
 
-const forTunnel = "the tunnel"
+const purposeTunnel = "the tunnel"
 
-// agentPorts are the ports of a node that the agents need with these values, with what for.
-func agentPorts(values map[string]any, had *release.Release) map[int32]string {
-	first := tunnelPort(values, had)
+// agentPorts returns the host ports that the agents need with these values, and the purpose of each.
+func agentPorts(values map[string]any, current *release.Release) map[int32]string {
+	first := tunnelPort(values, current)
 	ports := map[int32]string{
-		portOf(values, "node", "httpPort", cluster.AgentPort): "health, metrics and reports",
-		portOf(values, "network", "gossipPort", gossipPort):   "the membership of the agents",
-		vxlanPort: "the way between nodes and gateways",
-		first:     forTunnel,
+		intValue(values, "node", "httpPort", cluster.AgentPort): "health, metrics and reports",
+		intValue(values, "network", "gossipPort", gossipPort):   "gossip between agents",
+		vxlanPort: "VXLAN between nodes and gateways",
+		first:     purposeTunnel,
 	}
-	if gateways := portOf(values, "network", "gateways", 1); gateways > 1 && gateways <= v1alpha1.MaxSlots {
+	if gateways := intValue(values, "network", "gateways", 1); gateways > 1 && gateways <= v1alpha1.MaxSlots {
 		for slot := range gateways {
-			ports[first+slot] = forTunnel
+			ports[first+slot] = purposeTunnel
 		}
 	}
 	return ports
 }
 
-// tunnelPort is the port of the first gateway slot, as the chart decides it.
-func tunnelPort(values map[string]any, had *release.Release) int32 {
-	if port := portOf(values, "network", "port", 0); port != 0 {
+// tunnelPort returns the port of the first gateway slot, using the same rule as the chart.
+func tunnelPort(values map[string]any, current *release.Release) int32 {
+	if port := intValue(values, "network", "port", 0); port != 0 {
 		return port
 	}
-	if had == nil {
+	if current == nil {
 		return charts.Port
 	}
-	has := regexp.MustCompile(`(?m)^ *- --port=([0-9]+)$`).FindStringSubmatch(had.Manifest)
-	if has == nil { // it has no agents
+	match := regexp.MustCompile(`(?m)^ *- --port=([0-9]+)$`).FindStringSubmatch(current.Manifest)
+	if match == nil { // the release has no agents
 		return charts.Port
 	}
-	port, err := strconv.ParseInt(has[1], 10, 32)
+	port, err := strconv.ParseInt(match[1], 10, 32)
 	if err != nil {
 		return v1alpha1.TunnelPort
 	}
 	return int32(port)
 }
 
-// portOf is a number of the values.
-func portOf(values map[string]any, part, name string, otherwise int32) int32 {
-	within, _ := values[part].(map[string]any)
-	switch n := within[name].(type) {
+// intValue returns the value section.name, or fallback if it is not a number.
+func intValue(values map[string]any, section, name string, fallback int32) int32 {
+	table, _ := values[section].(map[string]any)
+	switch n := table[name].(type) {
 	case int64:
 		return int32(n)
 	case int:
@@ -214,24 +214,24 @@ func portOf(values map[string]any, part, name string, otherwise int32) int32 {
 	case float64:
 		return int32(n)
 	}
-	return otherwise
+	return fallback
 }
 
-func judgePorts(f facts) console.Finding {
+func checkPorts(f clusterState) console.Finding {
 	const check = "ports"
-	var taken []string
+	var conflicts []string
 	for _, port := range slices.Concat(f.hostPorts, f.nodePorts) {
-		if what, needed := f.ports[port.number]; needed {
-			taken = append(taken, fmt.Sprintf("%s has %d/%s (%s)", port.holder, port.number, cmp.Or(port.protocol, corev1.ProtocolTCP), what))
+		if purpose, needed := f.ports[port.number]; needed {
+			conflicts = append(conflicts, fmt.Sprintf("%s uses %d/%s (%s)", port.owner, port.number, cmp.Or(port.protocol, corev1.ProtocolTCP), purpose))
 		}
 	}
-	if len(taken) > 0 {
-		return console.Fail(check, "Move one of them: network.port, network.gossipPort and node.httpPort move Spillway's.",
-			"ports of the nodes that the agents need are taken: %s", console.JoinMessages(taken))
+	if len(conflicts) > 0 {
+		return console.Fail(check, "Change one of the ports. Spillway's are set by network.port, network.gossipPort and node.httpPort.",
+			"host ports that the agents need are in use: %s", console.JoinMessages(conflicts))
 	}
 	var numbers []string
 	for _, number := range slices.Sorted(maps.Keys(f.ports)) {
 		numbers = append(numbers, fmt.Sprint(number))
 	}
-	return console.Pass(check, "%s of the nodes are not taken by pods or Services", strings.Join(numbers, ", "))
+	return console.Pass(check, "host ports %s are not used by pods or Services", strings.Join(numbers, ", "))
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestJudgeRanges_ConfiguredPodCIDRs(t *testing.T) {
+func TestCheckCIDRs_ConfiguredPodCIDRs(t *testing.T) {
 	pod := func(node, ip string, hostNetwork bool) corev1.Pod {
 		return corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: ip}, Spec: corev1.PodSpec{NodeName: node, HostNetwork: hostNetwork},
 			Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: ip}}}}
@@ -49,14 +49,14 @@ func TestJudgeRanges_ConfiguredPodCIDRs(t *testing.T) {
 			if err := checkValues(chart, values); err != nil {
 				t.Fatal(err)
 			}
-			g := &gathering{cluster: &cluster.Cluster{Kube: fake.NewClientset(&corev1.PodList{Items: row.pods})}, finder: podnet.NewFinder(func() {}), facts: fitFacts()}
-			g.facts.nodes = append(g.facts.nodes, clustertest.RealNode("virtual", clustertest.Labelled(v1alpha1.LabelPeer, "west")))
+			g := &collector{cluster: &cluster.Cluster{Kube: fake.NewClientset(&corev1.PodList{Items: row.pods})}, finder: podnet.NewFinder(func() {}), state: healthyState()}
+			g.state.nodes = append(g.state.nodes, clustertest.RealNode("virtual", clustertest.Labelled(v1alpha1.LabelPeer, "west")))
 			if err := g.readPods(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			g.facts.said(values)
-			g.facts.releasePodCIDRs = configuredCIDRs(row.release, "podRanges")
-			if got := judgeRanges(g.facts); got.Level != row.want {
+			g.state.applyValues(values)
+			g.state.releasePodCIDRs = configuredCIDRs(row.release, "podRanges")
+			if got := checkCIDRs(g.state); got.Level != row.want {
 				t.Errorf("level %q, want %q: %s", got.Level, row.want, got)
 			}
 		})

@@ -15,14 +15,14 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 )
 
-// valueFlags are the flags that say what differs from the chart's values.
+// valueFlags holds the flags that override the chart's values.
 type valueFlags struct {
 	files []string
 	set   []string
-	reset bool // forget the values of the release
+	reset bool // ignore the values of the release
 }
 
-// read merges files and settings, later ones over earlier ones.
+// read merges the files and --set values. Later ones override earlier ones.
 func (f valueFlags) read() (map[string]any, error) {
 	options := helmvalues.Options{ValueFiles: f.files, Values: f.set}
 	values, err := options.MergeValues(getter.All(&cli.EnvSettings{}))
@@ -32,9 +32,10 @@ func (f valueFlags) read() (map[string]any, error) {
 	return values, nil
 }
 
-// MergeValues puts given over what a release has. It does not change had, into which Helm would write the nulls of given.
-func MergeValues(given, had map[string]any) map[string]any {
-	return chartutil.CoalesceTables(chartutil.CoalesceTables(map[string]any{}, given), cloneValues(had))
+// MergeValues returns overrides merged over current. It copies current, because Helm would write the nulls of overrides
+// into it.
+func MergeValues(overrides, current map[string]any) map[string]any {
+	return chartutil.CoalesceTables(chartutil.CoalesceTables(map[string]any{}, overrides), cloneValues(current))
 }
 
 // cloneValues copies the nested maps of values.
@@ -48,28 +49,28 @@ func cloneValues(values map[string]any) map[string]any {
 	return clone
 }
 
-// checkValues refuses values that the chart's schema does not know, each with its path.
+// checkValues validates values against the chart's schema and reports each violation with its path.
 func checkValues(ch *chart.Chart, values map[string]any) error {
 	full, err := chartutil.CoalesceValues(ch, MergeValues(values, nil))
 	if err != nil {
-		return console.Usagef("Compare them with the chart's values.", "the values do not fit the chart: %s", err)
+		return console.Usagef("Compare them with the chart's values.", "the values do not match the chart: %s", err)
 	}
 	if len(ch.Schema) == 0 {
 		return nil
 	}
 	if err := chartutil.ValidateAgainstSingleSchema(full, ch.Schema); err != nil {
-		wrong := schemaWords(err.Error())
+		violations := schemaViolations(err.Error())
 		return console.Usagef("Correct them in --values or --set; charts/spillway/values.yaml describes each.", "%s:\n  - %s",
-			console.Plural(len(wrong), "value")+" the chart does not take", strings.Join(wrong, "\n  - "))
+			console.Plural(len(violations), "value")+" rejected by the chart's schema", strings.Join(violations, "\n  - "))
 	}
 	return nil
 }
 
-// schemaWords takes from the text of a schema error its leaves, each as "path: what is wrong", the path as in --set.
-func schemaWords(text string) []string {
+// schemaViolations returns the leaves of a schema error, each as "path: message" with the path in --set syntax.
+func schemaViolations(text string) []string {
 	leaf := regexp.MustCompile(`^(\s*)- at '([^']*)': (.*)$`)
 	lines := strings.Split(text, "\n")
-	var words []string
+	var violations []string
 	for i, line := range lines {
 		found := leaf.FindStringSubmatch(line)
 		if found == nil {
@@ -77,19 +78,19 @@ func schemaWords(text string) []string {
 		}
 		if i+1 < len(lines) {
 			if below := leaf.FindStringSubmatch(lines[i+1]); below != nil && len(below[1]) > len(found[1]) {
-				continue // the lines below say more exactly what is wrong
+				continue // the nested lines are more specific
 			}
 		}
-		words = append(words, pathOf(found[2])+": "+found[3])
+		violations = append(violations, valuePath(found[2])+": "+found[3])
 	}
-	if len(words) == 0 {
+	if len(violations) == 0 {
 		return []string{strings.TrimSpace(text)}
 	}
-	return words
+	return violations
 }
 
-// pathOf turns a JSON pointer into a path as in --set: /a/b/0 becomes a.b[0].
-func pathOf(pointer string) string {
+// valuePath converts a JSON pointer to --set syntax: /a/b/0 becomes a.b[0].
+func valuePath(pointer string) string {
 	if pointer == "" {
 		return "(top level)"
 	}

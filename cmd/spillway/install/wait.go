@@ -20,47 +20,46 @@ import (
 )
 
 const (
-	ourPods         = "app.kubernetes.io/name=spillway,app.kubernetes.io/component="
-	componentAgents = "node"
+	componentSelectorPrefix = "app.kubernetes.io/name=spillway,app.kubernetes.io/component="
+	componentAgents         = "node"
 )
 
-// Rollout is how far one of Spillway's two programs has come.
+// Rollout is the rollout status of the controller or the agents.
 type Rollout struct {
-	what    string // controller or agents
-	ready   int
-	wanted  int
-	settled bool     // the newest state was seen and rolled out
-	stuck   []string // why pods do not start
+	component       string // controller or agents
+	ready           int
+	desired         int
+	updated         bool // the latest generation was observed and, for the controller, no old replica is left
+	notReadyReasons []string
 }
 
-// done says whether all is as wanted.
-func (r Rollout) done() bool { return r.settled && r.ready >= r.wanted }
+func (r Rollout) isComplete() bool { return r.updated && r.ready >= r.desired }
 
-// String is for people: agents 3 of 4 ready.
+// String returns a summary like "agents 3 of 4 ready".
 func (r Rollout) String() string {
-	text := fmt.Sprintf("%s %d of %d ready", r.what, r.ready, r.wanted)
-	if len(r.stuck) > 0 {
-		text += " (" + console.JoinMessages(r.stuck) + ")"
+	text := fmt.Sprintf("%s %d of %d ready", r.component, r.ready, r.desired)
+	if len(r.notReadyReasons) > 0 {
+		text += " (" + console.JoinMessages(r.notReadyReasons) + ")"
 	}
 	return text
 }
 
-// awaitReady waits until all pods of Spillway are ready and a controller leads.
-func (i *installRun) awaitReady(ctx context.Context) error {
-	if err := AwaitRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return controllers(ctx, i.home) }); err != nil {
+// waitForReady waits until all of Spillway's pods are ready and a controller is the leader.
+func (i *installRun) waitForReady(ctx context.Context) error {
+	if err := AwaitRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return controllerRollout(ctx, i.home) }); err != nil {
 		return err
 	}
 	if err := AwaitRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return Agents(ctx, i.home) }); err != nil {
 		return err
 	}
-	if there, err := controllers(ctx, i.home); err != nil || there == nil {
+	if rollout, err := controllerRollout(ctx, i.home); err != nil || rollout == nil {
 		return cluster.WrapError(i.home, "read the Deployment "+cluster.ControllerName, err)
 	}
-	return i.steps.Run("a controller leads", func() (string, error) { return "", i.awaitLeader(ctx) })
+	return i.steps.Run("a leader is elected", func() (string, error) { return "", i.waitForLeader(ctx) })
 }
 
-// controllers is how far the Deployment has come; nil: there is none.
-func controllers(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
+// controllerRollout returns the status of the controller's Deployment, or nil if it does not exist.
+func controllerRollout(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
 	d, err := c.Kube.AppsV1().Deployments(v1alpha1.SystemNamespace).Get(ctx, cluster.ControllerName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, nil
@@ -68,14 +67,14 @@ func controllers(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
 	if err != nil {
 		return nil, err
 	}
-	pods, err := c.Kube.CoreV1().Pods(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{LabelSelector: ourPods + "controller"})
+	pods, err := c.Kube.CoreV1().Pods(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{LabelSelector: componentSelectorPrefix + "controller"})
 	if err != nil {
 		return nil, err
 	}
-	return new(judgeDeployment(d, pods.Items)), nil
+	return new(deploymentRollout(d, pods.Items)), nil
 }
 
-// Agents is how far the DaemonSet has come; nil: there is none.
+// AgentRollout returns the status of the agents' DaemonSet, or nil if it does not exist.
 func Agents(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
 	d, err := c.Kube.AppsV1().DaemonSets(cluster.NodeNamespace).Get(ctx, cluster.AgentName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -84,111 +83,112 @@ func Agents(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
 	if err != nil {
 		return nil, err
 	}
-	pods, err := c.Kube.CoreV1().Pods(cluster.NodeNamespace).List(ctx, metav1.ListOptions{LabelSelector: ourPods + componentAgents})
+	pods, err := c.Kube.CoreV1().Pods(cluster.NodeNamespace).List(ctx, metav1.ListOptions{LabelSelector: componentSelectorPrefix + componentAgents})
 	if err != nil {
 		return nil, err
 	}
-	return new(judgeDaemonSet(d, pods.Items)), nil
+	return new(daemonSetRollout(d, pods.Items)), nil
 }
 
-func judgeDeployment(d *appsv1.Deployment, pods []corev1.Pod) Rollout {
-	wanted := 1
+func deploymentRollout(d *appsv1.Deployment, pods []corev1.Pod) Rollout {
+	desired := 1
 	if d.Spec.Replicas != nil {
-		wanted = int(*d.Spec.Replicas)
+		desired = int(*d.Spec.Replicas)
 	}
 	s := d.Status
-	return Rollout{what: "controller", ready: min(int(s.ReadyReplicas), int(s.UpdatedReplicas)), wanted: wanted, stuck: whyStuck(pods),
-		settled: s.ObservedGeneration >= d.Generation && s.Replicas == s.UpdatedReplicas}
+	return Rollout{component: "controller", ready: min(int(s.ReadyReplicas), int(s.UpdatedReplicas)), desired: desired, notReadyReasons: notReadyReasons(pods),
+		updated: s.ObservedGeneration >= d.Generation && s.Replicas == s.UpdatedReplicas}
 }
 
-func judgeDaemonSet(d *appsv1.DaemonSet, pods []corev1.Pod) Rollout {
+func daemonSetRollout(d *appsv1.DaemonSet, pods []corev1.Pod) Rollout {
 	s := d.Status
-	return Rollout{what: "agents", ready: min(int(s.NumberReady), int(s.UpdatedNumberScheduled)), wanted: int(s.DesiredNumberScheduled), stuck: whyStuck(pods),
-		settled: s.ObservedGeneration >= d.Generation && d.Generation > 0}
+	return Rollout{component: "agents", ready: min(int(s.NumberReady), int(s.UpdatedNumberScheduled)), desired: int(s.DesiredNumberScheduled), notReadyReasons: notReadyReasons(pods),
+		updated: s.ObservedGeneration >= d.Generation && d.Generation > 0}
 }
 
-// AwaitRollout shows how far what look sees has come until it is done. It looks again and again, rather than watch three kinds.
-func AwaitRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, look func(context.Context) (*Rollout, error)) error {
+// WaitForRollout polls getStatus and prints the progress until the rollout is complete. Polling avoids watching three
+// kinds.
+func AwaitRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, getStatus func(context.Context) (*Rollout, error)) error {
 	var last *Rollout
 	var lastErr error
 	s.Current("waiting for the pods")
 	err := wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
-		now, err := look(ctx)
+		status, err := getStatus(ctx)
 		if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
 			return false, err
 		}
 		if lastErr = err; err != nil {
-			return false, nil // the API server of a cluster that is just made may be away for a moment
+			return false, nil // the API server of a new cluster may be briefly unavailable
 		}
-		if last = now; now == nil || now.done() {
+		if last = status; status == nil || status.isComplete() {
 			return true, nil
 		}
-		s.Progress("%s", now)
+		s.Progress("%s", status)
 		return false, nil
 	})
 	switch {
-	case err == nil && last == nil: // it is not installed
+	case err == nil && last == nil: // not installed
 		return nil
 	case err == nil:
-		s.OK(last.what+" ready", fmt.Sprintf("%d of %d", last.ready, last.wanted))
+		s.OK(last.component+" ready", fmt.Sprintf("%d of %d", last.ready, last.desired))
 		return nil
 	case errors.Is(err, context.DeadlineExceeded) && last != nil:
-		s.Failed(last.what + " ready")
-		return console.Problemf(adviceOn(c, last), "not all pods of Spillway are ready in time: %s", last)
+		s.Failed(last.component + " ready")
+		return console.Problemf(rolloutAdvice(c, last), "not all pods of Spillway are ready in time: %s", last)
 	case lastErr != nil:
 		err = lastErr
 	}
-	return cluster.WrapError(c, "see whether the pods are ready", err)
+	return cluster.WrapError(c, "check whether the pods are ready", err)
 }
 
-// adviceOn says what to do about a rollout that does not come to its end.
-func adviceOn(c *cluster.Cluster, r *Rollout) string {
-	words := strings.Join(r.stuck, "\n")
+// rolloutAdvice returns the suggested action for a rollout that timed out.
+func rolloutAdvice(c *cluster.Cluster, r *Rollout) string {
+	reasons := strings.Join(r.notReadyReasons, "\n")
 	namespace := v1alpha1.SystemNamespace
-	if r.what == "agents" {
+	if r.component == "agents" {
 		namespace = cluster.NodeNamespace
 	}
 	switch {
-	case strings.Contains(words, "ImagePull"), strings.Contains(words, "ErrImage"):
+	case strings.Contains(reasons, "ImagePull"), strings.Contains(reasons, "ErrImage"):
 		return "Make the image reachable from the nodes, or name another with --set image.repository=… and --set image.tag=…."
-	case strings.Contains(words, "Unschedulable"):
-		return "Make room on the nodes, or change nodeSelector, tolerations or resources in the values."
+	case strings.Contains(reasons, "Unschedulable"):
+		return "Free capacity on the nodes, or change nodeSelector, tolerations or resources in the values."
 	}
-	return fmt.Sprintf("Their logs and events say more: %s; %s. The same command waits again.",
+	return fmt.Sprintf("Check their logs and events: %s; %s. To keep waiting, repeat the command.",
 		c.Ref().Kubectl("-n", namespace, "get pods"), c.Ref().Kubectl("-n", namespace, "describe pods"))
 }
 
-// whyStuck says, once each, why pods do not start.
-func whyStuck(pods []corev1.Pod) []string {
-	var words []string
+// notReadyReasons returns the distinct reasons why pods are not ready, sorted.
+func notReadyReasons(pods []corev1.Pod) []string {
+	var reasons []string
 	for i := range pods {
-		if word := placement.WhyNotReady(&pods[i]); word != "" && !slices.Contains(words, word) {
-			words = append(words, word)
+		if reason := placement.WhyNotReady(&pods[i]); reason != "" && !slices.Contains(reasons, reason) {
+			reasons = append(reasons, reason)
 		}
 	}
-	slices.Sort(words)
-	return words
+	slices.Sort(reasons)
+	return reasons
 }
 
-// awaitLeader waits until a controller has taken the Lease.
-func (i *installRun) awaitLeader(ctx context.Context) error {
-	var why string
+// waitForLeader waits until a controller holds the Lease.
+func (i *installRun) waitForLeader(ctx context.Context) error {
+	var reason string
 	err := wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		lease, err := i.home.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			lease, err = nil, nil
 		}
 		if err != nil {
-			why = cluster.StatusMessage(err)
+			reason = cluster.StatusMessage(err)
 			return false, nil
 		}
 		var alive bool
-		alive, why = cluster.CheckLease(lease, i.home.Clock.Now())
+		alive, reason = cluster.CheckLease(lease, i.home.Clock.Now())
 		return alive, nil
 	})
 	if errors.Is(err, context.DeadlineExceeded) {
-		return console.Problemf("Its log says more: "+i.home.Ref().ControllerLogs()+".",
-			"no controller has begun to work in time: %s", why)
+		return console.Problemf("Check its log: "+i.home.Ref().ControllerLogs()+".",
+			"timed out waiting for a controller to become the leader: %s", reason)
 	}
 	return cluster.WrapError(i.home, "read the controller's Lease", err)
 }

@@ -10,31 +10,31 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 )
 
-func amounts(cpu, memory, pods string) corev1.ResourceList {
+func resourceList(cpu, memory, pods string) corev1.ResourceList {
 	return corev1.ResourceList{
 		corev1.ResourceCPU: resource.MustParse(cpu), corev1.ResourceMemory: resource.MustParse(memory), corev1.ResourcePods: resource.MustParse(pods),
 	}
 }
 
-func TestJudgeRoom(t *testing.T) {
-	sized := func(n *corev1.Node) { n.Status.Allocatable = amounts("2", "4Gi", "110") }
+func TestCheckCapacity(t *testing.T) {
+	sized := func(n *corev1.Node) { n.Status.Allocatable = resourceList("2", "4Gi", "110") }
 	for name, row := range map[string]struct {
 		used    corev1.ResourceList
 		release string
-		want    string // in what is said
+		want    string // part of the message
 	}{
-		"empty":                        {nil, "", "every node has room"},
-		"just enough":                  {amounts("1980m", "4056Mi", "109"), "", "every node has room"},
-		"no CPU":                       {amounts("1990m", "1Gi", "20"), "", "1 node has no room for an agent, which asks for 20m of CPU and 40Mi of memory: a"},
-		"no memory":                    {amounts("1", "4Gi", "20"), "", "1 node has no room"},
-		"as many pods as it takes":     {amounts("1", "1Gi", "110"), "", "1 node has no room"},
-		"full, but installed long ago": {amounts("2", "4Gi", "110"), "deployed", "the agents have theirs"},
+		"empty":                       {nil, "", "every node has capacity"},
+		"just enough":                 {resourceList("1980m", "4056Mi", "109"), "", "every node has capacity"},
+		"no CPU":                      {resourceList("1990m", "1Gi", "20"), "", "1 node has no capacity for an agent, which requests 20m of CPU and 40Mi of memory: a"},
+		"no memory":                   {resourceList("1", "4Gi", "20"), "", "1 node has no capacity"},
+		"at the pod limit":            {resourceList("1", "1Gi", "110"), "", "1 node has no capacity"},
+		"full, but already installed": {resourceList("2", "4Gi", "110"), "deployed", "already installed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := fitFacts()
+			f := healthyState()
 			f.nodes = []corev1.Node{clustertest.RealNode("a", sized), clustertest.RealNode("b", sized)}
-			f.used, f.release = map[string]corev1.ResourceList{"a": row.used}, row.release
-			if got := judgeRoom(f); !strings.Contains(got.Message, row.want) {
+			f.requested, f.releaseStatus = map[string]corev1.ResourceList{"a": row.used}, row.release
+			if got := checkCapacity(f); !strings.Contains(got.Message, row.want) {
 				t.Errorf("got %q, want %q", got.Message, row.want)
 			}
 		})

@@ -15,10 +15,10 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 )
 
-// podPage is how many pods are read at a time: a large cluster has some ten thousand.
-const podPage = 500
+// podPageSize limits each list request: a large cluster has tens of thousands of pods.
+const podPageSize = 500
 
-// agentRequests is what an agent asks of its node. Later values win over earlier ones, such as those of the chart.
+// agentRequests returns the resource requests of an agent pod. Later values override earlier ones.
 func agentRequests(all ...map[string]any) corev1.ResourceList {
 	out := corev1.ResourceList{corev1.ResourcePods: resource.MustParse("1")}
 	for _, values := range all {
@@ -26,7 +26,8 @@ func agentRequests(all ...map[string]any) corev1.ResourceList {
 		resources, _ := node["resources"].(map[string]any)
 		requests, _ := resources["requests"].(map[string]any)
 		for name, text := range requests {
-			if amount, err := resource.ParseQuantity(fmt.Sprint(text)); err == nil { // the chart refuses others
+			// the chart's schema rejects invalid quantities
+			if amount, err := resource.ParseQuantity(fmt.Sprint(text)); err == nil {
 				out[corev1.ResourceName(name)] = amount
 			}
 		}
@@ -34,7 +35,8 @@ func agentRequests(all ...map[string]any) corev1.ResourceList {
 	return out
 }
 
-// signerOf is who signs the certificate of the kubelet APIs, as the last of these values says; empty: the user has one.
+// signerOf returns the signer of the kubelet API certificate, or "" if the user supplies the certificate. Later values
+// override earlier ones.
 func signerOf(all ...map[string]any) (signer string) {
 	for _, values := range all {
 		controller, _ := values["controller"].(map[string]any)
@@ -51,10 +53,10 @@ func signerOf(all ...map[string]any) (signer string) {
 }
 
 // readPods collects the requests and the IPs of the pods on each node.
-func (g *gathering) readPods(ctx context.Context) error {
+func (g *collector) readPods(ctx context.Context) error {
 	used := map[string]corev1.ResourceList{}
 	podIPs := map[string][]netip.Addr{}
-	for options := (metav1.ListOptions{Limit: podPage, FieldSelector: "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed"}); ; {
+	for options := (metav1.ListOptions{Limit: podPageSize, FieldSelector: "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed"}); ; {
 		list, err := g.cluster.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, options)
 		if err != nil {
 			return err
@@ -70,18 +72,18 @@ func (g *gathering) readPods(ctx context.Context) error {
 			if used[pod.Spec.NodeName] == nil {
 				used[pod.Spec.NodeName] = corev1.ResourceList{}
 			}
-			book(used[pod.Spec.NodeName], podresource.PodRequests(pod, podresource.PodResourcesOptions{}))
+			addPodRequests(used[pod.Spec.NodeName], podresource.PodRequests(pod, podresource.PodResourcesOptions{}))
 		}
 		if options.Continue = list.Continue; options.Continue == "" {
 			break
 		}
 	}
-	g.note(func(f *facts) { f.used, f.podIPs = used, podIPs })
+	g.update(func(f *clusterState) { f.requested, f.podIPs = used, podIPs })
 	return nil
 }
 
-// book adds what a pod requests, and the pod itself.
-func book(used, requests corev1.ResourceList) {
+// addPodRequests adds a pod's requests to used and counts the pod.
+func addPodRequests(used, requests corev1.ResourceList) {
 	one := resource.MustParse("1")
 	for name, amount := range requests {
 		sum := used[name]
@@ -93,43 +95,44 @@ func book(used, requests corev1.ResourceList) {
 	used[corev1.ResourcePods] = pods
 }
 
-// judgeRoom says on which nodes an agent finds no room. It displaces nobody, so it would wait.
-func judgeRoom(f facts) console.Finding {
+// checkCapacity warns about nodes without capacity for an agent. Agents do not preempt, so the pod would stay Pending.
+func checkCapacity(f clusterState) console.Finding {
 	const check = "room"
-	if f.release != "" {
-		return console.Pass(check, "the agents have theirs")
+	if f.releaseStatus != "" {
+		return console.Pass(check, "the agents are already installed")
 	}
 	var full []string
 	for _, node := range cluster.RealNodes(f.nodes) {
-		if !hasRoom(node.Status.Allocatable, f.used[node.Name], f.agent) {
+		if !podFits(node.Status.Allocatable, f.requested[node.Name], f.agentRequests) {
 			full = append(full, node.Name)
 		}
 	}
 	if len(full) == 0 {
-		return console.Pass(check, "every node has room for an agent")
+		return console.Pass(check, "every node has capacity for an agent")
 	}
-	cpu, memory := f.agent[corev1.ResourceCPU], f.agent[corev1.ResourceMemory]
-	return console.Warn(check, "Agents displace no pods: until there is room, pods there do not reach peers. Move some away, or have agents ask for less "+
+	cpu, memory := f.agentRequests[corev1.ResourceCPU], f.agentRequests[corev1.ResourceMemory]
+	return console.Warn(check, "Agents do not preempt pods, and without an agent a node's pods cannot reach peers. Free some capacity, or lower the agents' requests "+
 		"(node.resources.requests).",
-		"%s no room for an agent, which asks for %s of CPU and %s of memory: %s", has(len(full), "node"), cpu.String(), memory.String(), console.JoinMessages(full))
+		"%s no capacity for an agent, which requests %s of CPU and %s of memory: %s", countWithVerb(len(full), "node"), cpu.String(), memory.String(), console.JoinMessages(full))
 }
 
-func has(n int, thing string) string {
+func countWithVerb(n int, noun string) string {
 	if n == 1 {
-		return console.Plural(n, thing) + " has"
+		return console.Plural(n, noun) + " has"
 	}
-	return console.Plural(n, thing) + " have"
+	return console.Plural(n, noun) + " have"
 }
 
-// hasRoom says whether a node that can allocate so much takes a pod more. What it does not count has no bound.
-func hasRoom(allocatable, used, pod corev1.ResourceList) bool {
-	for name, wants := range pod {
+// podFits reports whether a node has capacity for a pod's requests. A resource that is missing from allocatable is
+// unlimited.
+func podFits(allocatable, used, pod corev1.ResourceList) bool {
+	for name, request := range pod {
 		free, counted := allocatable[name]
 		if !counted {
 			continue
 		}
 		free.Sub(used[name])
-		if free.Cmp(wants) < 0 {
+		if free.Cmp(request) < 0 {
 			return false
 		}
 	}
