@@ -17,29 +17,30 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// exchangedKind is a kind of which Spillway creates objects where clusters exchange Services. They carry LabelExchange; those of users do not.
+// exchangedKind is a kind of object that Spillway creates for exported Services. Spillway's objects have LabelExchange;
+// those of users do not.
 type exchangedKind struct{ name, group, plural string }
 
-// exchangedKinds begin with those that others follow from.
+// exchangedKinds returns the kinds, with sources before the objects derived from them.
 func exchangedKinds() []exchangedKind {
-	of := "/apis/" + mcs.GroupVersion.String()
+	mcsPath := "/apis/" + mcs.GroupVersion.String()
 	return []exchangedKind{
-		{mcs.ServiceExportKindName, of, mcs.ServiceExportPluralName}, {mcs.ServiceImportKindName, of, mcs.ServiceImportPluralName},
+		{mcs.ServiceExportKindName, mcsPath, mcs.ServiceExportPluralName}, {mcs.ServiceImportKindName, mcsPath, mcs.ServiceImportPluralName},
 		{"Service", "/api/v1", "services"}, {"EndpointSlice", "/apis/discovery.k8s.io/v1", "endpointslices"},
 		{"DNSEndpoint", "/apis/" + clusterset.DNSEndpoints().GroupVersion().String(), clusterset.DNSEndpoints().Resource},
 	}
 }
 
-// exchangedObjects are those of a kind; none if the cluster does not know it.
+// exchangedObjects lists Spillway's objects of a kind. It returns none if the cluster does not serve the kind.
 func (u *uninstallRun) exchangedObjects(ctx context.Context, kind exchangedKind) ([]metav1.ObjectMeta, error) {
-	found, err := listNames(ctx, u.home, kind.group+"/"+kind.plural, v1alpha1.LabelExchange)
+	found, err := listMetadata(ctx, u.home, kind.group+"/"+kind.plural, v1alpha1.LabelExchange)
 	if err != nil && !apierrors.IsNotFound(err) {
-		return nil, cluster.WrapError(u.home, "list what was made for exported Services", err)
+		return nil, cluster.WrapError(u.home, "list the objects created for exported Services", err)
 	}
 	return found, nil
 }
 
-// exchangedNames are those of all of them, each with its kind.
+// exchangedNames returns "kind namespace/name" for Spillway's objects of all exchangedKinds.
 func (u *uninstallRun) exchangedNames(ctx context.Context) (names []string, err error) {
 	for _, kind := range exchangedKinds() {
 		found, err := u.exchangedObjects(ctx, kind)
@@ -53,35 +54,36 @@ func (u *uninstallRun) exchangedNames(ctx context.Context) (names []string, err 
 	return names, nil
 }
 
-func (u *uninstallRun) lookAtExchange(ctx context.Context, t *traces) error {
+func (u *uninstallRun) findExchangedObjects(ctx context.Context, t *inventory) error {
 	names, err := u.exchangedNames(ctx)
 	t.Made = append(t.Made, names...)
 	return err
 }
 
-// tellExchange says what stays of the exchange of Services, because it is the user's.
-func (u *uninstallRun) tellExchange(ctx context.Context) {
-	if len(u.seen.shared) == 0 && !u.seen.authorizesCoreDNS() {
+// recordExchangeLeftovers records the DNS configuration and CRDs that stay because the user or other programs may need
+// them.
+func (u *uninstallRun) recordExchangeLeftovers(ctx context.Context) {
+	if len(u.found.mcsCRDs) == 0 && !u.found.authorizesCoreDNS() {
 		return
 	}
 	for _, name := range install.ClustersetConfigMaps(ctx, u.home) {
-		u.remains = append(u.remains, "The configuration of CoreDNS still has the zone clusterset.local. Remove the zone: "+
+		u.leftovers = append(u.leftovers, "The configuration of CoreDNS still has the zone clusterset.local. Remove the zone: "+
 			u.home.Ref().Kubectl("-n kube-system edit configmap", name))
 	}
-	if len(u.seen.shared) > 0 {
-		u.remains = append(u.remains, "The kinds ServiceExport and ServiceImport stay, with your own ServiceExports: other programs may use them. "+
-			"To delete them all: "+u.home.Ref().Kubectl("delete crd", strings.Join(u.seen.shared, " ")))
+	if len(u.found.mcsCRDs) > 0 {
+		u.leftovers = append(u.leftovers, "The CRDs ServiceExport and ServiceImport stay, with your own ServiceExports: other programs may use them. "+
+			"To delete them all: "+u.home.Ref().Kubectl("delete crd", strings.Join(u.found.mcsCRDs, " ")))
 	}
 }
 
 // authorizesCoreDNS reports whether CoreDNS reads ServiceImports with the chart's RBAC. If not, its zone is another program's.
-func (t traces) authorizesCoreDNS() bool {
+func (t inventory) authorizesCoreDNS() bool {
 	return slices.ContainsFunc(t.chart, func(info *resource.Info) bool { return info.Name == dnsRoleName })
 }
 
 // detachCoreDNS must succeed before the chart's RBAC is deleted.
 func (u *uninstallRun) detachCoreDNS(ctx context.Context) error {
-	if !u.seen.authorizesCoreDNS() {
+	if !u.found.authorizesCoreDNS() {
 		return nil
 	}
 	changed, err := install.DetachCoreDNS(ctx, u.home)
@@ -93,9 +95,10 @@ func (u *uninstallRun) detachCoreDNS(ctx context.Context) error {
 	return err
 }
 
-// dropExchange deletes what the controller has made of exported Services. It comes after the controller, which would make it anew.
-func (u *uninstallRun) dropExchange(ctx context.Context) (string, error) {
-	u.tellExchange(ctx)
+// deleteExchangedObjects deletes the objects created for exported Services. It must run after the controller is gone,
+// which would recreate them.
+func (u *uninstallRun) deleteExchangedObjects(ctx context.Context) (string, error) {
+	u.recordExchangeLeftovers(ctx)
 	total := 0
 	for _, kind := range exchangedKinds() {
 		found, err := u.exchangedObjects(ctx, kind)
@@ -111,13 +114,13 @@ func (u *uninstallRun) dropExchange(ctx context.Context) (string, error) {
 		for _, namespace := range slices.Compact(namespaces) {
 			err := u.home.Kube.Discovery().RESTClient().Delete().AbsPath(kind.group, "namespaces", namespace, kind.plural).
 				Param("labelSelector", v1alpha1.LabelExchange).Do(ctx).Error()
-			if err := u.deleted("each "+kind.name+" of Spillway in namespace "+namespace, err); err != nil {
+			if err := u.checkDelete("each "+kind.name+" of Spillway in namespace "+namespace, err); err != nil {
 				return "", err
 			}
 		}
 	}
 	if total == 0 {
-		return "there was nothing", nil
+		return "none found", nil
 	}
-	return console.Plural(total, "object"), u.await(ctx, "objects for exported Services are still there", u.exchangedNames)
+	return console.Plural(total, "object"), u.waitUntilGone(ctx, "objects for exported Services still exist", u.exchangedNames)
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestDropExchange: what Spillway has made of exported Services goes, what users have made stays, and so do the kinds.
-func TestDropExchange(t *testing.T) {
+// Spillway's objects are deleted. Users' objects and the CRDs stay.
+func TestDeleteExchangedObjects(t *testing.T) {
 	const (
 		mcsPath  = "/apis/multicluster.x-k8s.io/v1beta1/namespaces/"
 		crdPath  = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/"
@@ -34,7 +34,7 @@ func TestDropExchange(t *testing.T) {
 		mcsPath + "shop/serviceexports/web", "/api/v1/namespaces/shop/services/web", "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/web-x",
 		mcsPath + "store/serviceimports/of-another-program",
 	}
-	for name, noMCS := range map[string]bool{"with the kinds": false, "without the kinds": true} {
+	for name, noMCS := range map[string]bool{"with the CRDs": false, "without the CRDs": true} {
 		t.Run(name, func(t *testing.T) {
 			p := clustertest.New(t)
 			put := func(path string, labels, more map[string]any) {
@@ -55,27 +55,27 @@ func TestDropExchange(t *testing.T) {
 					put(path, map[string]any{v1alpha1.LabelExchange: value}, nil)
 				}
 			}
-			made := len(p.Home.Paths()) - len(before)
+			created := len(p.Home.Paths()) - len(before)
 			p.Home.NoMCS = noMCS
 
 			u := &uninstallRun{home: p.Open(t, "home"), steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, "")}
-			for _, look := range []func() error{func() error { return u.lookAtKinds(t.Context(), &u.seen) }, func() error { return u.lookAtExchange(t.Context(), &u.seen) }} {
-				if err := look(); err != nil {
+			for _, find := range []func() error{func() error { return u.findCRDs(t.Context(), &u.found) }, func() error { return u.findExchangedObjects(t.Context(), &u.found) }} {
+				if err := find(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if len(u.seen.Made) != made || !slices.Contains(u.seen.Made, "EndpointSlice store/joined-3") {
-				t.Errorf("found %q, want %d objects", u.seen.Made, made)
+			if len(u.found.Made) != created || !slices.Contains(u.found.Made, "EndpointSlice store/joined-3") {
+				t.Errorf("found %q, want %d objects", u.found.Made, created)
 			}
-			if _, err := u.dropExchange(t.Context()); err != nil {
+			if _, err := u.deleteExchangedObjects(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if diff := cmp.Diff(before, p.Home.Paths()); diff != "" || !u.steps.Changed {
 				t.Errorf("changed: %t, -before +after:\n%s", u.steps.Changed, diff)
 			}
-			remains := strings.Join(u.remains, "\n")
-			if said := strings.Contains(remains, "delete crd "+kind) && strings.Contains(remains, "CoreDNS"); said == noMCS {
-				t.Errorf("remains: %q", remains)
+			leftovers := strings.Join(u.leftovers, "\n")
+			if mentioned := strings.Contains(leftovers, "delete crd "+kind) && strings.Contains(leftovers, "CoreDNS"); mentioned == noMCS {
+				t.Errorf("leftovers: %q", leftovers)
 			}
 		})
 	}
@@ -108,7 +108,7 @@ func TestDetachCoreDNS(t *testing.T) {
 			p.Home.Put("/api/v1/namespaces/kube-system/configmaps/"+row.configMap,
 				clustertest.Stored("kube-system", row.configMap, nil, map[string]any{"data": map[string]any{"Corefile": row.before}}))
 			u := &uninstallRun{home: p.Open(t, "home"), steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, "")}
-			u.seen.chart = []*resource.Info{{Name: row.role}}
+			u.found.chart = []*resource.Info{{Name: row.role}}
 			err := u.detachCoreDNS(t.Context())
 			if (err != nil) != row.refused || err != nil && !strings.Contains(err.Error(), "edit configmap "+row.configMap) {
 				t.Errorf("error %v, want a refusal: %t", err, row.refused)

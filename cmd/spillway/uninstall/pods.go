@@ -16,8 +16,9 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
 
-// dropPolicies deletes policies and Migrations while the controller can still let go of the pods that wait for it.
-func (u *uninstallRun) dropPolicies(ctx context.Context) error {
+// deletePolicies deletes OffloadPolicies and Migrations while the controller can still remove its scheduling gate from
+// pods.
+func (u *uninstallRun) deletePolicies(ctx context.Context) error {
 	policies, err := u.home.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(u.home, "list OffloadPolicies", err)
@@ -31,7 +32,7 @@ func (u *uninstallRun) dropPolicies(ctx context.Context) error {
 		for i := range policies.Items {
 			p := &policies.Items[i]
 			total++
-			if err := u.deleted("OffloadPolicy "+p.Name, u.home.Policies(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})); err != nil {
+			if err := u.checkDelete("OffloadPolicy "+p.Name, u.home.Policies(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})); err != nil {
 				return err
 			}
 		}
@@ -40,7 +41,7 @@ func (u *uninstallRun) dropPolicies(ctx context.Context) error {
 		for i := range migrations.Items {
 			m := &migrations.Items[i]
 			total++
-			if err := u.deleted("Migration "+m.Name, u.home.Migrations(m.Namespace).Delete(ctx, m.Name, metav1.DeleteOptions{})); err != nil {
+			if err := u.checkDelete("Migration "+m.Name, u.home.Migrations(m.Namespace).Delete(ctx, m.Name, metav1.DeleteOptions{})); err != nil {
 				return err
 			}
 		}
@@ -48,41 +49,43 @@ func (u *uninstallRun) dropPolicies(ctx context.Context) error {
 	if total == 0 {
 		return nil
 	}
-	return u.steps.Run("policies and Migrations are gone", func() (string, error) { return fmt.Sprint(total), u.awaitNoGates(ctx) })
+	return u.steps.Run("policies and Migrations are gone", func() (string, error) { return fmt.Sprint(total), u.waitForUngatedPods(ctx) })
 }
 
-// awaitNoGates waits until no pod waits for the controller to place it; what still does is told, since nobody will.
-func (u *uninstallRun) awaitNoGates(ctx context.Context) error {
-	short, cancel := context.WithTimeout(ctx, letGo)
+// waitForUngatedPods waits until no pod has Spillway's scheduling gate. Pods that keep it are recorded as leftovers,
+// because nothing will remove it later.
+func (u *uninstallRun) waitForUngatedPods(ctx context.Context) error {
+	gateCtx, cancel := context.WithTimeout(ctx, ungateTimeout)
 	defer cancel()
-	var held []string
-	err := wait.PollUntilContextCancel(short, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
+	var gated []string
+	err := wait.PollUntilContextCancel(gateCtx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending"})
 		if err != nil {
 			return false, nil
 		}
-		held = held[:0]
+		gated = gated[:0]
 		for i := range pods.Items {
 			if slices.ContainsFunc(pods.Items[i].Spec.SchedulingGates, func(g corev1.PodSchedulingGate) bool { return g.Name == v1alpha1.GatePlacement }) {
-				held = append(held, pods.Items[i].Namespace+"/"+pods.Items[i].Name)
+				gated = append(gated, pods.Items[i].Namespace+"/"+pods.Items[i].Name)
 			}
 		}
-		return len(held) == 0, nil
+		return len(gated) == 0, nil
 	})
-	if err != nil && ctx.Err() == nil && len(held) > 0 {
-		u.remains = append(u.remains, fmt.Sprintf("These pods still wait for Spillway; delete them, and their controllers create others: %s", console.JoinMessages(held)))
+	if err != nil && ctx.Err() == nil && len(gated) > 0 {
+		u.leftovers = append(u.leftovers, fmt.Sprintf("These pods still wait for Spillway; delete them, and their controllers create others: %s", console.JoinMessages(gated)))
 	}
 	return cluster.WrapError(u.home, "wait for pods to be placed", ctx.Err())
 }
 
-// renewSteered has the controllers of pods that Spillway sent to a peer, and that wait for one, make others, which go where home has room: what
-// it wrote into a pod nobody can take out again. Those without a controller are told.
-func (u *uninstallRun) renewSteered(ctx context.Context) (string, error) {
+// recreatePendingPods deletes the Pending pods that Spillway directed to a peer, because their scheduling constraints
+// are immutable. Their controllers create replacements that can run at home. Pods without a controller are recorded as
+// leftovers.
+func (u *uninstallRun) recreatePendingPods(ctx context.Context) (string, error) {
 	pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName="})
 	if err != nil {
-		return "", cluster.WrapError(u.home, "list pods that wait", err)
+		return "", cluster.WrapError(u.home, "list Pending pods", err)
 	}
-	renewed, bare := 0, []string(nil)
+	deleted, bare := 0, []string(nil)
 	for i := range pods.Items {
 		pod := &pods.Items[i]
 		if pod.Annotations[v1alpha1.AnnotationPolicy] == "" && !migration.Placed(pod) {
@@ -92,17 +95,17 @@ func (u *uninstallRun) renewSteered(ctx context.Context) (string, error) {
 			bare = append(bare, pod.Namespace+"/"+pod.Name)
 			continue
 		}
-		err := u.home.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{Preconditions: uidOf(pod.UID)})
-		if err := u.deleted("pod "+pod.Namespace+"/"+pod.Name, err); err != nil {
+		err := u.home.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{Preconditions: uidPrecondition(pod.UID)})
+		if err := u.checkDelete("pod "+pod.Namespace+"/"+pod.Name, err); err != nil {
 			return "", err
 		}
-		renewed++
+		deleted++
 	}
 	if len(bare) > 0 {
-		u.remains = append(u.remains, "These pods wait for a peer and have no controller; create them again yourself: "+console.JoinMessages(bare))
+		u.leftovers = append(u.leftovers, "These pods wait for a peer and have no controller; create them again yourself: "+console.JoinMessages(bare))
 	}
-	if renewed == 0 {
+	if deleted == 0 {
 		return "", nil
 	}
-	return console.Plural(renewed, "pod") + " made anew at home", nil
+	return console.Plural(deleted, "pod") + " recreated at home", nil
 }

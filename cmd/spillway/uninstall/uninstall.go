@@ -1,6 +1,7 @@
-// Package uninstall is `spillway uninstall`: it takes Spillway out of a cluster, with all that was ever made there for it.
+// Package uninstall implements `spillway uninstall`, which removes Spillway and everything it created from a cluster.
 //
-// It refuses while pods or volumes depend on a peering, and says which. The order in which things go stands in remove.go.
+// The command refuses while pods or volumes depend on a peering, and lists them. remove.go defines the order of
+// deletion.
 package uninstall
 
 import (
@@ -27,8 +28,7 @@ const (
 	podsRefuse = "refuse"
 )
 
-// uninstallWish is what a user wants to be taken out of a cluster.
-type uninstallWish struct {
+type uninstallOptions struct {
 	local        cluster.KubeconfigRef
 	pods         string // home or refuse
 	evictTenants bool
@@ -39,101 +39,103 @@ type uninstallWish struct {
 	format       string
 }
 
-// uninstallRun is one run of uninstall.
+// uninstallRun holds the state of one run of uninstall.
 type uninstallRun struct {
-	wish    uninstallWish
-	term    console.Terminal
-	steps   *console.Steps
-	home    *cluster.Cluster
-	helm    *install.Helm
-	had     *release.Release
-	seen    traces
-	remains []string
+	options   uninstallOptions
+	term      console.Terminal
+	steps     *console.Steps
+	home      *cluster.Cluster
+	helm      *install.Helm
+	release   *release.Release
+	found     inventory
+	leftovers []string
 }
 
-// uninstalled is what uninstall prints with -o json or yaml.
-type uninstalled struct {
+// uninstallResult is what uninstall prints with -o json or yaml.
+type uninstallResult struct {
 	Command string             `json:"command"`
 	OK      bool               `json:"ok"`
 	Changed bool               `json:"changed"` // something was written to the cluster
 	DryRun  bool               `json:"dryRun,omitempty"`
 	Cluster *cluster.Side      `json:"cluster,omitempty"`
-	Version string             `json:"version,omitempty"` // of the chart that was there
-	Traces  *traces            `json:"traces,omitempty"`  // what was there
-	Remains []string           `json:"remains,omitempty"` // what could not be removed, and how to do it later
+	Version string             `json:"version,omitempty"` // chart version that was installed
+	Traces  *inventory         `json:"traces,omitempty"`
+	Remains []string           `json:"remains,omitempty"` // what could not be removed, and how to remove it later
 	Steps   []console.Step     `json:"steps"`
 	Error   *console.JSONError `json:"error,omitempty"`
 	Seconds float64            `json:"seconds"`
 }
 
-func (r *uninstalled) Ended(s *console.Steps, bad *console.JSONError) {
-	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
+// Ended records the steps and the error of the command.
+func (r *uninstallResult) Ended(s *console.Steps, failure *console.JSONError) {
+	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }
 
+// Command returns `spillway uninstall`.
 func Command(term console.Terminal) *cobra.Command {
-	wish := uninstallWish{}
+	options := uninstallOptions{}
 	cmd := &cobra.Command{
 		Use:   "uninstall",
 		Short: "Remove Spillway from a cluster",
-		Long: `End all peerings, clean the nodes, and remove the release with everything that Spillway has created: its CRDs
+		Long: `Remove all peerings, clean the nodes, and remove the release with everything that Spillway has created: its CRDs
 and objects, tenants' namespaces, virtual nodes, labels and its own namespaces.
 
 The command refuses while pods of this cluster run in peers, unless you use --pods home: then their controllers create
 new ones here first. It also refuses while tenants' pods run here, unless you use --evict-tenants. It also works if a
 part of Spillway is gone already.`,
-		Example: `  # what is there, and what would happen?
+		Example: `  # preview what would be removed
   spillway uninstall --context home --dry-run
 
   # bring the pods home and remove everything
   spillway uninstall --context home --pods home
 
-  # at a provider: the pods of other clusters are to go
+  # in a provider, also terminate the pods of other clusters
   spillway uninstall --context cloud --evict-tenants --yes`,
 		Args: console.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := wish.complete(); err != nil {
+			if err := options.validate(); err != nil {
 				return err
 			}
-			return runUninstall(cmd.Context(), term, wish)
+			return runUninstall(cmd.Context(), term, options)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	cluster.AddFlags(flags, &wish.local, nil)
-	flags.StringVar(&wish.pods, "pods", podsRefuse, "what to do if pods of this cluster run in peers: home brings them home first, refuse lists them and stops")
-	flags.BoolVar(&wish.evictTenants, "evict-tenants", false, "end the pods of other clusters that run here, delete their claims, and end these peerings")
-	flags.BoolVar(&wish.force, "force", false, "continue even if pods would stay Pending because their own node selector asks for a peer")
-	console.DryRunVar(flags, &wish.dryRun, "only say what would happen")
-	flags.BoolVarP(&wish.yes, "yes", "y", false, "do not ask")
-	flags.DurationVar(&wish.timeout, "timeout", 5*time.Minute, "how long to wait")
-	flags.StringVarP(&wish.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	cluster.AddFlags(flags, &options.local, nil)
+	flags.StringVar(&options.pods, "pods", podsRefuse, "what to do if pods of this cluster run in peers: home brings them home first, refuse lists them and stops")
+	flags.BoolVar(&options.evictTenants, "evict-tenants", false, "terminate the pods of other clusters that run here, delete their PVCs, and remove these peerings")
+	flags.BoolVar(&options.force, "force", false, "continue even if pods would stay Pending because their own node selector requires a peer")
+	console.DryRunVar(flags, &options.dryRun, "only print what would happen")
+	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask for confirmation")
+	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
+	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
 	return cmd
 }
 
-func (w *uninstallWish) complete() error {
+func (w *uninstallOptions) validate() error {
 	if w.timeout <= 0 {
-		return console.Usagef("Give a time like 60s or 5m.", "--timeout %s is not a time to wait", w.timeout)
+		return console.Usagef("Use a duration like 60s or 5m.", "--timeout %s must be positive", w.timeout)
 	}
 	if w.pods != podsHome && w.pods != podsRefuse {
-		return console.Usagef("Use home or refuse.", "--pods %q is not known", w.pods)
+		return console.Usagef("Use home or refuse.", "--pods %q is not valid", w.pods)
 	}
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
 
-func runUninstall(ctx context.Context, term console.Terminal, wish uninstallWish) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+func runUninstall(ctx context.Context, term console.Terminal, options uninstallOptions) error {
+	ctx, cancel := context.WithTimeout(ctx, options.timeout)
 	defer cancel()
-	u := &uninstallRun{wish: wish, term: term, steps: console.NewSteps(term, wish.format)}
+	u := &uninstallRun{options: options, term: term, steps: console.NewSteps(term, options.format)}
 	err := u.run(ctx)
-	result := uninstalled{Command: "uninstall", DryRun: wish.dryRun, Cluster: cluster.SideOf(u.home, ""), Traces: &u.seen, Remains: u.remains}
-	if u.had != nil {
-		result.Version = u.had.Chart.Metadata.Version
+	result := uninstallResult{Command: "uninstall", DryRun: options.dryRun, Cluster: cluster.SideOf(u.home, ""), Traces: &u.found, Remains: u.leftovers}
+	if u.release != nil {
+		result.Version = u.release.Chart.Metadata.Version
 	}
-	return console.FinishChange(term, u.steps, wish.format, &result, err)
+	return console.FinishChange(term, u.steps, options.format, &result, err)
 }
 
 func (u *uninstallRun) run(ctx context.Context) (err error) {
-	if u.home, err = cluster.Open(u.wish.local, "cluster"); err != nil {
+	if u.home, err = cluster.Open(u.options.local, "cluster"); err != nil {
 		return err
 	}
 	if u.helm, err = install.NewHelm(u.home); err != nil {
@@ -142,23 +144,23 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 	if err := u.steps.Run("the API server answers", func() (string, error) { return u.home.Server, install.Answers(ctx, u.home) }); err != nil {
 		return err
 	}
-	if u.had, err = u.helm.Last(); err != nil {
+	if u.release, err = u.helm.Last(); err != nil {
 		return err
 	}
-	if u.seen, err = u.look(ctx); err != nil {
+	if u.found, err = u.discover(ctx); err != nil {
 		return err
 	}
-	if u.seen.none() {
-		u.steps.Headline("There is nothing of Spillway in %s.", u.home.Title())
+	if u.found.isEmpty() {
+		u.steps.Headline("No Spillway objects were found in %s.", u.home.Title())
 		return nil
 	}
-	for _, line := range u.seen.lines() {
+	for _, line := range u.found.lines() {
 		u.steps.Note("%s", line)
 	}
-	if err := judgeUninstall(u.seen, u.wish, u.home); err != nil {
+	if err := checkSafe(u.found, u.options, u.home); err != nil {
 		return err
 	}
-	if u.wish.dryRun {
+	if u.options.dryRun {
 		u.steps.Headline("This was a dry run: nothing was changed.")
 		return nil
 	}
@@ -168,52 +170,52 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 	if err := u.remove(ctx); err != nil {
 		return err
 	}
-	u.farewell()
+	u.printSummary()
 	return nil
 }
 
-// judgeUninstall refuses what would harm somebody who was not asked. Pure.
-func judgeUninstall(seen traces, wish uninstallWish, home *cluster.Cluster) error {
-	if len(seen.Claims) > 0 {
+// checkSafe returns an error if uninstalling would disrupt pods or data and no flag allows it.
+func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster) error {
+	if len(found.Claims) > 0 {
 		return console.Problemf("Copy the data if you need it, then delete these PersistentVolumeClaims.",
-			"volumes of Spillway are in use in %s; their data would be out of reach:%s", home.Title(), listed(seen.Claims))
+			"volumes of Spillway are in use in %s; their data would become inaccessible:%s", home.Title(), bulletList(found.Claims))
 	}
-	if len(seen.Offloaded) > 0 && wish.pods != podsHome {
+	if len(found.Offloaded) > 0 && options.pods != podsHome {
 		var drains []string
-		for _, peer := range seen.away {
+		for _, peer := range found.offloadPeers {
 			drains = append(drains, home.Ref().Spillway("drain", peer))
 		}
-		return console.Problemf("Repeat the command with --pods home, so that their controllers create new ones here (pods without a controller are lost); or move them before, with "+
+		return console.Problemf("Repeat the command with --pods home, so that their controllers create new ones here (pods without a controller are lost); or move them first with "+
 			strings.Join(drains, "; ")+".",
-			"%s of %s in peers:%s", console.Plural(len(seen.Offloaded), "pod"), home.Title()+verb(len(seen.Offloaded)), listed(seen.Offloaded))
+			"%s of %s in peers:%s", console.Plural(len(found.Offloaded), "pod"), home.Title()+runVerb(len(found.Offloaded)), bulletList(found.Offloaded))
 	}
-	if len(seen.Stranded) > 0 && !wish.force {
-		return console.Problemf("Take the selector "+v1alpha1.LabelPeer+" out of their controllers; or repeat the command with --force.",
-			"the node selectors of these pods ask for a peer, so that the next ones would stay Pending:%s", listed(seen.Stranded))
+	if len(found.Stranded) > 0 && !options.force {
+		return console.Problemf("Remove the selector "+v1alpha1.LabelPeer+" from their controllers, or repeat the command with --force.",
+			"the node selectors of these pods require a peer, so their replacements would stay Pending:%s", bulletList(found.Stranded))
 	}
-	if len(seen.Guests) > 0 && !wish.evictTenants {
-		return console.Problemf("Ask the owners of these clusters to un-peer; or repeat the command with --evict-tenants, which stops these pods and deletes "+
-			"these claims.",
-			"pods or data of other clusters are in %s:%s", home.Title(), listed(seen.Guests))
+	if len(found.Guests) > 0 && !options.evictTenants {
+		return console.Problemf("Ask the owners of these clusters to unpeer, or repeat the command with --evict-tenants, which terminates these pods and deletes "+
+			"these PVCs.",
+			"pods or data of other clusters are in %s:%s", home.Title(), bulletList(found.Guests))
 	}
 	return nil
 }
 
-// verb is what for n things.
-func verb(n int) string {
+// runVerb returns " runs" or " run" for n subjects.
+func runVerb(n int) string {
 	if n == 1 {
 		return " runs"
 	}
 	return " run"
 }
 
-// listed is names as a list, one a line, not too many.
-func listed(names []string) string {
-	const most = 20
+// bulletList formats names as an indented list, truncated after maxNames.
+func bulletList(names []string) string {
+	const maxNames = 20
 	var text strings.Builder
 	for i, name := range names {
-		if i == most {
-			fmt.Fprintf(&text, "\n  … and %d more", len(names)-most)
+		if i == maxNames {
+			fmt.Fprintf(&text, "\n  … and %d more", len(names)-maxNames)
 			break
 		}
 		text.WriteString("\n  - " + name)
@@ -221,21 +223,21 @@ func listed(names []string) string {
 	return text.String()
 }
 
-// confirm asks whoever sits at a terminal, also where the steps go into a file.
+// confirm asks for confirmation if stdin is a terminal, even if the output is redirected.
 func (u *uninstallRun) confirm(ctx context.Context) error {
-	if u.wish.yes || !term.IsTerminal(int(os.Stdin.Fd())) {
+	if u.options.yes || !term.IsTerminal(int(os.Stdin.Fd())) {
 		return nil
 	}
 	u.steps.Clear()
 	fmt.Fprintf(u.term.Err, "Remove Spillway from %s at %s? [y/N] ", u.home.Title(), u.home.Server)
-	said := make(chan string, 1)
+	answers := make(chan string, 1)
 	go func() {
-		line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // what was not said is no yes
-		said <- strings.ToLower(strings.TrimSpace(line))
+		line, _ := bufio.NewReader(os.Stdin).ReadString('\n') // a read error counts as no
+		answers <- strings.ToLower(strings.TrimSpace(line))
 	}()
 	select {
-	case <-ctx.Done(): // Ctrl-C, which does not end the reading
-	case answer := <-said:
+	case <-ctx.Done(): // Ctrl-C does not interrupt the read
+	case answer := <-answers:
 		if answer == "y" || answer == "yes" {
 			return nil
 		}
@@ -243,13 +245,13 @@ func (u *uninstallRun) confirm(ctx context.Context) error {
 	return console.Problemf("Answer y, or give --yes.", "not removed")
 }
 
-func (u *uninstallRun) farewell() {
-	if len(u.remains) == 0 {
+func (u *uninstallRun) printSummary() {
+	if len(u.leftovers) == 0 {
 		u.steps.Headline("Removed in %s; nothing is left.", console.ShortDuration(u.steps.Elapsed()))
 		return
 	}
-	u.steps.Headline("Removed in %s, but for this:", console.ShortDuration(u.steps.Elapsed()))
-	for _, line := range u.remains {
+	u.steps.Headline("Removed in %s, except for:", console.ShortDuration(u.steps.Elapsed()))
+	for _, line := range u.leftovers {
 		u.steps.Headline("  - %s", line)
 	}
 }

@@ -7,29 +7,29 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 )
 
-func TestJudgeUninstall(t *testing.T) {
+func TestCheckSafe(t *testing.T) {
 	home := &cluster.Cluster{Role: "cluster", Context: "home"}
 	for name, row := range map[string]struct {
-		seen traces
-		wish uninstallWish
-		want []string
+		found   inventory
+		options uninstallOptions
+		want    []string
 	}{
-		"nothing runs anywhere": {traces{Release: "0.2.0"}, uninstallWish{pods: podsRefuse}, nil},
-		"pods are away": {traces{Offloaded: []string{"shop/web-0"}}, uninstallWish{pods: podsRefuse},
+		"no workloads": {inventory{Release: "0.2.0"}, uninstallOptions{pods: podsRefuse}, nil},
+		"offloaded pods": {inventory{Offloaded: []string{"shop/web-0"}}, uninstallOptions{pods: podsRefuse},
 			[]string{"1 pod of", "runs in peers", "- shop/web-0", "--pods home"}},
-		"pods are to come home":       {traces{Offloaded: []string{"shop/web-0"}}, uninstallWish{pods: podsHome}, nil},
-		"tenants have pods":           {traces{Guests: []string{"x/a (of id)"}}, uninstallWish{pods: podsHome}, []string{"x/a (of id)", "--evict-tenants"}},
-		"tenants are to go":           {traces{Guests: []string{"x/a (of id)"}}, uninstallWish{pods: podsRefuse, evictTenants: true}, nil},
-		"volumes stop it in any case": {traces{Claims: []string{"db/data"}}, uninstallWish{pods: podsHome, evictTenants: true}, []string{"db/data", "Copy the data"}},
+		"offloaded pods with --pods home":  {inventory{Offloaded: []string{"shop/web-0"}}, uninstallOptions{pods: podsHome}, nil},
+		"tenants have pods":                {inventory{Guests: []string{"x/a (of id)"}}, uninstallOptions{pods: podsHome}, []string{"x/a (of id)", "--evict-tenants"}},
+		"tenant pods with --evict-tenants": {inventory{Guests: []string{"x/a (of id)"}}, uninstallOptions{pods: podsRefuse, evictTenants: true}, nil},
+		"PVCs always block":                {inventory{Claims: []string{"db/data"}}, uninstallOptions{pods: podsHome, evictTenants: true}, []string{"db/data", "Copy the data"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := judgeUninstall(row.seen, row.wish, home)
+			err := checkSafe(row.found, row.options, home)
 			if len(row.want) == 0 && err != nil || len(row.want) > 0 && err == nil {
 				t.Fatalf("error %v", err)
 			}
 			for _, want := range row.want {
 				if !strings.Contains(err.Error(), want) {
-					t.Errorf("%q does not say %q", err, want)
+					t.Errorf("%q does not contain %q", err, want)
 				}
 			}
 		})

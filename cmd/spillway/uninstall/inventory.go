@@ -35,36 +35,36 @@ const (
 	dnsRoleName = "spillway-services-dns"
 )
 
-// traces are what there is of Spillway in a cluster. All are sorted.
-type traces struct {
+// inventory lists Spillway's objects in a cluster. The exported lists are sorted.
+type inventory struct {
 	Release   string   `json:"release,omitempty"`   // version and status
-	Peerings  []string `json:"peerings,omitempty"`  // their names
-	Offloaded []string `json:"offloaded,omitempty"` // namespace/name of own pods that run in peers
-	Stranded  []string `json:"stranded,omitempty"`  // of these: those that ask for a peer themselves, so that the next would stay Pending
-	Guests    []string `json:"guests,omitempty"`    // namespace/name of pods of other clusters that run here, and of their claims
-	Claims    []string `json:"claims,omitempty"`    // namespace/name of PersistentVolumeClaims of Spillway's classes
-	Objects   []string `json:"objects,omitempty"`   // what the chart makes, as kind namespace/name
-	Made      []string `json:"made,omitempty"`      // what was made while it ran
+	Peerings  []string `json:"peerings,omitempty"`  // names
+	Offloaded []string `json:"offloaded,omitempty"` // namespace/name of this cluster's pods that run in peers
+	// subset of Offloaded whose own node selector requires a peer, so replacements would stay Pending
+	Stranded []string `json:"stranded,omitempty"`
+	Guests   []string `json:"guests,omitempty"`  // pods and PVCs of other clusters
+	Claims   []string `json:"claims,omitempty"`  // namespace/name of PVCs in Spillway's StorageClasses or namespace
+	Objects  []string `json:"objects,omitempty"` // objects of the chart, as "kind namespace/name"
+	Made     []string `json:"made,omitempty"`    // objects outside the chart's manifest, and CRDs
 
-	away     []string // peers in which they run
-	peerings []v1alpha1.Peering
-	chart    []*resource.Info
-	nodes    []corev1.Node // virtual
-	gateways []string      // nodes that install labelled
-	tenants  []string      // ids in labels of what was made for tenants
-	requests []string      // CertificateSigningRequests
-	kinds    []string      // CRDs
-	shared   []string      // CRDs of the Multi-Cluster Services API that Spillway installed; they stay
-	rooms    []corev1.Namespace
+	offloadPeers []string // peers in which the Offloaded pods run
+	peerings     []v1alpha1.Peering
+	chart        []*resource.Info
+	nodes        []corev1.Node // virtual nodes
+	gateways     []string      // nodes that install labelled
+	tenants      []string      // cluster IDs, from the labels of tenant objects
+	csrs         []string
+	crds         []string
+	mcsCRDs      []string // Multi-Cluster Services CRDs that Spillway installed; they are not deleted
+	namespaces   []corev1.Namespace
 }
 
-// none says whether there is nothing.
-func (t traces) none() bool {
+func (t inventory) isEmpty() bool {
 	return t.Release == "" && len(t.Peerings) == 0 && len(t.Offloaded) == 0 && len(t.Guests) == 0 && len(t.Objects) == 0 && len(t.Made) == 0
 }
 
-// lines tell t to people.
-func (t traces) lines() []string {
+// lines returns the inventory as text.
+func (t inventory) lines() []string {
 	var lines []string
 	add := func(n int, format string, args ...any) {
 		if n > 0 {
@@ -72,23 +72,23 @@ func (t traces) lines() []string {
 		}
 	}
 	add(len(t.Release), "release %s", t.Release)
-	add(len(t.Peerings), "%s to be ended: %s", console.Plural(len(t.Peerings), "Peering"), strings.Join(t.Peerings, ", "))
-	add(len(t.Offloaded), "%s in peers to come home or be lost with their node", console.Plural(len(t.Offloaded), "pod"))
-	add(len(t.Guests), "%s of other clusters (pods and claims)", console.Plural(len(t.Guests), "object"))
+	add(len(t.Peerings), "%s to remove: %s", console.Plural(len(t.Peerings), "Peering"), strings.Join(t.Peerings, ", "))
+	add(len(t.Offloaded), "%s in peers, to be recreated at home or lost", console.Plural(len(t.Offloaded), "pod"))
+	add(len(t.Guests), "%s of other clusters (pods and PVCs)", console.Plural(len(t.Guests), "object"))
 	add(len(t.Objects), "%s of the chart", console.Plural(len(t.Objects), "object"))
-	add(len(t.Made), "made since: %s", console.JoinMessages(t.Made))
+	add(len(t.Made), "other objects: %s", console.JoinMessages(t.Made))
 	return lines
 }
 
-// look finds what there is.
-func (u *uninstallRun) look(ctx context.Context) (traces, error) {
-	var t traces
-	if u.had != nil {
-		t.Release = fmt.Sprintf("%s (revision %d, %s)", u.had.Chart.Metadata.Version, u.had.Version, u.had.Info.Status)
+// discover builds the inventory.
+func (u *uninstallRun) discover(ctx context.Context) (inventory, error) {
+	var t inventory
+	if u.release != nil {
+		t.Release = fmt.Sprintf("%s (revision %d, %s)", u.release.Chart.Metadata.Version, u.release.Version, u.release.Info.Status)
 	}
-	for _, step := range []func(context.Context, *traces) error{
-		u.lookAtKinds, u.lookAtPeerings, u.lookAtNodes, u.lookAtGuests, u.lookAtClaims, u.lookAtTenants, u.lookAtExchange, u.lookAtRequests, u.lookAtNamespaces,
-		u.lookAtChart,
+	for _, step := range []func(context.Context, *inventory) error{
+		u.findCRDs, u.findPeerings, u.findNodes, u.findTenantWorkloads, u.findPVCs, u.findTenants, u.findExchangedObjects, u.findCSRs, u.findNamespaces,
+		u.findChartObjects,
 	} {
 		if err := step(ctx, &t); err != nil {
 			return t, err
@@ -101,25 +101,25 @@ func (u *uninstallRun) look(ctx context.Context) (traces, error) {
 	return t, nil
 }
 
-// lookAtKinds finds the CRDs by their group: older versions may have had others.
-func (u *uninstallRun) lookAtKinds(ctx context.Context, t *traces) error {
-	list, err := listNames(ctx, u.home, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "")
+// findCRDs finds the CRDs by group, because older versions may have had other kinds.
+func (u *uninstallRun) findCRDs(ctx context.Context, t *inventory) error {
+	list, err := listMetadata(ctx, u.home, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "")
 	if err != nil {
 		return cluster.WrapError(u.home, "list CustomResourceDefinitions", err)
 	}
 	for _, item := range list {
 		if strings.HasSuffix(item.Name, "."+v1alpha1.GroupName) {
-			t.kinds = append(t.kinds, item.Name)
+			t.crds = append(t.crds, item.Name)
 			t.Made = append(t.Made, "CustomResourceDefinition "+item.Name)
 		}
 		if strings.HasSuffix(item.Name, "."+mcs.GroupName) && item.Labels["app.kubernetes.io/name"] == install.ReleaseName {
-			t.shared = append(t.shared, item.Name)
+			t.mcsCRDs = append(t.mcsCRDs, item.Name)
 		}
 	}
 	return nil
 }
 
-func (u *uninstallRun) lookAtPeerings(ctx context.Context, t *traces) error {
+func (u *uninstallRun) findPeerings(ctx context.Context, t *inventory) error {
 	list, err := u.home.Peerings.List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -135,8 +135,8 @@ func (u *uninstallRun) lookAtPeerings(ctx context.Context, t *traces) error {
 	return nil
 }
 
-// lookAtNodes finds virtual nodes with their pods, and the gateways that install chose.
-func (u *uninstallRun) lookAtNodes(ctx context.Context, t *traces) error {
+// findNodes finds the virtual nodes with their pods, and the gateways that install chose.
+func (u *uninstallRun) findNodes(ctx context.Context, t *inventory) error {
 	nodes, err := u.home.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(u.home, "list nodes", err)
@@ -157,10 +157,10 @@ func (u *uninstallRun) lookAtNodes(ctx context.Context, t *traces) error {
 			return cluster.WrapError(u.home, "list the pods on node "+node.Name, err)
 		}
 		for j := range pods.Items {
-			if pod := &pods.Items[j]; !cluster.Ended(pod) && !cluster.IsDaemonSetPod(pod) {
+			if pod := &pods.Items[j]; !podstatus.IsTerminal(pod) && !cluster.IsDaemonSetPod(pod) {
 				t.Offloaded = append(t.Offloaded, pod.Namespace+"/"+pod.Name)
-				if peer := node.Labels[v1alpha1.LabelPeer]; !slices.Contains(t.away, peer) {
-					t.away = append(t.away, peer)
+				if peer := node.Labels[v1alpha1.LabelPeer]; !slices.Contains(t.offloadPeers, peer) {
+					t.offloadPeers = append(t.offloadPeers, peer)
 				}
 				if drain.SelectedPeer(pod) != "" && metav1.GetControllerOfNoCopy(pod) != nil {
 					t.Stranded = append(t.Stranded, pod.Namespace+"/"+pod.Name)
@@ -171,8 +171,8 @@ func (u *uninstallRun) lookAtNodes(ctx context.Context, t *traces) error {
 	return nil
 }
 
-// lookAtGuests finds what other clusters have here that would be lost: pods that run, and data.
-func (u *uninstallRun) lookAtGuests(ctx context.Context, t *traces) error {
+// findTenantWorkloads finds the running pods and the PVCs of other clusters, which would be lost.
+func (u *uninstallRun) findTenantWorkloads(ctx context.Context, t *inventory) error {
 	pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
 	if err != nil {
 		return cluster.WrapError(u.home, "list the pods of tenants", err)
@@ -182,19 +182,19 @@ func (u *uninstallRun) lookAtGuests(ctx context.Context, t *traces) error {
 			t.Guests = append(t.Guests, fmt.Sprintf("%s/%s (of %s)", pod.Namespace, pod.Name, pod.Labels[v1alpha1.LabelOrigin]))
 		}
 	}
-	claims, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
+	pvcs, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
 	if err != nil {
-		return cluster.WrapError(u.home, "list the claims of tenants", err)
+		return cluster.WrapError(u.home, "list the PVCs of tenants", err)
 	}
-	for i := range claims.Items {
-		claim := &claims.Items[i]
-		t.Guests = append(t.Guests, fmt.Sprintf("PersistentVolumeClaim %s/%s (of %s)", claim.Namespace, claim.Name, claim.Labels[v1alpha1.LabelOrigin]))
+	for i := range pvcs.Items {
+		pvc := &pvcs.Items[i]
+		t.Guests = append(t.Guests, fmt.Sprintf("PersistentVolumeClaim %s/%s (of %s)", pvc.Namespace, pvc.Name, pvc.Labels[v1alpha1.LabelOrigin]))
 	}
 	return nil
 }
 
-// lookAtClaims finds claims whose volumes only Spillway serves.
-func (u *uninstallRun) lookAtClaims(ctx context.Context, t *traces) error {
+// findPVCs finds the PVCs that Spillway provisions, and those in its namespace.
+func (u *uninstallRun) findPVCs(ctx context.Context, t *inventory) error {
 	classes, err := u.home.Kube.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(u.home, "list StorageClasses", err)
@@ -203,30 +203,30 @@ func (u *uninstallRun) lookAtClaims(ctx context.Context, t *traces) error {
 	for i := range classes.Items {
 		ours[classes.Items[i].Name] = classes.Items[i].Provisioner == v1alpha1.VolumeProvisioner
 	}
-	claims, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
+	pvcs, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(u.home, "list PersistentVolumeClaims", err)
 	}
-	for i := range claims.Items {
-		claim := &claims.Items[i]
-		if claim.Namespace == v1alpha1.SystemNamespace || claim.Spec.StorageClassName != nil && ours[*claim.Spec.StorageClassName] {
-			t.Claims = append(t.Claims, claim.Namespace+"/"+claim.Name)
+	for i := range pvcs.Items {
+		pvc := &pvcs.Items[i]
+		if pvc.Namespace == v1alpha1.SystemNamespace || pvc.Spec.StorageClassName != nil && ours[*pvc.Spec.StorageClassName] {
+			t.Claims = append(t.Claims, pvc.Namespace+"/"+pvc.Name)
 		}
 	}
 	slices.Sort(t.Claims)
 	return nil
 }
 
-// lookAtTenants finds what was made for tenants, even for those whose Peering is gone.
-func (u *uninstallRun) lookAtTenants(ctx context.Context, t *traces) error {
+// findTenants finds the objects created for tenants, even if their Peering is gone.
+func (u *uninstallRun) findTenants(ctx context.Context, t *inventory) error {
 	for path, kind := range map[string]string{
 		"/api/v1/namespaces":                                     "Namespace",
 		"/apis/rbac.authorization.k8s.io/v1/clusterroles":        "ClusterRole",
 		"/apis/rbac.authorization.k8s.io/v1/clusterrolebindings": "ClusterRoleBinding",
 	} {
-		found, err := listNames(ctx, u.home, path, v1alpha1.LabelTenant)
+		found, err := listMetadata(ctx, u.home, path, v1alpha1.LabelTenant)
 		if err != nil {
-			return cluster.WrapError(u.home, "list what was made for tenants", err)
+			return cluster.WrapError(u.home, "list the objects created for tenants", err)
 		}
 		for _, item := range found {
 			t.Made = append(t.Made, kind+" "+item.Name)
@@ -239,25 +239,25 @@ func (u *uninstallRun) lookAtTenants(ctx context.Context, t *traces) error {
 	return nil
 }
 
-// lookAtRequests finds requests for the certificate of the kubelet APIs.
-func (u *uninstallRun) lookAtRequests(ctx context.Context, t *traces) error {
+// findCSRs finds the requests for the kubelet API certificate.
+func (u *uninstallRun) findCSRs(ctx context.Context, t *inventory) error {
 	list, err := u.home.Kube.CertificatesV1().CertificateSigningRequests().List(ctx, metav1.ListOptions{})
 	if apierrors.IsForbidden(err) {
-		return nil // they go by themselves after a while
+		return nil // Kubernetes garbage-collects CSRs
 	}
 	if err != nil {
 		return cluster.WrapError(u.home, "list CertificateSigningRequests", err)
 	}
 	for i := range list.Items {
 		if list.Items[i].Spec.Username == controllerUser {
-			t.requests = append(t.requests, list.Items[i].Name)
+			t.csrs = append(t.csrs, list.Items[i].Name)
 			t.Made = append(t.Made, "CertificateSigningRequest "+list.Items[i].Name)
 		}
 	}
 	return nil
 }
 
-func (u *uninstallRun) lookAtNamespaces(ctx context.Context, t *traces) error {
+func (u *uninstallRun) findNamespaces(ctx context.Context, t *inventory) error {
 	for _, name := range []string{cluster.NodeNamespace, v1alpha1.SystemNamespace} {
 		namespace, err := u.home.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
@@ -266,27 +266,28 @@ func (u *uninstallRun) lookAtNamespaces(ctx context.Context, t *traces) error {
 		if err != nil {
 			return cluster.WrapError(u.home, "read namespace "+name, err)
 		}
-		t.rooms = append(t.rooms, *namespace)
+		t.namespaces = append(t.namespaces, *namespace)
 		t.Made = append(t.Made, "Namespace "+name)
 	}
 	return nil
 }
 
-// lookAtChart finds the objects of the chart, of the release as well as of this program's: half a release may be gone.
-func (u *uninstallRun) lookAtChart(ctx context.Context, t *traces) error {
+// findChartObjects finds the objects of both the release's chart and the embedded chart, because the release may be
+// partly deleted.
+func (u *uninstallRun) findChartObjects(ctx context.Context, t *inventory) error {
 	all, err := charts.Render(nil, charts.RenderOptions{})
 	if err != nil {
 		return fmt.Errorf("render the chart: %w", err)
 	}
 	manifests := []string{string(charts.Join(all)), preDeleteJob, dnsRBAC}
-	if u.had != nil {
-		manifests = append(manifests, u.had.Manifest)
+	if u.release != nil {
+		manifests = append(manifests, u.release.Manifest)
 	}
 	seen := map[string]bool{}
 	for _, manifest := range manifests {
 		objects, err := u.helm.Objects(manifest)
 		if err != nil {
-			continue // kinds of others that are gone: their objects are, too
+			continue // a third-party CRD is gone, and its objects with it
 		}
 		for _, info := range objects {
 			name := install.InfoName(info)
@@ -306,8 +307,8 @@ func (u *uninstallRun) lookAtChart(ctx context.Context, t *traces) error {
 	return ctx.Err()
 }
 
-// listNames reads the metadata of the objects at path that carry a label; of all, for the empty label.
-func listNames(ctx context.Context, c *cluster.Cluster, path, label string) ([]metav1.ObjectMeta, error) {
+// listMetadata lists the metadata of the objects at path that have label, or of all objects if label is empty.
+func listMetadata(ctx context.Context, c *cluster.Cluster, path, label string) ([]metav1.ObjectMeta, error) {
 	var list metav1.PartialObjectMetadataList
 	request := c.Kube.Discovery().RESTClient().Get().AbsPath(path).SetHeader("Accept", "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1")
 	if label != "" {
@@ -327,5 +328,6 @@ func listNames(ctx context.Context, c *cluster.Cluster, path, label string) ([]m
 	return found, nil
 }
 
-// uidOf is the UID as a precondition.
-func uidOf(uid types.UID) *metav1.Preconditions { return metav1.NewUIDPreconditions(string(uid)) }
+func uidPrecondition(uid types.UID) *metav1.Preconditions {
+	return metav1.NewUIDPreconditions(string(uid))
+}
