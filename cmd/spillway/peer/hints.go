@@ -11,13 +11,13 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 )
 
-// masterLabel is the one label, beside that of control planes, by which Kubernetes leaves a node out when it shares the endpoints of a Service
-// among zones. OpenShift and old kops take such a node for one of the control plane.
+// masterLabel is the only label, besides the control-plane label, that excludes a node when Kubernetes computes
+// topology hints. OpenShift and old versions of kops treat a node with it as a control-plane node.
 const masterLabel = "node-role.kubernetes.io/master"
 
-// judgeHints names the Services that lose their topology hints by the virtual node, and says how they keep them. Pure.
-func judgeHints(home ground, virtual string, labels map[string]string, ref cluster.KubeconfigRef) []console.Finding {
-	if _, has := labels[masterLabel]; has || len(home.hinted) == 0 {
+// checkTopologyHints warns about the Services that would lose their topology hints because of the virtual node.
+func checkTopologyHints(home preflightState, virtual string, labels map[string]string, ref cluster.KubeconfigRef) []console.Finding {
+	if _, has := labels[masterLabel]; has || len(home.hintedServices) == 0 {
 		return nil
 	}
 	advice := hintAdvice(home.nodes, virtual, ref)
@@ -25,12 +25,12 @@ func judgeHints(home ground, virtual string, labels map[string]string, ref clust
 		return nil
 	}
 	return []console.Finding{console.Warn("topology hints", advice,
-		"%s of %s share their endpoints among zones, which Kubernetes gives up with a node that tells no zone: %s",
-		console.Plural(len(home.hinted), "Service"), ref.Context, console.JoinMessages(home.hinted))}
+		"%s of %s use topology hints, which Kubernetes disables if a node has no zone label: %s",
+		console.Plural(len(home.hintedServices), "Service"), ref.Context, console.JoinMessages(home.hintedServices))}
 }
 
-// hinted are the Services that ask for endpoints by zone.
-func hinted(ctx context.Context, c *cluster.Cluster) ([]string, error) {
+// listHintedServices returns the Services that request topology hints, or none if the user may not list Services.
+func listHintedServices(ctx context.Context, c *cluster.Cluster) ([]string, error) {
 	list, err := c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil && !apierrors.IsForbidden(err) {
 		return nil, cluster.WrapError(c, "list Services", err)
@@ -51,21 +51,21 @@ func hinted(ctx context.Context, c *cluster.Cluster) ([]string, error) {
 	return names, nil
 }
 
-// hintAdvice says what to do for topology hints; empty when the virtual node has the label. Pure.
+// hintAdvice explains how to keep topology hints. It returns "" if the virtual node already has masterLabel.
 func hintAdvice(nodes []corev1.Node, virtual string, ref cluster.KubeconfigRef) string {
-	real := false
+	labelInUse := false
 	for i := range nodes {
 		_, has := nodes[i].Labels[masterLabel]
 		if has && nodes[i].Name == virtual {
 			return ""
 		}
-		real = real || has
+		labelInUse = labelInUse || has
 	}
-	if real {
-		return "Nodes of yours have the label " + masterLabel + ", so something may go by it: ask for trafficDistribution: PreferSameZone in these Services instead."
+	if labelInUse {
+		return "Some of your nodes have the label " + masterLabel + ", so other software may depend on it: use trafficDistribution: PreferSameZone in these Services instead."
 	}
 	label := ref.Kubectl("label node", virtual)
-	return "To keep them, peer with --node-labels " + masterLabel + "=. To have them back afterwards: " +
+	return "To keep them, peer with --node-labels " + masterLabel + "=. To restore them later: " +
 		label + " " + masterLabel + "= " + corev1.LabelTopologyZone + "=none && " +
-		label + " " + corev1.LabelTopologyZone + "- (Kubernetes looks again when the zone of a node changes)"
+		label + " " + corev1.LabelTopologyZone + "- (Kubernetes recomputes hints when the zone of a node changes)"
 }

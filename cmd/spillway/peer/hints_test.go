@@ -17,7 +17,7 @@ func TestHintAdvice(t *testing.T) {
 		nodes []corev1.Node
 		want  string
 	}{
-		"nobody has the label":         {[]corev1.Node{plain, virtual}, "kubectl --context home label node spillway-cloud node-role.kubernetes.io/master="},
+		"no node has the label":        {[]corev1.Node{plain, virtual}, "kubectl --context home label node spillway-cloud node-role.kubernetes.io/master="},
 		"a node of the cluster has it": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled(masterLabel, "")), virtual}, "trafficDistribution"},
 		"the virtual node has it":      {[]corev1.Node{plain, clustertest.RealNode("spillway-cloud", clustertest.Labelled(masterLabel, ""))}, ""},
 		"both, as on old installations": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled(masterLabel, "")),
@@ -29,25 +29,25 @@ func TestHintAdvice(t *testing.T) {
 	}
 }
 
-func TestJudgeOverlaps(t *testing.T) {
+func TestCheckRouteOverlaps(t *testing.T) {
 	pods := func(cidrs ...string) func(*corev1.Node) { return func(n *corev1.Node) { n.Spec.PodCIDRs = cidrs } }
-	there := []corev1.Node{clustertest.RealNode("a", pods("10.8.0.0/24", "fd00:8::/64")), clustertest.RealNode("b", pods("10.8.1.0/24"))}
+	remoteNodes := []corev1.Node{clustertest.RealNode("a", pods("10.8.0.0/24", "fd00:8::/64")), clustertest.RealNode("b", pods("10.8.1.0/24"))}
 	for name, row := range map[string]struct {
 		routes string
-		want   string // in the finding; empty: there is none
+		want   string // part of the finding; empty means no finding
 	}{
-		"no route of their own":       {"", ""},
-		"a route elsewhere":           {"10.9.0.0/16", ""},
-		"a machine among the pods":    {"10.8.1.7/32", "10.8.1.0/24 (10.8.1.7/32)"},
-		"a network around all of it":  {"10.8.0.0/16", "10.8.0.0/24 (10.8.0.0/16); 10.8.1.0/24 (10.8.0.0/16)"},
-		"the other family of address": {"fd00::/16", "fd00:8::/64 (fd00::/16)"},
+		"no routes":                         {"", ""},
+		"a route elsewhere":                 {"10.9.0.0/16", ""},
+		"a host route inside a pod CIDR":    {"10.8.1.7/32", "10.8.1.0/24 (10.8.1.7/32)"},
+		"a route that covers all pod CIDRs": {"10.8.0.0/16", "10.8.0.0/24 (10.8.0.0/16); 10.8.1.0/24 (10.8.0.0/16)"},
+		"IPv6":                              {"fd00::/16", "fd00:8::/64 (fd00::/16)"},
 	} {
 		var routes []netip.Prefix
 		if row.routes != "" {
 			routes = append(routes, netip.MustParsePrefix(row.routes))
 		}
 		var got string
-		for _, finding := range judgeOverlaps("home", routes, "cloud", there) {
+		for _, finding := range checkRouteOverlaps("home", routes, "cloud", remoteNodes) {
 			got += finding.String()
 		}
 		if (got == "") != (row.want == "") || !strings.Contains(got, row.want) {

@@ -14,7 +14,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// checkNodeName refuses what cannot be a Node's name here: Spillway asks for a DNS label, as it becomes a label value.
+// checkNodeName validates the name of a virtual node. It is limited to 63 characters because it is used as a label
+// value.
 func checkNodeName(name string) error {
 	if len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > validation.DNS1123LabelMaxLength {
 		return console.Usagef("Use at most 63 lower-case letters, digits, hyphens and dots.", "--node-name %q cannot be the name of a node", name)
@@ -22,7 +23,7 @@ func checkNodeName(name string) error {
 	return nil
 }
 
-// checkIngressClass refuses what cannot be the name of an IngressClass, or not the value of a label. Empty is none.
+// checkIngressClass validates the name of an IngressClass, which must also be a valid label value. Empty means none.
 func checkIngressClass(name string) error {
 	if name != "" && (len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > validation.DNS1123LabelMaxLength) {
 		return console.Usagef("Use a name that kubectl get ingressclasses shows in the provider, or \"\" for none.",
@@ -31,7 +32,7 @@ func checkIngressClass(name string) error {
 	return nil
 }
 
-// checkPriorityClass refuses what cannot be the name of a PriorityClass for tenants. Empty is the default one.
+// checkPriorityClass validates the name of a tenant's PriorityClass. Empty means the default.
 func checkPriorityClass(name string) error {
 	const flag = "--share-priority-class"
 	switch {
@@ -47,19 +48,19 @@ func checkPriorityClass(name string) error {
 	return nil
 }
 
-// parseGrace reads a time like 10m as whole seconds. Empty text is no bound: 0.
+// parseGrace parses a duration like 10m into whole seconds. Empty text yields 0, which means no limit.
 func parseGrace(text string) (int64, error) {
 	if text == "" {
 		return 0, nil
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < time.Second || d%time.Second != 0 {
-		return 0, console.Usagef("Give whole seconds or more, for example 90s or 10m, or \"\" for no bound.", "--share-max-grace %q is not a time to end", text)
+		return 0, console.Usagef("Use a positive duration in whole seconds, for example 90s or 10m, or \"\" for no limit.", "--share-max-grace %q is not a valid grace period", text)
 	}
 	return int64(d / time.Second), nil
 }
 
-// parsePercent reads 80 or 80%.
+// parsePercent parses 80 or 80%.
 func parsePercent(text string) (int32, error) {
 	n, err := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(text), "%"), 10, 32)
 	if err != nil || n < 1 || n > 100 {
@@ -68,7 +69,7 @@ func parsePercent(text string) (int32, error) {
 	return int32(n), nil
 }
 
-// parsePairs reads key=value,key=value. Empty text has no pairs.
+// parsePairs parses key=value,key=value. Empty text yields an empty map.
 func parsePairs(flag, text string) (map[string]string, error) {
 	pairs := map[string]string{}
 	for _, pair := range strings.Split(text, ",") {
@@ -80,7 +81,7 @@ func parsePairs(flag, text string) (map[string]string, error) {
 		if !found || len(validation.IsQualifiedName(key)) > 0 {
 			return nil, console.Usagef("Write key=value pairs with commas between them.", "%s: %q is not a key=value pair", flag, pair)
 		}
-		if _, twice := pairs[key]; twice {
+		if _, duplicate := pairs[key]; duplicate {
 			return nil, console.Usagef("Name each key once.", "%s: %q is given twice", flag, key)
 		}
 		pairs[key] = value
@@ -88,7 +89,7 @@ func parsePairs(flag, text string) (map[string]string, error) {
 	return pairs, nil
 }
 
-// parseLabels reads labels as key=value,key=value.
+// parseLabels parses labels in the form key=value,key=value.
 func parseLabels(flag, text string) (map[string]string, error) {
 	labels, err := parsePairs(flag, text)
 	if err != nil {
@@ -103,7 +104,7 @@ func parseLabels(flag, text string) (map[string]string, error) {
 	return labels, nil
 }
 
-// parseResources reads amounts of resources as cpu=8,memory=16Gi.
+// parseResources parses quantities in the form cpu=8,memory=16Gi.
 func parseResources(flag, text string) (corev1.ResourceList, error) {
 	pairs, err := parsePairs(flag, text)
 	if err != nil {
@@ -113,14 +114,14 @@ func parseResources(flag, text string) (corev1.ResourceList, error) {
 	for name, value := range pairs {
 		amount, err := resource.ParseQuantity(value)
 		if err != nil || amount.Sign() < 0 {
-			return nil, console.Usagef("Write amounts as Kubernetes does, for example cpu=8,memory=16Gi.", "%s: %q is not an amount of %s", flag, value, name)
+			return nil, console.Usagef("Use Kubernetes quantities, for example cpu=8,memory=16Gi.", "%s: %q is not a valid quantity for %s", flag, value, name)
 		}
 		list[corev1.ResourceName(name)] = amount
 	}
 	return list, nil
 }
 
-// parsePodSecurity reads a level of the Pod Security Standards.
+// parsePodSecurity parses a level of the Pod Security Standards.
 func parsePodSecurity(text string) (v1alpha1.PodSecurityLevel, error) {
 	level := v1alpha1.PodSecurityLevel(text)
 	switch level {
@@ -130,11 +131,11 @@ func parsePodSecurity(text string) (v1alpha1.PodSecurityLevel, error) {
 	return "", console.Usagef("Use privileged, baseline or restricted.", "--pod-security %q is not a Pod Security level", text)
 }
 
-// checkServer refuses what cannot be the address of an API server. where says where it was found.
-func checkServer(where, server string) error {
+// checkServer validates the URL of an API server. source names the URL's origin in the error.
+func checkServer(source, server string) error {
 	parsed, err := url.Parse(server)
 	if err != nil || parsed.Scheme != "https" || parsed.Host == "" {
-		return console.Problemf("Give an address like https://203.0.113.7:6443 with --remote-server.", "%s %q is not an https address", where, server)
+		return console.Problemf("Give an address like https://203.0.113.7:6443 with --remote-server.", "%s %q is not an https address", source, server)
 	}
 	return nil
 }

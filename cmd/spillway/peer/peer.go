@@ -1,7 +1,7 @@
-// Package peer is `spillway peer`: it makes one cluster the consumer of another, or changes how it is.
+// Package peer implements `spillway peer`, which makes one cluster the consumer of another, or updates that peering.
 //
-// It writes a Peering in each cluster and the credential in the consumer, and waits until both controllers have answered. What is to be
-// written is decided by pure functions in plan.go and tunnel_plan.go.
+// The command writes a Peering in each cluster and the credential in the consumer, and waits until both controllers
+// report it ready. Pure functions in plan.go and tunnel_plan.go compute the desired objects.
 package peer
 
 import (
@@ -22,37 +22,36 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// tokenWithin is how long a provider may take to give out a credential.
-const tokenWithin = 20 * time.Second
+// tokenTimeout is how long a provider may take to issue a credential.
+const tokenTimeout = 20 * time.Second
 
-// peerRun is one run of peer.
+// peerRun holds the state of one run of peer.
 type peerRun struct {
-	wish               peerWish
+	options            peerOptions
 	steps              *console.Steps
 	consumer, provider *cluster.Cluster
 	name, consumerName string            // of the Peerings in the consumer and in the provider
-	atConsumer         *v1alpha1.Peering // as last seen; nil when there is none
-	atProvider         *v1alpha1.Peering // as last seen; nil when there is none
-	secret             *corev1.Secret    // the consumer's, as found; nil when there is none
-	token              []byte            // the credential that the provider gives out
-	joining            joining           // how the pod networks are joined
+	consumerPeering    *v1alpha1.Peering // last observed; nil if it does not exist
+	providerPeering    *v1alpha1.Peering // last observed; nil if it does not exist
+	secret             *corev1.Secret    // the consumer's credential before this run; nil if it does not exist
+	token              []byte            // the credential that the provider issued
+	tunnel             tunnelDecision    // how the pod networks are joined
 	findings           []console.Finding
 }
 
-// runPeer peers two clusters as wish says.
-func runPeer(ctx context.Context, term console.Terminal, wish peerWish) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+func runPeer(ctx context.Context, term console.Terminal, options peerOptions) error {
+	ctx, cancel := context.WithTimeout(ctx, options.timeout)
 	defer cancel()
-	p := &peerRun{wish: wish, steps: console.NewSteps(term, wish.format)}
+	p := &peerRun{options: options, steps: console.NewSteps(term, options.format)}
 	err := p.run(ctx)
 	result := Outcome{Command: "peer", Consumer: cluster.SideOf(p.consumer, p.name), Provider: cluster.SideOf(p.provider, p.consumerName),
-		Tunnel: p.outcomeOfTunnel(), Services: p.exchangeOutcome(), Findings: p.findings}
-	if p.atConsumer != nil {
-		for _, node := range p.atConsumer.Status.Nodes {
+		Tunnel: p.tunnelResult(), Services: p.exchangeResult(), Findings: p.findings}
+	if p.consumerPeering != nil {
+		for _, node := range p.consumerPeering.Status.Nodes {
 			result.Nodes = append(result.Nodes, node.Name)
 		}
 	}
-	return console.FinishChange(term, p.steps, wish.format, &result, err)
+	return console.FinishChange(term, p.steps, options.format, &result, err)
 }
 
 func (p *peerRun) run(ctx context.Context) error {
@@ -61,56 +60,57 @@ func (p *peerRun) run(ctx context.Context) error {
 	}
 	p.steps.Headline("Peering: %s borrows from %s", p.consumer.Context, p.provider.Context)
 	for _, step := range []struct {
-		name string
-		do   func(context.Context) (string, error)
+		name   string
+		action func(context.Context) (string, error)
 	}{
-		{"both API servers answer", p.reach},
-		{"your rights suffice", p.checkRights},
-		{"these are two clusters", p.identify},
+		{"both API servers answer", p.probe},
+		{"you have the permissions", p.checkPermissions},
+		{"the clusters are distinct", p.readClusterIDs},
 		{"spillwayd runs in both", p.checkControllers},
-		{"the cluster is ready for Spillway", p.lookAround},
-		{"way to join the pod networks", p.decideTunnel},
-		{"what it touches of yours", p.foresee},
+		{"the cluster is ready for Spillway", p.checkExisting},
+		{"tunnel mode", p.decideTunnel},
+		{"side effects", p.checkSideEffects},
 		{"provider: Peering " + p.consumerName, p.writeShare},
-		{"provider: tenant is ready", p.awaitTenant},
+		{"provider: tenant is ready", p.waitForTenant},
 		{"consumer: Peering " + p.name, p.writeBorrow},
 		{"consumer: credential", p.writeCredential},
 	} {
-		if err := p.steps.Run(step.name, func() (string, error) { return step.do(ctx) }); err != nil {
+		if err := p.steps.Run(step.name, func() (string, error) { return step.action(ctx) }); err != nil {
 			return err
 		}
 	}
-	for _, await := range append(p.waits(), p.reportExchange) {
-		if err := await(ctx); err != nil {
+	for _, waitFor := range append(p.waitSteps(), p.reportExchange) {
+		if err := waitFor(ctx); err != nil {
 			return err
 		}
 	}
-	p.farewell()
+	p.printSummary()
 	return nil
 }
 
-// waits are what peer waits for after the last write, in order. A connection through the tunnel comes after the tunnel.
-func (p *peerRun) waits() []func(context.Context) error {
-	node := p.conditionsOf(v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady)
-	ready := p.conditionsOf(v1alpha1.ConditionReady)
+// waitSteps returns the waits that follow the last write, in order. If the API connection uses the tunnel, the tunnel
+// comes first.
+func (p *peerRun) waitSteps() []func(context.Context) error {
+	node := p.conditionWaiter(v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady)
+	ready := p.conditionWaiter(v1alpha1.ConditionReady)
 	switch {
-	case !p.joining.joins():
+	case !p.tunnel.usesTunnel():
 		return []func(context.Context) error{node, ready}
-	case p.atConsumer.Spec.API.Via == v1alpha1.APIViaTunnel:
-		return []func(context.Context) error{p.awaitNetworks, p.awaitTunnelUp, node, ready}
+	case p.consumerPeering.Spec.API.Via == v1alpha1.APIViaTunnel:
+		return []func(context.Context) error{p.waitForNetworks, p.waitForTunnelUp, node, ready}
 	}
-	return []func(context.Context) error{p.awaitNetworks, node, p.awaitTunnelUp, ready}
+	return []func(context.Context) error{p.waitForNetworks, node, p.waitForTunnelUp, ready}
 }
 
-// open makes the clients and the names. It talks to no cluster.
+// open creates the clients and defaults the Peering names. It sends no request.
 func (p *peerRun) open() (err error) {
-	if p.consumer, err = cluster.Open(p.wish.local, "consumer"); err != nil {
+	if p.consumer, err = cluster.Open(p.options.local, "consumer"); err != nil {
 		return err
 	}
-	if p.provider, err = cluster.Open(p.wish.remote, "provider"); err != nil {
+	if p.provider, err = cluster.Open(p.options.remote, "provider"); err != nil {
 		return err
 	}
-	p.name, p.consumerName = p.wish.name, p.wish.consumerName
+	p.name, p.consumerName = p.options.name, p.options.consumerName
 	if p.name == "" {
 		p.name = peerings.Sanitise(p.provider.Context)
 	}
@@ -125,22 +125,22 @@ func (p *peerRun) open() (err error) {
 	}
 	if p.provider.Insecure && len(p.provider.CABundle) == 0 {
 		return console.Problemf("Put the certificate authority of that cluster into the kubeconfig (certificate-authority-data).",
-			"the context %q skips the check of the server's certificate, which Spillway does not", p.provider.Context)
+			"the context %q skips TLS verification, which Spillway requires", p.provider.Context)
 	}
 	return checkServer("the server of context "+p.provider.Context, p.provider.Server)
 }
 
-func (p *peerRun) reach(ctx context.Context) (string, error) {
+func (p *peerRun) probe(ctx context.Context) (string, error) {
 	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.Probe(ctx, c) })
 	return p.consumer.Server + ", " + p.provider.Server, err
 }
 
-func (p *peerRun) checkRights(ctx context.Context) (string, error) {
+func (p *peerRun) checkPermissions(ctx context.Context) (string, error) {
 	common := append(cluster.PeeringPermissions("get", "list", "watch", "create", "patch"),
 		cluster.Permission{Verb: "get", Resource: "namespaces", Namespace: metav1.NamespaceSystem}, cluster.Permission{Verb: "list", Group: "coordination.k8s.io",
 			Resource: "leases", Namespace: v1alpha1.SystemNamespace},
 		cluster.Permission{Verb: "watch", Group: "coordination.k8s.io", Resource: "leases", Namespace: v1alpha1.SystemNamespace})
-	// The tenant's namespace is not known before the provider has made it; then only a right to all of them is sure.
+	// The tenant's namespace is unknown until the provider creates it, so check access to Secrets in all namespaces.
 	atProvider := append(common[:len(common):len(common)], cluster.Permission{Verb: "get", Resource: "secrets"})
 	atConsumer := append(common[:len(common):len(common)], cluster.Permission{Verb: "get", Resource: "nodes"})
 	for _, verb := range []string{"get", "create", "patch"} {
@@ -154,7 +154,7 @@ func (p *peerRun) checkRights(ctx context.Context) (string, error) {
 	})
 }
 
-func (p *peerRun) identify(ctx context.Context) (string, error) {
+func (p *peerRun) readClusterIDs(ctx context.Context) (string, error) {
 	if err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.ReadID(ctx, c) }); err != nil {
 		return "", err
 	}
@@ -169,8 +169,8 @@ func (p *peerRun) checkControllers(ctx context.Context) (string, error) {
 	return "", cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error { return cluster.RequireController(ctx, c) })
 }
 
-// lookAround reads what is there already and refuses what cannot be combined with it.
-func (p *peerRun) lookAround(ctx context.Context) (string, error) {
+// checkExisting reads the existing Peerings, node and Secret, and fails if they conflict with the new peering.
+func (p *peerRun) checkExisting(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) error {
@@ -179,45 +179,45 @@ func (p *peerRun) lookAround(ctx context.Context) (string, error) {
 			return cluster.WrapError(c, "list Peerings", err)
 		}
 		if c == p.consumer {
-			p.atConsumer = peerings.Find(list.Items, p.name)
-			return conflict(c, "--name", list.Items, p.name, p.provider.ID)
+			p.consumerPeering = peerings.Find(list.Items, p.name)
+			return checkConflict(c, "--name", list.Items, p.name, p.provider.ID)
 		}
-		p.atProvider = peerings.Find(list.Items, p.consumerName)
-		return conflict(c, "--consumer-name", list.Items, p.consumerName, p.consumer.ID)
+		p.providerPeering = peerings.Find(list.Items, p.consumerName)
+		return checkConflict(c, "--consumer-name", list.Items, p.consumerName, p.consumer.ID)
 	})
 	if err != nil {
 		return "", err
 	}
-	if err := p.checkWay(); err != nil {
+	if err := p.checkLoginProxy(); err != nil {
 		return "", err
 	}
-	if err := p.lookAtNode(ctx); err != nil {
+	if err := p.checkVirtualNode(ctx); err != nil {
 		return "", err
 	}
-	if err := p.lookAtSecret(ctx); err != nil {
+	if err := p.readSecret(ctx); err != nil {
 		return "", err
 	}
-	if p.atConsumer != nil && p.atConsumer.Spec.Borrow != nil {
+	if p.consumerPeering != nil && p.consumerPeering.Spec.Borrow != nil {
 		return "already peered as " + p.name, nil
 	}
 	return "", nil
 }
 
-// checkWay refuses an address of the provider at which its credential counts for nothing.
-func (p *peerRun) checkWay() error {
-	if e := p.atConsumer; e != nil && e.Spec.API != nil && p.wish.remoteServer == "" &&
-		(meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionAuthenticated) || p.wish.via == nil && e.Spec.API.Via == v1alpha1.APIViaTunnel) {
-		return nil // it works as it is
+// checkLoginProxy rejects a provider address that is a login proxy, which would not accept the consumer's credential.
+func (p *peerRun) checkLoginProxy() error {
+	if e := p.consumerPeering; e != nil && e.Spec.API != nil && p.options.remoteServer == "" &&
+		(meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionAuthenticated) || p.options.via == nil && e.Spec.API.Via == v1alpha1.APIViaTunnel) {
+		return nil // the existing connection is kept
 	}
-	if p.provider.LoginProxyReason == "" || wantServer(p.atConsumer, p.wish, p.provider.Server) != p.provider.Server || p.wish.via != nil && *p.wish.via == v1alpha1.APIViaTunnel {
+	if p.provider.LoginProxyReason == "" || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server || p.options.via != nil && *p.options.via == v1alpha1.APIViaTunnel {
 		return nil
 	}
 	return console.Problemf("Give the address of the API server itself, as pods of the consumer reach it: --remote-server https://ADDRESS:6443",
-		"%s is reached through a login proxy (%s), which does not know the credential that it gives to the consumer", p.provider.Title(), p.provider.LoginProxyReason)
+		"%s is reached through a login proxy (%s), which does not accept the credential that the provider issues to the consumer", p.provider.Title(), p.provider.LoginProxyReason)
 }
 
-func (p *peerRun) lookAtNode(ctx context.Context) error {
-	want := wantBorrow(p.atConsumer, p.name, p.wish)
+func (p *peerRun) checkVirtualNode(ctx context.Context) error {
+	want := desiredBorrow(p.consumerPeering, p.name, p.options)
 	node, err := p.consumer.Kube.CoreV1().Nodes().Get(ctx, v1alpha1.VirtualNodeOf(p.name, want), metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		node, err = nil, nil
@@ -225,10 +225,10 @@ func (p *peerRun) lookAtNode(ctx context.Context) error {
 	if err != nil {
 		return cluster.WrapError(p.consumer, "read node "+v1alpha1.VirtualNodeOf(p.name, want), err)
 	}
-	return checkNode(p.consumer.Flags, p.atConsumer, p.name, want, node)
+	return checkNode(p.consumer.Flags, p.consumerPeering, p.name, want, node)
 }
 
-func (p *peerRun) lookAtSecret(ctx context.Context) error {
+func (p *peerRun) readSecret(ctx context.Context) error {
 	name := secretName(p.name)
 	secret, err := p.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -246,55 +246,55 @@ func (p *peerRun) lookAtSecret(ctx context.Context) error {
 	return nil
 }
 
-// awaitTenant waits until the provider has made the tenant, and reads the credential it gives out.
-func (p *peerRun) awaitTenant(ctx context.Context) (string, error) {
+// waitForTenant waits until the provider has created the tenant, and reads its credential.
+func (p *peerRun) waitForTenant(ctx context.Context) (string, error) {
 	types := []string{v1alpha1.ConditionTenantReady}
-	err := p.await(ctx, p.provider, &p.atProvider, types, func() bool {
-		_, ready := peerings.TenantOf(p.atProvider)
+	err := p.waitForPeering(ctx, p.provider, &p.providerPeering, types, func() bool {
+		_, ready := peerings.TenantOf(p.providerPeering)
 		return ready
 	})
 	if err != nil {
 		return "", err
 	}
-	tenant, _ := peerings.TenantOf(p.atProvider)
-	return "namespace " + tenant.Namespace, p.awaitToken(ctx, tenant)
+	tenant, _ := peerings.TenantOf(p.providerPeering)
+	return "namespace " + tenant.Namespace, p.waitForToken(ctx, tenant)
 }
 
-// awaitToken reads the credential that the provider gives out. One that was deleted there is made again, and then Kubernetes writes the
-// token into it: both take a moment.
-func (p *peerRun) awaitToken(ctx context.Context, tenant v1alpha1.Tenant) error {
-	short, cancel := context.WithTimeout(ctx, tokenWithin)
+// waitForToken reads the credential that the provider issues. It polls, because a deleted Secret must first be
+// recreated and then populated by Kubernetes.
+func (p *peerRun) waitForToken(ctx context.Context, tenant v1alpha1.Tenant) error {
+	tokenCtx, cancel := context.WithTimeout(ctx, tokenTimeout)
 	defer cancel()
-	var last error
-	err := wait.PollUntilContextCancel(short, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
+	var lastErr error
+	err := wait.PollUntilContextCancel(tokenCtx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		var secret *corev1.Secret
-		secret, last = p.provider.Kube.CoreV1().Secrets(tenant.Namespace).Get(ctx, tenant.RenewalSecretName, metav1.GetOptions{})
-		if last != nil && !apierrors.IsNotFound(last) {
-			return false, last
+		secret, lastErr = p.provider.Kube.CoreV1().Secrets(tenant.Namespace).Get(ctx, tenant.RenewalSecretName, metav1.GetOptions{})
+		if lastErr != nil && !apierrors.IsNotFound(lastErr) {
+			return false, lastErr
 		}
 		p.token = secret.Data[tokenKey]
-		return last == nil && len(p.token) > 0, nil
+		return lastErr == nil && len(p.token) > 0, nil
 	})
 	switch {
 	case err == nil:
 		return nil
-	case last != nil && !wait.Interrupted(err) || ctx.Err() != nil:
+	case lastErr != nil && !wait.Interrupted(err) || ctx.Err() != nil:
 		return cluster.WrapError(p.provider, fmt.Sprintf("read the Secret %s/%s with the credential", tenant.Namespace, tenant.RenewalSecretName), err)
 	}
 	return console.Problemf("Check that the provider's controller-manager runs (it fills such Secrets), then try again.",
-		"the Secret %s/%s in %s has no token after %s", tenant.Namespace, tenant.RenewalSecretName, p.provider.Title(), tokenWithin)
+		"the Secret %s/%s in %s has no token after %s", tenant.Namespace, tenant.RenewalSecretName, p.provider.Title(), tokenTimeout)
 }
 
-// conditionsOf waits for the consumer's conditions of these types and shows each as it comes true.
-func (p *peerRun) conditionsOf(types ...string) func(context.Context) error {
-	return func(ctx context.Context) error { return p.awaitConditions(ctx, types) }
+// conditionWaiter returns a function that waits for the consumer's conditions and prints each one as it becomes True.
+func (p *peerRun) conditionWaiter(types ...string) func(context.Context) error {
+	return func(ctx context.Context) error { return p.waitForConditions(ctx, types) }
 }
 
-func (p *peerRun) awaitConditions(ctx context.Context, types []string) error {
+func (p *peerRun) waitForConditions(ctx context.Context, types []string) error {
 	shown := 0
-	err := p.await(ctx, p.consumer, &p.atConsumer, types, func() bool {
-		for shown < len(types) && peerings.Holds(p.atConsumer, types[shown]) {
-			p.steps.OK("consumer: "+types[shown], p.detail(types[shown]))
+	err := p.waitForPeering(ctx, p.consumer, &p.consumerPeering, types, func() bool {
+		for shown < len(types) && peerings.Holds(p.consumerPeering, types[shown]) {
+			p.steps.OK("consumer: "+types[shown], p.conditionDetail(types[shown]))
 			shown++
 		}
 		return shown == len(types)
@@ -305,55 +305,56 @@ func (p *peerRun) awaitConditions(ctx context.Context, types []string) error {
 	return err
 }
 
-// detail is what there is to say about a condition that holds.
-func (p *peerRun) detail(conditionType string) string {
+// conditionDetail returns the step result for a condition that is True.
+func (p *peerRun) conditionDetail(conditionType string) string {
 	if conditionType == v1alpha1.ConditionNodeReady {
-		return "node " + v1alpha1.VirtualNodeOf(p.name, p.atConsumer.Spec.Borrow)
+		return "node " + v1alpha1.VirtualNodeOf(p.name, p.consumerPeering.Spec.Borrow)
 	}
 	return ""
 }
 
-// await keeps *peering up to date with c until done says so, or explains which of the conditions did not come true.
-func (p *peerRun) await(ctx context.Context, c *cluster.Cluster, peering **v1alpha1.Peering, types []string, done func() bool) error {
+// waitForPeering watches *peering in c and updates it until done returns true. On timeout, the error explains which of
+// the condition types is not True.
+func (p *peerRun) waitForPeering(ctx context.Context, c *cluster.Cluster, peering **v1alpha1.Peering, types []string, done func() bool) error {
 	name := (*peering).Name
 	gone := false
 	err := cluster.WatchUntil(ctx, cluster.PeeringSource(c), cluster.ByName(name), func(found map[string]*v1alpha1.Peering) bool {
-		now, ok := found["/"+name]
+		latest, ok := found["/"+name]
 		if !ok {
 			gone = true
 			return true
 		}
-		*peering = now
+		*peering = latest
 		if done() {
 			return true
 		}
-		what, _ := peerings.WhyNot(c.Flags, now, types)
-		p.steps.Progress("%s", what)
+		reason, _ := peerings.WhyNot(c.Flags, latest, types)
+		p.steps.Progress("%s", reason)
 		return false
 	})
 	switch {
 	case gone:
-		return console.Problemf("Run the same command again.", "somebody deleted the Peering %q of %s meanwhile", name, c.Title())
+		return console.Problemf("Run the same command again.", "the Peering %q of %s was deleted while the command was running", name, c.Title())
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		what, do := peerings.WhyNot(c.Flags, *peering, types)
-		return console.Problemf(do, "the peering is not ready after %s; in %s %s", p.wish.timeout.Round(time.Second), c.Title(), what)
+		reason, action := peerings.WhyNot(c.Flags, *peering, types)
+		return console.Problemf(action, "the peering is not ready after %s; in %s %s", p.options.timeout.Round(time.Second), c.Title(), reason)
 	}
 	return cluster.WrapError(c, "watch Peering "+name, err)
 }
 
-func (p *peerRun) farewell() {
-	verdict := "Peered in " + console.ShortDuration(p.steps.Elapsed())
+func (p *peerRun) printSummary() {
+	summary := "Peered in " + console.ShortDuration(p.steps.Elapsed())
 	if !p.steps.Changed {
-		verdict = "Peered already, nothing had to be changed"
+		summary = "Already peered, nothing was changed"
 	}
 	p.steps.Headline("%s. Pods can run on node %s now. To move those of a Deployment there:\n  %s\nAn OffloadPolicy sends new pods there: %s",
-		verdict, v1alpha1.VirtualNodeOf(p.name, p.atConsumer.Spec.Borrow),
+		summary, v1alpha1.VirtualNodeOf(p.name, p.consumerPeering.Spec.Borrow),
 		p.consumer.Ref().Spillway("migrate deployment/NAME -n NAMESPACE --to", p.name), p.consumer.Ref().Kubectl("explain offloadpolicies.spec"))
-	p.noteTunnel()
-	if c := peerings.Condition(p.atConsumer, v1alpha1.ConditionNodeGuarded); c != nil {
+	p.printTunnelHint()
+	if c := peerings.Condition(p.consumerPeering, v1alpha1.ConditionNodeGuarded); c != nil {
 		p.steps.Note("Warning: %s", c.Message)
-		p.steps.Note("%s", peerings.Advise(p.consumer.Flags, p.atConsumer, *c))
+		p.steps.Note("%s", peerings.Advise(p.consumer.Flags, p.consumerPeering, *c))
 	}
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestWantShare_WhatIsNotSaidStays(t *testing.T) {
+func TestDesiredShare_KeepsUnsetFields(t *testing.T) {
 	percent, level := int32(50), v1alpha1.PodSecurityRestricted
 	existing := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{
 		Percent: 80, Resources: corev1.ResourceList{"cpu": resource.MustParse("4")}, NodeSelector: map[string]string{"pool": "lend"},
 		IngressClassName: "nginx",
 	}}}
-	got := wantShare(existing, peerWish{percent: &percent, resources: &corev1.ResourceList{}, podSecurity: &level})
+	got := desiredShare(existing, peerOptions{percent: &percent, resources: &corev1.ResourceList{}, podSecurity: &level})
 	want := &v1alpha1.Share{Percent: 50, Resources: corev1.ResourceList{}, NodeSelector: map[string]string{"pool": "lend"}, PodSecurity: level,
 		IngressClassName: "nginx"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	if got := wantShare(existing, peerWish{ingressClass: new(string)}).IngressClassName; got != "" {
+	if got := desiredShare(existing, peerOptions{ingressClass: new(string)}).IngressClassName; got != "" {
 		t.Errorf("the class %q is shared although none is wanted", got)
 	}
 	if existing.Spec.Share.Percent != 80 {
@@ -31,7 +31,7 @@ func TestWantShare_WhatIsNotSaidStays(t *testing.T) {
 	}
 }
 
-func TestWantServer(t *testing.T) {
+func TestDesiredServer(t *testing.T) {
 	existing := func(status metav1.ConditionStatus) *v1alpha1.Peering {
 		return &v1alpha1.Peering{
 			Spec:   v1alpha1.PeeringSpec{API: &v1alpha1.APIEndpoint{Server: "https://old"}},
@@ -50,7 +50,7 @@ func TestWantServer(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			if got := wantServer(test.existing, peerWish{remoteServer: test.flag}, "https://kubeconfig"); got != test.want {
+			if got := desiredServer(test.existing, peerOptions{remoteServer: test.flag}, "https://kubeconfig"); got != test.want {
 				t.Errorf("got %s, want %s", got, test.want)
 			}
 		})

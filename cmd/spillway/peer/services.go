@@ -18,10 +18,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// noServices is the word for an exchange of Services that ends.
+// noServices is the value of --services that disables the exchange.
 const noServices = "none"
 
-// parseServices reads which namespaces have Services that both clusters exchange. An empty list: none.
+// parseServices parses --services into namespaces. noServices yields an empty, non-nil list.
 func parseServices(text string) ([]string, error) {
 	out := []string{}
 	if strings.TrimSpace(text) == noServices {
@@ -39,25 +39,26 @@ func parseServices(text string) ([]string, error) {
 	return out, nil
 }
 
-// wantServices is what peer is to write of the exchange of Services: what was said, else what is there.
-func wantServices(existing *v1alpha1.Peering, wish []string) *v1alpha1.ServiceExchange {
+// desiredServices returns spec.services for the requested namespaces, or the existing value if namespaces is nil.
+func desiredServices(existing *v1alpha1.Peering, options []string) *v1alpha1.ServiceExchange {
 	switch {
-	case len(wish) > 0:
-		return &v1alpha1.ServiceExchange{Namespaces: wish}
-	case wish == nil && existing != nil:
+	case len(options) > 0:
+		return &v1alpha1.ServiceExchange{Namespaces: options}
+	case options == nil && existing != nil:
 		return existing.Spec.Services
 	}
 	return nil
 }
 
-// endServices takes the exchange of Services out of a Peering in which somebody else has written it, too.
-func (p *peerRun) endServices(ctx context.Context, c *cluster.Cluster, manager string, got *v1alpha1.Peering) (*v1alpha1.Peering, error) {
-	if p.wish.services == nil || len(p.wish.services) > 0 || got.Spec.Services == nil {
+// removeServices removes spec.services for --services none. Server-side apply leaves the field if another manager also
+// owns it.
+func (p *peerRun) removeServices(ctx context.Context, c *cluster.Cluster, manager string, got *v1alpha1.Peering) (*v1alpha1.Peering, error) {
+	if p.options.services == nil || len(p.options.services) > 0 || got.Spec.Services == nil {
 		return got, nil
 	}
 	got, err := c.Peerings.Patch(ctx, got.Name, types.MergePatchType, []byte(`{"spec":{"services":null}}`), metav1.PatchOptions{FieldManager: manager})
 	if err != nil {
-		return nil, cluster.WrapError(c, "end the exchange of Services in Peering", err)
+		return nil, cluster.WrapError(c, "remove spec.services from the Peering", err)
 	}
 	return got, nil
 }
@@ -67,17 +68,17 @@ const exchangeTimeout = 15 * time.Second
 
 // reportExchange shows the exchange of Services. If it does not work, that is a warning: the Peering itself does.
 func (p *peerRun) reportExchange(ctx context.Context) error {
-	exchange := services.Summarize(p.atConsumer, nil)
+	exchange := services.Summarize(p.consumerPeering, nil)
 	if exchange == nil {
-		if p.wish.services != nil {
+		if p.options.services != nil {
 			p.steps.OK("Services are not exchanged", "")
 		}
 		return nil
 	}
-	if len(p.wish.services) > 0 && p.joining.joins() {
-		wait, cancel := context.WithTimeout(ctx, min(exchangeTimeout, p.wish.timeout/2))
+	if len(p.options.services) > 0 && p.tunnel.usesTunnel() {
+		wait, cancel := context.WithTimeout(ctx, min(exchangeTimeout, p.options.timeout/2))
 		defer cancel()
-		err := p.followEnds(wait, p.ends(), func() (bool, error) { return len(p.exchangeFindings()) == 0, nil })
+		err := p.watchEnds(wait, p.ends(), func() (bool, error) { return len(p.exchangeFindings()) == 0, nil })
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
@@ -101,21 +102,21 @@ func (p *peerRun) exchangeFindings() []console.Finding {
 	var findings []console.Finding
 	for _, e := range p.ends() {
 		if peering := *e.peering; !peerings.Holds(peering, v1alpha1.ConditionServicesExchanged) {
-			what, do := peerings.WhyNot(e.cluster.Flags, peering, []string{v1alpha1.ConditionServicesExchanged})
+			reason, action := peerings.WhyNot(e.cluster.Flags, peering, []string{v1alpha1.ConditionServicesExchanged})
 			if peering.Spec.Services == nil {
-				what, do = "the Peering has no spec.services", "Run this command again with --services."
+				reason, action = "the Peering has no spec.services", "Run this command again with --services."
 			}
-			findings = append(findings, console.Warn("services", do, "in %s %s", e.cluster.Title(), what))
+			findings = append(findings, console.Warn("services", action, "in %s %s", e.cluster.Title(), reason))
 		}
 	}
 	return findings
 }
 
-// exchangeOutcome is nil if no Services are exchanged.
-func (p *peerRun) exchangeOutcome() *services.Exchange {
-	exchange := services.Summarize(p.atConsumer, nil)
+// exchangeResult is nil if no Services are exchanged.
+func (p *peerRun) exchangeResult() *services.Exchange {
+	exchange := services.Summarize(p.consumerPeering, nil)
 	if exchange != nil {
-		exchange.Exchanged = exchange.Exchanged && p.atProvider != nil && peerings.Holds(p.atProvider, v1alpha1.ConditionServicesExchanged)
+		exchange.Exchanged = exchange.Exchanged && p.providerPeering != nil && peerings.Holds(p.providerPeering, v1alpha1.ConditionServicesExchanged)
 	}
 	return exchange
 }

@@ -20,64 +20,63 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Joined is what peer says of the tunnel with -o json or yaml.
+// TunnelResult is the part of Result that describes the tunnel.
 type Joined struct {
 	Mode string `json:"mode"`
-	Why  string `json:"why"` // why this mode
+	Why  string `json:"why"` // why this mode was chosen
 	Via  string `json:"apiVia,omitempty"`
 	Up   bool   `json:"up"`
-	// Ranges that lead to the other cluster now.
-	Ranges []takenRange `json:"ranges,omitempty"`
+	// Ranges are the CIDRs that each cluster routes to the other.
+	Ranges []routedCIDR `json:"ranges,omitempty"`
 }
 
-// end is one end of the tunnel.
-type end struct {
-	cluster *cluster.Cluster
-	peering **v1alpha1.Peering
-	sent    *v1alpha1.ClusterNetwork // what this command wrote last of the other end
-	ranges  []string                 // and which of its ranges it accepted
-	routes  routeList                // of the cluster's nodes
+// tunnelEnd is one cluster's side of the tunnel.
+type tunnelEnd struct {
+	cluster      *cluster.Cluster
+	peering      **v1alpha1.Peering
+	sentNetwork  *v1alpha1.ClusterNetwork // the peer's network as this command last wrote it
+	sentAccepted []string                 // the accepted CIDRs that this command last wrote
+	routes       routeList                // of the cluster's nodes
 }
 
-func (p *peerRun) ends() []*end {
-	return []*end{{cluster: p.consumer, peering: &p.atConsumer}, {cluster: p.provider, peering: &p.atProvider}}
+func (p *peerRun) ends() []*tunnelEnd {
+	return []*tunnelEnd{{cluster: p.consumer, peering: &p.consumerPeering}, {cluster: p.provider, peering: &p.providerPeering}}
 }
 
-// decideTunnel settles how the networks are joined.
+// decideTunnel chooses the tunnel mode.
 func (p *peerRun) decideTunnel(ctx context.Context) (string, error) {
-	var consumer, provider sighting
+	var consumer, provider gatewayInfo
 	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) (err error) {
 		if c == p.consumer {
-			consumer, err = sight(ctx, c)
+			consumer, err = countGateways(ctx, c)
 		} else {
-			provider, err = sight(ctx, c)
+			provider, err = countGateways(ctx, c)
 		}
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
-	p.joining = chooseMode(p.wish.tunnel, p.atConsumer, p.atProvider, consumer, provider)
-	return p.joining.String(), checkTunnel(p.joining, p.wish)
+	p.tunnel = chooseMode(p.options.tunnel, p.consumerPeering, p.providerPeering, consumer, provider)
+	return p.tunnel.String(), checkTunnel(p.tunnel, p.options)
 }
 
-// sight looks for gateways in c.
-func sight(ctx context.Context, c *cluster.Cluster) (sighting, error) {
+func countGateways(ctx context.Context, c *cluster.Cluster) (gatewayInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelGateway})
 	if apierrors.IsForbidden(err) {
-		return sighting{hidden: true}, nil
+		return gatewayInfo{forbidden: true}, nil
 	}
 	if err != nil {
-		return sighting{}, cluster.WrapError(c, "list the gateway nodes", err)
+		return gatewayInfo{}, cluster.WrapError(c, "list the gateway nodes", err)
 	}
-	return sighting{gateways: len(list.Items)}, nil
+	return gatewayInfo{gateways: len(list.Items)}, nil
 }
 
-// noteTunnel says how to get a tunnel when there is none that nobody refused.
-func (p *peerRun) noteTunnel() {
-	if p.joining.mode != "" {
+// printTunnelHint explains how to get a tunnel if no mode was configured and none could be chosen.
+func (p *peerRun) printTunnelHint() {
+	if p.tunnel.mode != "" {
 		return
 	}
 	p.steps.Note("Pods do not reach pods of the other cluster. To join the networks, make a node of each cluster a gateway and peer again:")
@@ -86,32 +85,32 @@ func (p *peerRun) noteTunnel() {
 	}
 }
 
-// awaitNetworks waits until each cluster has said what the other must know of its network, and tells it there.
-func (p *peerRun) awaitNetworks(ctx context.Context) error {
-	p.awaitRoutes(ctx)
-	err := p.awaitTunnel(ctx, func() bool {
-		return peerings.Knows(p.atConsumer, p.atProvider) && peerings.Knows(p.atProvider, p.atConsumer)
+// waitForNetworks waits until each cluster has published its network, and copies it to the other cluster's Peering.
+func (p *peerRun) waitForNetworks(ctx context.Context) error {
+	p.waitForRoutes(ctx)
+	err := p.syncNetworksUntil(ctx, func() bool {
+		return peerings.Knows(p.consumerPeering, p.providerPeering) && peerings.Knows(p.providerPeering, p.consumerPeering)
 	})
 	if err == nil {
 		err = p.clearNetworkPending(ctx)
 	}
-	return p.tunnelStep("tunnel: the clusters know each other's network", "", err)
+	return p.recordStep("tunnel: the clusters know each other's network", "", err)
 }
 
-// awaitTunnelUp waits until both clusters say that packets pass. Meanwhile it keeps telling each what the other says,
-// since ranges and aliases are agreed in turns.
-func (p *peerRun) awaitTunnelUp(ctx context.Context) error {
-	err := p.awaitTunnel(ctx, func() bool {
-		return peerings.Holds(p.atConsumer, v1alpha1.ConditionTunnelUp) && peerings.Holds(p.atProvider, v1alpha1.ConditionTunnelUp)
+// waitForTunnelUp waits until both clusters report TunnelUp. It keeps copying the networks, because agreeing on CIDRs
+// and aliases takes several rounds.
+func (p *peerRun) waitForTunnelUp(ctx context.Context) error {
+	err := p.syncNetworksUntil(ctx, func() bool {
+		return peerings.Holds(p.consumerPeering, v1alpha1.ConditionTunnelUp) && peerings.Holds(p.providerPeering, v1alpha1.ConditionTunnelUp)
 	})
-	if err := p.tunnelStep("tunnel: "+v1alpha1.ConditionTunnelUp, peerings.PathsInShort(p.atConsumer), err); err != nil {
+	if err := p.recordStep("tunnel: "+v1alpha1.ConditionTunnelUp, peerings.PathsInShort(p.consumerPeering), err); err != nil {
 		return err
 	}
-	p.noteRanges()
+	p.printRoutedCIDRs()
 	return nil
 }
 
-func (p *peerRun) tunnelStep(name, result string, err error) error {
+func (p *peerRun) recordStep(name, result string, err error) error {
 	if err != nil {
 		p.steps.Failed(name)
 		return err
@@ -120,60 +119,61 @@ func (p *peerRun) tunnelStep(name, result string, err error) error {
 	return nil
 }
 
-// awaitTunnel keeps both Peerings up to date and each told of the other until done says so.
-func (p *peerRun) awaitTunnel(ctx context.Context, done func() bool) error {
+// syncNetworksUntil watches both Peerings and copies each cluster's network to the other, until done returns true.
+func (p *peerRun) syncNetworksUntil(ctx context.Context, done func() bool) error {
 	ends := p.ends()
-	err := p.followEnds(ctx, ends, func() (bool, error) {
-		told := true
-		for i, here := range ends {
-			settled, err := p.tell(ctx, here, ends[1-i])
+	err := p.watchEnds(ctx, ends, func() (bool, error) {
+		synced := true
+		for i, target := range ends {
+			settled, err := p.syncNetwork(ctx, target, ends[1-i])
 			if err != nil {
 				return false, err
 			}
-			told = told && settled
+			synced = synced && settled
 		}
-		if told && done() {
+		if synced && done() {
 			return true, nil
 		}
-		c, what, _ := p.tunnelTrouble()
-		p.steps.Progress("%s: %s", c.Role, what)
+		c, reason, _ := p.tunnelProblem()
+		p.steps.Progress("%s: %s", c.Role, reason)
 		return false, nil
 	})
 	if err == nil || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	c, what, do := p.tunnelTrouble()
-	return console.Problemf(fmt.Sprintf("%s `%s` walks the path and names the hop that fails.",
-		console.Sentence(do), p.consumer.Ref().SpillwayWithRemote(p.provider.Ref(), "doctor", p.name)),
-		"the tunnel is not up after %s; in %s %s", p.wish.timeout.Round(time.Second), c.Title(), what)
+	c, reason, action := p.tunnelProblem()
+	return console.Problemf(fmt.Sprintf("%s `%s` checks the path and names the hop that fails.",
+		console.Sentence(action), p.consumer.Ref().SpillwayWithRemote(p.provider.Ref(), "doctor", p.name)),
+		"the tunnel is not up after %s; in %s %s", p.options.timeout.Round(time.Second), c.Title(), reason)
 }
 
-// tunnelTrouble says at which end the tunnel is not as it should be, and why.
-func (p *peerRun) tunnelTrouble() (c *cluster.Cluster, what, do string) {
+// tunnelProblem returns the cluster whose tunnel is not up, with the reason and a suggested action.
+func (p *peerRun) tunnelProblem() (c *cluster.Cluster, reason, action string) {
 	types := []string{v1alpha1.ConditionTunnelUp}
-	if peerings.Holds(p.atConsumer, v1alpha1.ConditionTunnelUp) {
-		what, do = peerings.WhyNot(p.provider.Flags, p.atProvider, types)
-		return p.provider, what, do
+	if peerings.Holds(p.consumerPeering, v1alpha1.ConditionTunnelUp) {
+		reason, action = peerings.WhyNot(p.provider.Flags, p.providerPeering, types)
+		return p.provider, reason, action
 	}
-	what, do = peerings.WhyNot(p.consumer.Flags, p.atConsumer, types)
-	return p.consumer, what, do
+	reason, action = peerings.WhyNot(p.consumer.Flags, p.consumerPeering, types)
+	return p.consumer, reason, action
 }
 
-// followEnds calls see at first and after each change at one of ends, until it returns true or an error.
-func (p *peerRun) followEnds(ctx context.Context, ends []*end, see func() (bool, error)) error {
-	type news struct {
-		end     *end
-		peering *v1alpha1.Peering // nil: gone
+// watchEnds calls onChange initially and after each change to the Peering of one of ends, until it returns true or an
+// error.
+func (p *peerRun) watchEnds(ctx context.Context, ends []*tunnelEnd, onChange func() (bool, error)) error {
+	type event struct {
+		end     *tunnelEnd
+		peering *v1alpha1.Peering // nil if deleted
 		err     error
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	heard := make(chan news)
+	events := make(chan event)
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
-	tell := func(n news) (stop bool) {
+	send := func(n event) (stop bool) {
 		select {
-		case heard <- n:
+		case events <- n:
 			return n.peering == nil
 		case <-ctx.Done():
 			return true
@@ -183,10 +183,10 @@ func (p *peerRun) followEnds(ctx context.Context, ends []*end, see func() (bool,
 		name := (*e.peering).Name
 		group.Go(func() {
 			err := cluster.WatchUntil(ctx, cluster.PeeringSource(e.cluster), cluster.ByName(name), func(found map[string]*v1alpha1.Peering) bool {
-				return tell(news{end: e, peering: found["/"+name]})
+				return send(event{end: e, peering: found["/"+name]})
 			})
 			if err != nil {
-				tell(news{end: e, err: err})
+				send(event{end: e, err: err})
 			}
 		})
 	}
@@ -194,87 +194,89 @@ func (p *peerRun) followEnds(ctx context.Context, ends []*end, see func() (bool,
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case n := <-heard:
+		case n := <-events:
 			switch {
 			case n.err != nil:
-				return explainWatch(n.end.cluster, *n.end.peering, n.err)
+				return wrapWatchError(n.end.cluster, *n.end.peering, n.err)
 			case n.peering == nil:
-				return console.Problemf("Run the same command again.", "somebody deleted the Peering %q of %s meanwhile", (*n.end.peering).Name, n.end.cluster.Title())
+				return console.Problemf("Run the same command again.", "the Peering %q of %s was deleted while the command was running", (*n.end.peering).Name, n.end.cluster.Title())
 			}
 			*n.end.peering = n.peering
-			if done, err := see(); done || err != nil {
+			if done, err := onChange(); done || err != nil {
 				return err
 			}
 		}
 	}
 }
 
-func explainWatch(c *cluster.Cluster, p *v1alpha1.Peering, err error) error {
+func wrapWatchError(c *cluster.Cluster, p *v1alpha1.Peering, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	return cluster.WrapError(c, "watch Peering "+p.Name, err)
 }
 
-// tell writes what there's cluster says of its network into here's Peering, whole, as the controllers do afterwards, and accepts the
-// ranges that are free here: who peers two clusters administers them. Nothing is written over somebody else's newer word, and
-// nothing twice, so that the two can never contend. Not settled: somebody wrote at the same time.
-func (p *peerRun) tell(ctx context.Context, here, there *end) (settled bool, err error) {
-	local := peerings.LocalOf(*there.peering)
-	if local == nil || peerings.LocalOf(*here.peering) == nil { // which CIDRs are free depends on both networks
+// syncNetwork copies source's whole network into target's Peering, as the controllers do later. It also accepts the
+// CIDRs that are free in target, because the user who peers two clusters administers both.
+//
+// It never overwrites a newer revision or repeats a write, so it cannot fight with the controllers. settled is false
+// after a concurrent write.
+func (p *peerRun) syncNetwork(ctx context.Context, target, source *tunnelEnd) (settled bool, err error) {
+	local := peerings.LocalOf(*source.peering)
+	if local == nil || peerings.LocalOf(*target.peering) == nil { // which CIDRs are free depends on both networks
 		return true, nil
 	}
-	ranges := here.accept(ctx, local)
-	if slices.Equal(ranges, here.ranges) {
-		ranges = nil
+	accepted := target.acceptableCIDRs(ctx, local)
+	if slices.Equal(accepted, target.sentAccepted) {
+		accepted = nil
 	}
-	if peerings.Knows(*here.peering, *there.peering) || equality.Semantic.DeepEqual(here.sent, local) {
-		if ranges == nil {
+	if peerings.Knows(*target.peering, *source.peering) || equality.Semantic.DeepEqual(target.sentNetwork, local) {
+		if accepted == nil {
 			return true, nil
 		}
 		local = nil
 	}
-	name := (*here.peering).Name
-	data, err := peeringclient.NetworkPatch(*here.peering, local, ranges)
+	name := (*target.peering).Name
+	data, err := peeringclient.NetworkPatch(*target.peering, local, accepted)
 	if err != nil {
-		return false, fmt.Errorf("encode the network of %s: %w", there.cluster.Context, err)
+		return false, fmt.Errorf("encode the network of %s: %w", source.cluster.Context, err)
 	}
-	got, err := here.cluster.Peerings.Patch(ctx, name, types.MergePatchType, data, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
+	got, err := target.cluster.Peerings.Patch(ctx, name, types.MergePatchType, data, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
 	switch {
 	case apierrors.IsConflict(err), apierrors.IsNotFound(err):
-		return false, nil // the watch tells what happened
+		return false, nil // the watch reports the change
 	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil:
 		return false, ctx.Err()
 	case err != nil:
-		return false, cluster.WrapError(here.cluster, "write the peer's network into Peering "+name, err)
+		return false, cluster.WrapError(target.cluster, "write the peer's network into Peering "+name, err)
 	}
 	p.steps.Changed = true
-	*here.peering = got
+	*target.peering = got
 	if local != nil {
-		here.sent = local
+		target.sentNetwork = local
 	}
-	if ranges != nil {
-		here.ranges = ranges
+	if accepted != nil {
+		target.sentAccepted = accepted
 	}
 	return true, nil
 }
 
-// outcomeOfTunnel describes the tunnel for machines; nil: the command did not come so far.
-func (p *peerRun) outcomeOfTunnel() *Joined {
-	if p.joining.why == "" {
+// tunnelResult returns nil if the command failed before it chose a mode.
+func (p *peerRun) tunnelResult() *Joined {
+	if p.tunnel.reason == "" {
 		return nil
 	}
-	j := &Joined{Mode: string(p.joining.mode), Why: p.joining.why}
+	j := &Joined{Mode: string(p.tunnel.mode), Why: p.tunnel.reason}
 	if j.Mode == "" {
 		j.Mode = string(v1alpha1.TunnelModeOff)
 	}
-	if p.atConsumer != nil {
-		j.Up = p.joining.joins() && peerings.Holds(p.atConsumer, v1alpha1.ConditionTunnelUp)
+	if p.consumerPeering != nil {
+		j.Up = p.tunnel.usesTunnel() && peerings.Holds(p.consumerPeering, v1alpha1.ConditionTunnelUp)
 		if j.Up {
-			j.Ranges = append(takenBy("consumer", p.atConsumer), takenBy("provider", p.atProvider)...)
+			j.Ranges = append(routedCIDRs("consumer", p.consumerPeering), routedCIDRs("provider", p.providerPeering)...)
 		}
-		if p.atConsumer.Spec.API != nil {
-			j.Via = string(p.atConsumer.Spec.API.Via)
+		if p.consumerPeering.Spec.API != nil {
+			j.Via = string(p.consumerPeering.Spec.API.Via)
 		}
 	}
 	return j

@@ -17,7 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// parseMode reads a tunnel mode in any case.
+// parseMode parses --tunnel, ignoring case.
 func parseMode(text string) (v1alpha1.TunnelMode, error) {
 	for _, mode := range []v1alpha1.TunnelMode{v1alpha1.TunnelModeTunnel, v1alpha1.TunnelModeExternal, v1alpha1.TunnelModeOff} {
 		if strings.EqualFold(text, string(mode)) {
@@ -27,18 +27,17 @@ func parseMode(text string) (v1alpha1.TunnelMode, error) {
 	return "", console.Usagef("Use Tunnel, External or Off.", "--tunnel %q is not a mode", text)
 }
 
-// parseVia reads a way to the peer's API server.
+// parseVia parses --api-via, ignoring case.
 func parseVia(text string) (v1alpha1.APIRoute, error) {
 	for _, route := range []v1alpha1.APIRoute{v1alpha1.APIDirect, v1alpha1.APIViaTunnel} {
 		if strings.EqualFold(text, string(route)) {
 			return route, nil
 		}
 	}
-	return "", console.Usagef("Use direct or tunnel.", "--api-via %q is not a way to an API server", text)
+	return "", console.Usagef("Use direct or tunnel.", "--api-via %q is not valid", text)
 }
 
-// parseEndpoints reads where gateways are reached, one entry per slot: HOST:PORT; none or auto alone. Auto is the empty
-// list, which is not nil.
+// parseEndpoints parses one HOST:PORT per gateway slot, or a single none or auto. auto yields an empty, non-nil list.
 func parseEndpoints(flag string, texts []string) ([]string, error) {
 	if len(texts) == 1 && (texts[0] == endpointNone || texts[0] == endpointAuto) {
 		return slices.DeleteFunc(slices.Clone(texts), func(s string) bool { return s == endpointAuto }), nil
@@ -70,55 +69,52 @@ func isEndpoint(text string) bool {
 	return len(validation.IsDNS1123Subdomain(strings.ToLower(host))) == 0
 }
 
-// joining is how the pod networks are to be joined, and why so.
-type joining struct {
-	mode v1alpha1.TunnelMode // empty: nothing is written, which means Off
-	why  string
+// tunnelDecision is the chosen tunnel mode and the reason for it.
+type tunnelDecision struct {
+	mode   v1alpha1.TunnelMode // empty means that spec.tunnel is not written, which is equivalent to Off
+	reason string
 }
 
-// String is for people.
-func (j joining) String() string {
-	mode := j.mode
-	mode = cmp.Or(mode, v1alpha1.TunnelModeOff)
-	return fmt.Sprintf("%s (%s)", mode, j.why)
+// String returns the mode followed by the reason.
+func (j tunnelDecision) String() string {
+	return fmt.Sprintf("%s (%s)", cmp.Or(j.mode, v1alpha1.TunnelModeOff), j.reason)
 }
 
-// joins says whether Spillway is to build a tunnel.
-func (j joining) joins() bool { return j.mode == v1alpha1.TunnelModeTunnel }
+func (j tunnelDecision) usesTunnel() bool { return j.mode == v1alpha1.TunnelModeTunnel }
 
-// sighting is what could be seen of the gateways of one cluster.
-type sighting struct {
-	hidden   bool // the user may not list nodes
-	gateways int  // labelled nodes
+// gatewayInfo describes the gateways of one cluster.
+type gatewayInfo struct {
+	forbidden bool // the user may not list nodes
+	gateways  int  // labelled nodes
 }
 
-// chooseMode says how the networks are to be joined: as the user said, else as it is, else by a tunnel if both clusters
-// have gateways. Off that nobody asked for is not written down, so that the next run can choose anew.
-func chooseMode(said *v1alpha1.TunnelMode, atConsumer, atProvider *v1alpha1.Peering, consumer, provider sighting) joining {
-	if said != nil {
-		return joining{*said, "as you said"}
+// chooseMode returns the requested mode, or else the existing one, or else Tunnel if both clusters have gateways. An
+// implicit Off is not written, so that the next run can choose again.
+func chooseMode(requested *v1alpha1.TunnelMode, consumerPeering, providerPeering *v1alpha1.Peering, consumer, provider gatewayInfo) tunnelDecision {
+	if requested != nil {
+		return tunnelDecision{*requested, "as requested"}
 	}
-	for _, p := range []*v1alpha1.Peering{atConsumer, atProvider} {
+	for _, p := range []*v1alpha1.Peering{consumerPeering, providerPeering} {
 		if p != nil && p.Spec.Tunnel != nil {
-			return joining{peerings.ModeOf(p), "as it is"}
+			return tunnelDecision{peerings.ModeOf(p), "unchanged"}
 		}
 	}
 	for _, side := range []struct {
 		role string
-		sighting
+		gatewayInfo
 	}{{"consumer", consumer}, {"provider", provider}} {
 		switch {
-		case side.hidden:
-			return joining{"", "you may not list the nodes of the " + side.role + ", so its gateways cannot be seen"}
+		case side.forbidden:
+			return tunnelDecision{"", "you may not list the nodes of the " + side.role + ", so its gateways are unknown"}
 		case side.gateways == 0:
-			return joining{"", "no node of the " + side.role + " is a gateway"}
+			return tunnelDecision{"", "no node of the " + side.role + " is a gateway"}
 		}
 	}
-	return joining{v1alpha1.TunnelModeTunnel, "both clusters have gateways"}
+	return tunnelDecision{v1alpha1.TunnelModeTunnel, "both clusters have gateways"}
 }
 
-// wantTunnel is what peer is to write of the tunnel into a Peering; nil: nothing. endpoints nil: those that are there.
-func wantTunnel(existing *v1alpha1.Peering, j joining, endpoints []string) *v1alpha1.Tunnel {
+// desiredTunnel returns the spec.tunnel to write, or nil for none. A nil endpoints keeps the existing ones.
+func desiredTunnel(existing *v1alpha1.Peering, j tunnelDecision, endpoints []string) *v1alpha1.Tunnel {
 	if j.mode == "" {
 		return nil
 	}
@@ -128,39 +124,39 @@ func wantTunnel(existing *v1alpha1.Peering, j joining, endpoints []string) *v1al
 	return &v1alpha1.Tunnel{Mode: j.mode, Endpoints: endpoints}
 }
 
-// wantVia is the way the consumer is to take to the provider's API server. Without a tunnel none leads through it.
-func wantVia(existing *v1alpha1.Peering, j joining, said *v1alpha1.APIRoute) v1alpha1.APIRoute {
+// desiredVia returns the consumer's route to the provider's API server. Without a tunnel, it falls back to direct.
+func desiredVia(existing *v1alpha1.Peering, j tunnelDecision, requested *v1alpha1.APIRoute) v1alpha1.APIRoute {
 	var via v1alpha1.APIRoute
 	if existing != nil && existing.Spec.API != nil {
 		via = existing.Spec.API.Via
 	}
-	if said != nil {
-		via = *said
+	if requested != nil {
+		via = *requested
 	}
-	if via == v1alpha1.APIViaTunnel && !j.joins() {
+	if via == v1alpha1.APIViaTunnel && !j.usesTunnel() {
 		return v1alpha1.APIDirect
 	}
 	return via
 }
 
-// checkTunnel refuses what cannot work together.
-func checkTunnel(j joining, wish peerWish) error {
+// checkTunnel rejects flags that conflict with the tunnel mode or with each other.
+func checkTunnel(j tunnelDecision, options peerOptions) error {
 	switch {
-	case j.joins():
-	case wish.via != nil && *wish.via == v1alpha1.APIViaTunnel:
-		return console.Problemf("Ask for the tunnel with --tunnel Tunnel, or leave --api-via out.",
+	case j.usesTunnel():
+	case options.via != nil && *options.via == v1alpha1.APIViaTunnel:
+		return console.Problemf("Use --tunnel Tunnel, or omit --api-via.",
 			"there is no tunnel for --api-via tunnel to go through: the tunnel is %s", j)
-	case wish.endpoints != nil || wish.remoteEndpoints != nil:
-		return console.Problemf("Ask for the tunnel with --tunnel Tunnel, or leave the endpoints out.", "there is no tunnel for the endpoints: the tunnel is %s", j)
+	case options.endpoints != nil || options.remoteEndpoints != nil:
+		return console.Problemf("Use --tunnel Tunnel, or omit the endpoints.", "there is no tunnel for the endpoints: the tunnel is %s", j)
 	}
-	if slices.Contains(wish.endpoints, endpointNone) && slices.Contains(wish.remoteEndpoints, endpointNone) {
-		return console.Problemf("Give the endpoint of one of them; the other may stay none.", "neither cluster is to be reachable, and then no tunnel can begin")
+	if slices.Contains(options.endpoints, endpointNone) && slices.Contains(options.remoteEndpoints, endpointNone) {
+		return console.Problemf("Give the endpoint of one of them; the other may stay none.", "both endpoints are none, so neither cluster can initiate the tunnel")
 	}
 	return nil
 }
 
-// sameTunnel says whether what peer writes of a tunnel is there already. want nil: it writes nothing.
-func sameTunnel(existing *v1alpha1.Peering, want *v1alpha1.Tunnel) bool {
+// isTunnelUpToDate reports whether existing has the mode and endpoints of want. A nil want always matches.
+func isTunnelUpToDate(existing *v1alpha1.Peering, want *v1alpha1.Tunnel) bool {
 	if want == nil {
 		return true
 	}

@@ -13,26 +13,26 @@ func TestChooseMode(t *testing.T) {
 	with := func(mode v1alpha1.TunnelMode) *v1alpha1.Peering {
 		return &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: mode}}}
 	}
-	external, gateways := v1alpha1.TunnelModeExternal, sighting{gateways: 1}
+	external, gateways := v1alpha1.TunnelModeExternal, gatewayInfo{gateways: 1}
 	for name, test := range map[string]struct {
-		said               *v1alpha1.TunnelMode
+		requested          *v1alpha1.TunnelMode
 		consumer, provider *v1alpha1.Peering
-		atConsumer         sighting
-		atProvider         sighting
+		consumerGateways   gatewayInfo
+		providerGateways   gatewayInfo
 		want               string
 		mode               v1alpha1.TunnelMode
 	}{
-		"what is said counts most":     {&external, with("Tunnel"), nil, gateways, gateways, "External (as you said)", "External"},
-		"what is there stays":          {nil, with("Off"), with("Off"), gateways, gateways, "Off (as it is)", "Off"},
-		"the provider's, if only that": {nil, &v1alpha1.Peering{}, with("External"), gateways, gateways, "External (as it is)", "External"},
-		"an empty mode is Tunnel":      {nil, with(""), nil, sighting{}, sighting{}, "Tunnel (as it is)", "Tunnel"},
+		"the flag takes precedence":    {&external, with("Tunnel"), nil, gateways, gateways, "External (as requested)", "External"},
+		"the existing mode is kept":    {nil, with("Off"), with("Off"), gateways, gateways, "Off (unchanged)", "Off"},
+		"only the provider has a mode": {nil, &v1alpha1.Peering{}, with("External"), gateways, gateways, "External (unchanged)", "External"},
+		"an empty mode is Tunnel":      {nil, with(""), nil, gatewayInfo{}, gatewayInfo{}, "Tunnel (unchanged)", "Tunnel"},
 		"gateways in both":             {nil, nil, nil, gateways, gateways, "Tunnel (both clusters have gateways)", "Tunnel"},
-		"gateways in one":              {nil, nil, nil, gateways, sighting{}, "Off (no node of the provider is a gateway)", ""},
-		"nodes that are not to be seen": {nil, nil, nil, sighting{hidden: true}, gateways,
-			"Off (you may not list the nodes of the consumer, so its gateways cannot be seen)", ""},
+		"gateways in one":              {nil, nil, nil, gateways, gatewayInfo{}, "Off (no node of the provider is a gateway)", ""},
+		"listing nodes is forbidden": {nil, nil, nil, gatewayInfo{forbidden: true}, gateways,
+			"Off (you may not list the nodes of the consumer, so its gateways are unknown)", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := chooseMode(test.said, test.consumer, test.provider, test.atConsumer, test.atProvider)
+			got := chooseMode(test.requested, test.consumer, test.provider, test.consumerGateways, test.providerGateways)
 			if got.String() != test.want || got.mode != test.mode {
 				t.Errorf("got %q %s, want %q %s", got.mode, got, test.mode, test.want)
 			}
@@ -43,7 +43,7 @@ func TestChooseMode(t *testing.T) {
 func TestParseEndpoints(t *testing.T) {
 	for name, test := range map[string]struct {
 		in, want []string
-		bad      bool
+		wantErr  bool
 	}{
 		"address":        {[]string{"203.0.113.7:51820"}, []string{"203.0.113.7:51820"}, false},
 		"IPv6":           {[]string{"[2001:db8::7]:51820"}, []string{"[2001:db8::7]:51820"}, false},
@@ -59,30 +59,30 @@ func TestParseEndpoints(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := parseEndpoints("--endpoint", test.in)
-			if diff := cmp.Diff(test.want, got); diff != "" || (err != nil) != test.bad {
+			if diff := cmp.Diff(test.want, got); diff != "" || (err != nil) != test.wantErr {
 				t.Errorf("error %v (-want +got):\n%s", err, diff)
 			}
 		})
 	}
 }
 
-func TestWantVia(t *testing.T) {
+func TestDesiredVia(t *testing.T) {
 	tunnel, direct := v1alpha1.APIViaTunnel, v1alpha1.APIDirect
 	through := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{API: &v1alpha1.APIEndpoint{Via: tunnel}}}
-	on, off := joining{mode: v1alpha1.TunnelModeTunnel}, joining{}
+	on, off := tunnelDecision{mode: v1alpha1.TunnelModeTunnel}, tunnelDecision{}
 	for name, test := range map[string]struct {
-		existing *v1alpha1.Peering
-		joining  joining
-		said     *v1alpha1.APIRoute
-		want     v1alpha1.APIRoute
+		existing  *v1alpha1.Peering
+		decision  tunnelDecision
+		requested *v1alpha1.APIRoute
+		want      v1alpha1.APIRoute
 	}{
-		"first time":                  {nil, on, nil, ""},
-		"said":                        {nil, on, &tunnel, tunnel},
-		"stays":                       {through, on, nil, tunnel},
-		"back":                        {through, on, &direct, direct},
-		"without tunnel, not through": {through, off, nil, direct},
+		"first time":              {nil, on, nil, ""},
+		"requested":               {nil, on, &tunnel, tunnel},
+		"stays":                   {through, on, nil, tunnel},
+		"back to direct":          {through, on, &direct, direct},
+		"direct without a tunnel": {through, off, nil, direct},
 	} {
-		if got := wantVia(test.existing, test.joining, test.said); got != test.want {
+		if got := desiredVia(test.existing, test.decision, test.requested); got != test.want {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
 	}

@@ -24,90 +24,91 @@ const (
 	tokenKey = "token" // of the credential, in the provider's Secret and in the consumer's
 )
 
-// secretName is the name of the Secret that holds the credential for the Peering of this name.
+// secretName returns the name of the Secret that holds a Peering's credential.
 func secretName(peering string) string { return "peering-" + peering }
 
 // writeShare writes the provider's Peering.
 func (p *peerRun) writeShare(ctx context.Context) (string, error) {
 	want := newPeering(p.consumerName, v1alpha1.PeeringSpec{
-		ClusterID: p.consumer.ID, Share: wantShare(p.atProvider, p.wish), Tunnel: wantTunnel(p.atProvider, p.joining, p.wish.remoteEndpoints),
-		Services: wantServices(p.atProvider, p.wish.services),
+		ClusterID: p.consumer.ID, Share: desiredShare(p.providerPeering, p.options), Tunnel: desiredTunnel(p.providerPeering, p.tunnel, p.options.remoteEndpoints),
+		Services: desiredServices(p.providerPeering, p.options.services),
 	})
-	markNetworkPending(want, p.atProvider)
-	if sameShare(p.atProvider, want) {
+	markNetworkPending(want, p.providerPeering)
+	if isShareUpToDate(p.providerPeering, want) {
 		return console.Unchanged, nil
 	}
-	result := console.WriteResult(p.atProvider != nil)
+	result := console.WriteResult(p.providerPeering != nil)
 	got, err := p.apply(ctx, p.provider, peerings.ManagerShare, want)
 	if err != nil {
 		return "", err
 	}
-	p.atProvider = got
+	p.providerPeering = got
 	return result, nil
 }
 
 // writeBorrow writes the consumer's Peering.
 func (p *peerRun) writeBorrow(ctx context.Context) (string, error) {
-	tenant, _ := peerings.TenantOf(p.atProvider)
-	server := wantServer(p.atConsumer, p.wish, p.provider.Server)
+	tenant, _ := peerings.TenantOf(p.providerPeering)
+	server := desiredServer(p.consumerPeering, p.options, p.provider.Server)
 	want := newPeering(p.name, v1alpha1.PeeringSpec{
 		ClusterID: p.provider.ID,
 		API: &v1alpha1.APIEndpoint{
 			Server:          server,
-			CABundle:        p.authorities(ctx, server),
-			TLSServerName:   wantTLSServerName(p.atConsumer, server, p.provider),
+			CABundle:        p.caBundleFor(ctx, server),
+			TLSServerName:   desiredTLSServerName(p.consumerPeering, server, p.provider),
 			SecretName:      secretName(p.name),
 			TenantNamespace: tenant.Namespace,
 			PeeringName:     p.consumerName,
-			Via:             wantVia(p.atConsumer, p.joining, p.wish.via),
+			Via:             desiredVia(p.consumerPeering, p.tunnel, p.options.via),
 		},
-		Borrow:   wantBorrow(p.atConsumer, p.name, p.wish),
-		Tunnel:   wantTunnel(p.atConsumer, p.joining, p.wish.endpoints),
-		Services: wantServices(p.atConsumer, p.wish.services),
+		Borrow:   desiredBorrow(p.consumerPeering, p.name, p.options),
+		Tunnel:   desiredTunnel(p.consumerPeering, p.tunnel, p.options.endpoints),
+		Services: desiredServices(p.consumerPeering, p.options.services),
 	})
-	markNetworkPending(want, p.atConsumer)
-	if sameBorrow(p.atConsumer, want) {
+	markNetworkPending(want, p.consumerPeering)
+	if isBorrowUpToDate(p.consumerPeering, want) {
 		return console.Unchanged, nil
 	}
-	result := console.WriteResult(p.atConsumer != nil)
+	result := console.WriteResult(p.consumerPeering != nil)
 	got, err := p.apply(ctx, p.consumer, peerings.ManagerBorrow, want)
 	if err != nil {
 		return "", err
 	}
-	p.atConsumer = got
+	p.consumerPeering = got
 	return result, nil
 }
 
-// authorities are those by which the consumer knows the provider's API server at an address. At another one than that of the kubeconfig, behind a
-// login proxy for example, it may show a certificate of the cluster's own authority: pods of the provider know that.
-func (p *peerRun) authorities(ctx context.Context, server string) []byte {
+// caBundleFor returns the CAs with which the consumer verifies the provider's API server at server. At an address other
+// than the kubeconfig's, for example behind a login proxy, the certificate may be signed by the cluster's own CA from
+// kube-root-ca.crt.
+func (p *peerRun) caBundleFor(ctx context.Context, server string) []byte {
 	if server == p.provider.Server {
 		return p.provider.CABundle
 	}
-	own, err := p.provider.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, "kube-root-ca.crt", metav1.GetOptions{})
-	if err != nil { // it may not be ours to read; the one of the kubeconfig is most often the same
+	clusterCA, err := p.provider.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, "kube-root-ca.crt", metav1.GetOptions{})
+	if err != nil { // the user may lack the permission; the kubeconfig's CA is usually the same
 		return p.provider.CABundle
 	}
-	return authorities(p.provider.CABundle, []byte(own.Data["ca.crt"]), p.provider.LoginProxyReason != "")
+	return mergeCABundles(p.provider.CABundle, []byte(clusterCA.Data["ca.crt"]), p.provider.LoginProxyReason != "")
 }
 
-// authorities are those of the kubeconfig and the cluster's own. None in the kubeconfig means those that every machine has, and is kept, but for
-// a login proxy's. Pure.
-func authorities(kubeconfig, own []byte, proxied bool) []byte {
-	if bytes.Contains(kubeconfig, bytes.TrimSpace(own)) || len(kubeconfig) == 0 && !proxied {
+// mergeCABundles appends the cluster's CA to the kubeconfig's bundle. An empty bundle means the system roots, and stays
+// empty unless the kubeconfig points at a login proxy.
+func mergeCABundles(kubeconfig, clusterCA []byte, proxied bool) []byte {
+	if bytes.Contains(kubeconfig, bytes.TrimSpace(clusterCA)) || len(kubeconfig) == 0 && !proxied {
 		return kubeconfig
 	}
 	if len(kubeconfig) == 0 {
-		return own
+		return clusterCA
 	}
-	return slices.Concat(bytes.TrimSpace(kubeconfig), []byte("\n"), bytes.TrimSpace(own), []byte("\n"))
+	return slices.Concat(bytes.TrimSpace(kubeconfig), []byte("\n"), bytes.TrimSpace(clusterCA), []byte("\n"))
 }
 
-// writeCredential writes the Secret in the consumer. It belongs to the Peering and is collected with it. The
-// namespace exists: the Lease of the controller, which was seen, lives in it.
+// writeCredential writes the consumer's Secret. The Peering owns it, so it is garbage-collected with the Peering. The
+// namespace exists, because the controller's Lease was found in it.
 func (p *peerRun) writeCredential(ctx context.Context) (string, error) {
-	want := wantSecret(p.atConsumer, p.token)
-	if sameSecret(p.secret, want) {
+	want := desiredSecret(p.consumerPeering, p.token)
+	if isSecretUpToDate(p.secret, want) {
 		return console.Unchanged, nil
 	}
 	owner := want.OwnerReferences[0]
@@ -121,8 +122,7 @@ func (p *peerRun) writeCredential(ctx context.Context) (string, error) {
 	return fmt.Sprintf("Secret %s/%s %s", want.Namespace, want.Name, console.WriteResult(p.secret != nil)), nil
 }
 
-// wantSecret is the Secret with the credential token for peering.
-func wantSecret(peering *v1alpha1.Peering, token []byte) *corev1.Secret {
+func desiredSecret(peering *v1alpha1.Peering, token []byte) *corev1.Secret {
 	return &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{
 			Name:      secretName(peering.Name),
@@ -139,24 +139,24 @@ func wantSecret(peering *v1alpha1.Peering, token []byte) *corev1.Secret {
 
 // apply writes the part of a Peering that manager owns.
 func (p *peerRun) apply(ctx context.Context, c *cluster.Cluster, manager string, want *v1alpha1.Peering) (*v1alpha1.Peering, error) {
-	data, err := encode(want)
+	data, err := encodePeering(want)
 	if err != nil {
 		return nil, fmt.Errorf("encode Peering %s: %w", want.Name, err)
 	}
-	// What is not wished for was copied from what is there, so taking fields over from another manager changes only
-	// what the user asked to change.
+	// Fields without a flag were copied from the existing object, so forcing ownership changes only what the user asked
+	// to change.
 	force := true
 	got, err := c.Peerings.Patch(ctx, want.Name, types.ApplyPatchType, data, metav1.PatchOptions{FieldManager: manager, Force: &force})
 	if err != nil {
 		return nil, cluster.WrapError(c, "write Peering "+want.Name, err)
 	}
 	p.steps.Changed = true
-	return p.endServices(ctx, c, manager, got)
+	return p.removeServices(ctx, c, manager, got)
 }
 
-// encode is the JSON of p. Endpoints that are empty on purpose stay in it: leaving them out would leave those of another
-// manager.
-func encode(p *v1alpha1.Peering) ([]byte, error) {
+// encodePeering marshals p, but keeps an explicitly empty list of endpoints. Omitting it would leave those of another
+// field manager in place.
+func encodePeering(p *v1alpha1.Peering) ([]byte, error) {
 	data, err := json.Marshal(p)
 	if err != nil || p.Spec.Tunnel == nil || p.Spec.Tunnel.Endpoints == nil || len(p.Spec.Tunnel.Endpoints) > 0 {
 		return data, err

@@ -8,34 +8,34 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestAuthorities(t *testing.T) {
+func TestMergeCABundles(t *testing.T) {
 	for name, row := range map[string]struct {
-		kubeconfig, own string
-		proxied         bool
-		want            string
+		kubeconfig, clusterCA string
+		proxied               bool
+		want                  string
 	}{
 		"the same":                    {"A\n", "A\n", false, "A\n"},
 		"one more than the cluster's": {"B\nA\n", "A", false, "B\nA\n"},
 		"a proxy's and the cluster's": {"P\n", "A\n", true, "P\nA\n"},
-		"public ones":                 {"", "A\n", false, ""},
+		"system roots":                {"", "A\n", false, ""},
 		"a proxy with a public one":   {"", "A\n", true, "A\n"},
-		"the cluster does not tell":   {"P\n", "", true, "P\n"},
+		"the cluster's CA is unknown": {"P\n", "", true, "P\n"},
 	} {
-		if got := string(authorities([]byte(row.kubeconfig), []byte(row.own), row.proxied)); got != row.want {
+		if got := string(mergeCABundles([]byte(row.kubeconfig), []byte(row.clusterCA), row.proxied)); got != row.want {
 			t.Errorf("%s: %q, want %q", name, got, row.want)
 		}
 	}
 }
 
-// TestCheckWay: a kubeconfig of a login proxy is refused, with the one thing to give instead.
-func TestCheckWay(t *testing.T) {
+// A kubeconfig that points at a login proxy is rejected with a hint to use --remote-server.
+func TestCheckLoginProxy(t *testing.T) {
 	const server = "https://rancher.example/k8s/clusters/c-1"
 	p := &peerRun{provider: &cluster.Cluster{Context: "cloud", Role: "provider", Server: server, LoginProxyReason: "its address has a path"}}
-	if err := p.checkWay(); err == nil || !strings.Contains(err.Error(), "--remote-server https://") {
+	if err := p.checkLoginProxy(); err == nil || !strings.Contains(err.Error(), "--remote-server https://") {
 		t.Errorf("by the proxy: %v", err)
 	}
-	p.wish.remoteServer = "https://192.0.2.7:6443"
-	if err := p.checkWay(); err != nil {
+	p.options.remoteServer = "https://192.0.2.7:6443"
+	if err := p.checkLoginProxy(); err != nil {
 		t.Errorf("by another address: %v", err)
 	}
 }
@@ -44,15 +44,15 @@ func TestProxyURLFindings(t *testing.T) {
 	tunnel := v1alpha1.APIViaTunnel
 	for name, row := range map[string]struct {
 		hasProxyURL bool
-		wish        peerWish
+		options     peerOptions
 		want        int
 	}{
-		"no proxy-url":    {false, peerWish{}, 0},
-		"proxy-url":       {true, peerWish{}, 1},
-		"another address": {true, peerWish{remoteServer: "https://192.0.2.7"}, 0},
-		"via the tunnel":  {true, peerWish{via: &tunnel}, 0},
+		"no proxy-url":    {false, peerOptions{}, 0},
+		"proxy-url":       {true, peerOptions{}, 1},
+		"another address": {true, peerOptions{remoteServer: "https://192.0.2.7"}, 0},
+		"via the tunnel":  {true, peerOptions{via: &tunnel}, 0},
 	} {
-		p := &peerRun{wish: row.wish, joining: joining{mode: v1alpha1.TunnelModeTunnel}, consumer: &cluster.Cluster{},
+		p := &peerRun{options: row.options, tunnel: tunnelDecision{mode: v1alpha1.TunnelModeTunnel}, consumer: &cluster.Cluster{},
 			provider: &cluster.Cluster{Server: "https://private", HasProxyURL: row.hasProxyURL}}
 		if got := p.proxyURLFindings(); len(got) != row.want {
 			t.Errorf("%s: %v, want %d findings", name, got, row.want)
@@ -60,9 +60,9 @@ func TestProxyURLFindings(t *testing.T) {
 	}
 }
 
-func TestWantTLSServerName_DropsThatOfALoginProxy(t *testing.T) {
+func TestDesiredTLSServerName_IgnoresLoginProxy(t *testing.T) {
 	provider := &cluster.Cluster{TLSServerName: "kube-teleport-proxy-alpn.example", LoginProxyReason: "Teleport"}
-	if got := wantTLSServerName(nil, "https://192.0.2.7", provider); got != "" {
+	if got := desiredTLSServerName(nil, "https://192.0.2.7", provider); got != "" {
 		t.Errorf("got %q", got)
 	}
 }

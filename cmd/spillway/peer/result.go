@@ -6,7 +6,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 )
 
-// Outcome is what peer prints with -o json or yaml.
+// Result is what peer prints with -o json or yaml.
 type Outcome struct {
 	Command  string        `json:"command"` // peer
 	OK       bool          `json:"ok"`
@@ -16,7 +16,7 @@ type Outcome struct {
 	Tunnel   *Joined       `json:"tunnel,omitempty"` // how the pod networks were joined
 	// Services is absent if the clusters exchange none. Exchanged is true if both Peerings report it.
 	Services *services.Exchange `json:"services,omitempty"`
-	// Findings are what of the clusters' own peering touches, and what to do about it.
+	// Findings are warnings about the peering's side effects.
 	Findings []console.Finding  `json:"findings,omitempty"`
 	Nodes    []string           `json:"nodes,omitempty"` // the virtual nodes
 	Steps    []console.Step     `json:"steps"`
@@ -24,7 +24,7 @@ type Outcome struct {
 	Seconds  float64            `json:"seconds"`
 }
 
-// Ended adds how the command went.
-func (o *Outcome) Ended(s *console.Steps, bad *console.JSONError) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
+// Ended records the steps and the error of the command.
+func (o *Outcome) Ended(s *console.Steps, failure *console.JSONError) {
+	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }

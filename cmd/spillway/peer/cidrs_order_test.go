@@ -32,7 +32,7 @@ func (a afterRequest) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // The controller allocates aliases as soon as spec.tunnel.remote is there, so no revision may have it without acceptedRanges.
-func TestAwaitNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
+func TestWaitForNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 	const leases = "/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases"
 	for _, late := range []string{"the routes", "the consumer's network"} {
 		t.Run("waits for "+late, func(t *testing.T) {
@@ -41,18 +41,18 @@ func TestAwaitNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 				s.Put(leases+"/"+v1alpha1.RoutesLease, clustertest.Stored(v1alpha1.SystemNamespace, v1alpha1.RoutesLease, nil, nil))
 			}
 			putRoutes(p.Cloud)
-			putPeering(t, p.Cloud, "home", pods("10.2.0.0/16"))
+			putPeering(t, p.Cloud, "home", podNetwork("10.2.0.0/16"))
 			if late == "the routes" {
-				putPeering(t, p.Home, "cloud", pods("10.1.0.0/16"))
+				putPeering(t, p.Home, "cloud", podNetwork("10.1.0.0/16"))
 			} else {
 				putPeering(t, p.Home, "cloud", nil)
 				putRoutes(p.Home)
 			}
 			run := &peerRun{
-				wish: peerWish{timeout: time.Minute}, steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, ""),
-				consumer: p.Open(t, "home"), provider: p.Open(t, "cloud"), atConsumer: p.Peering(t, "home", "cloud"), atProvider: p.Peering(t, "cloud", "home"),
+				options: peerOptions{timeout: time.Minute}, steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, ""),
+				consumer: p.Open(t, "home"), provider: p.Open(t, "cloud"), consumerPeering: p.Peering(t, "home", "cloud"), providerPeering: p.Peering(t, "cloud", "home"),
 			}
-			observer, first := p.Open(t, "home"), run.atConsumer.ResourceVersion
+			observer, first := p.Open(t, "home"), run.consumerPeering.ResourceVersion
 			var once sync.Once
 			config := rest.CopyConfig(run.consumer.Config)
 			config.Wrap(func(next http.RoundTripper) http.RoundTripper {
@@ -61,7 +61,7 @@ func TestAwaitNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 					case late == "the routes" && r.URL.Path == leases:
 						once.Do(func() { putRoutes(p.Home) })
 					case late != "the routes" && r.URL.Query().Has("watch"):
-						once.Do(func() { publishNetwork(t, observer, "cloud", pods("10.1.0.0/16")) })
+						once.Do(func() { publishNetwork(t, observer, "cloud", podNetwork("10.1.0.0/16")) })
 					}
 				}}
 			})
@@ -70,7 +70,7 @@ func TestAwaitNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if err := run.awaitNetworks(ctx); err != nil {
+			if err := run.waitForNetworks(ctx); err != nil {
 				t.Fatal(err)
 			}
 			if got := firstWithRemote(ctx, t, observer, first).Spec.Tunnel.AcceptedRanges; !slices.Equal(got, []string{"10.2.0.0/16"}) {
@@ -133,7 +133,7 @@ func TestMarkNetworkPending(t *testing.T) {
 		"a new Peering":             {nil, v1alpha1.TunnelModeTunnel, true},
 		"the tunnel is added later": {with(v1alpha1.TunnelModeOff, nil), v1alpha1.TunnelModeTunnel, true},
 		"applied from a file":       {with(v1alpha1.TunnelModeTunnel, nil), v1alpha1.TunnelModeTunnel, true},
-		"the network is known":      {with(v1alpha1.TunnelModeTunnel, pods()), v1alpha1.TunnelModeTunnel, false},
+		"the network is known":      {with(v1alpha1.TunnelModeTunnel, podNetwork()), v1alpha1.TunnelModeTunnel, false},
 		"no tunnel":                 {nil, v1alpha1.TunnelModeExternal, false},
 	} {
 		want := with(row.mode, nil)
@@ -141,7 +141,7 @@ func TestMarkNetworkPending(t *testing.T) {
 		if got := metav1.HasAnnotation(want.ObjectMeta, v1alpha1.AnnotationNetworkPending); got != row.want {
 			t.Errorf("%s: annotated: %t, want %t", name, got, row.want)
 		}
-		if row.want && (sameShare(row.existing, want) || sameBorrow(row.existing, want)) {
+		if row.want && (isShareUpToDate(row.existing, want) || isBorrowUpToDate(row.existing, want)) {
 			t.Errorf("%s: the annotation would not be written", name)
 		}
 	}

@@ -17,68 +17,68 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// takenRange is a range of one cluster that leads to it in the other.
-type takenRange struct {
-	In    string `json:"in"`    // the cluster from where it leads to the other: consumer or provider
-	Kind  string `json:"kind"`  // what is there: Pods, Nodes or API
-	Range string `json:"range"` // as the other has it
-	As    string `json:"as"`    // as this one sees it
-	own   bool   // it is how the other sees this cluster's own pods
+// routedCIDR is a CIDR that one cluster routes to its peer.
+type routedCIDR struct {
+	In    string `json:"in"`    // the cluster that routes it: consumer or provider
+	Kind  string `json:"kind"`  // Pods, Nodes or API
+	Range string `json:"range"` // the CIDR in the peer
+	As    string `json:"as"`    // its alias in this cluster
+	own   bool   // the CIDR is the peer's alias for this cluster's own pods
 }
 
-// takenBy lists what leads from the cluster of p to its peer.
-func takenBy(role string, p *v1alpha1.Peering) []takenRange {
+// routedCIDRs returns the CIDRs that p's cluster routes to its peer.
+func routedCIDRs(role string, p *v1alpha1.Peering) []routedCIDR {
 	remote := peerings.RemoteOf(p)
 	if remote == nil {
 		return nil
 	}
-	var out []takenRange
+	var out []routedCIDR
 	for _, r := range remote.Ranges {
 		for _, a := range p.Spec.Tunnel.Aliases {
 			if a.Range == r.CIDR {
 				own := slices.ContainsFunc(remote.Aliases, func(seen v1alpha1.Alias) bool { return seen.As == r.CIDR })
-				out = append(out, takenRange{In: role, Kind: string(r.Kind), Range: a.Range, As: a.As, own: own})
+				out = append(out, routedCIDR{In: role, Kind: string(r.Kind), Range: a.Range, As: a.As, own: own})
 			}
 		}
 	}
 	return out
 }
 
-// noteRanges says which addresses lead to the other cluster from now on.
-func (p *peerRun) noteRanges() {
+// printRoutedCIDRs prints the CIDRs that each cluster routes to the other.
+func (p *peerRun) printRoutedCIDRs() {
 	for _, end := range []struct {
 		from, to *cluster.Cluster
 		peering  *v1alpha1.Peering
-	}{{p.consumer, p.provider, p.atConsumer}, {p.provider, p.consumer, p.atProvider}} {
-		var words []string
-		for _, t := range takenBy("", end.peering) {
-			words = append(words, t.String())
+	}{{p.consumer, p.provider, p.consumerPeering}, {p.provider, p.consumer, p.providerPeering}} {
+		var cidrs []string
+		for _, t := range routedCIDRs("", end.peering) {
+			cidrs = append(cidrs, t.String())
 		}
-		if len(words) > 0 {
-			p.steps.Note("%s reaches these ranges of %s: %s", end.from.Context, end.to.Context, strings.Join(words, ", "))
+		if len(cidrs) > 0 {
+			p.steps.Note("%s reaches these CIDRs of %s: %s", end.from.Context, end.to.Context, strings.Join(cidrs, ", "))
 		}
 	}
 }
 
-// String is for people: 10.101.0.0/16 as it is (pods).
-func (t takenRange) String() string {
-	as, what := t.As, strings.ToLower(t.Kind)
+// String returns a description like "10.101.0.0/16 as itself (pods)".
+func (t routedCIDR) String() string {
+	as, kind := t.As, strings.ToLower(t.Kind)
 	if t.As == t.Range {
-		as = "it is"
+		as = "itself"
 	}
 	switch {
 	case t.Kind == string(v1alpha1.RangeAPI):
-		what = "API server"
+		kind = "API server"
 	case t.own:
-		what = "its own pods, behind Services of the other"
+		kind = "its own pods, behind Services of the other"
 	}
-	return fmt.Sprintf("%s as %s (%s)", t.Range, as, what)
+	return fmt.Sprintf("%s as %s (%s)", t.Range, as, kind)
 }
 
-// routeList is where the nodes of a cluster have routes of their own.
+// routeList holds the routes of a cluster's nodes.
 type routeList struct {
-	known  bool
-	ranges []netip.Prefix
+	known bool
+	cidrs []netip.Prefix
 }
 
 // routesTimeout bounds the wait for agents that have just started. If they report no routes, the peer's pod CIDRs get aliases.
@@ -108,10 +108,10 @@ func (p *peerRun) clearNetworkPending(ctx context.Context) error {
 	return nil
 }
 
-// awaitRoutes waits for the routes of each cluster that has yet to learn the peer's network: no CIDR is known to be free
+// waitForRoutes waits for the routes of each cluster that has yet to learn the peer's network: no CIDR is known to be free
 // without them.
-func (p *peerRun) awaitRoutes(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, min(routesTimeout, p.wish.timeout/2))
+func (p *peerRun) waitForRoutes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, min(routesTimeout, p.options.timeout/2))
 	defer cancel()
 	for _, e := range p.ends() {
 		if peerings.RemoteOf(*e.peering) != nil {
@@ -125,33 +125,33 @@ func (p *peerRun) awaitRoutes(ctx context.Context) {
 	}
 }
 
-// accept lists the ranges that here's Peering is to accept when its peer has this network; nil: those that it accepts already.
-func (e *end) accept(ctx context.Context, theirs *v1alpha1.ClusterNetwork) []string {
-	if !e.routes.known { // agents that have just started tell a moment later
+// acceptableCIDRs returns the new spec.tunnel.acceptedRanges for the peer's network, or nil if there is no change.
+func (e *tunnelEnd) acceptableCIDRs(ctx context.Context, remote *v1alpha1.ClusterNetwork) []string {
+	if !e.routes.known { // agents that have just started report with a delay
 		e.routes = readRoutes(ctx, e.cluster)
 	}
-	if !e.routes.known { // then nothing is known to be free, and the peer is seen under aliases
+	if !e.routes.known { // no CIDR is known to be free, so the peer's CIDRs get aliases
 		return nil
 	}
-	return accepted(*e.peering, theirs, e.routes.ranges)
+	return acceptFreeCIDRs(*e.peering, remote, e.routes.cidrs)
 }
 
-// accepted are the ranges that p accepts, with those of its peer's pods that are free: no range of p's cluster, and no route of its
-// nodes, overlaps them. Nil: nothing is new. The controller looks again, and at more. Pure.
-func accepted(p *v1alpha1.Peering, theirs *v1alpha1.ClusterNetwork, routes []netip.Prefix) []string {
+// acceptFreeCIDRs returns p's accepted CIDRs plus the peer's pod CIDRs that overlap neither a local CIDR nor a node
+// route. It returns nil if none is added. The controller repeats this check with more information.
+func acceptFreeCIDRs(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, routes []netip.Prefix) []string {
 	if peerings.LocalOf(p) == nil || p.Spec.Tunnel == nil {
 		return nil
 	}
-	taken := slices.Clone(routes)
+	inUse := slices.Clone(routes)
 	for _, r := range peerings.LocalOf(p).Ranges {
 		if own, err := netip.ParsePrefix(r.CIDR); err == nil {
-			taken = append(taken, own)
+			inUse = append(inUse, own)
 		}
 	}
 	out := slices.Clone(p.Spec.Tunnel.AcceptedRanges)
-	for _, r := range theirs.Ranges {
-		pods, err := netip.ParsePrefix(r.CIDR)
-		if err == nil && r.Kind == v1alpha1.RangePods && !slices.Contains(out, r.CIDR) && !slices.ContainsFunc(taken, pods.Overlaps) {
+	for _, r := range remote.Ranges {
+		podCIDR, err := netip.ParsePrefix(r.CIDR)
+		if err == nil && r.Kind == v1alpha1.RangePods && !slices.Contains(out, r.CIDR) && !slices.ContainsFunc(inUse, podCIDR.Overlaps) {
 			out = append(out, r.CIDR)
 		}
 	}

@@ -1,0 +1,118 @@
+package peer
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// preflightState is the state of a cluster that a peering may affect. Fields that the user may not read are empty; the
+// controllers repeat the checks.
+type preflightState struct {
+	nodes          []corev1.Node
+	routes         []netip.Prefix // routes of the nodes to external hosts
+	hintedServices []string       // Services that request topology hints
+}
+
+// checkSideEffects warns, before any write, about the peering's side effects on both clusters.
+func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout) // same as install, which lists as many objects
+	defer cancel()
+	var home, remote preflightState
+	err := cluster.ForBoth(p.consumer, p.provider, func(c *cluster.Cluster) (err error) {
+		if c == p.provider {
+			remote, err = readPreflightState(ctx, c)
+			return err
+		}
+		if home, err = readPreflightState(ctx, c); err == nil {
+			home.hintedServices, err = listHintedServices(ctx, c) // only the consumer gets a virtual node
+		}
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	borrow := desiredBorrow(p.consumerPeering, p.name, p.options)
+	p.findings = checkTopologyHints(home, v1alpha1.VirtualNodeOf(p.name, borrow), borrow.Labels, p.consumer.Ref())
+	if p.tunnel.usesTunnel() {
+		p.findings = append(p.findings, checkRouteOverlaps(p.consumer.Context, home.routes, p.provider.Context, remote.nodes)...)
+		p.findings = append(p.findings, checkRouteOverlaps(p.provider.Context, remote.routes, p.consumer.Context, home.nodes)...)
+	}
+	p.findings = append(p.findings, p.proxyURLFindings()...)
+	for _, finding := range p.findings {
+		p.steps.DeferNote("%s", finding)
+	}
+	if len(p.findings) > 0 {
+		return console.Plural(len(p.findings), "warning"), nil
+	}
+	return "none", nil
+}
+
+// proxyURLFindings warns that the kubeconfig's proxy-url is not copied. It is usually local to the user's machine, and may hold
+// the user's password.
+func (p *peerRun) proxyURLFindings() []console.Finding {
+	if !p.provider.HasProxyURL || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server ||
+		desiredVia(p.consumerPeering, p.tunnel, p.options.via) == v1alpha1.APIViaTunnel ||
+		p.consumerPeering != nil && peerings.Holds(p.consumerPeering, v1alpha1.ConditionAuthenticated) {
+		return nil
+	}
+	return []console.Finding{console.Warn("proxy-url", "If its pods cannot reach that address, use --remote-server or --api-via tunnel.",
+		"context %s has a proxy-url, which %s does not use: it connects to %s directly", p.provider.Context, p.consumer.Context, p.provider.Server)}
+}
+
+func readPreflightState(ctx context.Context, c *cluster.Cluster) (g preflightState, err error) {
+	nodes, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	switch {
+	case apierrors.IsForbidden(err):
+	case err != nil:
+		return g, cluster.WrapError(c, "list nodes", err)
+	default:
+		g.nodes = nodes.Items
+	}
+	g.routes = readRoutes(ctx, c).cidrs
+	return g, nil
+}
+
+// checkRouteOverlaps warns if the local cluster's nodes have routes that overlap the remote cluster's pod CIDRs. Those
+// CIDRs get aliases, so the hosts behind the routes stay reachable.
+func checkRouteOverlaps(local string, routes []netip.Prefix, remote string, nodes []corev1.Node) []console.Finding {
+	var overlaps []string
+	for _, node := range cluster.RealNodes(nodes) {
+		for _, text := range node.Spec.PodCIDRs {
+			podCIDR, err := netip.ParsePrefix(text)
+			if err != nil {
+				continue
+			}
+			if i := slices.IndexFunc(routes, podCIDR.Overlaps); i >= 0 {
+				overlaps = append(overlaps, podCIDR.String()+" ("+routes[i].String()+")")
+			}
+		}
+	}
+	if len(overlaps) == 0 {
+		return nil
+	}
+	slices.Sort(overlaps)
+	overlaps = slices.Compact(overlaps)
+	return []console.Finding{console.Warn("ranges",
+		"No action is needed: these CIDRs get aliases, and your machines stay reachable. spillway status shows the aliases.",
+		"nodes of %s have routes that overlap the pod CIDRs of %s: %s", local, remote, console.JoinMessages(overlaps))}
+}
+
+// readRoutes returns the routes of c's nodes. They are unknown until agents report them, or if the user may not read
+// the Lease.
+func readRoutes(ctx context.Context, c *cluster.Cluster) routeList {
+	list, err := c.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).List(ctx, cluster.ByName(v1alpha1.RoutesLease))
+	if err != nil || len(list.Items) == 0 {
+		return routeList{}
+	}
+	return routeList{true, v1alpha1.ParseNodeRoutes(list.Items[0].Annotations).CIDRs()}
+}
