@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// forceAway does without a controller what r asks for: for when none will come back.
-func (u *Run) forceAway(ctx context.Context, r removal) error {
+// forceRemove performs r without a controller.
+func (u *Run) forceRemove(ctx context.Context, r removal) error {
 	u.Steps.Changed = true
 	if r.borrow {
 		nodes, err := cluster.VirtualNodes(ctx, r.cluster, r.peering.Name)
@@ -35,10 +35,10 @@ func (u *Run) forceAway(ctx context.Context, r removal) error {
 			return err
 		}
 	}
-	if _, err := u.begin(ctx, r); err != nil {
+	if _, err := u.startRemoval(ctx, r); err != nil {
 		return err
 	}
-	if err := dropFinalizers(ctx, r); err != nil {
+	if err := removeFinalizers(ctx, r); err != nil {
 		return err
 	}
 	if r.borrow {
@@ -47,7 +47,7 @@ func (u *Run) forceAway(ctx context.Context, r removal) error {
 	return nil
 }
 
-// ForceNodeAway cordons node, deletes its pods without waiting for anybody, then node and its Lease.
+// ForceDeleteNode cordons node, deletes its pods without a grace period, and then deletes the node and its Lease.
 func ForceNodeAway(ctx context.Context, c *cluster.Cluster, node *corev1.Node) error {
 	nodes := c.Kube.CoreV1().Nodes()
 	_, err := nodes.Patch(ctx, node.Name, types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`),
@@ -61,8 +61,8 @@ func ForceNodeAway(ctx context.Context, c *cluster.Cluster, node *corev1.Node) e
 	}
 	for i := range pods.Items {
 		pod := &pods.Items[i]
-		now := metav1.DeleteOptions{GracePeriodSeconds: new(int64), Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
-		err := c.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, now)
+		immediately := metav1.DeleteOptions{GracePeriodSeconds: new(int64), Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}
+		err := c.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, immediately)
 		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 			return cluster.WrapError(c, fmt.Sprintf("delete pod %s/%s", pod.Namespace, pod.Name), err)
 		}
@@ -78,8 +78,8 @@ func ForceNodeAway(ctx context.Context, c *cluster.Cluster, node *corev1.Node) e
 	return nil
 }
 
-// ForceTenantAway deletes everything that carries the label of the tenant with this cluster id, cluster-wide and in Spillway's own
-// namespace; what is in the tenant's namespaces goes with them.
+// ForceDeleteTenant deletes the namespaces and RBAC objects that are labelled with the tenant's cluster ID,
+// cluster-wide and in Spillway's namespace.
 func ForceTenantAway(ctx context.Context, c *cluster.Cluster, id string) error {
 	ofTenant := metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant + "=" + id}
 	namespaces, err := c.Kube.CoreV1().Namespaces().List(ctx, ofTenant)
@@ -103,29 +103,30 @@ func ForceTenantAway(ctx context.Context, c *cluster.Cluster, id string) error {
 	return cluster.WrapError(c, "delete the ClusterRoles of the tenant", rbac.ClusterRoles().DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant))
 }
 
-// dropFinalizers takes the controllers' finalizers off what r removes.
-func dropFinalizers(ctx context.Context, r removal) error {
-	now, err := r.cluster.Peerings.Get(ctx, r.peering.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && now.UID != r.peering.UID {
+// removeFinalizers removes Spillway's finalizers for the parts that r removes.
+func removeFinalizers(ctx context.Context, r removal) error {
+	latest, err := r.cluster.Peerings.Get(ctx, r.peering.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) || err == nil && latest.UID != r.peering.UID {
 		return nil
 	}
 	if err != nil {
 		return cluster.WrapError(r.cluster, "read Peering "+r.peering.Name, err)
 	}
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{
-		"finalizers": r.keptFinalizers(now.Finalizers), "resourceVersion": now.ResourceVersion,
+		"finalizers": r.keptFinalizers(latest.Finalizers), "resourceVersion": latest.ResourceVersion,
 	}})
 	if err != nil {
-		return fmt.Errorf("encode finalizers of Peering %s: %w", now.Name, err)
+		return fmt.Errorf("encode finalizers of Peering %s: %w", latest.Name, err)
 	}
-	_, err = r.cluster.Peerings.Patch(ctx, now.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
+	_, err = r.cluster.Peerings.Patch(ctx, latest.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
-	return cluster.WrapError(r.cluster, "take the finalizers off Peering "+now.Name, err)
+	return cluster.WrapError(r.cluster, "remove the finalizers of Peering "+latest.Name, err)
 }
 
-// keptFinalizers are those of finalizers that r leaves: all that are not Spillway's, and those of a part that stays.
+// keptFinalizers returns the finalizers that remain after r: those of other controllers, and those of a part that
+// stays.
 func (r removal) keptFinalizers(finalizers []string) []string {
 	kept := []string{}
 	for _, finalizer := range finalizers {

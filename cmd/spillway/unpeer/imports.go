@@ -10,7 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// importImpact says what the end of a Peering means for the ServiceImports of one cluster. Names are namespace/name.
+// importImpact is the effect of removing a Peering on the ServiceImports of one cluster. Names are namespace/name.
 type importImpact struct {
 	Context string `json:"context,omitempty"` // empty: the other cluster was not found
 	// Broken imports have no other exporter. Reduced ones lose the peer's endpoints and keep others.
@@ -21,7 +21,7 @@ type importImpact struct {
 }
 
 // endsExchange reports whether the removal ends an exchange of Services. It continues while any part of the Peering stays.
-func (r removal) endsExchange() bool { return r.peering.Spec.Services != nil && r.whole() }
+func (r removal) endsExchange() bool { return r.peering.Spec.Services != nil && r.deletesPeering() }
 
 // previewImports reports the imports that depend on the Peering, in both clusters. Imports that cannot be read do not stop
 // the command.
@@ -29,7 +29,7 @@ func (u *Run) previewImports(ctx context.Context, other Located) {
 	u.imports = []importImpact{readImpact(ctx, u.Home, u.Peering)}
 	switch {
 	case other.cluster == nil:
-		u.imports = append(u.imports, importImpact{Error: other.why})
+		u.imports = append(u.imports, importImpact{Error: other.reason})
 	case other.peering != nil:
 		u.imports = append(u.imports, readImpact(ctx, other.cluster, other.peering))
 	}

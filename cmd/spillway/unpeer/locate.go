@@ -13,31 +13,31 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Located is the other cluster of a Peering.
+// RemoteLookup is the result of looking for the other cluster of a Peering.
 type Located struct {
-	cluster *cluster.Cluster  // nil: not found or not usable
-	peering *v1alpha1.Peering // its Peering for home; nil: it has none
-	guessed bool              // found in the kubeconfig rather than named by the user
-	context string            // of the kubeconfig, that seems to lead there although cluster is nil; may be empty
-	why     string            // why cluster is nil
+	cluster    *cluster.Cluster  // nil if not found or not usable
+	peering    *v1alpha1.Peering // its Peering for the home cluster; nil if it has none
+	discovered bool              // found in the kubeconfig rather than named by the user
+	context    string            // if cluster is nil, a kubeconfig context that seems to point at it; may be empty
+	reason     string            // why cluster is nil
 }
 
-// Locate finds the other cluster: the one that the user named, or else the one in the kubeconfig that has the address
-// or certificate authority of spec.api. It must have the id that the Peering names.
+// Locate finds the other cluster: the one that the user named, or else the kubeconfig context that matches the server
+// or CA of spec.api and has the Peering's cluster ID.
 func (u *Run) Locate(ctx context.Context) Located {
 	if u.Wish.remoteGiven {
 		if u.remote == nil {
-			return Located{why: u.remoteWhy}
+			return Located{reason: u.remoteError}
 		}
-		return u.inspect(ctx, u.remote)
+		return u.findRemotePeering(ctx, u.remote)
 	}
 	api := u.Peering.Spec.API
 	if api == nil {
-		return Located{why: "its address is not known here"}
+		return Located{reason: "its address is not known here"}
 	}
 	raw, err := cluster.Load(u.Wish.Remote.Kubeconfig)
 	if err != nil {
-		return Located{why: err.Error()}
+		return Located{reason: err.Error()}
 	}
 	return u.search(ctx, raw, api)
 }
@@ -57,23 +57,23 @@ func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha
 		c, err := connect(ctx, raw, u.Wish.Remote.WithContext(name))
 		switch {
 		case err == nil && c.ID == u.Peering.Spec.ClusterID:
-			result = u.inspect(ctx, c)
-			result.guessed = true
+			result = u.findRemotePeering(ctx, c)
+			result.discovered = true
 			return result
 		case err == nil:
 			continue
 		case cluster.IsUnreachable(err):
 			unreachable = append(unreachable, at)
 		}
-		if result.why == "" {
-			result.why = err.Error()
+		if result.reason == "" {
+			result.reason = err.Error()
 		}
 		if result.context == "" && cluster.IsUnreachable(err) && cluster.SameServer(entry.Server, api.Server) {
 			result.context = name
 		}
 	}
-	if result.why == "" {
-		result.why = fmt.Sprintf("no context of the kubeconfig is known to lead to %s (cluster id %s)", api.Server, u.Peering.Spec.ClusterID)
+	if result.reason == "" {
+		result.reason = fmt.Sprintf("no context of the kubeconfig is known to point at %s (cluster id %s)", api.Server, u.Peering.Spec.ClusterID)
 	}
 	return result
 }
@@ -90,20 +90,20 @@ func connect(ctx context.Context, raw *clientcmdapi.Config, ref cluster.Kubeconf
 	return c, cluster.ReadID(ctx, c)
 }
 
-// inspect finds the Peering for home in c.
-func (u *Run) inspect(ctx context.Context, c *cluster.Cluster) Located {
+// findRemotePeering finds c's Peering for the home cluster.
+func (u *Run) findRemotePeering(ctx context.Context, c *cluster.Cluster) Located {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	c.Role = "provider"
-	if !borrows(u.Peering) {
+	if !isBorrowing(u.Peering) {
 		c.Role = "consumer"
 	}
 	if err := cluster.ReadID(ctx, u.Home); err != nil {
-		return Located{why: err.Error()}
+		return Located{reason: err.Error()}
 	}
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return Located{why: cluster.WrapError(c, "list Peerings", err).Error()}
+		return Located{reason: cluster.WrapError(c, "list Peerings", err).Error()}
 	}
 	for i := range list.Items {
 		if list.Items[i].Spec.ClusterID == u.Home.ID {
@@ -113,34 +113,34 @@ func (u *Run) inspect(ctx context.Context, c *cluster.Cluster) Located {
 	return Located{cluster: c}
 }
 
-// sayRemote tells people which cluster the other one is.
-func (u *Run) sayRemote() {
+// printRemote prints which context was discovered for the other cluster, or why none is usable.
+func (u *Run) printRemote() {
 	switch {
 	case u.other.cluster == nil:
-		u.Steps.Note("The other cluster cannot be cleaned from here: %s", strings.TrimSpace(u.other.why))
-	case u.other.guessed:
-		u.Steps.Note("The other cluster is that of context %q, by the address of its API server and its cluster id.", u.other.cluster.Context)
+		u.Steps.Note("The other cluster cannot be cleaned from here: %s", strings.TrimSpace(u.other.reason))
+	case u.other.discovered:
+		u.Steps.Note("The other cluster is context %q, identified by its API server address and cluster id.", u.other.cluster.Context)
 	}
 }
 
-// leftover says what stays at the other cluster and how to remove it later.
-func (u *Run) leftover() string {
-	if borrows(u.Peering) {
-		return u.leftoverAtProvider()
+// leftoverMessage describes what remains in the other cluster and how to remove it later.
+func (u *Run) leftoverMessage() string {
+	if isBorrowing(u.Peering) {
+		return u.providerLeftoverMessage()
 	}
-	ref, name := u.otherArguments()
+	ref, name := u.remoteArgs()
 	return "The consumer still has its Peering and its virtual node, which turns NotReady. To remove them: " + ref.Spillway("unpeer") + name
 }
 
-func (u *Run) leftoverAtProvider() string { return providerKeeps(u.otherArguments()) }
+func (u *Run) providerLeftoverMessage() string { return formatProviderLeftover(u.remoteArgs()) }
 
-func providerKeeps(ref cluster.KubeconfigRef, name string) string {
-	return fmt.Sprintf("The provider still has its Peering%s and the namespaces it made for the consumer. To remove them later: "+
-		"%s%[1]s (or peer again, which takes them over)", name, ref.Spillway("unpeer"))
+func formatProviderLeftover(ref cluster.KubeconfigRef, name string) string {
+	return fmt.Sprintf("The provider still has its Peering%s and the namespaces it created for the consumer. To remove them later: "+
+		"%s%[1]s (or peer again, which adopts them)", name, ref.Spillway("unpeer"))
 }
 
-// otherArguments returns the context of the other cluster, and the name of its Peering after a space if that is known.
-func (u *Run) otherArguments() (ref cluster.KubeconfigRef, name string) {
+// remoteArgs returns the other cluster's context and, if it is known, the name of its Peering with a leading space.
+func (u *Run) remoteArgs() (ref cluster.KubeconfigRef, name string) {
 	context := "CONTEXT"
 	switch {
 	case u.other.cluster != nil:

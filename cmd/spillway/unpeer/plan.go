@@ -17,27 +17,27 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// fates says what un-peering means for the pods on the virtual nodes.
-type fates struct {
-	Total     int          `json:"total"`
-	Elsewhere []controlled `json:"elsewhere"` // come back on other nodes
-	Lost      []string     `json:"lost"`      // namespace/name of pods that nothing makes again
-	Finished  int          `json:"finished"`  // ended already; only their records go
+// podImpact is the effect of unpeering on the pods of the virtual nodes.
+type podImpact struct {
+	Total     int              `json:"total"`
+	Elsewhere []controllerPods `json:"elsewhere"` // pods that their controllers recreate on other nodes
+	Lost      []string         `json:"lost"`      // namespace/name of pods without a controller
+	Finished  int              `json:"finished"`  // terminal pods; only their objects and logs are deleted
 
-	Pending []drain.StrandedPod `json:"pending,omitempty"` // of those made again: they find no place elsewhere
+	Pending []drain.StrandedPod `json:"pending,omitempty"` // subset of Recreated whose replacements could not run elsewhere
 
-	Migrations []string `json:"migrations,omitempty"` // namespace/name of those that have moved pods there, or do
+	Migrations []string `json:"migrations,omitempty"` // namespace/name of the Migrations whose destination is the peer
 }
 
-// controlled counts the pods of one controller.
-type controlled struct {
+// controllerPods counts the pods of one controller.
+type controllerPods struct {
 	Controller string `json:"controller"` // kind namespace/name
 	Pods       int    `json:"pods"`
 }
 
-// judgePods says what un-peering means for pods. Sorted by name.
-func judgePods(pods []corev1.Pod) fates {
-	f := fates{Total: len(pods), Elsewhere: []controlled{}, Lost: []string{}}
+// predictPodImpact classifies pods. The lists are sorted by name.
+func predictPodImpact(pods []corev1.Pod) podImpact {
+	f := podImpact{Total: len(pods), Elsewhere: []controllerPods{}, Lost: []string{}}
 	counts := map[string]int{}
 	for i := range pods {
 		pod := &pods[i]
@@ -52,15 +52,15 @@ func judgePods(pods []corev1.Pod) fates {
 		}
 	}
 	for controller, n := range counts {
-		f.Elsewhere = append(f.Elsewhere, controlled{controller, n})
+		f.Elsewhere = append(f.Elsewhere, controllerPods{controller, n})
 	}
-	slices.SortFunc(f.Elsewhere, func(a, b controlled) int { return strings.Compare(a.Controller, b.Controller) })
+	slices.SortFunc(f.Elsewhere, func(a, b controllerPods) int { return strings.Compare(a.Controller, b.Controller) })
 	sort.Strings(f.Lost)
 	return f
 }
 
-// refusal says why un-peering is not done without --force; nil when it is.
-func (f fates) refusal(peer string) error {
+// checkSafe returns an error if unpeering requires --force.
+func (f podImpact) checkSafe(peer string) error {
 	if len(f.Pending) == 0 {
 		return nil
 	}
@@ -68,8 +68,8 @@ func (f fates) refusal(peer string) error {
 		"%s can run in %s only, and would stay Pending elsewhere: %s (%s)", console.Plural(len(f.Pending), "pod"), peer, f.Pending[0].Pod, f.Pending[0].Reason)
 }
 
-// lines tell f to people.
-func (f fates) lines() []string {
+// lines returns the impact as text.
+func (f podImpact) lines() []string {
 	if f.Total == 0 {
 		return []string{"No pods are on the virtual node."}
 	}
@@ -81,40 +81,40 @@ func (f fates) lines() []string {
 			total += c.Pods
 			parts[i] = fmt.Sprintf("%s (%d)", c.Controller, c.Pods)
 		}
-		lines = append(lines, fmt.Sprintf("%s will be deleted, and their controllers create new ones elsewhere: %s", console.Plural(total, "pod"),
+		lines = append(lines, fmt.Sprintf("%s will be deleted and recreated elsewhere: %s", console.Plural(total, "pod"),
 			strings.Join(parts, ", ")))
 	}
 	if len(f.Lost) > 0 {
 		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(f.Lost), "pod"), strings.Join(f.Lost, ", ")))
 	}
 	for _, s := range f.Pending[:min(len(f.Pending), 5)] {
-		lines = append(lines, fmt.Sprintf("The next %s would stay Pending: %s", s.Pod, s.Reason))
+		lines = append(lines, fmt.Sprintf("The replacement of %s would stay Pending: %s", s.Pod, s.Reason))
 	}
 	if more := len(f.Pending) - 5; more > 0 {
-		lines = append(lines, console.Plural(more, "other pod")+" likewise")
+		lines = append(lines, console.Plural(more, "other pod")+" would also stay Pending")
 	}
 	if len(f.Migrations) > 0 {
-		lines = append(lines, "New pods of workloads that these Migrations moved there will go where their OffloadPolicy says, or home: "+
-			""+console.JoinNames(f.Migrations, 5))
+		lines = append(lines, "New pods of workloads that these Migrations moved there will follow their OffloadPolicy, or run at home: "+
+			console.JoinNames(f.Migrations, 5))
 	}
 	if f.Finished > 0 {
-		lines = append(lines, fmt.Sprintf("%s already ended; their records and logs will go", console.Plural(f.Finished, "pod")))
+		lines = append(lines, fmt.Sprintf("%s already terminated; their objects and logs will be deleted", console.Plural(f.Finished, "pod")))
 	}
 	return lines
 }
 
-// tunnelFate says what un-peering means for the tunnel of p; empty: there is none.
-func tunnelFate(p *v1alpha1.Peering, borrowOnly bool) string {
+// tunnelImpact describes the effect of unpeering on p's tunnel. It returns "" if p has none.
+func tunnelImpact(p *v1alpha1.Peering, borrowOnly bool) string {
 	switch {
 	case peerings.ModeOf(p) != v1alpha1.TunnelModeTunnel:
 		return ""
 	case borrowOnly && p.Spec.Share != nil:
 		return "The tunnel stays, as this cluster keeps sharing."
 	}
-	return "The tunnel goes too: pods of the two clusters will no longer reach each other."
+	return "The tunnel is removed too: pods of the two clusters will no longer reach each other."
 }
 
-// removal is what is to be taken away in one cluster.
+// removal is the part of a Peering to remove in one cluster.
 type removal struct {
 	cluster *cluster.Cluster
 	peering *v1alpha1.Peering
@@ -122,12 +122,12 @@ type removal struct {
 	share   bool // remove the share part
 }
 
-// whole says whether nothing of the Peering would be left, so that the object itself is to be deleted.
-func (r removal) whole() bool {
+// deletesPeering reports whether no part of the Peering would remain, so that the object itself is deleted.
+func (r removal) deletesPeering() bool {
 	return (r.borrow || r.peering.Spec.Borrow == nil) && (r.share || r.peering.Spec.Share == nil)
 }
 
-// patch is the merge patch that takes away the parts, for a Peering of which something stays.
+// patch returns the merge patch for a removal that keeps the Peering.
 func (r removal) patch() string {
 	if r.borrow {
 		return `{"spec":{"borrow":null,"api":null}}`
@@ -135,10 +135,10 @@ func (r removal) patch() string {
 	return `{"spec":{"share":null}}`
 }
 
-// end is what is true of the Peering when r is done.
-func (r removal) end() string {
+// goal describes the Peering after r, for the name of a step.
+func (r removal) goal() string {
 	switch {
-	case r.whole():
+	case r.deletesPeering():
 		return "is gone"
 	case r.borrow:
 		return "no longer borrows"
@@ -146,28 +146,28 @@ func (r removal) end() string {
 	return "no longer shares"
 }
 
-// finished says whether the controllers are done with r. now is the Peering as it is; nil: it is gone.
-func (r removal) finished(now *v1alpha1.Peering) bool {
-	if now == nil || now.UID != r.peering.UID {
+// isFinished reports whether the controllers have completed r. latest is the current Peering, or nil if it is gone.
+func (r removal) isFinished(latest *v1alpha1.Peering) bool {
+	if latest == nil || latest.UID != r.peering.UID {
 		return true
 	}
-	if r.whole() {
+	if r.deletesPeering() {
 		return false
 	}
-	return !(r.borrow && slices.Contains(now.Finalizers, peerings.FinalizerConsumer)) && !(r.share && slices.Contains(now.Finalizers, peerings.FinalizerProvider))
+	return !(r.borrow && slices.Contains(latest.Finalizers, peerings.FinalizerConsumer)) && !(r.share && slices.Contains(latest.Finalizers, peerings.FinalizerProvider))
 }
 
-// borrows says whether p borrows, or has stopped and still has its virtual node.
-func borrows(p *v1alpha1.Peering) bool {
+// isBorrowing reports whether p borrows, or has stopped borrowing but still has its virtual node.
+func isBorrowing(p *v1alpha1.Peering) bool {
 	return p.Spec.Borrow != nil || slices.Contains(p.Finalizers, peerings.FinalizerConsumer)
 }
 
-// removalAtHome is what un-peering takes away at home.
+// removalAtHome returns the removal for the home cluster.
 func removalAtHome(home *cluster.Cluster, p *v1alpha1.Peering, borrowOnly bool) removal {
-	return removal{cluster: home, peering: p, borrow: borrows(p), share: p.Spec.Share != nil && !borrowOnly}
+	return removal{cluster: home, peering: p, borrow: isBorrowing(p), share: p.Spec.Share != nil && !borrowOnly}
 }
 
-// removalAtPeer is what un-peering takes away at the peer, whose Peering for home is p.
+// removalAtPeer returns the removal for the peer, whose Peering for the home cluster is p.
 func removalAtPeer(peer *cluster.Cluster, p *v1alpha1.Peering, borrowOnly bool) removal {
-	return removal{cluster: peer, peering: p, borrow: borrows(p) && !borrowOnly, share: p.Spec.Share != nil}
+	return removal{cluster: peer, peering: p, borrow: isBorrowing(p) && !borrowOnly, share: p.Spec.Share != nil}
 }

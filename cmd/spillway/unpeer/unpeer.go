@@ -1,6 +1,8 @@
-// Package unpeer is `spillway unpeer`: it says what will become of the pods in a peer, and takes the Peerings of both clusters away.
+// Package unpeer implements `spillway unpeer`, which previews the impact on offloaded pods and removes the Peerings of
+// both clusters.
 //
-// The controllers clean up; with --force it does their work where none is left. `spillway uninstall` removes every Peering with it.
+// The controllers clean up. With --force, the command does their work if none is running. `spillway uninstall` uses
+// this package to remove every Peering.
 package unpeer
 
 import (
@@ -21,11 +23,11 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Wish is what a user wants to be un-peered.
+// Options holds the flags of unpeer.
 type Wish struct {
 	Local, Remote cluster.KubeconfigRef
 	remoteGiven   bool   // the user named the other cluster
-	Name          string // of the Peering; empty: the one with the remote, or the only one
+	Name          string // of the Peering; empty selects the one for Remote, or the only one
 	borrowOnly    bool
 	Force         bool
 	dryRun        bool
@@ -33,30 +35,32 @@ type Wish struct {
 	format        string
 }
 
-// Run is one run of unpeer. Home is the cluster of --context, be it consumer or provider.
+// Run holds the state of one run of unpeer. Home is the cluster of --context, which may be the consumer or the
+// provider.
 type Run struct {
-	Wish      Wish
-	Steps     *console.Steps
-	Home      *cluster.Cluster
-	remote    *cluster.Cluster // the other one as the user named it; nil: not named, or it does not answer
-	remoteWhy string           // why remote is nil although it was named
-	Peering   *v1alpha1.Peering
-	other     Located
-	nodes     []corev1.Node // virtual nodes of peering at home
-	fates     fates         // of the pods bound to them
-	imports   []importImpact
-	abandoned []*cluster.Cluster // the consumers whose volumes this run has given up
-	Remains   []string
-	Within    bool // another command un-peers and has the last word
+	Wish        Wish
+	Steps       *console.Steps
+	Home        *cluster.Cluster
+	remote      *cluster.Cluster // the cluster that the user named; nil if none was named or it is unreachable
+	remoteError string           // why remote is nil although it was named
+	Peering     *v1alpha1.Peering
+	other       Located
+	nodes       []corev1.Node // virtual nodes of the Peering in Home
+	podImpact   podImpact
+	imports     []importImpact
+	abandoned   []*cluster.Cluster // consumers whose volumes this run has abandoned
+	Remains     []string
+	Within      bool // part of another command, which prints the summary
 }
 
+// Command returns `spillway unpeer`.
 func Command(term console.Terminal) *cobra.Command {
-	var wish Wish
+	var options Wish
 	cmd := &cobra.Command{
 		Use:   "unpeer [NAME]",
-		Short: "Bring the pods home and end a peering",
-		Long: `End a peering in both clusters. Controllers create new pods for those on the virtual node, then the node
-disappears, and everything that the provider created for this cluster. If new pods would stay Pending, for example
+		Short: "Bring the pods home and remove a peering",
+		Long: `Remove a peering from both clusters. Controllers create new pods for those on the virtual node, then the node
+is deleted with everything that the provider created for this cluster. If new pods would stay Pending, for example
 because of an OffloadPolicy with when: Always, the command says so and changes nothing. It also names the imported
 Services that will stop working, in both clusters.
 
@@ -65,16 +69,16 @@ and how to remove it later. You can leave out NAME if there is only one Peering,
 
 The command waits while PersistentVolumes have their data in the peer, and lists their PVCs. If the peer does not answer,
 --force deletes these PersistentVolumes here; the data stays in the peer.`,
-		Example: `  # what would happen to which pods?
+		Example: `  # preview the impact on pods
   spillway unpeer cloud --dry-run
 
-  # the pods may wait until another peer is there
+  # let pods stay Pending until there is another peer
   spillway unpeer cloud --force
 
-  # un-peer; the provider is looked for in the kubeconfig
+  # unpeer; the provider is looked up in the kubeconfig
   spillway unpeer --context home cloud
 
-  # pods go both ways, and only those of this cluster shall come back
+  # stop borrowing from a peer, but keep sharing with it
   spillway unpeer cloud --borrow-only
 
   # at a provider whose consumer is lost
@@ -82,28 +86,28 @@ The command waits while PersistentVolumes have their data in the peer, and lists
 		Args: console.AtMostOneName,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				wish.Name = args[0]
+				options.Name = args[0]
 			}
-			if err := wish.complete(); err != nil {
+			if err := options.complete(); err != nil {
 				return err
 			}
-			return runUnpeer(cmd.Context(), term, wish)
+			return runUnpeer(cmd.Context(), term, options)
 		},
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	cluster.AddFlags(flags, &wish.Local, &wish.Remote)
-	console.DryRunVar(flags, &wish.dryRun, "only say what would happen")
-	flags.BoolVar(&wish.borrowOnly, "borrow-only", false, "only stop borrowing, and keep sharing with that peer")
-	flags.BoolVar(&wish.Force, "force", false,
-		"continue even if pods would stay Pending; give up the volumes in a peer that does not answer; and if no spillwayd is running, "+
+	cluster.AddFlags(flags, &options.Local, &options.Remote)
+	console.DryRunVar(flags, &options.dryRun, "only print what would happen")
+	flags.BoolVar(&options.borrowOnly, "borrow-only", false, "only stop borrowing, and keep sharing with that peer")
+	flags.BoolVar(&options.Force, "force", false,
+		"continue even if pods would stay Pending; abandon the volumes in a peer that does not answer; and if no spillwayd is running, "+
 			"remove the node, its pods and finalizers from here, without a grace period")
-	flags.DurationVar(&wish.Timeout, "timeout", 2*time.Minute, "how long to wait until it ends")
-	flags.StringVarP(&wish.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.DurationVar(&options.Timeout, "timeout", 2*time.Minute, "how long to wait for the removal to finish")
+	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
 	return cmd
 }
 
-// complete checks the flags and fills in what follows from others.
+// complete validates the flags and applies defaults.
 func (w *Wish) complete() error {
 	if w.Name != "" {
 		if err := peerings.CheckName("NAME", w.Name); err != nil {
@@ -111,24 +115,23 @@ func (w *Wish) complete() error {
 		}
 	}
 	if w.Timeout <= 0 {
-		return console.Usagef("Give a time like 60s or 2m.", "--timeout %s is not a time to wait", w.Timeout)
+		return console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", w.Timeout)
 	}
 	w.remoteGiven = w.Remote != cluster.KubeconfigRef{}
 	w.Remote = cluster.RemoteRef(w.Local, w.Remote)
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
 
-// runUnpeer un-peers as wish says.
-func runUnpeer(ctx context.Context, term console.Terminal, wish Wish) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.Timeout)
+func runUnpeer(ctx context.Context, term console.Terminal, options Wish) error {
+	ctx, cancel := context.WithTimeout(ctx, options.Timeout)
 	defer cancel()
-	u := &Run{Wish: wish, Steps: console.NewSteps(term, wish.format)}
+	u := &Run{Wish: options, Steps: console.NewSteps(term, options.format)}
 	err := u.run(ctx)
-	return console.FinishChange(term, u.Steps, wish.format, u.outcome(), err)
+	return console.FinishChange(term, u.Steps, options.format, u.result(), err)
 }
 
-func (u *Run) outcome() *outcome {
-	result := &outcome{Command: "unpeer", DryRun: u.Wish.dryRun, Imports: u.imports, Remains: u.Remains}
+func (u *Run) result() *unpeerResult {
+	result := &unpeerResult{Command: "unpeer", DryRun: u.Wish.dryRun, Imports: u.imports, Remains: u.Remains}
 	if u.Peering == nil {
 		return result
 	}
@@ -137,14 +140,14 @@ func (u *Run) outcome() *outcome {
 		other.Peering = u.other.peering.Name
 	}
 	result.Consumer, result.Provider = home, other
-	if !borrows(u.Peering) {
+	if !isBorrowing(u.Peering) {
 		result.Consumer, result.Provider = other, home
 		return result
 	}
 	for _, node := range u.nodes {
 		result.Nodes = append(result.Nodes, node.Name)
 	}
-	result.Pods = &u.fates
+	result.Pods = &u.podImpact
 	return result
 }
 
@@ -152,40 +155,40 @@ func (u *Run) run(ctx context.Context) error {
 	if err := u.open(); err != nil {
 		return err
 	}
-	if err := u.Steps.Run("the API server answers", func() (string, error) { return u.reach(ctx) }); err != nil {
+	if err := u.Steps.Run("the API server answers", func() (string, error) { return u.probe(ctx) }); err != nil {
 		return err
 	}
-	if err := u.Steps.Run("there is such a Peering", func() (string, error) { return u.find(ctx) }); err != nil {
+	if err := u.Steps.Run("the Peering exists", func() (string, error) { return u.findPeering(ctx) }); err != nil {
 		return err
 	}
-	if u.Wish.borrowOnly && !borrows(u.Peering) {
-		return console.Problemf("Leave --borrow-only out to stop sharing.", "the Peering %q of %s borrows nothing", u.Peering.Name, u.Home.Title())
+	if u.Wish.borrowOnly && !isBorrowing(u.Peering) {
+		return console.Problemf("Omit --borrow-only to stop sharing.", "the Peering %q of %s borrows nothing", u.Peering.Name, u.Home.Title())
 	}
-	finding := make(chan Located, 1)
-	go func() { finding <- u.Locate(ctx) }() // may take seconds when the peer is dead; its pods need not wait for that
+	lookup := make(chan Located, 1)
+	go func() { lookup <- u.Locate(ctx) }() // can take seconds if the peer is down, which must not delay the pods
 	if err := u.preview(ctx); err != nil {
-		<-finding
+		<-lookup
 		return err
 	}
 	if removalAtHome(u.Home, u.Peering, u.Wish.borrowOnly).endsExchange() {
-		other := <-finding // the peer's imports have to be read before the removal withdraws them
+		other := <-lookup // the peer's imports have to be read before the removal withdraws them
 		u.previewImports(ctx, other)
-		finding <- other
+		lookup <- other
 	}
 	if u.Wish.dryRun {
-		u.other = <-finding
-		u.sayRemote()
+		u.other = <-lookup
+		u.printRemote()
 		u.Steps.Headline("This was a dry run: nothing was changed.")
 		return nil
 	}
-	if err := u.fates.refusal(u.Peering.Name); err != nil && !u.Wish.Force {
-		<-finding
+	if err := u.podImpact.checkSafe(u.Peering.Name); err != nil && !u.Wish.Force {
+		<-lookup
 		return err
 	}
-	return u.Remove(ctx, finding)
+	return u.Remove(ctx, lookup)
 }
 
-// open makes the clients. It talks to no cluster.
+// open creates the clients. It sends no request.
 func (u *Run) open() (err error) {
 	if u.Home, err = cluster.Open(u.Wish.Local, "cluster"); err != nil {
 		return err
@@ -196,9 +199,9 @@ func (u *Run) open() (err error) {
 	return err
 }
 
-// reach asks home and, if it was named, the remote. A remote that does not answer or that has no Spillway is no
-// obstacle; one that refuses the user is, since the user can mend it.
-func (u *Run) reach(ctx context.Context) (string, error) {
+// probe checks the home cluster and the remote, if the user named one. A remote that is unreachable or lacks Spillway
+// is not an error. One that rejects the user is, because the user can fix that.
+func (u *Run) probe(ctx context.Context) (string, error) {
 	if u.remote == nil {
 		return u.Home.Server, cluster.Probe(ctx, u.Home)
 	}
@@ -220,13 +223,13 @@ func (u *Run) reach(ctx context.Context) (string, error) {
 		if p.Cause != nil && !cluster.IsUnreachable(p.Cause) {
 			return "", remoteErr
 		}
-		u.remoteWhy = p.Message
+		u.remoteError = p.Message
 	}
 	return u.Home.Server, nil
 }
 
-// find picks the Peering that is meant.
-func (u *Run) find(ctx context.Context) (string, error) {
+// findPeering selects the Peering to remove.
+func (u *Run) findPeering(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	list, err := u.Home.Peerings.List(ctx, metav1.ListOptions{})
@@ -238,27 +241,27 @@ func (u *Run) find(ctx context.Context) (string, error) {
 		return "", err
 	}
 	u.Home.Role = "provider"
-	if borrows(peering) {
+	if isBorrowing(peering) {
 		u.Home.Role = "consumer"
 	}
-	if u.remoteWhy != "" {
+	if u.remoteError != "" {
 		u.remote = nil
 	}
 	u.Peering = peering
 	return fmt.Sprintf("%s (%s)", peering.Name, peerings.RoleOf(peering)), nil
 }
 
-// preview looks at what runs on the virtual nodes and says what will become of it.
+// preview prints the impact of unpeering on the tunnel, PVCs and pods.
 func (u *Run) preview(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
-	if line := tunnelFate(u.Peering, u.Wish.borrowOnly); line != "" {
+	if line := tunnelImpact(u.Peering, u.Wish.borrowOnly); line != "" {
 		u.Steps.Note("%s", line)
 	}
 	if u.Peering.Spec.Share != nil && !u.Wish.borrowOnly {
 		u.previewPVCs(ctx)
 	}
-	if !borrows(u.Peering) {
+	if !isBorrowing(u.Peering) {
 		return u.previewTwins(ctx)
 	}
 	nodes, err := cluster.VirtualNodes(ctx, u.Home, u.Peering.Name)
@@ -274,13 +277,13 @@ func (u *Run) preview(ctx context.Context) error {
 		}
 		bound = append(bound, slices.DeleteFunc(pods.Items, func(pod corev1.Pod) bool { return cluster.IsDaemonSetPod(&pod) })...)
 	}
-	u.fates = judgePods(bound)
-	if len(u.fates.Elsewhere) > 0 {
-		if u.fates.Pending, u.fates.Migrations, err = drain.PredictUnpeer(ctx, u.Home, u.Peering.Name, nodes); err != nil {
+	u.podImpact = predictPodImpact(bound)
+	if len(u.podImpact.Elsewhere) > 0 {
+		if u.podImpact.Pending, u.podImpact.Migrations, err = drain.PredictUnpeer(ctx, u.Home, u.Peering.Name, nodes); err != nil {
 			return err
 		}
 	}
-	for _, line := range u.fates.lines() {
+	for _, line := range u.podImpact.lines() {
 		u.Steps.Note("%s", line)
 	}
 	return nil
@@ -296,6 +299,6 @@ func (u *Run) previewTwins(ctx context.Context) error {
 		u.Steps.Note("No pods of that consumer run here.")
 		return nil
 	}
-	u.Steps.Note("%s of that consumer run here and will be stopped.", console.Plural(len(twins.Items), "pod"))
+	u.Steps.Note("%s of that consumer run here and will be terminated.", console.Plural(len(twins.Items), "pod"))
 	return nil
 }

@@ -17,8 +17,8 @@ import (
 
 const removalDeletesData = "Removing them deletes the data of the volumes that are still there."
 
-// needsAbandon says whether --force is to give up the volumes of p now. It does not while the peer answers: the flag may be there for
-// Pending pods, and the annotation would outlast the command and apply to any later outage.
+// needsAbandon reports whether --force should abandon p's volumes now. It does not while the peer responds: the flag
+// may have been set for Pending pods, and the annotation would outlast the command and apply to any later outage.
 func needsAbandon(p *v1alpha1.Peering) bool {
 	blocked := peerings.Condition(p, v1alpha1.ConditionVolumesRemoved)
 	return blocked != nil && blocked.Reason == v1alpha1.ReasonVolumesUnreachable && p.Annotations[v1alpha1.AnnotationAbandonVolumes] != "true"
@@ -32,14 +32,14 @@ func (u *Run) abandonVolumes(ctx context.Context, r removal) error {
 		return cluster.WrapError(r.cluster, "annotate Peering "+name, err)
 	}
 	u.Steps.Changed, u.abandoned = true, append(u.abandoned, r.cluster)
-	u.Steps.Note("The volumes in %s are given up: their PersistentVolumes are deleted here, and their data stays there.", name)
+	u.Steps.Note("The volumes in %s are abandoned: their PersistentVolumes are deleted here, and their data stays there.", name)
 	return nil
 }
 
-// leftData reports whether a consumer still has data in its provider after its own removal: it gave up volumes, in this run or
-// an earlier one, or no controller was there to wait for them. The provider then has to keep sharing, because its removal
-// deletes the tenant's namespaces with their PVCs. p is the consumer's Peering as this run found it.
-func (u *Run) leftData(ctx context.Context, consumer *cluster.Cluster, p *v1alpha1.Peering) bool {
+// hasDataInProvider reports whether a consumer still has data in its provider after its own removal: it abandoned
+// volumes, in this run or an earlier one, or no controller waited for them. The provider must then keep sharing,
+// because its removal deletes the tenant namespaces with their PVCs. p is the consumer's Peering as this run found it.
+func (u *Run) hasDataInProvider(ctx context.Context, consumer *cluster.Cluster, p *v1alpha1.Peering) bool {
 	if slices.Contains(u.abandoned, consumer) || p.Annotations[v1alpha1.AnnotationAbandonVolumes] == "true" {
 		return true
 	}

@@ -29,11 +29,11 @@ func TestNeedsAbandon(t *testing.T) {
 	}
 }
 
-// TestRemovalAtHome_Repeated: a second unpeer --borrow-only, such as one with --force, continues the removal that the first has begun.
-func TestRemovalAtHome_Repeated(t *testing.T) {
+// A second unpeer --borrow-only, such as one with --force, continues the removal that the first one started.
+func TestRemovalAtHome_ContinuesEarlierRemoval(t *testing.T) {
 	p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}}}
 	p.Finalizers = []string{peerings.FinalizerConsumer, peerings.FinalizerProvider}
-	if r := removalAtHome(nil, p, true); !r.borrow || r.whole() || r.finished(p) {
-		t.Errorf("borrow %t, whole %t, finished %t; want true, false, false", r.borrow, r.whole(), r.finished(p))
+	if r := removalAtHome(nil, p, true); !r.borrow || r.deletesPeering() || r.isFinished(p) {
+		t.Errorf("borrow %t, deletesPeering %t, finished %t; want true, false, false", r.borrow, r.deletesPeering(), r.isFinished(p))
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 )
 
-// outcome is what unpeer prints with -o json or yaml.
-type outcome struct {
+// unpeerResult is what unpeer prints with -o json or yaml.
+type unpeerResult struct {
 	Command  string             `json:"command"` // unpeer
 	OK       bool               `json:"ok"`
 	Changed  bool               `json:"changed"` // something was written to a cluster
@@ -14,15 +14,15 @@ type outcome struct {
 	Consumer *cluster.Side      `json:"consumer,omitempty"`
 	Provider *cluster.Side      `json:"provider,omitempty"`
 	Nodes    []string           `json:"nodes,omitempty"`   // the virtual nodes
-	Pods     *fates             `json:"pods,omitempty"`    // what becomes of the pods on them
+	Pods     *podImpact         `json:"pods,omitempty"`    // impact on the pods of those nodes
 	Imports  []importImpact     `json:"imports,omitempty"` // this cluster first
-	Remains  []string           `json:"remains,omitempty"` // what could not be removed, and how to do it later
+	Remains  []string           `json:"remains,omitempty"` // what could not be removed, and how to remove it later
 	Steps    []console.Step     `json:"steps"`
 	Error    *console.JSONError `json:"error,omitempty"`
 	Seconds  float64            `json:"seconds"`
 }
 
-// Ended adds how the command went.
-func (o *outcome) Ended(s *console.Steps, bad *console.JSONError) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
+// Ended records the steps and the error of the command.
+func (o *unpeerResult) Ended(s *console.Steps, failure *console.JSONError) {
+	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }
