@@ -8,43 +8,43 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// TestAccess_AnUpgradeKeepsIt: figures and reports of a new installation are not for everybody; what reads those of an old one goes on. Only who
-// has not decided is without the flag: `spillway status` tells him.
-func TestAccess_AnUpgradeKeepsIt(t *testing.T) {
-	program := func(kind, namespace, name string, args ...any) runtime.Object {
-		return object("apps/v1", kind, namespace, name, map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{
+// A new installation restricts access to metrics and reports, while an upgrade keeps existing scrapers working. The
+// flag is omitted only if no mode was ever chosen, which `spillway status` reports.
+func TestAccess_PreservedOnUpgrade(t *testing.T) {
+	workload := func(kind, namespace, name string, args ...any) runtime.Object {
+		return newObject("apps/v1", kind, namespace, name, map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{
 			"containers": []any{map[string]any{"args": args}},
 		}}}})
 	}
 	controller := func(args ...any) runtime.Object {
-		return program("Deployment", ReleaseNamespace, "spillway-controller", args...)
+		return workload("Deployment", ReleaseNamespace, "spillway-controller", args...)
 	}
 	agents := func(args ...any) runtime.Object {
-		return program("DaemonSet", "spillway-node", "spillway-node", args...)
+		return workload("DaemonSet", "spillway-node", "spillway-node", args...)
 	}
 	for name, row := range map[string]struct {
-		there []runtime.Object
+		live  []runtime.Object
 		value string
 		want  string
 	}{
-		"a new installation":                   {nil, "", "Authorized"},
-		"a new one that is to be open":         {nil, "Everybody", "Everybody"},
-		"an upgrade":                           {[]runtime.Object{controller("controller"), agents("node")}, "", ""},
-		"an upgrade without a tunnel":          {[]runtime.Object{controller("controller")}, "", ""},
-		"an upgrade of agents alone":           {[]runtime.Object{agents("node")}, "", ""},
-		"an upgrade of a new one":              {[]runtime.Object{controller("--http-access=Authorized"), agents("--http-access=Authorized")}, "", "Authorized"},
-		"an upgrade of one that was decided":   {[]runtime.Object{controller("--http-access=Everybody"), agents("node")}, "", "Everybody"},
-		"one that is closed":                   {[]runtime.Object{controller("controller"), agents("node")}, "Authorized", "Authorized"},
-		"a new one whose nodes were cleaned":   {[]runtime.Object{controller("--http-access=Authorized"), agents("node", "clean")}, "", "Authorized"},
-		"one that was closed and is opened":    {[]runtime.Object{controller("--http-access=Authorized")}, "Everybody", "Everybody"},
-		"a new one that has no controller yet": {[]runtime.Object{agents("--http-access=Authorized")}, "", "Authorized"},
+		"new installation":                        {nil, "", "Authorized"},
+		"new installation with Everybody":         {nil, "Everybody", "Everybody"},
+		"upgrade without the flag":                {[]runtime.Object{controller("controller"), agents("node")}, "", ""},
+		"upgrade without agents":                  {[]runtime.Object{controller("controller")}, "", ""},
+		"upgrade without a controller":            {[]runtime.Object{agents("node")}, "", ""},
+		"upgrade keeps Authorized":                {[]runtime.Object{controller("--http-access=Authorized"), agents("--http-access=Authorized")}, "", "Authorized"},
+		"upgrade keeps Everybody":                 {[]runtime.Object{controller("--http-access=Everybody"), agents("node")}, "", "Everybody"},
+		"upgrade sets Authorized":                 {[]runtime.Object{controller("controller"), agents("node")}, "Authorized", "Authorized"},
+		"upgrade after node cleanup":              {[]runtime.Object{controller("--http-access=Authorized"), agents("node", "clean")}, "", "Authorized"},
+		"upgrade changes Authorized to Everybody": {[]runtime.Object{controller("--http-access=Authorized")}, "Everybody", "Everybody"},
+		"only the agents have the flag":           {[]runtime.Object{agents("--http-access=Authorized")}, "", "Authorized"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			on := map[string]any{"enabled": true}
-			texts := renderIn(t, map[string]any{"metrics": map[string]any{"access": row.value, "serviceMonitor": on, "podMonitor": on}}, row.there...)
+			enabled := map[string]any{"enabled": true}
+			texts := renderInCluster(t, map[string]any{"metrics": map[string]any{"access": row.value, "serviceMonitor": enabled, "podMonitor": enabled}}, row.live...)
 			for _, file := range []string{"node", "controller"} {
-				if has := flagOf(texts["spillway/templates/"+file+".yaml"], "--http-access="); has != row.want {
-					t.Errorf("%s.yaml: %q, want %q", file, has, row.want)
+				if got := flagValue(texts["spillway/templates/"+file+".yaml"], "--http-access="); got != row.want {
+					t.Errorf("%s.yaml: %q, want %q", file, got, row.want)
 				}
 			}
 			for _, file := range []string{"servicemonitor", "podmonitor"} {
@@ -56,8 +56,8 @@ func TestAccess_AnUpgradeKeepsIt(t *testing.T) {
 	}
 }
 
-// flagOf is the value of a flag in the arguments of a container.
-func flagOf(text, flag string) string {
+// flagValue returns the value of a flag in a rendered container's args.
+func flagValue(text, flag string) string {
 	lines := strings.Split(text, "\n")
 	i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(strings.TrimSpace(line), "- "+flag) })
 	if i < 0 {

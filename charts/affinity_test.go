@@ -26,11 +26,11 @@ func renderPods(t *testing.T, values, toleration map[string]any) map[string]*cor
 	if err != nil {
 		t.Fatal(err)
 	}
-	all = append(all, Manifest{Kind: "Job", Name: "pre-delete", Text: renderIn(t, values)["spillway/templates/predelete.yaml"]})
+	all = append(all, Manifest{Kind: "Job", Name: "pre-delete", Text: renderInCluster(t, values)["spillway/templates/predelete.yaml"]})
 	pods := map[string]*corev1.PodSpec{}
 	for _, m := range all {
 		if slices.Contains([]string{"Deployment", "DaemonSet", "Job"}, m.Kind) {
-			_, pods[m.Name] = podOf(t, []Manifest{m}, m.Kind)
+			_, pods[m.Name] = podTemplate(t, []Manifest{m}, m.Kind)
 		}
 	}
 	return pods
@@ -74,7 +74,7 @@ func TestAffinity_KeepsPodsOffVirtualNodes(t *testing.T) {
 // GKE Autopilot admits a fixed list of keys in affinities.
 func TestAffinity_Autopilot(t *testing.T) {
 	for _, toleration := range []map[string]any{{"key": "cloud.google.com/gke-spot", "operator": "Exists"}, {"operator": "Exists", "effect": "NoExecute"}} {
-		pods := renderPods(t, valuesOf(t, "examples/gke-autopilot.yaml"), toleration)
+		pods := renderPods(t, readValues(t, "examples/gke-autopilot.yaml"), toleration)
 		if len(pods) != 3 {
 			t.Errorf("%d workloads, want 3", len(pods))
 		}

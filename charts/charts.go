@@ -1,4 +1,4 @@
-// Package charts holds the Helm chart, so that `spillway install` needs no files, and renders it as Helm does.
+// Package charts embeds the Helm chart, so that `spillway install` needs no files, and renders it as Helm does.
 package charts
 
 import (
@@ -10,22 +10,22 @@ import (
 	"helm.sh/helm/v3/pkg/chart/loader"
 )
 
-// Port is that of the first gateway slot in a new installation (network.port).
+// Port is the port of the first gateway slot in a new installation (network.port).
 const Port = 51840
 
 //go:embed all:spillway
 var files embed.FS
 
-// Spillway is the folder of the chart.
+// Spillway returns the chart's directory.
 func Spillway() fs.FS {
 	sub, err := fs.Sub(files, "spillway")
 	if err != nil {
-		panic(err) // the folder is embedded above
+		panic(err) // the directory is embedded above
 	}
 	return sub
 }
 
-// Load reads the chart. The caller may change what it gets: each call reads anew.
+// Load parses the chart. Each call returns a new copy, which the caller may modify.
 func Load() (*chart.Chart, error) {
 	var all []*loader.BufferedFile
 	err := fs.WalkDir(Spillway(), ".", func(path string, entry fs.DirEntry, err error) error {

@@ -15,9 +15,9 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-var update = flag.Bool("update", false, "write the files that tests compare with")
+var update = flag.Bool("update", false, "update golden files")
 
-// examples are the documented value sets, and the defaults under the name of values.yaml.
+// examples returns the values of each example by file name, and the defaults as "values.yaml".
 func examples(t *testing.T) map[string]map[string]any {
 	t.Helper()
 	out := map[string]map[string]any{"values.yaml": {}}
@@ -26,12 +26,12 @@ func examples(t *testing.T) map[string]map[string]any {
 		t.Fatalf("no examples: %v", err)
 	}
 	for _, file := range files {
-		out[path.Base(file)] = valuesOf(t, file)
+		out[path.Base(file)] = readValues(t, file)
 	}
 	return out
 }
 
-func valuesOf(t *testing.T, file string) map[string]any {
+func readValues(t *testing.T, file string) map[string]any {
 	t.Helper()
 	text, err := fs.ReadFile(Spillway(), file)
 	if err != nil {
@@ -44,7 +44,7 @@ func valuesOf(t *testing.T, file string) map[string]any {
 	return values
 }
 
-func TestLint_NoExampleHasAnErrorOrAWarning(t *testing.T) {
+func TestLint_Examples(t *testing.T) {
 	for name, values := range examples(t) {
 		t.Run(name, func(t *testing.T) {
 			for _, m := range lint.All("spillway", values, ReleaseNamespace, true).Messages {
@@ -64,7 +64,7 @@ func TestRender_Defaults(t *testing.T) {
 	}
 	kept := all[:0]
 	for _, m := range all {
-		if m.Kind != "CustomResourceDefinition" { // they are generated, and long
+		if m.Kind != "CustomResourceDefinition" { // generated, and long
 			kept = append(kept, m)
 		}
 	}
@@ -79,29 +79,29 @@ func TestRender_Defaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(strings.Split(string(want), "\n"), strings.Split(string(got), "\n")); diff != "" {
-		t.Errorf("the defaults give something else (-want +got); write it with -update:\n%s", diff)
+		t.Errorf("rendered defaults differ (-want +got); regenerate with -update:\n%s", diff)
 	}
 }
 
-func TestRender_ObjectsComeInTheOrderOfTheirInstallation(t *testing.T) {
+func TestRender_InstallOrder(t *testing.T) {
 	all, err := Render(nil, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := map[string]int{}
+	position := map[string]int{}
 	for i, m := range all {
-		at[m.Kind+"/"+m.Name] = i + 1
+		position[m.Kind+"/"+m.Name] = i + 1
 	}
 	order := []string{"Namespace/spillway-node", "ServiceAccount/spillway-node", "CustomResourceDefinition/peerings.spillway.dev",
 		"ClusterRole/spillwayd", "ClusterRoleBinding/spillwayd", "Deployment/spillway-controller", "MutatingWebhookConfiguration/spillway-webhook"}
 	for i, name := range order {
-		if at[name] == 0 || i > 0 && at[name] < at[order[i-1]] {
-			t.Errorf("%s is object %d of %d, after %v", name, at[name], len(all), order[:i])
+		if position[name] == 0 || i > 0 && position[name] < position[order[i-1]] {
+			t.Errorf("%s is object %d of %d, after %v", name, position[name], len(all), order[:i])
 		}
 	}
 }
 
-func TestRender_EachObjectSaysWhoseItIs(t *testing.T) {
+func TestRender_LabelsAndResourcePolicy(t *testing.T) {
 	for name, values := range examples(t) {
 		all, err := Render(values, RenderOptions{})
 		if err != nil {
@@ -109,38 +109,38 @@ func TestRender_EachObjectSaysWhoseItIs(t *testing.T) {
 		}
 		for _, m := range all {
 			if !strings.Contains(m.Text, "app.kubernetes.io/part-of: spillway") || !strings.Contains(m.Text, "app.kubernetes.io/managed-by: Helm") {
-				t.Errorf("%s: %s %s has not the labels of the chart", name, m.Kind, m.Name)
+				t.Errorf("%s: %s %s lacks the chart's labels", name, m.Kind, m.Name)
 			}
 			if keep := strings.Contains(m.Text, "helm.sh/resource-policy: keep"); keep != (m.Kind == "CustomResourceDefinition") {
-				t.Errorf("%s: %s %s stays when the release goes: %t", name, m.Kind, m.Name, keep)
+				t.Errorf("%s: %s %s is kept on uninstall: %t", name, m.Kind, m.Name, keep)
 			}
 		}
 	}
 }
 
-func TestRender_NothingWorksOutsideOfWhatIsEnabled(t *testing.T) {
+func TestRender_DisabledComponents(t *testing.T) {
 	off := map[string]any{"enabled": false}
 	all, err := Render(map[string]any{"controller": off, "node": off}, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	rights := regexp.MustCompile(`^(Namespace|ServiceAccount|StorageClass|PriorityClass|CSIDriver|CustomResourceDefinition|ResourceQuota|(Cluster)?Role(Binding)?|` +
+	allowedKinds := regexp.MustCompile(`^(Namespace|ServiceAccount|StorageClass|PriorityClass|CSIDriver|CustomResourceDefinition|ResourceQuota|(Cluster)?Role(Binding)?|` +
 		`(Mutating|Validating)WebhookConfiguration|ValidatingAdmissionPolicy(Binding)?)$`)
 	for _, m := range all {
-		if !rights.MatchString(m.Kind) {
-			t.Errorf("a release without programs has %s %s", m.Kind, m.Name)
+		if !allowedKinds.MatchString(m.Kind) {
+			t.Errorf("a release without controller and agents has %s %s", m.Kind, m.Name)
 		}
 	}
 }
 
-func TestRender_Refusals(t *testing.T) {
+func TestRender_Errors(t *testing.T) {
 	for name, row := range map[string]struct {
 		o    RenderOptions
 		want string
 	}{
-		"another namespace": {RenderOptions{Namespace: "default"}, "Spillway lives in the namespace spillway-system and not in default"},
+		"another namespace": {RenderOptions{Namespace: "default"}, "must be installed in the namespace spillway-system, not in default"},
 		"old Kubernetes":    {RenderOptions{KubeVersion: "v1.30.9"}, "Spillway needs Kubernetes >= 1.31.0-0, the cluster has v1.30.9"},
-		"no version":        {RenderOptions{KubeVersion: "new"}, `read the Kubernetes version "new"`},
+		"invalid version":   {RenderOptions{KubeVersion: "new"}, `read the Kubernetes version "new"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, err := Render(nil, row.o); err == nil || !strings.Contains(err.Error(), row.want) {
@@ -150,20 +150,20 @@ func TestRender_Refusals(t *testing.T) {
 	}
 }
 
-// TestRender_Autopilot: nothing is made in kube-system, which GKE Autopilot keeps to itself.
+// GKE Autopilot forbids creating objects in kube-system.
 func TestRender_Autopilot(t *testing.T) {
-	all, err := Render(valuesOf(t, "examples/gke-autopilot.yaml"), RenderOptions{})
+	all, err := Render(readValues(t, "examples/gke-autopilot.yaml"), RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range all {
 		if m.Namespace == "kube-system" || m.Kind == "DaemonSet" {
-			t.Errorf("%s %s/%s is made", m.Kind, m.Namespace, m.Name)
+			t.Errorf("unexpected %s %s/%s", m.Kind, m.Namespace, m.Name)
 		}
 	}
 }
 
-// TestRender_Values: values that other charts have too do what people expect of them.
+// Values that are common in other charts have their conventional effect.
 func TestRender_Values(t *testing.T) {
 	all, err := Render(map[string]any{
 		"global":     map[string]any{"imageRegistry": "mirror.example:5000", "imagePullSecrets": []any{"one"}},
@@ -184,17 +184,17 @@ func TestRender_Values(t *testing.T) {
 		}
 	}
 	if strings.Contains(text, "runAsUser: 65532") || strings.Contains(text, "kind: Namespace") {
-		t.Error("the user or the namespace is there all the same")
+		t.Error("runAsUser or the Namespace is still rendered")
 	}
 	if n := strings.Count(text, "rbac.authorization.k8s.io/aggregate-to-edit"); n != 2 {
-		t.Errorf("%d roles are part of edit, want 2", n)
+		t.Errorf("%d roles aggregate to edit, want 2", n)
 	}
 }
 
-// TestRender_ReusedValues: helm upgrade --reuse-values brings none of the values that are new. What keeps the controller within its bounds stays.
+// helm upgrade --reuse-values lacks newly added values. The controller must keep its security context regardless.
 func TestRender_ReusedValues(t *testing.T) {
-	before := map[string]any{"controller": map[string]any{"podSecurityContext": nil, "securityContext": nil}}
-	all, err := Render(before, RenderOptions{})
+	reused := map[string]any{"controller": map[string]any{"podSecurityContext": nil, "securityContext": nil}}
+	all, err := Render(reused, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,9 +202,9 @@ func TestRender_ReusedValues(t *testing.T) {
 		if m.Kind != "Deployment" {
 			continue
 		}
-		for _, bound := range []string{"runAsNonRoot: true", "type: RuntimeDefault", "allowPrivilegeEscalation: false", "readOnlyRootFilesystem: true"} {
-			if !strings.Contains(m.Text, bound) {
-				t.Errorf("%s is missing in %s", bound, m.Name)
+		for _, setting := range []string{"runAsNonRoot: true", "type: RuntimeDefault", "allowPrivilegeEscalation: false", "readOnlyRootFilesystem: true"} {
+			if !strings.Contains(m.Text, setting) {
+				t.Errorf("%s is missing in %s", setting, m.Name)
 			}
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"k8s.io/pod-security-admission/api"
 )
 
-// TestLogs: the collector of logs is restricted, and nothing of it is there unless somebody wants it.
+// The log collector is rendered only if enabled, and meets the restricted Pod Security level.
 func TestLogs(t *testing.T) {
-	ofLogs := func(values map[string]any) (all []Manifest) {
+	renderCollector := func(values map[string]any) (all []Manifest) {
 		t.Helper()
 		rendered, err := Render(values, RenderOptions{})
 		if err != nil {
@@ -23,14 +23,14 @@ func TestLogs(t *testing.T) {
 		}
 		return all
 	}
-	if all := ofLogs(nil); len(all) > 0 {
+	if all := renderCollector(nil); len(all) > 0 {
 		t.Errorf("%d objects without logs.enabled", len(all))
 	}
-	all := ofLogs(map[string]any{"logs": map[string]any{"enabled": true, "url": "https://store/v1/logs", "headersSecret": "store", "caSecret": "authority"}})
-	for _, v := range violations(t, all, "Deployment", api.LevelRestricted) {
-		t.Errorf("it breaks the level restricted: %s", v)
+	all := renderCollector(map[string]any{"logs": map[string]any{"enabled": true, "url": "https://store/v1/logs", "headersSecret": "store", "caSecret": "authority"}})
+	for _, v := range podSecurityViolations(t, all, "Deployment", api.LevelRestricted) {
+		t.Errorf("the collector violates the restricted level: %s", v)
 	}
-	_, spec := podOf(t, all, "Deployment")
+	_, spec := podTemplate(t, all, "Deployment")
 	if spec == nil {
 		t.Fatal("no Deployment")
 	}
@@ -43,10 +43,10 @@ func TestLogs(t *testing.T) {
 		t.Errorf("volumes %v, mounted %v", spec.Volumes, spec.Containers[0].VolumeMounts)
 	}
 	if spec.Containers[0].Resources.Limits.Memory().IsZero() {
-		t.Error("no limit of memory")
+		t.Error("no memory limit")
 	}
-	blind := map[string]any{"logs": map[string]any{"enabled": true, "url": "https://store"}, "controller": map[string]any{"kubelet": map[string]any{"enabled": false}}}
-	if _, err := Render(blind, RenderOptions{}); err == nil || !strings.Contains(err.Error(), "logs.enabled needs controller.kubelet.enabled") {
+	withoutKubeletAPI := map[string]any{"logs": map[string]any{"enabled": true, "url": "https://store"}, "controller": map[string]any{"kubelet": map[string]any{"enabled": false}}}
+	if _, err := Render(withoutKubeletAPI, RenderOptions{}); err == nil || !strings.Contains(err.Error(), "logs.enabled needs controller.kubelet.enabled") {
 		t.Errorf("without the kubelet API: %v", err)
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestGOMEMLIMIT: each container derives it from its memory limit, unless extraEnv sets it. Server-side apply rejects a duplicate name.
+// Each container derives GOMEMLIMIT from its memory limit, unless extraEnv sets it. Server-side apply rejects a
+// duplicate name.
 func TestGOMEMLIMIT(t *testing.T) {
 	derived := []corev1.EnvVar{
 		{Name: "MEMORY_LIMIT_MIB", ValueFrom: &corev1.EnvVarSource{
@@ -23,9 +24,9 @@ func TestGOMEMLIMIT(t *testing.T) {
 		extraEnv []any
 		want     []corev1.EnvVar
 	}{
-		"by default":              {[]any{}, derived},
-		"beside another variable": {[]any{map[string]any{"name": "TZ", "value": "UTC"}}, append(slices.Clone(derived), corev1.EnvVar{Name: "TZ", Value: "UTC"})},
-		"set by the user":         {[]any{map[string]any{"name": "GOMEMLIMIT", "value": "off"}}, []corev1.EnvVar{{Name: "GOMEMLIMIT", Value: "off"}}},
+		"by default":            {[]any{}, derived},
+		"with another variable": {[]any{map[string]any{"name": "TZ", "value": "UTC"}}, append(slices.Clone(derived), corev1.EnvVar{Name: "TZ", Value: "UTC"})},
+		"set by the user":       {[]any{map[string]any{"name": "GOMEMLIMIT", "value": "off"}}, []corev1.EnvVar{{Name: "GOMEMLIMIT", Value: "off"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			manifests, err := Render(map[string]any{

@@ -9,7 +9,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const everyMonitor = `
+const allMonitoringValues = `
 metrics:
   serviceMonitor: {enabled: true, interval: 15s, labels: {release: prometheus}}
   podMonitor: {enabled: true, labels: {release: prometheus}}
@@ -18,10 +18,10 @@ metrics:
   dashboard: {enabled: true, annotations: {grafana_folder: Spillway}}
 `
 
-// TestMonitoring_Objects: what Prometheus and Grafana read arrives as it is in the files, whatever braces are in it.
+// Alerts and the dashboard are rendered verbatim: Helm must not expand their template braces.
 func TestMonitoring_Objects(t *testing.T) {
 	values := map[string]any{}
-	if err := yaml.Unmarshal([]byte(everyMonitor), &values); err != nil {
+	if err := yaml.Unmarshal([]byte(allMonitoringValues), &values); err != nil {
 		t.Fatal(err)
 	}
 	all, err := Render(values, RenderOptions{})
@@ -43,16 +43,16 @@ func TestMonitoring_Objects(t *testing.T) {
 	}
 	rule, err := json.Marshal(found["PrometheusRule/spillway"]["spec"])
 	if err != nil || !strings.Contains(string(rule), "{{ $labels.peer }}") {
-		t.Errorf("alerts %s (error %v), want their own templates in them", rule, err)
+		t.Errorf("alerts %s (error %v), want unexpanded Prometheus templates", rule, err)
 	}
 	data, _ := found["ConfigMap/spillway-dashboard"]["data"].(map[string]any)
 	text, _ := data["spillway.json"].(string)
 	if !json.Valid([]byte(text)) || !strings.Contains(text, "{{peer}}") {
-		t.Errorf("the dashboard is no JSON with legends in it: %.200s", text)
+		t.Errorf("the dashboard is not valid JSON with legend templates: %.200s", text)
 	}
 }
 
-// TestMonitoring_OffByDefault: the operator's kinds are not in every cluster.
+// Not every cluster has the Prometheus operator's CRDs.
 func TestMonitoring_OffByDefault(t *testing.T) {
 	all, err := Render(nil, RenderOptions{})
 	if err != nil {
@@ -60,7 +60,7 @@ func TestMonitoring_OffByDefault(t *testing.T) {
 	}
 	for _, m := range all {
 		if strings.HasPrefix(m.APIVersion, "monitoring.coreos.com/") || m.Name == "spillway-dashboard" {
-			t.Errorf("%s %s is made although nobody asked", m.Kind, m.Name)
+			t.Errorf("%s %s is rendered by default", m.Kind, m.Name)
 		}
 	}
 }

@@ -42,9 +42,9 @@ func preDeleteHooks(t *testing.T, values map[string]any) []Manifest {
 	return out
 }
 
-// TestPreDelete_RunsWhereTheControllerDoes: with every documented value set, the hook's pod is restricted, and has the controller's image,
-// credentials and placement.
-func TestPreDelete_RunsWhereTheControllerDoes(t *testing.T) {
+// With every example, the hook's pod meets the restricted level and has the controller's image, credentials and
+// placement.
+func TestPreDelete_MatchesController(t *testing.T) {
 	sets := examples(t)
 	sets["reused values"] = map[string]any{"preDeleteHook": nil, "controller": map[string]any{"podSecurityContext": nil, "securityContext": nil}}
 	sets["private registry and tainted nodes"] = map[string]any{
@@ -65,10 +65,10 @@ func TestPreDelete_RunsWhereTheControllerDoes(t *testing.T) {
 				t.Fatal(err)
 			}
 			hooks := preDeleteHooks(t, values)
-			_, controller := podOf(t, all, "Deployment")
-			_, hook := podOf(t, hooks, "Job")
+			_, controller := podTemplate(t, all, "Deployment")
+			_, hook := podTemplate(t, hooks, "Job")
 			if (controller == nil) != (hook == nil) {
-				t.Fatalf("there is a controller: %t, and a hook: %t", controller != nil, hook != nil)
+				t.Fatalf("controller rendered: %t, hook rendered: %t", controller != nil, hook != nil)
 			}
 			if hook == nil {
 				return
@@ -76,8 +76,8 @@ func TestPreDelete_RunsWhereTheControllerDoes(t *testing.T) {
 			if diff := cmp.Diff(shared(controller), shared(hook)); diff != "" {
 				t.Errorf("-controller +hook:\n%s", diff)
 			}
-			for _, v := range violations(t, hooks, "Job", api.LevelRestricted) {
-				t.Errorf("the hook breaks the level restricted: %s", v)
+			for _, v := range podSecurityViolations(t, hooks, "Job", api.LevelRestricted) {
+				t.Errorf("the hook violates the restricted level: %s", v)
 			}
 		})
 	}

@@ -21,10 +21,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// inCluster is a cluster that templates can look into.
-type inCluster struct{ client dynamic.Interface }
+// lookupClient serves the lookup function of templates.
+type lookupClient struct{ client dynamic.Interface }
 
-func (c inCluster) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableResourceInterface, bool, error) {
+func (c lookupClient) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableResourceInterface, bool, error) {
 	resources := map[string]schema.GroupVersionResource{
 		"PriorityClass": schedulingv1.SchemeGroupVersion.WithResource("priorityclasses"),
 		"Deployment":    appsv1.SchemeGroupVersion.WithResource("deployments"),
@@ -35,13 +35,13 @@ func (c inCluster) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableR
 	}
 	r, known := resources[kind]
 	if !known || r.GroupVersion().String() != apiVersion {
-		return nil, false, fmt.Errorf("the chart asks for %s %s", apiVersion, kind)
+		return nil, false, fmt.Errorf("unexpected lookup of %s %s", apiVersion, kind)
 	}
 	return c.client.Resource(r), kind == "DaemonSet" || kind == "Deployment", nil
 }
 
-// renderIn renders the chart as Helm does in a cluster in which these objects are.
-func renderIn(t *testing.T, values map[string]any, there ...runtime.Object) map[string]string {
+// renderInCluster renders the chart as Helm does in a cluster that contains the live objects.
+func renderInCluster(t *testing.T, values map[string]any, live ...runtime.Object) map[string]string {
 	t.Helper()
 	c, err := Load()
 	if err != nil {
@@ -51,50 +51,50 @@ func renderIn(t *testing.T, values map[string]any, there ...runtime.Object) map[
 	if err != nil {
 		t.Fatal(err)
 	}
-	there = append(there, object("v1", "Namespace", "", "kube-system", nil))
-	texts, err := engine.RenderWithClientProvider(c, all, inCluster{fake.NewSimpleDynamicClient(runtime.NewScheme(), there...)})
+	live = append(live, newObject("v1", "Namespace", "", "kube-system", nil))
+	texts, err := engine.RenderWithClientProvider(c, all, lookupClient{fake.NewSimpleDynamicClient(runtime.NewScheme(), live...)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return texts
 }
 
-func object(apiVersion, kind, namespace, name string, more map[string]any) runtime.Object {
+func newObject(apiVersion, kind, namespace, name string, fields map[string]any) runtime.Object {
 	o := &unstructured.Unstructured{Object: map[string]any{"apiVersion": apiVersion, "kind": kind}}
-	maps.Copy(o.Object, more)
+	maps.Copy(o.Object, fields)
 	o.SetNamespace(namespace)
 	o.SetName(name)
 	return o
 }
 
-// TestPriorityClasses_KeepTheirPolicy: Kubernetes refuses to change the preemptionPolicy of a class, so an upgrade repeats what is there.
-func TestPriorityClasses_KeepTheirPolicy(t *testing.T) {
+// The preemptionPolicy of a PriorityClass is immutable, so an upgrade renders the existing one.
+func TestPriorityClasses_PreemptionPolicyPreserved(t *testing.T) {
 	class := func(name, policy string) runtime.Object {
-		return object("scheduling.k8s.io/v1", "PriorityClass", "", name, map[string]any{"preemptionPolicy": policy})
+		return newObject("scheduling.k8s.io/v1", "PriorityClass", "", name, map[string]any{"preemptionPolicy": policy})
 	}
 	for name, row := range map[string]struct {
-		there            []runtime.Object
+		live             []runtime.Object
 		value            string
 		controller, node string
 	}{
-		"a new installation":           {nil, "", "Never", "Never"},
-		"a new one that says it":       {nil, "PreemptLowerPriority", "PreemptLowerPriority", "PreemptLowerPriority"},
-		"an upgrade":                   {[]runtime.Object{class("spillway-controller", "PreemptLowerPriority")}, "", "PreemptLowerPriority", "Never"},
-		"an upgrade of a new one":      {[]runtime.Object{class("spillway-controller", "Never")}, "", "Never", "Never"},
-		"an upgrade that says another": {[]runtime.Object{class("spillway-controller", "PreemptLowerPriority")}, "Never", "Never", "Never"},
+		"new installation":                   {nil, "", "Never", "Never"},
+		"new installation with a value":      {nil, "PreemptLowerPriority", "PreemptLowerPriority", "PreemptLowerPriority"},
+		"upgrade keeps PreemptLowerPriority": {[]runtime.Object{class("spillway-controller", "PreemptLowerPriority")}, "", "PreemptLowerPriority", "Never"},
+		"upgrade keeps Never":                {[]runtime.Object{class("spillway-controller", "Never")}, "", "Never", "Never"},
+		"upgrade with a different value":     {[]runtime.Object{class("spillway-controller", "PreemptLowerPriority")}, "Never", "Never", "Never"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			texts := renderIn(t, map[string]any{"priorityClasses": map[string]any{"preemptionPolicy": row.value}}, row.there...)
+			texts := renderInCluster(t, map[string]any{"priorityClasses": map[string]any{"preemptionPolicy": row.value}}, row.live...)
 			want := map[string]string{"spillway-controller": row.controller, "spillway-node": row.node, "spillway-tenant": "Never"}
-			if diff := cmp.Diff(want, policiesOf(t, texts["spillway/templates/priorityclass.yaml"])); diff != "" {
+			if diff := cmp.Diff(want, preemptionPolicies(t, texts["spillway/templates/priorityclass.yaml"])); diff != "" {
 				t.Errorf("preemptionPolicy (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-// policiesOf are the preemptionPolicies of the PriorityClasses in a YAML stream, by name.
-func policiesOf(t *testing.T, text string) map[string]string {
+// preemptionPolicies returns the preemptionPolicy of each PriorityClass in a YAML stream, by name.
+func preemptionPolicies(t *testing.T, text string) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for part := range strings.SplitSeq(text, "\n---\n") {
@@ -112,16 +112,16 @@ func policiesOf(t *testing.T, text string) map[string]string {
 	return out
 }
 
-// TestPriorityClasses_TenantsComeLast: with or without programs of ours in the cluster, since pods of tenants need the class.
-func TestPriorityClasses_TenantsComeLast(t *testing.T) {
+// Tenants' pods need their class even if the controller and the agents are disabled.
+func TestPriorityClasses_Tenant(t *testing.T) {
 	off := map[string]any{"enabled": false}
 	for name, row := range map[string]struct {
 		values map[string]any
 		want   int32
 	}{
-		"defaults":         {nil, -1000000},
-		"without programs": {map[string]any{"controller": off, "node": off}, -1000000},
-		"without classes":  {map[string]any{"priorityClasses": map[string]any{"create": false}}, 0},
+		"defaults":          {nil, -1000000},
+		"without workloads": {map[string]any{"controller": off, "node": off}, -1000000},
+		"without classes":   {map[string]any{"priorityClasses": map[string]any{"create": false}}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			all, err := Render(row.values, RenderOptions{})

@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// TestReadme_TellsOfEachValue: the tables of the README are made of the comments in values.yaml and in examples/.
-func TestReadme_TellsOfEachValue(t *testing.T) {
+// The README's tables are generated from the comments in values.yaml and examples/.
+func TestReadme_UpToDate(t *testing.T) {
 	const file = "spillway/README.md"
 	have, err := os.ReadFile(file)
 	if err != nil {
@@ -27,7 +27,7 @@ func TestReadme_TellsOfEachValue(t *testing.T) {
 		before, rest, found := strings.Cut(want, begin)
 		_, after, closed := strings.Cut(rest, end)
 		if !found || !closed {
-			t.Fatalf("the README has no place between %q and %q", begin, end)
+			t.Fatalf("the README lacks the markers %q and %q", begin, end)
 		}
 		want = before + begin + table + end + after
 	}
@@ -38,7 +38,7 @@ func TestReadme_TellsOfEachValue(t *testing.T) {
 		return
 	}
 	if diff := cmp.Diff(strings.Split(want, "\n"), strings.Split(string(have), "\n")); diff != "" {
-		t.Errorf("the README does not say what values.yaml says (-want +got); write it with -update:\n%s", diff)
+		t.Errorf("the README is stale (-want +got); regenerate with -update:\n%s", diff)
 	}
 }
 
@@ -52,47 +52,47 @@ func valuesTable(t *testing.T) string {
 	if err := yaml.Unmarshal(text, &root); err != nil {
 		t.Fatal(err)
 	}
-	rows, undocumented := rowsOf("", root.Content[0])
+	rows, undocumented := tableRows("", root.Content[0])
 	for _, name := range undocumented {
-		t.Errorf("no comment says what %s is", name)
+		t.Errorf("value %s has no comment", name)
 	}
-	return "| value | default | what it is |\n|---|---|---|\n" + rows
+	return "| value | default | description |\n|---|---|---|\n" + rows
 }
 
-// rowsOf goes through a mapping. A value with a comment of its own is a row; one without has rows inside.
-func rowsOf(prefix string, mapping *yaml.Node) (rows string, undocumented []string) {
+// tableRows returns a row for each commented key of a mapping. It recurses into mappings that have no comment.
+func tableRows(prefix string, mapping *yaml.Node) (rows string, undocumented []string) {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key, value := mapping.Content[i], mapping.Content[i+1]
 		name, comment := prefix+key.Value, key.HeadComment
-		if j := strings.LastIndex(comment, "\n\n"); j >= 0 { // what is about the whole file
+		if j := strings.LastIndex(comment, "\n\n"); j >= 0 { // skip the file's header comment
 			comment = comment[j:]
 		}
-		switch inside := value.Kind == yaml.MappingNode && len(value.Content) > 0; {
-		case comment == "" && inside:
-			more, missing := rowsOf(name+".", value)
+		switch nested := value.Kind == yaml.MappingNode && len(value.Content) > 0; {
+		case comment == "" && nested:
+			more, missing := tableRows(name+".", value)
 			rows, undocumented = rows+more, append(undocumented, missing...)
 		case comment == "":
 			undocumented = append(undocumented, name)
 		default:
-			rows += fmt.Sprintf("| `%s` | %s | %s |\n", name, defaultOf(value), sentence(comment))
+			rows += fmt.Sprintf("| `%s` | %s | %s |\n", name, formatDefault(value), commentText(comment))
 		}
 	}
 	return rows, undocumented
 }
 
-func defaultOf(value *yaml.Node) string {
-	var any any
-	if err := value.Decode(&any); err != nil {
+func formatDefault(value *yaml.Node) string {
+	var decoded any
+	if err := value.Decode(&decoded); err != nil {
 		return "?"
 	}
-	text, err := json.Marshal(any)
+	text, err := json.Marshal(decoded)
 	if err != nil || string(text) == `""` {
 		return ""
 	}
 	return "`" + strings.Trim(string(text), `"`) + "`"
 }
 
-func sentence(comment string) string {
+func commentText(comment string) string {
 	var words []string
 	for line := range strings.Lines(comment) {
 		words = append(words, strings.TrimSpace(strings.TrimLeft(line, "# ")))
@@ -107,7 +107,7 @@ func examplesTable(t *testing.T) string {
 		t.Fatal(err)
 	}
 	slices.Sort(files)
-	out := "| file | for |\n|---|---|\n"
+	out := "| file | description |\n|---|---|\n"
 	for _, file := range files {
 		text, err := fs.ReadFile(Spillway(), file)
 		if err != nil {
@@ -121,9 +121,9 @@ func examplesTable(t *testing.T) string {
 			comment = append(comment, line)
 		}
 		if len(comment) == 0 {
-			t.Errorf("%s does not begin with a comment that says what it is for", file)
+			t.Errorf("%s does not begin with a comment that describes it", file)
 		}
-		out += fmt.Sprintf("| [%s](%s) | %s |\n", path.Base(file), file, sentence(strings.Join(comment, "")))
+		out += fmt.Sprintf("| [%s](%s) | %s |\n", path.Base(file), file, commentText(strings.Join(comment, "")))
 	}
 	return out
 }

@@ -14,38 +14,39 @@ import (
 )
 
 const (
-	// ReleaseName and ReleaseNamespace are those of `spillway install`; in another namespace the chart refuses to be.
+	// ReleaseName and ReleaseNamespace identify the release that `spillway install` creates. The chart fails to render
+	// in any other namespace.
 	ReleaseName      = "spillway"
 	ReleaseNamespace = "spillway-system"
 
-	newestKubernetes = "v1.37.0"
+	defaultKubeVersion = "v1.37.0"
 )
 
-// RenderOptions says for which cluster and release to render.
+// RenderOptions describes the cluster and release to render for.
 type RenderOptions struct {
 	// Name and Namespace of the release; empty means ReleaseName and ReleaseNamespace.
 	Name, Namespace string
-	// KubeVersion is the version of the API server, such as v1.34.2; empty means the newest that Spillway knows.
+	// KubeVersion is the version of the API server, such as v1.34.2; empty means the newest supported version.
 	KubeVersion string
-	// APIVersions are those beside Kubernetes' own that the cluster serves, such as monitoring.coreos.com/v1 or
-	// monitoring.coreos.com/v1/ServiceMonitor.
+	// APIVersions lists the APIs that the cluster serves in addition to the built-in ones, such as
+	// monitoring.coreos.com/v1 or monitoring.coreos.com/v1/ServiceMonitor.
 	APIVersions []string
-	// Upgrade renders for a release that is there already.
+	// Upgrade renders an upgrade of an existing release.
 	Upgrade bool
 }
 
 // Manifest is one object of the rendered chart.
 type Manifest struct {
-	// Path is the template that it comes from, relative to the chart, such as templates/rbac.yaml.
+	// Path is the source template, relative to the chart, such as templates/rbac.yaml.
 	Path string
-	// APIVersion, Kind, Namespace and Name of the object; Namespace is empty where the object does not say one.
+	// APIVersion, Kind, Namespace and Name identify the object. Namespace is empty if the object does not set one.
 	APIVersion, Kind, Namespace, Name string
 	// Text is the YAML document, with the comments of the template.
 	Text string
 }
 
-// Render gives the chart's objects for values (nil: the defaults) in the order in which Helm installs them. It returns an error that
-// says where, when the schema does not know a value or the value is wrong.
+// Render returns the chart's objects in Helm's install order, without hooks. Nil values mean the defaults. If a value
+// is unknown or invalid, the error includes its path.
 func Render(values map[string]any, o RenderOptions) ([]Manifest, error) {
 	c, err := Load()
 	if err != nil {
@@ -54,7 +55,7 @@ func Render(values map[string]any, o RenderOptions) ([]Manifest, error) {
 	return render(c, values, o)
 }
 
-// Join is one YAML stream of all manifests, each under the name of its template.
+// Join concatenates manifests into one YAML stream, each preceded by the path of its template.
 func Join(all []Manifest) []byte {
 	var b strings.Builder
 	for _, m := range all {
@@ -68,18 +69,18 @@ func render(c *chart.Chart, values map[string]any, o RenderOptions) ([]Manifest,
 	if err != nil {
 		return nil, err
 	}
-	if wants, has := c.Metadata.KubeVersion, capabilities.KubeVersion.Version; !chartutil.IsCompatibleRange(wants, has) {
-		return nil, fmt.Errorf("render the chart: Spillway needs Kubernetes %s, the cluster has %s", wants, has)
+	if required, actual := c.Metadata.KubeVersion, capabilities.KubeVersion.Version; !chartutil.IsCompatibleRange(required, actual) {
+		return nil, fmt.Errorf("render the chart: Spillway needs Kubernetes %s, the cluster has %s", required, actual)
 	}
 	release := chartutil.ReleaseOptions{
 		Name: cmp.Or(o.Name, ReleaseName), Namespace: cmp.Or(o.Namespace, ReleaseNamespace),
 		Revision: 1, IsInstall: !o.Upgrade, IsUpgrade: o.Upgrade,
 	}
-	all, err := chartutil.ToRenderValues(c, values, release, capabilities)
+	renderValues, err := chartutil.ToRenderValues(c, values, release, capabilities)
 	if err != nil {
 		return nil, fmt.Errorf("check the values: %w", err)
 	}
-	texts, err := engine.Render(c, all)
+	texts, err := engine.Render(c, renderValues)
 	if err != nil {
 		return nil, fmt.Errorf("render the chart: %w", err)
 	}
@@ -92,14 +93,14 @@ func render(c *chart.Chart, values map[string]any, o RenderOptions) ([]Manifest,
 	if err != nil {
 		return nil, fmt.Errorf("read the rendered chart: %w", err)
 	}
-	return manifests(c.Name(), sorted)
+	return toManifests(c.Name(), sorted)
 }
 
-func manifests(chart string, sorted []releaseutil.Manifest) ([]Manifest, error) {
+func toManifests(chart string, sorted []releaseutil.Manifest) ([]Manifest, error) {
 	out := make([]Manifest, 0, len(sorted))
 	for _, s := range sorted {
 		m := Manifest{Path: strings.TrimPrefix(s.Name, chart+"/"), Text: s.Content}
-		if err := m.identify(); err != nil {
+		if err := m.parseMetadata(); err != nil {
 			return nil, err
 		}
 		out = append(out, m)
@@ -108,7 +109,7 @@ func manifests(chart string, sorted []releaseutil.Manifest) ([]Manifest, error) 
 }
 
 func (o RenderOptions) capabilities() (*chartutil.Capabilities, error) {
-	version, err := chartutil.ParseKubeVersion(cmp.Or(o.KubeVersion, newestKubernetes))
+	version, err := chartutil.ParseKubeVersion(cmp.Or(o.KubeVersion, defaultKubeVersion))
 	if err != nil {
 		return nil, fmt.Errorf("read the Kubernetes version %q: %w", o.KubeVersion, err)
 	}
@@ -118,7 +119,7 @@ func (o RenderOptions) capabilities() (*chartutil.Capabilities, error) {
 	return c, nil
 }
 
-func (m *Manifest) identify() error {
+func (m *Manifest) parseMetadata() error {
 	var head struct {
 		APIVersion, Kind string
 		Metadata         struct{ Name, Namespace string }

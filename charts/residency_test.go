@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/residency"
 )
 
-// TestResidency_PoliciesUseThePatternOfParse: admission and the reflector accept the same selectors.
+// Admission and the reflector must accept the same selectors.
 func TestResidency_PoliciesUseThePatternOfParse(t *testing.T) {
 	all, err := Render(nil, RenderOptions{})
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestSchema_RefusesWithThePath: who mistypes a value is told which.
-func TestSchema_RefusesWithThePath(t *testing.T) {
+// The error for an invalid value includes its path.
+func TestSchema_ErrorsIncludePath(t *testing.T) {
 	for text, want := range map[string]string{
 		"contoller: {}":                                                "additional properties 'contoller' not allowed",
 		"image: {name: x}":                                             "at '/image': additional properties 'name' not allowed",
@@ -84,8 +84,8 @@ func TestSchema_RefusesWithThePath(t *testing.T) {
 	}
 }
 
-// TestSchema_KnowsEachValueAndNoOther: what the schema lets pass has a default, and the other way round.
-func TestSchema_KnowsEachValueAndNoOther(t *testing.T) {
+// The schema and values.yaml define the same set of values.
+func TestSchema_MatchesValues(t *testing.T) {
 	text, err := fs.ReadFile(Spillway(), "values.schema.json")
 	if err != nil {
 		t.Fatal(err)
@@ -95,10 +95,10 @@ func TestSchema_KnowsEachValueAndNoOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	global := root.Properties["global"]
-	global.AdditionalProperties = false // other charts have their own there
+	global.AdditionalProperties = false // other charts add their own keys to global
 	root.Properties["global"] = global
-	for _, complaint := range root.compare("", valuesOf(t, "values.yaml")) {
-		t.Error(complaint)
+	for _, mismatch := range root.compare("", readValues(t, "values.yaml")) {
+		t.Error(mismatch)
 	}
 }
 
@@ -107,24 +107,24 @@ type valuesSchema struct {
 	AdditionalProperties any                     `json:"additionalProperties"`
 }
 
-func (s valuesSchema) compare(path string, values map[string]any) (complaints []string) {
+func (s valuesSchema) compare(path string, values map[string]any) (mismatches []string) {
 	if s.AdditionalProperties != false {
-		complaints = append(complaints, "the schema lets anything pass at /"+path)
+		mismatches = append(mismatches, "the schema allows additional properties at /"+path)
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		child, known := s.Properties[name]
 		if !known {
-			complaints = append(complaints, "values.yaml has "+path+name+", the schema does not")
+			mismatches = append(mismatches, "values.yaml has "+path+name+", the schema does not")
 			continue
 		}
 		if fields, ok := values[name].(map[string]any); ok && len(child.Properties) > 0 && len(fields) > 0 && name != "resources" {
-			complaints = append(complaints, child.compare(path+name+".", fields)...)
+			mismatches = append(mismatches, child.compare(path+name+".", fields)...)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
 		if _, known := values[name]; !known {
-			complaints = append(complaints, "the schema has "+path+name+", values.yaml does not")
+			mismatches = append(mismatches, "the schema has "+path+name+", values.yaml does not")
 		}
 	}
-	return complaints
+	return mismatches
 }

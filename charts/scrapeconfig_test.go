@@ -11,13 +11,13 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// relabeling is a step of a ScrapeConfig, as far as the chart uses them.
+// relabeling has the fields of a ScrapeConfig relabeling that the chart uses.
 type relabeling struct {
 	SourceLabels                            []string
 	TargetLabel, Regex, Replacement, Action string
 }
 
-// apply does what Prometheus does with a target; false: it is dropped.
+// apply relabels a target as Prometheus does. It returns false if the target is dropped.
 func (r relabeling) apply(t *testing.T, labels map[string]string) bool {
 	t.Helper()
 	values := make([]string, 0, len(r.SourceLabels))
@@ -37,12 +37,13 @@ func (r relabeling) apply(t *testing.T, labels map[string]string) bool {
 			labels[r.TargetLabel] = string(pattern.ExpandString(nil, cmp.Or(r.Replacement, "$1"), value, match))
 		}
 	default:
-		t.Fatalf("the test does not know the action %s", r.Action)
+		t.Fatalf("unsupported action %s", r.Action)
 	}
 	return true
 }
 
-// TestScrapeConfig: of what Prometheus finds out about nodes, virtual nodes alone become targets, filed as kube-prometheus-stack files kubelets.
+// Of the discovered nodes, only virtual nodes become targets, with the labels that kube-prometheus-stack gives
+// kubelets.
 func TestScrapeConfig(t *testing.T) {
 	var object struct {
 		Spec struct {
@@ -50,26 +51,26 @@ func TestScrapeConfig(t *testing.T) {
 			Authorization struct{ Credentials struct{ Name, Key string } }
 		}
 	}
-	all, err := Render(parsed(t, "metrics: {scrapeConfig: {enabled: true, relabelings: [{targetLabel: cluster, replacement: home}]}}"), RenderOptions{})
+	all, err := Render(parseValues(t, "metrics: {scrapeConfig: {enabled: true, relabelings: [{targetLabel: cluster, replacement: home}]}}"), RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	there := map[string]bool{}
+	rendered := map[string]bool{}
 	for _, m := range all {
-		there[m.Kind+" "+m.Namespace+"/"+m.Name] = true
+		rendered[m.Kind+" "+m.Namespace+"/"+m.Name] = true
 		if m.Kind == "ScrapeConfig" {
 			if err := yaml.Unmarshal([]byte(m.Text), &object); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if secret := object.Spec.Authorization.Credentials.Name; !there["Secret "+ReleaseNamespace+"/"+secret] {
-		t.Errorf("there is no Secret %q beside it", secret)
+	if secret := object.Spec.Authorization.Credentials.Name; !rendered["Secret "+ReleaseNamespace+"/"+secret] {
+		t.Errorf("Secret %q is not rendered", secret)
 	}
 	const peer = "__meta_kubernetes_node_label_spillway_dev_peer"
-	node := func(name, address string, more map[string]string) map[string]string {
+	node := func(name, address string, extra map[string]string) map[string]string {
 		labels := map[string]string{"__address__": address, "instance": name, "__metrics_path__": "/metrics", "__meta_kubernetes_node_name": name}
-		maps.Copy(labels, more)
+		maps.Copy(labels, extra)
 		return labels
 	}
 	target := func(name, address string) map[string]string {
@@ -78,7 +79,7 @@ func TestScrapeConfig(t *testing.T) {
 			"instance": name, "node": name, "job": "kubelet", "metrics_path": "/metrics/cadvisor", "cluster": "home",
 		}
 	}
-	for name, row := range map[string]struct{ found, want map[string]string }{
+	for name, row := range map[string]struct{ discovered, want map[string]string }{
 		"a virtual node": {
 			node("spillway-cloud", "10.244.1.7:10350", map[string]string{peer: "cloud", "__meta_kubernetes_node_address_Hostname": "10.244.1.7"}),
 			target("spillway-cloud", "10.244.1.7:10350"),
@@ -87,22 +88,22 @@ func TestScrapeConfig(t *testing.T) {
 			node("spillway-cloud", "10.244.1.7:10250", map[string]string{peer: "cloud", "__meta_kubernetes_node_address_Hostname": "10.244.1.7"}),
 			target("spillway-cloud", "10.244.1.7:10250"),
 		},
-		"one that the operator scrapes": {
+		"a virtual node that the operator scrapes": {
 			node("spillway-cloud", "10.244.1.7:10250", map[string]string{peer: "cloud", "__meta_kubernetes_node_address_InternalIP": "10.244.1.7"}), nil,
 		},
-		"one that the operator misses": {
+		"a virtual node that the operator misses": {
 			node("spillway-cloud", "[fd00::7]:10351", map[string]string{peer: "cloud", "__meta_kubernetes_node_address_InternalIP": "fd00::7"}),
 			target("spillway-cloud", "[fd00::7]:10351"),
 		},
-		"a machine": {
+		"a real node": {
 			node("worker", "192.0.2.7:10250", map[string]string{"__meta_kubernetes_node_address_InternalIP": "192.0.2.7"}), nil,
 		},
-		"somebody else's virtual kubelet": {
+		"another virtual kubelet": {
 			node("aci", "192.0.2.8:10250", map[string]string{"__meta_kubernetes_node_label_type": "virtual-kubelet"}), nil,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := row.found
+			got := row.discovered
 			for _, step := range object.Spec.Relabelings {
 				if !step.apply(t, got) {
 					got = nil

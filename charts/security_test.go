@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// workload is what Deployments and DaemonSets have alike.
+// workload has the pod template that Deployments, DaemonSets and Jobs share.
 type workload struct {
 	Spec struct {
 		Template struct {
@@ -24,7 +24,7 @@ type workload struct {
 	}
 }
 
-func podOf(t *testing.T, all []Manifest, kind string) (meta *metav1.ObjectMeta, spec *corev1.PodSpec) {
+func podTemplate(t *testing.T, all []Manifest, kind string) (meta *metav1.ObjectMeta, spec *corev1.PodSpec) {
 	t.Helper()
 	for _, m := range all {
 		if m.Kind != kind {
@@ -39,14 +39,14 @@ func podOf(t *testing.T, all []Manifest, kind string) (meta *metav1.ObjectMeta, 
 	return nil, nil
 }
 
-// violations are the reasons for which pods of a kind may not be in a namespace of that level.
-func violations(t *testing.T, all []Manifest, kind string, level api.Level) []string {
+// podSecurityViolations returns the violations of a Pod Security level by the first workload of a kind.
+func podSecurityViolations(t *testing.T, all []Manifest, kind string, level api.Level) []string {
 	t.Helper()
 	evaluator, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	meta, spec := podOf(t, all, kind)
+	meta, spec := podTemplate(t, all, kind)
 	if spec == nil {
 		return nil
 	}
@@ -60,21 +60,21 @@ func violations(t *testing.T, all []Manifest, kind string, level api.Level) []st
 	return out
 }
 
-// TestPods_ControllerIsRestricted: with every documented value set.
+// The controller meets the restricted level with every example.
 func TestPods_ControllerIsRestricted(t *testing.T) {
 	for name, values := range examples(t) {
 		all, err := Render(values, RenderOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, v := range violations(t, all, "Deployment", api.LevelRestricted) {
-			t.Errorf("%s: the controller breaks the level restricted: %s", name, v)
+		for _, v := range podSecurityViolations(t, all, "Deployment", api.LevelRestricted) {
+			t.Errorf("%s: the controller violates the restricted level: %s", name, v)
 		}
 	}
 }
 
-// TestPods_AgentsNeedWhatIsListed: a privilege that is not in this list, each with the reason in templates/node.yaml, is one too many.
-func TestPods_AgentsNeedWhatIsListed(t *testing.T) {
+// Agents have exactly these privileges. templates/node.yaml gives the reason for each.
+func TestPods_AgentPrivileges(t *testing.T) {
 	all, err := Render(nil, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -87,10 +87,10 @@ func TestPods_AgentsNeedWhatIsListed(t *testing.T) {
 		`runAsUser=0: pod must not set runAsUser=0`,
 		`unrestricted capabilities: container "spillwayd" must not include "NET_ADMIN" in securityContext.capabilities.add`,
 	}
-	if diff := cmp.Diff(want, violations(t, all, "DaemonSet", api.LevelRestricted)); diff != "" {
-		t.Errorf("what agents have beyond the level restricted (-want +got):\n%s", diff)
+	if diff := cmp.Diff(want, podSecurityViolations(t, all, "DaemonSet", api.LevelRestricted)); diff != "" {
+		t.Errorf("agent privileges beyond the restricted level (-want +got):\n%s", diff)
 	}
-	_, spec := podOf(t, all, "DaemonSet")
+	_, spec := podTemplate(t, all, "DaemonSet")
 	mounted := map[string]string{}
 	for _, m := range spec.Containers[0].VolumeMounts {
 		for _, v := range spec.Volumes {
@@ -101,29 +101,29 @@ func TestPods_AgentsNeedWhatIsListed(t *testing.T) {
 	}
 	paths := map[string]string{"/var/lib/spillway": "/var/lib/spillway", "/proc/sys/net": "/host/proc/sys/net", "/dev/net/tun": "/dev/net/tun"}
 	if diff := cmp.Diff(paths, mounted); diff != "" {
-		t.Errorf("what agents see of their node (-want +got):\n%s", diff)
+		t.Errorf("agent hostPath mounts (-want +got):\n%s", diff)
 	}
 }
 
-// TestPods_CleaningNeedsNoMoreThanItCleans: the step before the removal sees the folder that it deletes, and no device.
-func TestPods_CleaningNeedsNoMoreThanItCleans(t *testing.T) {
+// With node.clean, the agent mounts only the parent of the state directory that it deletes, and no device.
+func TestPods_CleanupMounts(t *testing.T) {
 	values := map[string]any{"node": map[string]any{"clean": true, "stateDir": "/opt/spillway/state", "extraArgs": []any{"--userspace"}}}
 	all, err := Render(values, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, spec := podOf(t, all, "DaemonSet")
+	_, spec := podTemplate(t, all, "DaemonSet")
 	c := spec.Containers[0]
 	args := []string{"node", "clean", "--stay", "--state-file=/host/state/state/node.json", "--http-port=9640"}
 	if diff := cmp.Diff(args, c.Args); diff != "" {
 		t.Errorf("arguments (-want +got):\n%s", diff)
 	}
 	if len(spec.Volumes) != 1 || spec.Volumes[0].HostPath.Path != "/opt/spillway" || len(c.VolumeMounts) != 1 {
-		t.Errorf("it sees %v at %v", spec.Volumes, c.VolumeMounts)
+		t.Errorf("volumes %v, mounts %v, want only /opt/spillway", spec.Volumes, c.VolumeMounts)
 	}
 }
 
-func TestRights_NoneIsForEverything(t *testing.T) {
+func TestRBAC_NoWildcardsOrEscalation(t *testing.T) {
 	all, err := Render(nil, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -137,22 +137,22 @@ func TestRights_NoneIsForEverything(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i, rule := range role.Rules {
-			for _, words := range [][]string{rule.Verbs, rule.Resources, rule.APIGroups, rule.NonResourceURLs} {
-				if slices.Contains(words, "*") {
-					t.Errorf("%s %s: rule %d has a *", m.Kind, m.Name, i)
+			for _, values := range [][]string{rule.Verbs, rule.Resources, rule.APIGroups, rule.NonResourceURLs} {
+				if slices.Contains(values, "*") {
+					t.Errorf("%s %s: rule %d has a wildcard", m.Kind, m.Name, i)
 				}
 			}
 			for _, verb := range []string{"escalate", "impersonate"} {
 				if slices.Contains(rule.Verbs, verb) {
-					t.Errorf("%s %s: rule %d lets it %s", m.Kind, m.Name, i, verb)
+					t.Errorf("%s %s: rule %d allows %s", m.Kind, m.Name, i, verb)
 				}
 			}
 		}
 	}
 }
 
-// TestRights_AreForThreeAccounts: a right of somebody else would be one that nobody looks for here.
-func TestRights_AreForThreeAccounts(t *testing.T) {
+// The chart binds roles only to its own ServiceAccounts. A reviewer would not expect other subjects.
+func TestRBAC_Subjects(t *testing.T) {
 	all, err := Render(nil, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -175,6 +175,6 @@ func TestRights_AreForThreeAccounts(t *testing.T) {
 		"ServiceAccount spillway-system/spillwayd",
 	}
 	if diff := cmp.Diff(want, slices.Sorted(maps.Keys(accounts))); diff != "" {
-		t.Errorf("who has rights (-want +got):\n%s", diff)
+		t.Errorf("subjects (-want +got):\n%s", diff)
 	}
 }

@@ -9,18 +9,18 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestServices_WhatIsOff: rights and ports for exported Services are there only if somebody asks for them.
-func TestServices_WhatIsOff(t *testing.T) {
-	rights, health := "dnsendpoints", []string{"--services-address=:9642", "{name: services, containerPort: 9642}", "{port: 9642, protocol: TCP}", "name: spillway-services\n"}
+// RBAC and ports for exported Services are rendered only if enabled.
+func TestServices_Enabled(t *testing.T) {
+	rbac, health := "dnsendpoints", []string{"--services-address=:9642", "{name: services, containerPort: 9642}", "{port: 9642, protocol: TCP}", "name: spillway-services\n"}
 	for name, row := range map[string]struct {
-		services       map[string]any
-		rights, health bool
+		services     map[string]any
+		rbac, health bool
 	}{
-		"defaults":                        {nil, false, false},
-		"Services are exchanged":          {map[string]any{"enabled": true}, true, false},
-		"and load balancers ask for them": {map[string]any{"enabled": true, "health": map[string]any{"enabled": true, "type": "LoadBalancer"}}, true, true},
-		"load balancers ask for nothing":  {map[string]any{"health": map[string]any{"enabled": true}}, false, false},
-		"values of an earlier version":    {map[string]any{"enabled": true, "health": nil}, true, false},
+		"defaults":                       {nil, false, false},
+		"enabled":                        {map[string]any{"enabled": true}, true, false},
+		"enabled with health checks":     {map[string]any{"enabled": true, "health": map[string]any{"enabled": true, "type": "LoadBalancer"}}, true, true},
+		"health checks without services": {map[string]any{"health": map[string]any{"enabled": true}}, false, false},
+		"values of an earlier version":   {map[string]any{"enabled": true, "health": nil}, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			all, err := Render(map[string]any{"services": row.services}, RenderOptions{})
@@ -28,8 +28,8 @@ func TestServices_WhatIsOff(t *testing.T) {
 				t.Fatal(err)
 			}
 			text := string(Join(all))
-			if got := strings.Contains(text, rights); got != row.rights {
-				t.Errorf("rights to write DNSEndpoints: %t, want %t", got, row.rights)
+			if got := strings.Contains(text, rbac); got != row.rbac {
+				t.Errorf("permission to write DNSEndpoints: %t, want %t", got, row.rbac)
 			}
 			for _, part := range health {
 				if got := strings.Contains(text, part); got != row.health {
@@ -78,7 +78,7 @@ func TestServices_CoreDNSKeepsItsRBAC(t *testing.T) {
 // Earlier versions did not annotate the RBAC, so Helm deletes it if one upgrade also switches Services off.
 func TestServices_CoreDNSRBACStaysInTheRelease(t *testing.T) {
 	binding := func(release string) []runtime.Object {
-		return []runtime.Object{object("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "", "spillway-services-dns",
+		return []runtime.Object{newObject("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "", "spillway-services-dns",
 			map[string]any{"metadata": map[string]any{"annotations": map[string]any{"meta.helm.sh/release-name": release}}})}
 	}
 	for name, row := range map[string]struct {
@@ -90,7 +90,7 @@ func TestServices_CoreDNSRBACStaysInTheRelease(t *testing.T) {
 		"Helm could not adopt it": {binding(""), 0},
 	} {
 		got := 0
-		for _, text := range renderIn(t, nil, row.live...) {
+		for _, text := range renderInCluster(t, nil, row.live...) {
 			got += strings.Count(text, "metadata:\n  name: spillway-services-dns\n")
 		}
 		if got != row.want {

@@ -1,100 +1,110 @@
-# Every value of the chart. values.schema.json lists what is allowed; Helm refuses other values and names their path.
+# Default values of the chart. Helm validates values against values.schema.json and reports the path of an invalid one.
 
 global:
-  # Registry of the image, such as mirror.example:5000, instead of the one in image.repository; empty: that one.
+  # Image registry, such as mirror.example:5000. If set, it replaces the registry in image.repository.
   imageRegistry: ""
-  # More Secrets with credentials for the registry, as names or as in pods.
+  # Additional image pull Secrets, as names or in the format of a pod spec.
   imagePullSecrets: []
 
 image:
-  # Repository of the image. The controller and the agents use the same image.
+  # Image repository. The controller and the agents use the same image.
   repository: ghcr.io/spillway-dev/spillwayd
-  # Tag of the image; empty: the appVersion of the chart.
+  # Image tag. Defaults to the chart's appVersion.
   tag: ""
-  # Digest of the image, such as sha256:…, instead of the tag; empty: use the tag.
+  # Image digest, such as sha256:…. If set, it is used instead of the tag.
   digest: ""
-  # When kubelets pull the image: IfNotPresent, Always or Never.
+  # Image pull policy: IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
 
-# Secrets with credentials for the registry, as in pods: [{name: registry}]. They must exist in spillway-system and in spillway-node.
+# Image pull Secrets, as in a pod spec: [{name: registry}]. They must exist in both spillway-system and spillway-node.
 imagePullSecrets: []
 
 # Additional labels for every object of the chart.
 commonLabels: {}
 
-# How much the programs log: debug, info, warn or error.
+# Log level: debug, info, warn or error.
 logLevel: info
 
-# Domain of this cluster's Services, as its kubelets know it.
+# DNS domain of this cluster's Services, as configured in its kubelets.
 clusterDomain: cluster.local
 
-# Which pods of the chart get a node affinity against the label type=virtual-kubelet: Always (all of them), or IfTolerated (those that
-# tolerate the taint of virtual nodes; the taint keeps off the others). GKE Autopilot rejects an affinity with this label.
+# Which pods of the chart get a node affinity that excludes the label type=virtual-kubelet: Always (all pods), or
+# IfTolerated (only pods that tolerate the virtual node taint, which already excludes the others). GKE Autopilot rejects
+# an affinity with this label.
 virtualNodeAffinity: Always
 
 roles:
-  # Let everybody who may edit a namespace, by the ClusterRole edit, also write OffloadPolicies and Migrations there. Migrations have spillwayd
-  # call URLs. Otherwise bind the ClusterRole spillway-edit. Who may view a namespace sees both kinds in any case.
+  # Aggregate write access to OffloadPolicies and Migrations into the ClusterRole edit. Note that a Migration can make
+  # spillwayd call URLs. If false, bind the ClusterRole spillway-edit instead. The ClusterRole view always includes read
+  # access to both kinds.
   aggregateToEdit: false
 
 crds:
-  # Install and upgrade the CRDs with the release. They stay when you remove the release.
+  # Install and upgrade the CRDs with the release. They are kept when the release is uninstalled.
   install: true
 
 preDeleteHook:
-  # Refuse to delete the release while the cluster has Peerings, which only the controller can end. Helm runs a Job for this, with the image,
-  # permissions and placement of the controller. `helm uninstall --no-hooks` skips it once, and `spillway uninstall` does not need it.
+  # Block the uninstall while the cluster has Peerings, because only the controller can finalize them. The hook is a Job
+  # with the controller's image, permissions and placement. `helm uninstall --no-hooks` skips it, and `spillway
+  # uninstall` does not need it.
   enabled: true
 
 priorityClasses:
-  # Create the PriorityClasses spillway-controller and spillway-node, whose pods go last where nodes are full, and spillway-tenant for
-  # the pods of other clusters, which go first.
+  # Create the PriorityClasses spillway-controller and spillway-node, whose pods are evicted last, and spillway-tenant
+  # for tenants' pods, which are evicted first.
   create: true
-  # Priority of both, at most 1000000000: those of the system itself are higher, and some providers allow them in kube-system only.
+  # Priority of spillway-controller and spillway-node, at most 1000000000. The system classes are higher, and some cloud
+  # providers allow them only in kube-system.
   value: 1000000000
-  # Whether pods of Spillway evict others if nodes are full: Never, or PreemptLowerPriority. Empty: Never for a new installation;
-  # an upgrade keeps what the classes have, since Kubernetes refuses to change it. Tools that render the chart without asking the
-  # cluster, such as Argo CD, get PreemptLowerPriority for new classes: set Never there.
+  # Whether Spillway's pods preempt other pods: Never or PreemptLowerPriority. If empty, a new installation uses Never,
+  # and an upgrade keeps the existing policy, which is immutable. Tools that render the chart without cluster access,
+  # such as Argo CD, get PreemptLowerPriority for new classes, so set Never explicitly there.
   preemptionPolicy: ""
 
 network:
-  # CIDRs of this cluster's pods; empty: detected from the nodes, the network plug-in or the pods. A value replaces the detected CIDRs,
-  # so it must cover all pods.
+  # Pod CIDRs of this cluster. If empty, they are detected from the nodes, the CNI plugin or the pods. A value replaces
+  # the detected CIDRs, so it must cover all pods.
   podRanges: []
-  # Ranges of this cluster's Services; empty: found from its ServiceCIDRs.
+  # Service CIDRs of this cluster. If empty, they are detected from its ServiceCIDR objects.
   serviceRanges: []
-  # IPv4 ranges from which overlapping ranges of peers get an alias; empty: 100.64.0.0/10, then 240.0.0.0/4.
+  # IPv4 CIDRs from which aliases for overlapping peer CIDRs are allocated. Defaults to 100.64.0.0/10, then 240.0.0.0/4.
   aliasPools: []
-  # Ranges of your other networks, such as 10.0.0.0/8. No peer gets an address there. Networks to which nodes have routes are found.
+  # CIDRs of your other networks, such as 10.0.0.0/8. No peer gets an address in them. Networks to which the nodes have
+  # routes are detected automatically.
   reservedRanges: []
-  # How many of the nodes with the label spillway.dev/gateway carry traffic at the same time, 1 to 8; the others stand by. 0: all.
+  # Number of active gateways, from 1 to 8. Other nodes with the label spillway.dev/gateway are on standby. 0 makes all
+  # of them active.
   gateways: 1
-  # UDP port of gateway slot 0, and TCP port of the same over TLS; slot 1 has the next, and so on. The same on all nodes. 0: 51840 for a new
-  # installation, while an upgrade keeps its port. Tools that render the chart without asking the cluster, such as Argo CD, get 51820.
+  # UDP port of gateway slot 0, and its TCP port for the TLS transport. Slot 1 uses the next port, and so on. All nodes
+  # use the same ports. If 0, a new installation uses 51840, and an upgrade keeps its port. Tools that render the chart
+  # without cluster access, such as Argo CD, get 51820.
   port: 0
-  # UDP and TCP port on which the agents find out which of them are alive. The same on all nodes.
+  # UDP and TCP port of the gossip protocol with which agents detect failures. All nodes use the same port.
   gossipPort: 7947
   dns:
-    # Answer DNS questions of tenants' pods under the names of their home, at a link-local address of each node.
+    # Answer the DNS queries of tenants' pods for the names of their home cluster, at a link-local address on each node.
     enabled: true
-    # Where this cluster's DNS answers, such as 10.96.0.10; empty: where the pods of the controller ask.
+    # Addresses of this cluster's DNS servers, such as 10.96.0.10. Defaults to the servers that the controller's pods
+    # use.
     upstream: []
 
 controller:
-  # Run the controller. False: create only its rights, for a controller that runs outside of the cluster.
+  # Run the controller. If false, only its RBAC is created, for a controller that runs outside the cluster.
   enabled: true
-  # How many replicas. One of them leads; the others answer the webhook and stand by.
+  # Number of replicas. One is the leader; the others serve the webhook and are on standby.
   replicas: 2
-  # Answer everything that the API server asks at this one port: about new pods, logs, exec and port-forward of pods in peers, and what tenants'
-  # pods use. For control planes that reach few ports of pods, such as private ones of GKE, which reach 10250. 0: a port for each, as below.
+  # Single port for all requests from the API server: the webhook, logs, exec and port-forward of offloaded pods, and
+  # the resource usage of tenants' pods. Use it if the control plane can reach only a few pod ports, such as 10250 in
+  # private GKE clusters. If 0, each server has its own port, as configured below.
   onePort: 0
   webhook:
-    # Port at which the API server asks about new pods.
+    # Port of the admission webhook.
     port: 9443
-  # Run it on the network of its nodes, for control planes that do not reach pods, such as that of EKS with an overlay network. Its ports must
-  # be free there, and replicas need nodes of their own.
+  # Run the controller on the host network, for control planes that cannot reach pods, such as EKS with an overlay
+  # network. Its ports must be free on the nodes, and each replica needs its own node.
   hostNetwork: false
-  # Security context of its pods. OpenShift chooses the user itself: set runAsUser, runAsGroup and fsGroup to null there.
+  # Pod security context of the controller. On OpenShift, which assigns the user, set runAsUser, runAsGroup and fsGroup
+  # to null.
   podSecurityContext:
     runAsNonRoot: true
     runAsUser: 65532
@@ -102,32 +112,35 @@ controller:
     fsGroup: 65532
     seccompProfile:
       type: RuntimeDefault
-  # Security context of its container.
+  # Container security context of the controller.
   securityContext:
     allowPrivilegeEscalation: false
     readOnlyRootFilesystem: true
     capabilities:
       drop: [ALL]
   kubelet:
-    # Serve the kubelet APIs of virtual nodes: logs, exec, port-forward and metrics of pods that run elsewhere.
+    # Serve the kubelet API of virtual nodes: logs, exec, port-forward and metrics of offloaded pods.
     enabled: true
-    # First port of these APIs; each virtual node gets the next free one. 0: 10250 for a new installation, where many tools look for a kubelet, and
-    # 10350 on the network of the nodes. An upgrade keeps its port. Tools that render the chart without asking the cluster, such as Argo CD, get 10350.
+    # First kubelet API port; each virtual node gets the next free one. If 0, a new installation uses 10250, where many
+    # tools expect a kubelet, or 10350 on the host network, and an upgrade keeps its port. Tools that render the chart
+    # without cluster access, such as Argo CD, get 10350.
     port: 0
-    # Last port that the NetworkPolicy allows.
+    # Last kubelet API port that the NetworkPolicy allows.
     lastPort: 20349
-    # Let the controller approve its own requests for a serving certificate. Otherwise somebody else must, also at each renewal.
+    # Let the controller approve its own CertificateSigningRequests for the serving certificate. If false, another
+    # approver must approve them, including each renewal.
     approve: true
-    # Who signs that certificate. On EKS: beta.eks.amazonaws.com/app-serving. Its signer for kubelets takes no addresses of pods.
+    # Signer of the serving certificate. On EKS use beta.eks.amazonaws.com/app-serving, because its kubelet signer
+    # rejects pod IPs.
     signer: kubernetes.io/kubelet-serving
   usage:
-    # As provider, tell tenants what their pods use, for their kubectl top and autoscalers.
+    # As a provider, report the resource usage of tenants' pods, for their kubectl top and autoscalers.
     enabled: true
-    # Ask each kubelet at most this often, and only while a tenant asks.
+    # Minimum interval between scrapes of a kubelet. Kubelets are scraped only while a tenant requests usage.
     interval: 10s
-    # Do not verify the certificates of kubelets, if they are not signed by the cluster's authority.
+    # Skip the verification of kubelet certificates. Use it if the cluster's CA does not sign them.
     kubeletInsecureTLS: false
-  # Requests and limits of a replica. Do not set a CPU limit: it only slows the controller down.
+  # Resource requests and limits of a replica. Do not set a CPU limit: it only slows the controller down.
   resources:
     requests:
       cpu: 50m
@@ -135,213 +148,227 @@ controller:
     limits:
       memory: 1Gi
   podDisruptionBudget:
-    # Let drains end one replica at a time.
+    # Create a PodDisruptionBudget, so that drains evict one replica at a time.
     enabled: true
-  # Seconds that a replica has to hand over and to answer late requests when it stops.
+  # Seconds that a terminating replica has to hand over leadership and serve remaining requests.
   terminationGracePeriodSeconds: 30
-  # Labels of the nodes on which it may run.
+  # Node selector of the controller.
   nodeSelector: {}
-  # Taints that it tolerates. It never runs on virtual nodes.
+  # Tolerations of the controller. It never runs on virtual nodes.
   tolerations: []
-  # Additional conditions on the nodes on which it may run, such as {key: pool, operator: In, values: [system]}. All must match.
+  # Additional node affinity expressions, such as {key: pool, operator: In, values: [system]}. All must match.
   nodeExpressions: []
-  # Pod affinity and anti-affinity; empty: prefer one replica on each node.
+  # Pod affinity and anti-affinity. By default, replicas prefer different nodes.
   affinity: {}
-  # How to spread replicas; empty: prefer different zones.
+  # Topology spread constraints. By default, replicas prefer different zones.
   topologySpreadConstraints: []
-  # PriorityClass of its pods; empty: spillway-controller, if priorityClasses.create, else the cluster's default.
+  # PriorityClass of the controller. Defaults to spillway-controller if priorityClasses.create is true, and to the
+  # cluster's default otherwise.
   priorityClassName: ""
-  # Annotations of its pods.
+  # Annotations of the controller's pods.
   podAnnotations: {}
-  # Labels of its pods.
+  # Labels of the controller's pods.
   podLabels: {}
-  # Annotations of its ServiceAccount.
+  # Annotations of the controller's ServiceAccount.
   serviceAccountAnnotations: {}
-  # Additional flags, such as [--kubelet-cert-file=/tls/tls.crt]: spillwayd controller --help lists them.
+  # Additional flags, such as [--kubelet-cert-file=/tls/tls.crt]. See spillwayd controller --help.
   extraArgs: []
-  # Additional environment variables, as in pods: [{name: HTTPS_PROXY, value: "http://proxy:3128"}].
+  # Additional environment variables, as in a pod spec: [{name: HTTPS_PROXY, value: "http://proxy:3128"}].
   extraEnv: []
-  # Additional volumes, as in pods.
+  # Additional volumes, as in a pod spec.
   extraVolumes: []
-  # Where to mount them, as in pods.
+  # Additional volume mounts, as in a pod spec.
   extraVolumeMounts: []
 
 node:
-  # Run the agent on every node. Without it no tunnel joins the pod networks.
+  # Run the agent on every node. The tunnel between pod networks requires it.
   enabled: true
-  # Create the namespace spillway-node. False: you have made it, with the Pod Security level privileged, so that a Secret for the registry can be
-  # there before the agents.
+  # Create the namespace spillway-node. Set it to false if you create the namespace yourself, with the Pod Security
+  # level privileged, so that an image pull Secret exists before the agents start.
   createNamespace: true
-  # Remove everything of Spillway from the nodes, and then wait. Do this before you remove the release.
+  # Make the agents remove all of Spillway's state from the nodes and then idle. Do this before you uninstall the
+  # release.
   clean: false
-  # Which WireGuard to use: Auto (the kernel's, or the agent's own if the kernel has none), Kernel or Userspace.
+  # WireGuard implementation: Kernel, Userspace, or Auto (the kernel's if available, otherwise userspace).
   wireguard: Auto
-  # Folder on the nodes in which an agent keeps its state, for a start without the API server. It contains keys of the tunnel.
+  # Host directory in which the agent stores its state, so that it can start without the API server. It contains tunnel
+  # keys.
   stateDir: /var/lib/spillway
-  # TCP port on the nodes of /metrics, /report, /healthz and /readyz.
+  # Host TCP port for /metrics, /report, /healthz and /readyz.
   httpPort: 9640
-  # Requests and limits of an agent.
+  # Resource requests and limits of an agent.
   resources:
     requests:
       cpu: 20m
       memory: 40Mi
     limits:
       memory: 256Mi
-  # How many agents an upgrade replaces at the same time, as a number or percentage. Traffic continues meanwhile. The next ones follow after
-  # five seconds, so for many nodes give `spillway upgrade` a longer --timeout.
+  # Number or percentage of agents that an upgrade replaces at a time. Traffic is not interrupted. Each batch waits five
+  # seconds, so give `spillway upgrade` a longer --timeout in large clusters.
   maxUnavailable: 10%
-  # Seconds that an agent has to give up its gateway slot when it stops.
+  # Seconds that a terminating agent has to release its gateway slot.
   terminationGracePeriodSeconds: 15
-  # Labels of the nodes that have an agent. Nodes without one do not reach peers.
+  # Node selector of the agents. Nodes without an agent cannot reach peers.
   nodeSelector: {}
-  # Taints that agents tolerate. They never run on virtual nodes.
+  # Tolerations of the agents. They never run on virtual nodes.
   tolerations:
     - operator: Exists
-  # Additional conditions on the nodes that have an agent, such as {key: pool, operator: NotIn, values: [lambda]}. All must match.
+  # Additional node affinity expressions, such as {key: pool, operator: NotIn, values: [lambda]}. All must match.
   nodeExpressions: []
   # SELinux options of the container, such as {type: spc_t} where nodes enforce SELinux.
   seLinuxOptions: {}
-  # PriorityClass of its pods; empty: spillway-node, if priorityClasses.create, else the cluster's default.
+  # PriorityClass of the agents. Defaults to spillway-node if priorityClasses.create is true, and to the cluster's
+  # default otherwise.
   priorityClassName: ""
-  # Annotations of its pods.
+  # Annotations of the agents' pods.
   podAnnotations: {}
-  # Labels of its pods.
+  # Labels of the agents' pods.
   podLabels: {}
-  # Annotations of its ServiceAccount.
+  # Annotations of the agents' ServiceAccount.
   serviceAccountAnnotations: {}
-  # Additional flags: spillwayd node --help lists them.
+  # Additional flags. See spillwayd node --help.
   extraArgs: []
-  # Additional environment variables, as in pods.
+  # Additional environment variables, as in a pod spec.
   extraEnv: []
 
 networkPolicy:
-  # Allow traffic to the ports of the controller only. Its outgoing traffic is not limited, unless you set egress.enabled.
+  # Create a NetworkPolicy that allows ingress only to the controller's ports. Egress is unrestricted unless you set
+  # egress.enabled.
   enabled: true
-  # Who may reach the webhook, as `from` in a NetworkPolicy; empty: everybody, as API servers seldom have an address known to policies.
+  # Allowed sources for the webhook, as `from` in a NetworkPolicy. If empty, all sources are allowed, because policies
+  # can rarely identify an API server by its address.
   webhookFrom: []
-  # Who may reach the kubelet APIs of virtual nodes; empty: everybody. They authenticate and authorize each request.
+  # Allowed sources for the kubelet API of virtual nodes. If empty, all sources are allowed. Every request is
+  # authenticated and authorized.
   kubeletFrom: []
-  # Who may ask what tenants' pods use; empty: everybody. Requests are authenticated and authorized.
+  # Allowed sources for the resource usage of tenants' pods. If empty, all sources are allowed. Every request is
+  # authenticated and authorized.
   usageFrom: []
-  # Who may reach health and metrics; empty: everybody. The other replica always may.
+  # Allowed sources for health checks and metrics. If empty, all sources are allowed. Other replicas are always allowed.
   metricsFrom: []
   egress:
-    # Allow the controller to reach only DNS, and the ports and blocks below. They must include its own API server and those of the peers.
+    # Restrict the controller's egress to DNS and the ports and CIDRs below. They must cover the API servers of this
+    # cluster and of all peers.
     enabled: false
-    # Ports of API servers.
+    # Ports of the API servers.
     ports: [443, 6443]
-    # Blocks in which API servers are, such as 203.0.113.0/24; empty: everywhere.
+    # CIDRs of the API servers, such as 203.0.113.0/24. If empty, all destinations are allowed.
     cidrs: []
 
 services:
-  # Exchange exported Services (multicluster.x-k8s.io) with the peers whose Peerings have spec.services. It brings the kinds ServiceExport and
-  # ServiceImport, unless the cluster has them, and the right to write Services, EndpointSlices and DNSEndpoints.
+  # Exchange exported Services (multicluster.x-k8s.io) with peers whose Peerings have spec.services. This installs the
+  # ServiceExport and ServiceImport CRDs, unless they exist, and grants write access to Services, EndpointSlices and
+  # DNSEndpoints.
   enabled: false
   health:
-    # Tell global load balancers whether exported Services with a public name have ready pods in this cluster. The Service spillway-services answers
-    # everybody who reaches it, without a token.
+    # Serve health checks for global load balancers: whether an exported Service with a public name has ready pods in
+    # this cluster. The Service spillway-services requires no authentication.
     enabled: false
-    # Type of that Service: LoadBalancer, or ClusterIP if an Ingress or Gateway of yours leads to it.
+    # Type of the Service spillway-services: LoadBalancer, or ClusterIP if your own Ingress or Gateway routes to it.
     type: ClusterIP
-    # Annotations of that Service. Most clouds read there which load balancer to create.
+    # Annotations of the Service spillway-services. Most clouds use them to configure the load balancer.
     annotations: {}
 
 logs:
-  # Bring the logs of offloaded pods into this cluster's log store. Collectors on nodes do not see them.
+  # Forward the logs of offloaded pods to this cluster's log store. Log collectors on the nodes do not see them.
   enabled: false
-  # Where the log store takes them, such as http://loki.monitoring:3100/otlp/v1/logs. Without a path: the usual one of the format.
+  # URL of the log store, such as http://loki.monitoring:3100/otlp/v1/logs. Without a path, the format's default path is
+  # used.
   url: ""
-  # What the log store takes: otlp (OpenTelemetry's protocol over HTTP) or loki (Loki's push API, with the labels that Promtail sets).
+  # Protocol of the log store: otlp (OTLP over HTTP) or loki (Loki's push API, with the labels that Promtail sets).
   format: otlp
-  # Secret in spillway-system whose keys are headers for the log store, such as Authorization or X-Scope-OrgID; empty: none.
+  # Optional Secret in spillway-system whose keys are HTTP headers for the log store, such as Authorization or
+  # X-Scope-OrgID.
   headersSecret: ""
-  # Secret in spillway-system whose key ca.crt has the authority of the log store's certificate; empty: the public ones.
+  # Secret in spillway-system whose key ca.crt holds the CA of the log store's certificate. If empty, the public CAs are
+  # used.
   caSecret: ""
-  # Requests and limits of the collector.
+  # Resource requests and limits of the log collector.
   resources:
     requests:
       cpu: 20m
       memory: 96Mi
     limits:
       memory: 512Mi
-  # Labels of the nodes on which it may run.
+  # Node selector of the log collector.
   nodeSelector: {}
-  # Taints that it tolerates. It never runs on virtual nodes.
+  # Tolerations of the log collector. It never runs on virtual nodes.
   tolerations: []
-  # Annotations of its pod.
+  # Annotations of the log collector's pod.
   podAnnotations: {}
-  # Labels of its pod.
+  # Labels of the log collector's pod.
   podLabels: {}
-  # Additional flags: spillwayd logs --help lists them.
+  # Additional flags. See spillwayd logs --help.
   extraArgs: []
-  # Additional environment variables, as in pods.
+  # Additional environment variables, as in a pod spec.
   extraEnv: []
 
 tracing:
-  # Where to send traces of starting pods, such as otel-collector.monitoring:4317; empty: nowhere.
+  # OTLP endpoint for traces of pod startup, such as otel-collector.monitoring:4317. If empty, tracing is disabled.
   endpoint: ""
-  # Protocol of OTLP: grpc or http/protobuf.
+  # OTLP protocol: grpc or http/protobuf.
   protocol: grpc
-  # Do not use TLS to the endpoint. A URL says it by its scheme.
+  # Connect to the endpoint without TLS. If the endpoint is a URL, its scheme decides instead.
   insecure: true
-  # Share of pods that are traced, from 0 to 1.
+  # Fraction of pods that are traced, from 0 to 1.
   sampleRatio: 0.1
 
 metrics:
-  # Who may read /metrics of the controller and the agents, and /report of the agents, from another machine or pod. Authorized: who asks by
-  # https with a token, and has the right to get that URL. Everybody: no token is needed. Empty: Authorized for a new installation, while an
-  # upgrade keeps what it has. Tools that render the chart without asking the cluster, such as Argo CD, get Everybody: set Authorized there.
+  # Access from other hosts and pods to /metrics of the controller and the agents, and to /report of the agents.
+  # Authorized requires HTTPS and a token with permission to get that URL. Everybody requires no token. If empty, a new
+  # installation uses Authorized, and an upgrade keeps its setting. Tools that render the chart without cluster access,
+  # such as Argo CD, get Everybody, so set Authorized explicitly there.
   access: ""
   serviceMonitor:
-    # Create a ServiceMonitor, so that the Prometheus operator scrapes the controller. It needs the operator's CRDs.
+    # Create a ServiceMonitor for the controller. Requires the Prometheus operator's CRDs.
     enabled: false
-    # How often.
+    # Scrape interval.
     interval: 30s
-    # How long Prometheus waits for an answer, such as 10s; empty: as long as it usually does.
+    # Scrape timeout, such as 10s. If empty, Prometheus uses its default.
     scrapeTimeout: ""
-    # Labels by which Prometheus chooses it, such as {release: prometheus}.
+    # Labels by which Prometheus selects the ServiceMonitor, such as {release: prometheus}.
     labels: {}
-    # Changes to the labels of targets, as in a ServiceMonitor.
+    # Target relabelings, as in a ServiceMonitor.
     relabelings: []
-    # Changes to the labels of figures, as in a ServiceMonitor.
+    # Metric relabelings, as in a ServiceMonitor.
     metricRelabelings: []
   podMonitor:
-    # Create a PodMonitor, so that the Prometheus operator scrapes the agents. It needs the operator's CRDs.
+    # Create a PodMonitor for the agents. Requires the Prometheus operator's CRDs.
     enabled: false
-    # How often.
+    # Scrape interval.
     interval: 30s
-    # How long Prometheus waits for an answer, such as 10s; empty: as long as it usually does.
+    # Scrape timeout, such as 10s. If empty, Prometheus uses its default.
     scrapeTimeout: ""
-    # Labels by which Prometheus chooses it.
+    # Labels by which Prometheus selects the PodMonitor.
     labels: {}
-    # Changes to the labels of targets, as in a PodMonitor. The label node is set in any case.
+    # Target relabelings, as in a PodMonitor. The label node is always set.
     relabelings: []
-    # Changes to the labels of figures, as in a PodMonitor.
+    # Metric relabelings, as in a PodMonitor.
     metricRelabelings: []
   scrapeConfig:
-    # Create a ScrapeConfig, so that the Prometheus operator scrapes virtual nodes as kubelets: dashboards then show the containers of pods in peers.
-    # It needs the operator's CRDs.
+    # Create a ScrapeConfig that scrapes virtual nodes as kubelets, so that dashboards show the containers of offloaded
+    # pods. Requires the Prometheus operator's CRDs.
     enabled: false
-    # How often.
+    # Scrape interval.
     interval: 30s
-    # How long Prometheus waits for an answer, such as 10s; empty: as long as it usually does.
+    # Scrape timeout, such as 10s. If empty, Prometheus uses its default.
     scrapeTimeout: ""
-    # Labels by which Prometheus chooses it.
+    # Labels by which Prometheus selects the ScrapeConfig.
     labels: {}
-    # Changes to the labels of targets, as in a ScrapeConfig. Those of kubelets are set in any case.
+    # Target relabelings, as in a ScrapeConfig. The usual kubelet labels are always set.
     relabelings: []
-    # Changes to the labels of figures, as in a ScrapeConfig.
+    # Metric relabelings, as in a ScrapeConfig.
     metricRelabelings: []
   prometheusRule:
-    # Create a PrometheusRule with the alerts of files/rules.yaml. It needs the operator's CRDs.
+    # Create a PrometheusRule with the alerts of files/rules.yaml. Requires the Prometheus operator's CRDs.
     enabled: false
-    # Labels by which Prometheus chooses it.
+    # Labels by which Prometheus selects the PrometheusRule.
     labels: {}
   dashboard:
-    # Create a ConfigMap with a dashboard for Grafana.
+    # Create a ConfigMap with a Grafana dashboard.
     enabled: false
-    # Labels by which Grafana's sidecar finds it.
+    # Labels by which Grafana's sidecar finds the ConfigMap.
     labels:
       grafana_dashboard: "1"
-    # Annotations, such as {grafana_folder: Spillway}.
+    # Annotations of the ConfigMap, such as {grafana_folder: Spillway}.
     annotations: {}

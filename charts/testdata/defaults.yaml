@@ -14,7 +14,7 @@ metadata:
     helm.sh/chart: spillway-0.3.0
 value: 1000000000
 globalDefault: false
-description: "Spillway's controller: while it is away, no pod is put to or taken from peers."
+description: "Spillway's controller. While it is down, no pods are created in or removed from peers."
 ---
 # Source: templates/priorityclass.yaml
 apiVersion: scheduling.k8s.io/v1
@@ -31,10 +31,10 @@ metadata:
     helm.sh/chart: spillway-0.3.0
 value: 1000000000
 globalDefault: false
-description: "Spillway's agents: while one is away, its node learns nothing new about peers."
+description: "Spillway's agents. While one is down, its node gets no updates about peers."
 ---
 # Source: templates/priorityclass.yaml
-# Pods of tenants: those of this cluster get room first, and evict them where there is none.
+# For tenants' pods. This cluster's own pods are scheduled first, and preempt them when capacity is short.
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata:
@@ -50,11 +50,11 @@ metadata:
 value: -1000000
 preemptionPolicy: Never
 globalDefault: false
-description: "Pods that other clusters run here: this cluster's own come first."
+description: "Pods that other clusters offload to this one. This cluster's own pods take priority."
 ---
 # Source: templates/namespace.yaml
-# The agents work on the network of their nodes, which no Pod Security level below privileged allows. They have a namespace of their
-# own, so that everything else of Spillway stays under the level restricted, and the keys of the tunnel out of reach of who may run pods here.
+# The agents use the host network, which requires the Pod Security level privileged. They have their own namespace, so
+# that the rest of Spillway stays restricted, and users who may run pods here cannot mount the tunnel keys.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -72,7 +72,7 @@ metadata:
     pod-security.kubernetes.io/warn: privileged
 ---
 # Source: templates/networkpolicy.yaml
-# What reaches the controller. Agents are on the network of their nodes, where no NetworkPolicy counts.
+# Restricts the controller's traffic. Agents use the host network, to which NetworkPolicies do not apply.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -94,13 +94,13 @@ spec:
       app.kubernetes.io/component: controller
   policyTypes: [Ingress]
   ingress:
-    # The API server asks about new pods.
+    # The admission webhook.
     - ports:
         - {port: 9443, protocol: TCP}
-    # The kubelet APIs of virtual nodes: the API server, and who collects the metrics of nodes.
+    # The kubelet API of virtual nodes, for the API server and for node metrics scrapers.
     - ports:
         - {port: 10350, endPort: 20349, protocol: TCP}
-    # The API server hands on what tenants ask about the usage of their pods.
+    # Tenants' requests for resource usage, which the API server proxies.
     - ports:
         - {port: 9444, protocol: TCP}
     # Health and metrics.
@@ -108,8 +108,8 @@ spec:
         - {port: 9641, protocol: TCP}
 ---
 # Source: templates/guard.yaml
-# They are system-node-critical, or a pod of that class could have them evicted. Some providers (GKE) let a namespace have such pods only where a
-# quota counts them.
+# Guard pods are system-node-critical, so that no pod can preempt them. Some cloud providers (GKE) admit such pods only
+# in a namespace that has a quota for them.
 apiVersion: v1
 kind: ResourceQuota
 metadata:
@@ -130,7 +130,7 @@ spec:
       - {scopeName: PriorityClass, operator: In, values: [system-node-critical]}
 ---
 # Source: templates/controller.yaml
-# Drains take one replica at a time, and one that does not work is in nobody's way.
+# Drains evict one replica at a time. An unhealthy replica never blocks a drain.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -154,7 +154,8 @@ spec:
       app.kubernetes.io/component: controller
 ---
 # Source: templates/rbac.yaml
-# What spillwayd may do in its own cluster. Each rule says which part of the work needs it.
+# Permissions of spillwayd in its own cluster. The comment on each rule says why it is needed, and is published in
+# docs/security.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -171,7 +172,7 @@ metadata:
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
-# What the agent on every node (spillwayd node) may do.
+# Permissions of the node agent (spillwayd node).
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -188,7 +189,7 @@ metadata:
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
-# Agents on gateways read the keys of the gateways as this account. No pod runs as it.
+# Agents on gateways use this ServiceAccount to read the gateway keys. No pod runs as it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -205,7 +206,8 @@ metadata:
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
-# As whom `spillway doctor` reads what agents say of themselves. Its user needs the right to request a token for it.
+# The identity with which `spillway doctor` reads the agents' reports. Its user needs permission to request a token for
+# it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -222,7 +224,8 @@ metadata:
 automountServiceAccountToken: false
 ---
 # Source: templates/storageclass.yaml
-# Claims of this class get their volume where their first pod lands: at home or in a peer. Later pods follow it.
+# A PVC of this class gets its volume where its first pod is scheduled: at home or in a peer. Later pods follow the
+# volume.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
@@ -257,73 +260,73 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # Peerings: read what is wanted, write what was seen.
+  # Reconcile Peerings and report their status.
   - apiGroups: [spillway.dev]
     resources: [peerings]
     verbs: [get, list, watch, patch]
   - apiGroups: [spillway.dev]
     resources: [peerings/status]
     verbs: [patch]
-  # OffloadPolicies: which pods leave; what became of that is written into the status.
+  # Read OffloadPolicies and report their status.
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies]
     verbs: [get, list, watch]
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies/status]
     verbs: [patch]
-  # Migrations: which workloads move; how far they have come is written into the status.
+  # Read Migrations and report their progress.
   - apiGroups: [spillway.dev]
     resources: [migrations]
     verbs: [get, list, watch]
   - apiGroups: [spillway.dev]
     resources: [migrations/status]
     verbs: [patch]
-  # Pods that no longer fit, come home or move are evicted, so that PodDisruptionBudgets hold.
+  # Evict pods that violate a policy, return home or migrate. Eviction respects PodDisruptionBudgets.
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
-  # Pods whose required pod affinity is satisfied in a peer are bound to its virtual node, which the scheduler rejects.
+  # Bind pods whose required pod affinity is satisfied in a peer to its virtual node, which the scheduler rejects.
   - apiGroups: [""]
     resources: [pods/binding]
     verbs: [create]
-  # New pods are steered by a webhook that is registered for the namespaces with policies or Migrations.
+  # Register the mutating pod webhook for namespaces with OffloadPolicies or Migrations.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations]
     resourceNames: [spillway-webhook]
     verbs: [get, patch]
-  # As provider, the API server asks whether new pods of tenants fit into their share.
+  # As a provider, register the webhook that checks new tenant pods against the tenant's share.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations]
     resourceNames: [spillway-webhook]
     verbs: [get, patch]
-  # Who this cluster is, where a ClusterProperty says it (KEP-2149).
+  # Read the cluster ID from its ClusterProperty, if there is one (KEP-2149).
   - apiGroups: [about.k8s.io]
     resources: [clusterproperties]
     verbs: [get]
-  # Virtual nodes; and, as provider, what the real nodes have.
+  # Manage virtual nodes. As a provider, read the capacity of real nodes.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [nodes/status]
     verbs: [patch]
-  # The heartbeats of virtual nodes, and which replica leads.
+  # Virtual node heartbeats and leader election.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, update]
-  # The pods on virtual nodes; and, as provider, what all pods request.
+  # Manage the pods on virtual nodes. As a provider, read the resource requests of all pods.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
     resources: [pods/status]
     verbs: [patch]
-  # Warnings about pods that run elsewhere; those that an earlier process told are looked up.
+  # Record Events for offloaded pods, and look up those that an earlier process recorded.
   - apiGroups: [""]
     resources: [events]
     verbs: [get, create, patch]
-  # Bursting and Migrations: whose pods are moved, and whether they are whole; what a cluster autoscaler has said of pods that wait
-  # (its Events are listed while they do); the Jobs that Migrations have as gates.
+  # Bursting and Migrations: read the workloads whose pods move and their availability, list the cluster autoscaler's
+  # Events while pods are pending, and run the Jobs of Migration gates.
   - apiGroups: [apps]
     resources: [deployments, replicasets, statefulsets]
     verbs: [list, watch]
@@ -336,28 +339,30 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
-  # Budgets of home hold at a peer that wants it, and pods that two of them select do not begin to move; and, as provider, those of tenants end
-  # when they hold up a drain for too long.
+  # Copy PodDisruptionBudgets to peers that accept them, and do not start moving a pod that two of them select. As a
+  # provider, delete a tenant's PodDisruptionBudgets when they block a drain for too long.
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, watch, deletecollection]
-  # What pods refer to and takes along; and, as provider, a tenant's credential and requests.
+  # Copy the ConfigMaps and Secrets that offloaded pods reference. As a provider, manage a tenant's credential and
+  # namespace requests.
   - apiGroups: [""]
     resources: [configmaps, secrets]
     verbs: [get, list, watch, create, patch]
-  # Services of offloaded namespaces, and what the peer cannot find of their endpoints.
+  # Copy the Services of offloaded namespaces, and the endpoints that the peer cannot discover itself.
   - apiGroups: [""]
     resources: [services]
     verbs: [get, list, watch]
-  # As provider: endpoints of a consumer that is not reached are not ready.
+  # As a provider, mark the endpoints of an unreachable consumer as not ready.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch, patch]
-  # Ingresses of offloaded namespaces, and NetworkPolicies, which the peer enforces on pods that run there.
+  # Copy the Ingresses of offloaded namespaces, and their NetworkPolicies, which the peer enforces on twins.
   - apiGroups: [networking.k8s.io]
     resources: [ingresses, networkpolicies]
     verbs: [get, list, watch]
-  # Bursting and Migrations: load balancers that target pod IPs, and Cilium's policies. Both can cut off pods in a peer.
+  # Bursting and Migrations: detect load balancers that target pod IPs, and Cilium policies. Both can cut off pods in a
+  # peer.
   - apiGroups: [networking.k8s.io]
     resources: [ingressclasses]
     verbs: [list]
@@ -370,15 +375,15 @@ rules:
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkpolicies, ciliumclusterwidenetworkpolicies]
     verbs: [list]
-  # Pods that run elsewhere keep their identity: tokens bound to them.
+  # Request pod-bound tokens, so that offloaded pods keep their ServiceAccount identity.
   - apiGroups: [""]
     resources: [serviceaccounts/token]
     verbs: [create]
-  # The kubelet APIs of virtual nodes: one certificate for all of them, from the signer of kubelets' certificates.
+  # Request the serving certificate that the kubelet APIs of all virtual nodes share, from the kubelet serving signer.
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
     verbs: [create, get, list, watch]
-  # It approves its own requests for that certificate. Without controller.kubelet.approve it has neither of these rights.
+  # Approve its own requests for that certificate. Both permissions are granted only with controller.kubelet.approve.
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests/approval]
     verbs: [update]
@@ -386,14 +391,15 @@ rules:
     resources: [signers]
     resourceNames: [kubernetes.io/kubelet-serving]
     verbs: [approve]
-  # Who calls a virtual node or reads /metrics, and whether he may, asked as kubelets do.
+  # Authenticate and authorize requests to virtual nodes and /metrics, as a kubelet does.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
-  # Volumes that are made where the first pod of a claim lands; their claims grow with them, and lose a node that is gone.
+  # Provision a volume where the first pod of its PVC is scheduled, update the PVC after an expansion, and clear its
+  # selected node if that node is gone.
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get, list, watch, create, patch, delete]
@@ -406,53 +412,56 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get, list, watch]
-  # The tunnel: the Service CIDRs.
+  # Detect the Service CIDRs for the tunnel.
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [list]
-  # Which pods are on which node, where the network plug-in says it and not the nodes.
+  # Detect the pod CIDRs of each node, if the CNI plugin allocates them instead of Kubernetes.
   - apiGroups: [crd.projectcalico.org]
     resources: [blockaffinities]
     verbs: [list, watch]
   - apiGroups: [cilium.io]
     resources: [ciliumnodes]
     verbs: [list, watch]
-  # As provider: a tenant's namespaces and what is in them from the start.
+  # As a provider, create tenant namespaces and their initial objects.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [serviceaccounts, limitranges]
     verbs: [get, create, patch]
-  # Who replaces the long-lived credential of a tenant ends the tokens that came from it.
+  # Revoke the tokens that were issued with a tenant's long-lived credential when that credential is rotated.
   - apiGroups: [""]
     resources: [serviceaccounts]
     resourceNames: [consumer]
     verbs: [delete]
+  # As a provider, isolate tenant namespaces and grant the tenant access to them.
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, create, patch]
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [rolebindings]
     verbs: [get, create, patch]
-  # Quotas of tenants that count pods which were never made are counted again. At home a pod does not begin to move when they let no other be made.
+  # Manage tenants' quotas, and trigger a recount when they include pods that were never created. At home, do not start
+  # moving a pod if a quota would reject its replacement.
   - apiGroups: [""]
     resources: [resourcequotas]
     verbs: [get, list, watch, create, patch]
-  # As provider: whether the PriorityClass of tenants' pods exists, and is below that of the cluster's own.
+  # As a provider, check that the PriorityClass of tenants' pods exists and is below that of the cluster's own pods.
   - apiGroups: [scheduling.k8s.io]
     resources: [priorityclasses]
     verbs: [get]
-  # The right to read its own Peering, one role per tenant.
+  # Manage one role per tenant that lets it read its own Peering.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles, clusterrolebindings]
     verbs: [get, create, patch, delete]
-  # Tenants get these roles and no other.
+  # Bind these roles, and no others, to tenants.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles]
     resourceNames: [spillway-tenant, spillway-tenant-identity, spillway-tenant-renewal, spillway-tenant-usage]
     verbs: [bind]
-  # As provider: what tenants' pods use, from the kubelets; and who asks for it.
+  # As a provider, scrape the resource usage of tenants' pods from the kubelets, and authenticate the tenants that
+  # request it.
   - apiGroups: [""]
     resources: [nodes/metrics, nodes/stats]
     verbs: [get]
@@ -474,25 +483,25 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # Who is to be joined and how; what gateways measure goes into the status.
+  # Read the tunnel configuration of Peerings, and report the gateways' path measurements.
   - apiGroups: [spillway.dev]
     resources: [peerings]
     verbs: [get, list, watch]
   - apiGroups: [spillway.dev]
     resources: [peerings/status]
     verbs: [patch]
-  # The other nodes; which pods of this one a peer may reach.
+  # Discover the other nodes, and which local pods a peer may reach.
   - apiGroups: [""]
     resources: [nodes, pods, namespaces]
     verbs: [get, list, watch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch]
-  # Services of tenants that their pods know by the address that they have at home.
+  # Translate the home cluster IPs by which tenants' pods address their Services.
   - apiGroups: [""]
     resources: [services]
     verbs: [list, watch]
-  # Who reads /metrics and /report, and whether he may.
+  # Authenticate and authorize requests to /metrics and /report.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
@@ -514,12 +523,12 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # `spillway doctor` reads the reports of the agents, with a token that it requests for ten minutes.
+  # `spillway doctor` reads the agents' reports with a ten-minute token.
   - nonResourceURLs: [/report]
     verbs: [get]
 ---
 # Source: templates/rbac.yaml
-# What a tenant may do inside each of its namespaces. Bound there by spillwayd, which has the role there as well.
+# Permissions of a tenant in each of its namespaces. spillwayd binds this role there to the tenant and to itself.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -533,25 +542,25 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # Its pods, and what can change of one that runs.
+  # Manage twins, including ephemeral containers and in-place resizes.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [pods/ephemeralcontainers, pods/resize]
     verbs: [patch]
-  # Its users' logs, exec, attach and port-forward: a WebSocket begins with a GET, SPDY with a POST.
+  # Proxy logs, exec, attach and port-forward for the tenant's users. WebSocket uses GET, and SPDY uses POST.
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
   - apiGroups: [""]
     resources: [pods/exec, pods/attach, pods/portforward]
     verbs: [get, create]
-  # What is wrong with its pods.
+  # Forward the Events of twins to home.
   - apiGroups: [""]
     resources: [events]
     verbs: [list, watch]
-  # What its pods refer to, and what leads to them.
+  # Manage the objects that twins reference, and those that route to or select them.
   - apiGroups: [""]
     resources: [configmaps, secrets, services, persistentvolumeclaims]
     verbs: [get, list, watch, create, update, delete]
@@ -566,7 +575,7 @@ rules:
     verbs: [get, list, watch, create, update, delete]
 ---
 # Source: templates/rbac.yaml
-# What a tenant may do in the namespace of its identity.
+# Permissions of a tenant in its identity namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -585,14 +594,14 @@ rules:
     resources: [serviceaccounts/token]
     resourceNames: [consumer]
     verbs: [create]
-  # Its requests for namespaces, and the description of its network.
+  # Write the tenant's namespace requests and network description.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [namespaces, network]
     verbs: [get, patch]
 ---
 # Source: templates/rbac.yaml
-# The only right of the long-lived credential: to request the short-lived one.
+# The only permission of the long-lived credential: to request short-lived tokens.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -612,7 +621,7 @@ rules:
     verbs: [create]
 ---
 # Source: templates/rbac.yaml
-# What a tenant may do in the namespace of Spillway: ask what its pods use.
+# Permissions of a tenant in Spillway's namespace: to read the resource usage of its pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -632,7 +641,7 @@ rules:
     verbs: [get]
 ---
 # Source: templates/rbac.yaml
-# For people: who may see the pods of a namespace sees its policies and Migrations, and which peers there are.
+# For users: adds read access to OffloadPolicies, Migrations and Peerings to the default view, edit and admin roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -654,7 +663,7 @@ rules:
     verbs: [get, list, watch]
 ---
 # Source: templates/rbac.yaml
-# For people who may say which pods of a namespace leave, and may move them. Bind it in their namespaces.
+# For users who may offload and migrate the pods of a namespace. Bind it in their namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -739,7 +748,8 @@ subjects:
     namespace: spillway-node
 ---
 # Source: templates/guard.yaml
-# On each virtual node spillwayd keeps a pod that runs nowhere: by its anti-affinity the scheduler keeps off the node what did not ask to leave.
+# spillwayd keeps a guard pod on each virtual node. It runs no containers; its anti-affinity keeps pods that did not opt
+# in off the node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -754,14 +764,14 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # The guards of virtual nodes. Its rights on all pods cover the rest: reading them, showing them as running, and deleting them.
+  # Create the guard pods of virtual nodes. The cluster-wide pod permissions cover reading them, setting their status
+  # and deleting them.
   - apiGroups: [""]
     resources: [pods]
     verbs: [create]
 ---
 # Source: templates/rbac.yaml
-# The tunnel: who holds a gateway slot, and the Services that make gateways reachable. Volumes at home. As provider: where tenants
-# ask what their pods use.
+# Permissions of spillwayd in its own namespace: for the tunnel, local volumes, and the usage Service for tenants.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -776,18 +786,19 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # The claims behind volumes whose first pod stays at home.
+  # Manage the backing PVCs of volumes whose first pod runs at home.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [create, delete]
-  # The tunnel: the Services that make gateways reachable, and who holds a gateway slot.
+  # Watch the Services that expose gateways, and the Leases of gateway slots.
   - apiGroups: [""]
     resources: [services]
     verbs: [list, watch]
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [list, watch]
-  # The Service at which tenants ask what their pods use. Kubernetes cannot limit the right to create to one name.
+  # Manage the Service from which tenants read the resource usage of their pods. RBAC cannot restrict create to one
+  # name.
   - apiGroups: [""]
     resources: [services, endpoints]
     resourceNames: [spillway-usage]
@@ -795,7 +806,7 @@ rules:
   - apiGroups: [""]
     resources: [services, endpoints]
     verbs: [create]
-  # A tenant's right to ask there goes with the tenant.
+  # Revoke a tenant's access to that Service when the tenant is removed.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [rolebindings]
     verbs: [delete]
@@ -815,21 +826,22 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # The key of the membership that all agents share. Installations from an early version have the keys of the gateways there too.
+  # Read the gossip key that all agents share. In installations from an early version, this Secret also holds the
+  # gateway keys.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [spillway-tunnel]
     verbs: [get, list, watch]
-  # Where the pods of other nodes are, for gateways.
+  # On gateways, read the pod CIDRs of the other nodes.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [spillway-pods]
     verbs: [get, list, watch]
-  # Who holds a slot.
+  # Acquire and renew gateway slots.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list, watch, create, update, patch]
-  # The Service of a slot leads to its holder.
+  # Point the Service of a gateway slot to its holder.
   - apiGroups: [""]
     resources: [services]
     verbs: [get]
@@ -852,7 +864,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # The private keys of the gateways.
+  # Read the private keys of the gateways.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [spillway-gateway-keys]
@@ -873,14 +885,15 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # A token to read the keys of the gateways with. The policy spillway-gateway-tokens refuses it to agents on all other nodes.
+  # Request a token to read the gateway keys. The admission policy spillway-gateway-tokens denies it to agents that are
+  # not on a gateway.
   - apiGroups: [""]
     resources: [serviceaccounts/token]
     resourceNames: [spillway-gateway]
     verbs: [create]
 ---
 # Source: templates/rbac.yaml
-# Where this cluster's own DNS answers: pods of tenants are answered from it.
+# Discover the cluster's DNS Service, to which the queries of tenants' pods are forwarded.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -924,7 +937,7 @@ subjects:
     namespace: spillway-system
 ---
 # Source: templates/rbac.yaml
-# Whose client certificates count for the kubelet APIs of virtual nodes: those that count for the API server.
+# Read the API server's client CA, to verify client certificates on the kubelet API of virtual nodes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
@@ -1063,7 +1076,7 @@ subjects:
     namespace: spillway-node
 ---
 # Source: templates/controller.yaml
-# Where the API server asks about new pods.
+# The Service through which the API server calls the webhook.
 apiVersion: v1
 kind: Service
 metadata:
@@ -1086,7 +1099,7 @@ spec:
     - {name: webhook, port: 443, targetPort: webhook, protocol: TCP}
 ---
 # Source: templates/controller.yaml
-# Where the measures of all replicas are found. Without an address of its own: who collects asks each of them.
+# Headless, so that Prometheus discovers and scrapes each replica.
 apiVersion: v1
 kind: Service
 metadata:
@@ -1111,7 +1124,7 @@ spec:
     - {name: http, port: 9641, targetPort: http, protocol: TCP}
 ---
 # Source: templates/node.yaml
-# The agent of each node: routes, address translation and filters to the peers, and on gateways the tunnels.
+# The node agent programs routes, NAT and packet filters for peers. On gateways it also runs the tunnels.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -1132,10 +1145,12 @@ spec:
       app.kubernetes.io/name: spillway
       app.kubernetes.io/instance: spillway
       app.kubernetes.io/component: node
-  # The slot of a gateway moves when its agent ends. One that moves twice within some seconds can lose a packet and both of its repetitions.
+  # A gateway slot fails over when its agent terminates. Two failovers within seconds can drop a packet and both of its
+  # retransmissions.
   minReadySeconds: 5
   updateStrategy:
-    # Two agents would not do on one node, so the old one goes first. What it made stays in the kernel until the new one takes it over.
+    # Only one agent can run on a node, so the old one terminates first. Its kernel state stays in place until the new
+    # agent adopts it.
     type: RollingUpdate
     rollingUpdate: {maxUnavailable: 10%, maxSurge: 0}
   template:
@@ -1155,12 +1170,13 @@ spec:
       automountServiceAccountToken: true
       priorityClassName: spillway-node
       terminationGracePeriodSeconds: 15
-      # The network that it arranges is that of the node.
+      # The agent configures the node's network.
       hostNetwork: true
-      # Gateways of peers are found by the DNS of the node: that of the cluster is there later than the agent, and may be away.
+      # Resolve peers' gateways with the node's DNS, because the cluster's DNS starts after the agent and may be
+      # unavailable.
       dnsPolicy: Default
       securityContext:
-        # Capabilities count for root only, as long as nodes do not give ambient ones to other users.
+        # Added capabilities are effective only for root, because Kubernetes does not set ambient capabilities.
         runAsUser: 0
         runAsGroup: 0
         runAsNonRoot: false
@@ -1196,7 +1212,7 @@ spec:
               value: $(MEMORY_LIMIT_MIB)000000
           ports:
             - {name: http, containerPort: 9640, hostPort: 9640}
-          # On a node whose cores are full answers come late: slow is not dead.
+          # The thresholds are generous, because probes are slow on a node with saturated CPUs.
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
@@ -1225,9 +1241,9 @@ spec:
             capabilities:
               drop: [ALL]
               add:
-                # Links, routes, rules, nftables, WireGuard, connections that were translated, and settings under net.
+                # Manage links, routes, rules, nftables, WireGuard, conntrack entries and net sysctls.
                 - NET_ADMIN
-                # DNS for pods of tenants is answered at port 53 of a link-local address.
+                # Serve DNS for tenants' pods on port 53 of a link-local address.
                 - NET_BIND_SERVICE
           volumeMounts:
             - {name: state, mountPath: /var/lib/spillway}
@@ -1235,21 +1251,23 @@ spec:
             - {name: wireguard, mountPath: /var/run/wireguard}
             - {name: tun, mountPath: /dev/net/tun}
       volumes:
-        # What is known of the peers, for a start while the API server is away. It survives a reboot.
+        # Stores the last known peer state across reboots, so that the agent can start while the API server is
+        # unavailable.
         - name: state
           hostPath: {path: /var/lib/spillway, type: DirectoryOrCreate}
-        # Forwarding, and the reverse path filter of its own links. Containers see their own /proc/sys read-only.
+        # Set IP forwarding, and the reverse path filter of the agent's links. A container's own /proc/sys is read-only.
         - name: sysctls
           hostPath: {path: /proc/sys/net, type: Directory}
-        # The device of WireGuard inside the agent, for kernels that have none.
+        # The TUN device for userspace WireGuard, on kernels without WireGuard.
         - name: tun
           hostPath: {path: /dev/net/tun, type: CharDevice}
-        # The sockets by which WireGuard inside the agent is configured.
+        # The configuration sockets of userspace WireGuard.
         - name: wireguard
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
 ---
 # Source: templates/controller.yaml
-# Peerings, virtual nodes and the pods on them. One replica leads; all of them answer the API server about new pods.
+# The controller reconciles Peerings, virtual nodes and their pods. One replica is the leader; all replicas serve the
+# webhook.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -1272,7 +1290,7 @@ spec:
       app.kubernetes.io/instance: spillway
       app.kubernetes.io/component: controller
   strategy:
-    # The webhook answers at any time.
+    # Keep the webhook available during a rollout.
     type: RollingUpdate
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
   template:
@@ -1359,7 +1377,7 @@ spec:
             - {name: http, containerPort: 9641}
             - {name: webhook, containerPort: 9443}
             - {name: usage, containerPort: 9444}
-          # On a node whose cores are full answers come late: slow is not dead.
+          # The thresholds are generous, because probes are slow on a node with saturated CPUs.
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
@@ -1389,7 +1407,8 @@ spec:
             readOnlyRootFilesystem: true
 ---
 # Source: templates/storageclass.yaml
-# Volumes at a peer name this driver. No node has it, so no kubelet of home mounts them, and nobody is asked to attach them.
+# PersistentVolumes whose data is in a peer reference this driver. No node runs it, so they are never attached or
+# mounted at home.
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:
@@ -1407,8 +1426,8 @@ spec:
   podInfoOnMount: false
 ---
 # Source: templates/webhook.yaml
-# The webhook that steers new pods. spillwayd fills it in: for the namespaces that have OffloadPolicies, and no others. It may
-# register no webhooks beside these two.
+# The webhook that applies OffloadPolicies to new pods. spillwayd populates it, only for the namespaces that need it.
+# RBAC limits spillwayd to the two configurations in this file.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:
@@ -1423,8 +1442,8 @@ metadata:
     helm.sh/chart: spillway-0.3.0
 ---
 # Source: templates/admission.yaml
-# Only gateways read the keys of the gateways. The controller writes on the namespace of the agents which nodes those are, and the token of
-# an agent says on which node it runs.
+# Only agents on gateways may read the gateway keys. The controller lists the gateways in an annotation on the agents'
+# namespace, and an agent's token identifies its node.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1458,15 +1477,15 @@ spec:
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/gateways'].orValue('').split(',')
   validations:
     - expression: variables.node != '' && variables.node in variables.gateways
-      message: only agents on gateways get the keys of the gateways
+      message: only agents on gateways may read the gateway keys
       reason: Forbidden
-      messageExpression: "'node \"' + variables.node + '\" is no gateway: only agents on gateways get the keys of the gateways'"
+      messageExpression: "'node \"' + variables.node + '\" is not a gateway: only agents on gateways may read the gateway keys'"
     - expression: "!has(object.spec.expirationSeconds) || object.spec.expirationSeconds == null || object.spec.expirationSeconds <= 3600"
-      message: a token for the keys of the gateways ends within an hour
+      message: a token for the gateway keys must expire within an hour
       reason: Forbidden
 ---
 # Source: templates/admission.yaml
-# No node makes itself a gateway. A node may have the label when it joins the cluster; its kubelet cannot change it later.
+# A node must not make itself a gateway. It may register with the label, but its kubelet cannot change the label later.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1495,11 +1514,11 @@ spec:
       expression: object.metadata.?labels[?'spillway.dev/gateway'] != oldObject.metadata.?labels[?'spillway.dev/gateway']
   validations:
     - expression: "false"
-      message: a kubelet does not change the label spillway.dev/gateway of its node
+      message: a kubelet must not change the label spillway.dev/gateway of its node
       reason: Forbidden
 ---
 # Source: templates/admission.yaml
-# Peers believe what the status of a Peering says of this cluster's gateways and their public keys. Agents write only what they have measured.
+# Peers trust the gateways and public keys in the status of a Peering, so agents may write only their path measurements.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1538,12 +1557,12 @@ spec:
         variables.before.all(k, k == 'tunnel' || k in variables.now) &&
         variables.tunnelNow.all(k, k == 'paths' || k in variables.tunnelBefore && variables.tunnelNow[k] == variables.tunnelBefore[k]) &&
         variables.tunnelBefore.all(k, k == 'paths' || k in variables.tunnelNow)
-      message: an agent changes nothing of a Peering but the paths that it has measured
+      message: an agent may only change status.tunnel.paths of a Peering
       reason: Forbidden
 ---
 # Source: templates/admission.yaml
-# A namespace's data residency rule is a valid selector. Only a new value is checked, so a stored invalid one blocks neither its correction
-# nor the deletion of the namespace.
+# A namespace's data residency rule must be a valid selector. Only a new value is checked, so a stored invalid one
+# blocks neither its correction nor the deletion of the namespace.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1585,8 +1604,8 @@ spec:
         region=eu,tier in (gold,silver), or remove the annotation to allow every peer
 ---
 # Source: templates/admission.yaml
-# A pod is neither created on nor bound to the virtual node of a Peering that its namespace's rule excludes. Pods of DaemonSets and guards
-# are exempt: they run nowhere.
+# A pod must not be created on or bound to the virtual node of a Peering that its namespace's rule excludes. DaemonSet
+# pods and guard pods are exempt, because they get no twin.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1600,8 +1619,9 @@ metadata:
     helm.sh/chart: spillway-0.3.0
   name: spillway-residency-pods
 spec:
-  # The API server resolves paramKind before it evaluates matchConditions. With Fail it would refuse every pod of the cluster while it does
-  # not know the kind Peering: after the installation, after its own restart, and without the CRD. The reflector enforces the rule too.
+  # The API server resolves paramKind before it evaluates matchConditions. With Fail it would reject every pod in the
+  # cluster while it has not discovered the kind Peering: after the installation, after its own restart, and without the
+  # CRD. The reflector enforces the rule too.
   failurePolicy: Ignore
   paramKind: {apiVersion: spillway.dev/v1alpha1, kind: Peering}
   matchConstraints:
@@ -1618,9 +1638,10 @@ spec:
         has(params.spec.borrow) && node == (params.spec.borrow.?nodeName.orValue('') != '' ? params.spec.borrow.nodeName : 'spillway-' + params.metadata.name) ||
         params.?status.?nodes.orValue([]).exists(n, n.name == node)))
   variables:
-    # For a Pod, what reflector.Idle says. A Binding shows only the name of its pod, and a DaemonSet's rolling update stops at a pod that
-    # cannot be bound. So the scheduler may bind a pod whose name can be that of a DaemonSet's pod: generated, and without the hash of a
-    # Deployment's template. A guard pod keeps the scheduler from choosing the node for other pods with such names.
+    # For a Pod, this matches reflector.Idle. A Binding has only the name of its pod, and a DaemonSet's rolling update
+    # stalls on a pod that cannot be bound. So the scheduler may bind any pod whose name could be a DaemonSet pod's:
+    # generated, and without a Deployment's template hash. A guard pod keeps the scheduler from choosing the node for
+    # other pods with such names.
     - name: idle
       expression: >-
         request.kind.kind == 'Binding' ?
@@ -1663,7 +1684,7 @@ spec:
         'spillway.dev/peer-selector="' + variables.selector + '"; run the pod on another node, or ask a cluster administrator to change the annotation or the labels'
 ---
 # Source: templates/admission.yaml
-# A tenant's Services are for its own pods: none takes an address of the cluster or of its nodes.
+# A tenant's Services are for its own pods, and must not expose or intercept addresses of the cluster or its nodes.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1687,8 +1708,8 @@ spec:
         apiVersions: [v1]
         operations: [CREATE, UPDATE]
         resources: [services]
-  # Whatever is created in a tenant's namespace, whoever does it (Kubernetes itself creates claims for a tenant's pods), and what the
-  # tenant changes. Spillwayd is free, and so are Kubernetes' controllers when they bind a claim or clean up.
+  # Matches all requests of tenants, and creates by any user except spillwayd, because Kubernetes itself creates PVCs
+  # for a tenant's pods. Updates by Kubernetes' controllers, such as binding a PVC or cleaning up, are exempt.
   matchConditions:
     - name: judged
       expression: >-
@@ -1696,13 +1717,14 @@ spec:
         request.operation == 'CREATE' && request.userInfo.username != 'system:serviceaccount:spillway-system:spillwayd'
   validations:
     - expression: "!has(object.spec.externalIPs) || size(object.spec.externalIPs) == 0"
-      message: a tenant's Service has no externalIPs
+      message: a tenant's Service must not have externalIPs
     - expression: object.spec.type in ['ClusterIP', 'ExternalName']
-      message: a tenant's Service is of type ClusterIP or ExternalName
+      message: a tenant's Service must be of type ClusterIP or ExternalName
 ---
 # Source: templates/admission.yaml
-# A tenant's Ingresses have the class that the provider gives it (share.ingressClassName, a label of its namespaces), or there
-# are none. Many controllers prefer the annotation of old to the class, so there is none either.
+# A tenant's Ingresses must use the class that the provider assigns (share.ingressClassName, a label on its namespaces).
+# Without a class, Ingresses are rejected. The legacy class annotation is rejected too, because many controllers prefer
+# it to the field.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1742,26 +1764,27 @@ spec:
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/ingress-annotations'].orValue('').split(',')
   validations:
     - expression: variables.offered != ''
-      message: no Ingress of a tenant is served here
+      message: the provider does not allow Ingresses for this tenant (share.ingressClassName)
     - expression: variables.offered == '' || has(object.spec.ingressClassName) && object.spec.ingressClassName == variables.offered
-      message: a tenant's Ingress has the class that it is given
-      messageExpression: "'the class of a tenant is ' + variables.offered"
+      message: a tenant's Ingress must use the class that the provider assigns
+      messageExpression: "'a tenant Ingress must use the class ' + variables.offered"
     - expression: "!has(object.metadata.annotations) || !('kubernetes.io/ingress.class' in object.metadata.annotations)"
-      message: a tenant's Ingress has no annotation kubernetes.io/ingress.class
+      message: a tenant's Ingress must not have the annotation kubernetes.io/ingress.class
     - expression: >-
         variables.hosts == [''] || !has(object.spec.defaultBackend) && object.spec.?rules.orValue([]).all(r, variables.hosts.exists(h,
         r.?host.orValue('') == h || h.startsWith('*.') && r.?host.orValue('').endsWith(h.substring(1))))
-      message: a tenant's Ingress names hosts that it is given (share.ingressHosts)
-      messageExpression: "'Ingresses of a tenant name hosts among ' + variables.hosts.join(', ') + ', and have no default backend'"
+      message: a tenant's Ingress must use only allowed hosts (share.ingressHosts)
+      messageExpression: "'a tenant Ingress must have no default backend and only use the hosts ' + variables.hosts.join(', ')"
     - expression: >-
         variables.annotations == [''] || object.metadata.?annotations.orValue({}).all(a, a.startsWith('spillway.dev/') ||
         variables.annotations.exists(n, a == n || n.endsWith('*') && a.startsWith(n.substring(0, size(n) - 1))))
-      message: a tenant's Ingress has no annotations but those that it is given (share.ingressAnnotations)
-      messageExpression: "'Ingresses of a tenant have annotations among ' + variables.annotations.join(', ')"
+      message: a tenant's Ingress must have only allowed annotations (share.ingressAnnotations)
+      messageExpression: "'a tenant Ingress may only have annotations among ' + variables.annotations.join(', ')"
 ---
 # Source: templates/admission.yaml
-# Whoever serves a tenant's Ingresses would follow a name to wherever it leads from inside this cluster, also to Services of others. So no Ingress
-# leads to a Service of type ExternalName (share.ingressExternalNames), whichever of the two is made first.
+# The ingress controller resolves an ExternalName from inside this cluster, so it could reach Services outside the
+# tenant. An Ingress must therefore not have an ExternalName Service as a backend (share.ingressExternalNames),
+# regardless of which is created first.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1797,10 +1820,11 @@ spec:
         params == null || params.spec.type != 'ExternalName' ||
         object.spec.?defaultBackend.service.name.orValue('') != params.metadata.name && object.spec.?rules.orValue([]).all(r,
         r.?http.paths.orValue([]).all(p, p.backend.?service.name.orValue('') != params.metadata.name))
-      message: a tenant's Ingress leads to no Service of type ExternalName (share.ingressExternalNames)
+      message: a tenant's Ingress must not route to a Service of type ExternalName (share.ingressExternalNames)
 ---
 # Source: templates/admission.yaml
-# The same for a Service that becomes such a name when there is an Ingress to it.
+# The counterpart of spillway-tenant-ingress-names, for a Service that gets the type ExternalName when an Ingress
+# already routes to it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1837,10 +1861,11 @@ spec:
         namespaceObject.metadata.?annotations[?'spillway.dev/ingress-external-names'].orValue('') != 'Refused' || params == null ||
         params.spec.?defaultBackend.service.name.orValue('') != object.metadata.name && params.spec.?rules.orValue([]).all(r,
         r.?http.paths.orValue([]).all(p, p.backend.?service.name.orValue('') != object.metadata.name))
-      message: a tenant's Service that an Ingress leads to is not of type ExternalName (share.ingressExternalNames)
+      message: a tenant's Service that is an Ingress backend must not be of type ExternalName (share.ingressExternalNames)
 ---
 # Source: templates/admission.yaml
-# A tenant's EndpointSlices lead to its own cluster or to the Internet: whoever serves its Ingresses follows them, from inside this cluster.
+# A tenant's EndpointSlices must point to its own cluster or to the Internet, because the ingress controller connects to
+# them from inside this cluster.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1863,7 +1888,8 @@ spec:
         apiVersions: [v1]
         operations: [CREATE, UPDATE]
         resources: [endpointslices]
-  # Kubernetes makes the slices of the tenant's pods here.
+  # Kubernetes creates the EndpointSlices for the tenant's pods in this cluster, so only the tenant's own requests are
+  # checked.
   matchConditions:
     - name: judged
       expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
@@ -1879,12 +1905,12 @@ spec:
     - expression: >-
         size(variables.ranges) == 0 && !variables.restricted || object.addressType == 'FQDN' || object.endpoints.all(e, e.addresses.all(a,
         variables.ranges.exists(r, cidr(r).containsIP(a)) || !variables.private.exists(r, cidr(r).containsIP(a))))
-      message: a tenant's EndpointSlice leads to the tenant's own cluster or to the Internet (share.endpointCIDRs)
+      message: a tenant's EndpointSlice must point to the tenant's own cluster or to the Internet (share.endpointCIDRs)
     - expression: "!variables.restricted || object.addressType != 'FQDN'"
-      message: a tenant's EndpointSlice is not of type FQDN (share.ingressEndpoints)
+      message: a tenant's EndpointSlice must not be of type FQDN (share.ingressEndpoints)
 ---
 # Source: templates/admission.yaml
-# A tenant's NetworkPolicies are its own: it makes none that looks like the provider's, and leaves those alone.
+# A tenant must not change or delete the provider's NetworkPolicies, or create one with their label.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1915,12 +1941,13 @@ spec:
         request.operation == 'CREATE' && request.userInfo.username != 'system:serviceaccount:spillway-system:spillwayd'
   validations:
     - expression: "request.operation == 'CREATE' || !has(oldObject.metadata.labels) || !('spillway.dev/tenant' in oldObject.metadata.labels)"
-      message: this NetworkPolicy is the provider's
+      message: a tenant must not change or delete a NetworkPolicy that is the provider's
     - expression: "request.operation == 'DELETE' || !has(object.metadata.labels) || !('spillway.dev/tenant' in object.metadata.labels)"
-      message: a tenant's NetworkPolicy does not carry the label spillway.dev/tenant
+      message: a tenant's NetworkPolicy must not have the label spillway.dev/tenant
 ---
 # Source: templates/admission.yaml
-# A tenant's claims get volumes that are made for them: none takes one that somebody else has made or left.
+# A tenant's PVCs get dynamically provisioned volumes only, so that they cannot bind a volume that another user created
+# or left behind.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1951,15 +1978,16 @@ spec:
         request.operation == 'CREATE' && request.userInfo.username != 'system:serviceaccount:spillway-system:spillwayd'
   validations:
     - expression: "object.spec.?volumeName.orValue('') == (oldObject == null ? '' : oldObject.spec.?volumeName.orValue(''))"
-      message: a tenant's claim names no volume
+      message: a tenant's PVC must not set volumeName
     - expression: "!has(object.spec.selector)"
-      message: a tenant's claim selects no volumes
+      message: a tenant's PVC must not have a selector
     - expression: "!has(object.spec.storageClassName) || object.spec.storageClassName != ''"
-      message: a tenant's claim has a storage class
+      message: a tenant's PVC must not have an empty storageClassName
 ---
 # Source: templates/admission.yaml
-# A tenant's objects have no finalizers of its own: they would keep its namespaces after it has left. Those of Kubernetes come with a claim.
-# Pods may have some: webhooks of the provider, such as that of Kueue, put them on new pods.
+# A tenant must not add finalizers, which would block the deletion of its namespaces after un-peering. Kubernetes' own
+# finalizers, such as PVC protection, are allowed. Pods are exempt, because the provider's webhooks, such as Kueue's,
+# add finalizers to new pods.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1991,11 +2019,12 @@ spec:
         object.metadata.?finalizers.orValue([]).all(f, f in ['foregroundDeletion', 'orphan'] ||
         f == 'kubernetes.io/pvc-protection' && request.resource.resource == 'persistentvolumeclaims' ||
         oldObject != null && f in oldObject.metadata.?finalizers.orValue([]))
-      message: a tenant's object has no finalizers
+      message: a tenant must not add finalizers
 ---
 # Source: templates/admission.yaml
-# Kubernetes would fill a Secret of type service-account-token with a token that never expires. The provider's controller watches the ConfigMaps and
-# Secrets with the label spillway.dev/tenant, and reads the tenant's requests for namespaces at each reconcile.
+# Kubernetes would populate a Secret of type service-account-token with a token that never expires. The provider's
+# controller watches ConfigMaps and Secrets with the label spillway.dev/tenant, and reads the tenant's namespace
+# requests on every reconcile.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2024,13 +2053,13 @@ spec:
       expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
   validations:
     - expression: "request.resource.resource != 'secrets' || object.?type.orValue('') != 'kubernetes.io/service-account-token'"
-      message: a tenant's Secret is not of type kubernetes.io/service-account-token
+      message: a tenant's Secret must not be of type kubernetes.io/service-account-token
     - expression: >-
         object.metadata.?labels[?'spillway.dev/tenant'].orValue('-') == (oldObject == null ? '-' : oldObject.metadata.?labels[?'spillway.dev/tenant'].orValue('-'))
-      message: a tenant does not set or change the label spillway.dev/tenant
+      message: a tenant must not set or change the label spillway.dev/tenant
     - expression: >-
         !object.metadata.?labels[?'spillway.dev/tenant'].hasValue() || request.name != 'namespaces' || !has(object.data) || size(object.data) <= 10000
-      message: a tenant requests at most 10000 namespaces
+      message: a tenant may request at most 10000 namespaces
 ---
 # Source: templates/admission.yaml
 # A tenant's tokens expire within an hour, and a stolen one cannot request its successor.
@@ -2062,20 +2091,21 @@ spec:
       expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
   validations:
     - expression: "!has(object.spec.expirationSeconds) || object.spec.expirationSeconds == null || object.spec.expirationSeconds <= 3600"
-      message: a tenant's token ends within an hour
-    # A request that names none is judged with those of the API server.
+      message: a tenant's token must expire within an hour
+    # A request without audiences is validated with the API server's default audiences.
     - expression: >-
         !has(namespaceObject.metadata.annotations) || !('spillway.dev/api-audiences' in namespaceObject.metadata.annotations) ||
         object.spec.?audiences.orValue(null) == null || object.spec.audiences.all(a, a in namespaceObject.metadata.annotations['spillway.dev/api-audiences'].split(' '))
-      message: a tenant's token is for this cluster's API server
+      message: a tenant's token must be for this cluster's API server
     - expression: >-
         namespaceObject.metadata.?annotations[?'spillway.dev/token-renewal'].orValue('') != 'Credential' || request.userInfo.username.endsWith(':renewal')
-      message: only a tenant's long-lived credential requests its tokens (share.tokenRenewal)
+      message: only a tenant's long-lived credential may request its tokens (share.tokenRenewal)
       reason: Forbidden
 ---
 # Source: templates/admission.yaml
-# The provider's own pods come first: a tenant's pods have the priority that it is given, run on the nodes that are lent, and end in
-# time. Only the scheduler chooses their node. The Peering (spec.share) says what is asked, and annotations of the namespace repeat it.
+# Protects the provider's own pods: a tenant's pods must use the assigned priority, run on the shared nodes, and
+# terminate within the maximum grace period. Only the scheduler may choose their node. The Peering (spec.share) defines
+# these terms, and annotations on the namespace mirror them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2099,7 +2129,8 @@ spec:
         operations: [CREATE, UPDATE]
         resources: [pods]
   matchConditions:
-    # All that can change later of what is judged here are tolerations. A bound pod has a node, and one from before has its old terms.
+    # Of the checked fields, only tolerations can change after creation. The others are not checked on update, because a
+    # bound pod has a nodeName, and an existing pod keeps the terms under which it was created.
     - name: created-or-more-tolerant
       expression: >-
         request.operation == 'CREATE' ||
@@ -2115,44 +2146,45 @@ spec:
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/tolerable-taints'].orValue('').split(',')
     - name: grace
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/max-grace-period-seconds'].orValue('')
-    # What says that a node is not well may always be tolerated: Kubernetes adds these tolerations itself.
+    # Node health taints may always be tolerated, because Kubernetes adds these tolerations itself.
     - name: unwell
       expression: "['node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable', 'node.kubernetes.io/memory-pressure']"
     - name: before
       expression: "variables.created ? [] : oldObject.spec.?tolerations.orValue([])"
   validations:
     - expression: "!variables.created || variables.class == '' || object.spec.?priorityClassName.orValue('') == variables.class"
-      message: a tenant's pod has the PriorityClass that it is given
-      messageExpression: "'pods of a tenant have the PriorityClass ' + variables.class"
+      message: a tenant's pod must have the PriorityClass that the provider assigns
+      messageExpression: "'pods of a tenant must have the PriorityClass ' + variables.class"
     - expression: >-
         !variables.created || variables.nodes == '' ||
         variables.nodes.split(',').all(l, object.spec.?nodeSelector[?l.split('=')[0]].orValue('-') == l.split('=')[1])
-      message: a tenant's pod selects the nodes that are lent
-      messageExpression: "'pods of a tenant have the node selector ' + variables.nodes"
+      message: a tenant's pod must select the shared nodes
+      messageExpression: "'pods of a tenant must have the node selector ' + variables.nodes"
     - expression: "!variables.created || object.spec.?nodeName.orValue('') == ''"
-      message: a tenant's pod names no node
+      message: a tenant's pod must not set nodeName
     - expression: >-
         object.spec.?tolerations.orValue([]).all(t, t in variables.before || t.?key.orValue('') != '' && (
         t.key in variables.unwell || t.key in variables.taints ||
         t.?operator.orValue('Equal') == 'Equal' && (t.key + '=' + t.?value.orValue('')) in variables.taints))
-      message: a tenant's pod tolerates no taints but those that the provider allows (share.tolerableTaints)
-    # A hostPath is judged by the Pod Security level.
+      message: a tenant's pod may only tolerate taints that the provider allows (share.tolerableTaints)
+    # hostPath volumes are left to the Pod Security level.
     - expression: >-
         !variables.created || namespaceObject.metadata.?annotations[?'spillway.dev/volumes'].orValue('') != 'Portable' ||
         object.spec.?volumes.orValue([]).all(v, has(v.configMap) || has(v.csi) || has(v.downwardAPI) || has(v.emptyDir) || has(v.ephemeral) ||
         has(v.persistentVolumeClaim) || has(v.projected) || has(v.secret) || has(v.hostPath) || v.?image.hasValue())
-      message: a tenant's pod mounts nothing from a server that it names, as by NFS (share.volumes)
-    # Sidecars that the provider adds have tokens for their own servers, which are no use here.
+      message: a tenant's pod must not mount inline network volumes, such as NFS (share.volumes)
+    # Tokens for other audiences are allowed: the API server does not accept them, and sidecars that the provider
+    # injects need them.
     - expression: >-
         !variables.created || object.spec.?volumes.orValue([]).all(v, !has(v.projected) || v.projected.?sources.orValue(null) == null ||
         v.projected.sources.all(s, !has(s.serviceAccountToken) || s.serviceAccountToken.?audience.orValue('') != '' &&
         !s.serviceAccountToken.audience.contains('kubernetes.default')))
-      message: a tenant's pod has no token for this cluster's API server (automountServiceAccountToken is false)
+      message: a tenant's pod must have no token for this cluster's API server (set automountServiceAccountToken to false)
     - expression: >-
         !variables.created || variables.grace == '' ||
         object.spec.?terminationGracePeriodSeconds.orValue(30) <= int(variables.grace)
-      message: a tenant's pod ends in the time that it is given
-      messageExpression: "'pods of a tenant end within ' + variables.grace + ' seconds (terminationGracePeriodSeconds)'"
+      message: a tenant's pod must not exceed the maximum termination grace period
+      messageExpression: "'pods of a tenant must terminate within ' + variables.grace + ' seconds (terminationGracePeriodSeconds)'"
 ---
 # Source: templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -2436,7 +2468,8 @@ spec:
   validationActions: [Deny]
 ---
 # Source: templates/webhook.yaml
-# The webhook that keeps tenants to their share. spillwayd fills it in while a Peering shares: for the namespaces of tenants, and no others.
+# The webhook that enforces tenants' shares. spillwayd populates it while a Peering shares capacity, only for tenant
+# namespaces.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:

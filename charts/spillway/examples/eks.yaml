@@ -1,11 +1,11 @@
-# Amazon EKS. Fargate has no DaemonSets.
+# Amazon EKS. Fargate nodes are excluded, because they do not run DaemonSets.
 controller:
   kubelet:
-    signer: beta.eks.amazonaws.com/app-serving # that for kubelets takes no addresses of pods
+    signer: beta.eks.amazonaws.com/app-serving # the kubelet signer rejects pod IPs
   nodeExpressions:
     - {key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate]}
   usage:
-    kubeletInsecureTLS: true # kubelets' certificates are not of the authority that pods know
+    kubeletInsecureTLS: true # kubelet certificates are not signed by the CA that pods trust
 node:
   nodeExpressions:
     - {key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate]}

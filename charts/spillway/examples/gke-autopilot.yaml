@@ -1,4 +1,5 @@
-# GKE Autopilot allows no agents, and nothing in kube-system: pods run in peers, without a tunnel, and without logs, exec and figures at home.
+# GKE Autopilot allows neither the agents nor objects in kube-system. Pods run in peers without a tunnel, and their
+# logs, exec and metrics are not available at home.
 virtualNodeAffinity: IfTolerated
 node:
   enabled: false

@@ -1,9 +1,9 @@
-# Google GKE Standard, VPC-native: nodes' podCIDRs show the ranges. Autopilot allows no pods on the network of their nodes: use
-# gke-autopilot.yaml there. Private control planes reach 443 and 10250 of nodes and pods only.
+# Google GKE Standard, VPC-native. Pod CIDRs are detected from the nodes. Private control planes reach only ports 443
+# and 10250 of nodes and pods. For Autopilot, which forbids host network pods, use gke-autopilot.yaml.
 controller:
   onePort: 10250
 node:
-  # The root of Container-Optimized OS is read-only; this folder is not.
+  # The root file system of Container-Optimized OS is read-only, but this directory is writable.
   stateDir: /var/lib/spillway
   nodeExpressions:
-    - {key: cloud.google.com/gke-sandbox, operator: DoesNotExist} # gVisor changes nothing for agents, but such pools are for pods that nobody trusts
+    - {key: cloud.google.com/gke-sandbox, operator: DoesNotExist} # gVisor does not affect agents, but these pools are for untrusted pods

@@ -1,4 +1,5 @@
-# Three replicas, each in a zone and on a node of its own, on the nodes for the system; two gateways carry tunnels at a time.
+# High availability: three replicas on control plane nodes, each on its own node and in its own zone, and two active
+# gateways.
 controller:
   replicas: 3
   nodeSelector:

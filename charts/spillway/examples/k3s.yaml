@@ -1,4 +1,5 @@
-# k3s with its own flannel: ranges and DNS are found. One server often is the only node.
+# k3s with its bundled flannel. CIDRs and DNS servers are detected. Runs one replica, because the server is often the
+# only node.
 controller:
   replicas: 1
   podDisruptionBudget:

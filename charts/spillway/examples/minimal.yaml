@@ -1,4 +1,4 @@
-# One replica with little of everything: a cluster for trying things out. An upgrade or a drain lets the webhook pause.
+# One replica with small resource requests, for test clusters. An upgrade or a drain interrupts the webhook.
 controller:
   replicas: 1
   resources:

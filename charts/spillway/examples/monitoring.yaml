@@ -1,4 +1,5 @@
-# Prometheus operator and Grafana: all measures, alerts and the dashboard; and traces of one pod in a hundred from its binding until it is Ready.
+# Prometheus operator and Grafana: all metrics, the alerts and the dashboard. Also traces 1% of pods from binding until
+# Ready.
 metrics:
   serviceMonitor:
     enabled: true

@@ -1,4 +1,5 @@
-# Without agents, and so without a tunnel and without a privileged pod: for pods that need nothing of home, or networks joined otherwise.
+# No agents, and therefore no tunnel and no privileged pods. For pods that do not need to reach home, or for networks
+# that are already connected.
 node:
   enabled: false
 network:

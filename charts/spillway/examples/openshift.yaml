@@ -1,4 +1,5 @@
-# OpenShift chooses the user of the controller itself. The agents need: oc adm policy add-scc-to-user privileged -z spillway-node -n spillway-node
+# OpenShift assigns the controller's user. For the agents, run:
+# oc adm policy add-scc-to-user privileged -z spillway-node -n spillway-node
 controller:
   podSecurityContext:
     runAsUser: null

@@ -1,4 +1,4 @@
-# Policies as narrow as they get: who asks, and which API servers are asked, is known by address.
+# The most restrictive NetworkPolicy, for clusters in which the addresses of all clients and API servers are known.
 networkPolicy:
   webhookFrom:
     - ipBlock: {cidr: 192.0.2.0/28}

@@ -1,4 +1,4 @@
-# WireGuard inside the agents, whatever the kernel has.
+# Uses userspace WireGuard in the agents, even if the kernel supports WireGuard.
 node:
   wireguard: Userspace
   resources:

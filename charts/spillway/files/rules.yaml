@@ -1,4 +1,4 @@
-# Alerts on what Spillway measures. Each says in its runbook_url which part of docs/operations.md tells what to do.
+# Alerts on Spillway's metrics. Each runbook_url points to a section of docs/operations.md.
 groups:
 - name: spillway
   rules:
@@ -9,7 +9,7 @@ groups:
       severity: warning
     annotations:
       summary: Peering {{ $labels.peer }} is not Ready.
-      description: New pods do not go to peer {{ $labels.peer }}; those that are there run on. The conditions of the Peering say why, and spillway doctor {{ $labels.peer }} says where the way ends.
+      description: New pods are not scheduled to peer {{ $labels.peer }}; existing pods keep running. Check the conditions of the Peering, and run spillway doctor {{ $labels.peer }} to find the failing step.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#peernotready
   - alert: SpillwayTunnelDown
     expr: max by (peer) (spillway_tunnel_up) == 0
@@ -17,8 +17,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: No tunnel to peer {{ $labels.peer }} passes packets.
-      description: No gateway of this cluster exchanges packets of the full size with peer {{ $labels.peer }}. Pods there cannot be reached through Services, nor reach home.
+      summary: The tunnel to peer {{ $labels.peer }} is down.
+      description: No gateway of this cluster can exchange full-size packets with peer {{ $labels.peer }}. Pods in the peer are unreachable through Services and cannot reach home.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#tunneldown
   - alert: SpillwayReflectionSlow
     expr: |
@@ -28,8 +28,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Changes take long {{ $labels.direction }} of {{ $labels.peer }}.
-      description: One in a hundred changes took more than {{ $value | humanizeDuration }} to be written to the other cluster in the last minutes. Look at the latency of the API servers and at the work queues.
+      summary: Reflection is slow for peer {{ $labels.peer }} (direction {{ $labels.direction }}).
+      description: The 99th percentile of the time to write a change to the other cluster is {{ $value | humanizeDuration }}. Check the latency of the API servers and the work queues.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#reflectionslow
   - alert: SpillwayNoLeader
     expr: (sum by (namespace) (spillway_leader) or 0 * count by (namespace) (up{job=~".*spillway-metrics.*"})) == 0
@@ -37,8 +37,8 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: No replica of the controller leads.
-      description: Nobody keeps twins and virtual nodes. Pods run on; after five minutes virtual nodes turn NotReady at home. Look at the Lease spillwayd in spillway-system and at the log of the replicas.
+      summary: The controller has no leader.
+      description: Twins and virtual nodes are not reconciled. Pods keep running; virtual nodes become NotReady after five minutes. Check the Lease spillwayd in spillway-system and the logs of the replicas.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#noleader
   - alert: SpillwayAPIErrors
     expr: |
@@ -48,8 +48,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The API server of {{ $labels.cluster }} {{ $labels.peer }} fails requests.
-      description: "{{ $value | humanizePercentage }} of the requests to the API server of {{ $labels.cluster }} {{ $labels.peer }} failed or were not answered."
+      summary: Requests to the API server of {{ $labels.cluster }} {{ $labels.peer }} are failing.
+      description: "{{ $value | humanizePercentage }} of the requests to the API server of {{ $labels.cluster }} {{ $labels.peer }} failed or got no response."
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#apierrors
   - alert: SpillwayCapacityExhausted
     expr: spillway_capacity_requested{resource=~"cpu|memory|pods"} / (spillway_capacity_offered{resource=~"cpu|memory|pods"} > 0) > 0.95
@@ -58,7 +58,7 @@ groups:
       severity: info
     annotations:
       summary: Peer {{ $labels.peer }} is nearly full.
-      description: Pods request {{ $value | humanizePercentage }} of the {{ $labels.resource }} that peer {{ $labels.peer }} offers. Pods beyond that stay Pending or go to another peer.
+      description: Pods request {{ $value | humanizePercentage }} of the {{ $labels.resource }} that peer {{ $labels.peer }} offers. Pods that do not fit stay Pending or go to another peer.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#capacityexhausted
   - alert: SpillwayAgentDown
     expr: (up{job=~".*spillway-node.*"} == 0) or (spillway_agent_offline == 1)
@@ -66,8 +66,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The agent of {{ $labels.instance }} is down or does not know what is wanted.
-      description: What it put into the kernel stays and goes on forwarding, but it follows no change; a gateway's slots go to another node.
+      summary: The agent on {{ $labels.instance }} is down or cannot read its desired state.
+      description: The existing kernel state keeps forwarding traffic, but is no longer updated. If the node is a gateway, its slots fail over to another node.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#agentdown
   - alert: SpillwayWebhookFailing
     expr: |
@@ -77,8 +77,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The webhook does not steer new pods in time.
-      description: New pods of namespaces with an OffloadPolicy are admitted as they are, or, where the policy is strict, refused.
+      summary: The pod webhook is failing or slow.
+      description: New pods in namespaces with an OffloadPolicy are admitted unchanged, or rejected if the policy is strict.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#webhookfailing
   - alert: SpillwayLogStoreDown
     expr: spillway_logs_store_up == 0
@@ -86,8 +86,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The log store takes no logs of offloaded pods.
-      description: The collector waits and reads no logs until the log store takes them. What the peer's kubelets delete meanwhile is lost.
+      summary: The log store is not accepting the logs of offloaded pods.
+      description: The log collector stops reading until the log store recovers. Logs that the peer's kubelets delete in the meantime are lost.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operations.md#logstoredown
   - alert: SpillwayHandlerPanics
     expr: sum by (instance, handler) (increase(spillway_handler_panics_total[15m])) > 0

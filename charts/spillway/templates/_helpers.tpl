@@ -1,4 +1,4 @@
-{{/* What every object carries. Call it with a list: the root and the component. */}}
+{{/* Labels of every object. Takes a list: the root context and the component name. */}}
 {{- define "spillway.labels" -}}
 {{- $root := index . 0 -}}
 {{ include "spillway.selector" . }}
@@ -11,7 +11,7 @@ helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace 
 {{- end }}
 {{- end }}
 
-{{/* What tells the pods of a component from all others; it never changes. Call it with a list: the root and the component. */}}
+{{/* Selector labels of a component's pods. They must never change. Takes a list: the root context and the component name. */}}
 {{- define "spillway.selector" -}}
 {{- $root := index . 0 -}}
 app.kubernetes.io/name: spillway
@@ -19,28 +19,31 @@ app.kubernetes.io/instance: {{ $root.Release.Name }}
 app.kubernetes.io/component: {{ index . 1 }}
 {{- end }}
 
-{{/* A file of objects that is no template, each of them with the labels. Call it with a list: the root, the component, the text. */}}
+{{/* Adds the chart's labels to each object in a plain YAML file. Takes a list: the root context, the component name and the text. */}}
 {{- define "spillway.labelled" -}}
 {{- $labels := include "spillway.labels" . | nindent 4 -}}
 {{- regexReplaceAllLiteral "(?m)^metadata:$" (index . 2) (printf "metadata:\n  labels:%s" $labels) -}}
 {{- end }}
 
-{{/* Values that a release of an earlier version may not have, as with helm upgrade --reuse-values. */}}
+{{/* Webhook port. It has a default here, because helm upgrade --reuse-values from an earlier version may lack the value. */}}
 {{- define "spillway.webhookPort" -}}
 {{ include "spillway.onePort" . | default (dig "webhook" "port" 9443 .Values.controller) }}
 {{- end }}
 
-{{/* The port for everything that the API server asks; empty: there is a port for each. */}}
+{{/* Single port for all requests from the API server. Empty if each server has its own port. */}}
 {{- define "spillway.onePort" -}}
 {{- $port := int (dig "onePort" 0 .Values.controller) -}}
 {{- if and (eq $port 10250) .Values.controller.hostNetwork -}}
-{{- fail "controller.onePort 10250 is taken by kubelets where controller.hostNetwork is true: choose another one, and let the control plane reach it." -}}
+{{- fail "controller.onePort 10250 conflicts with the kubelet when controller.hostNetwork is true: choose another port that the control plane can reach." -}}
 {{- end -}}
 {{- with $port }}{{ . }}{{ end -}}
 {{- end }}
 
-{{/* First port of virtual nodes. Without a value a controller keeps the one it has, and a new one gets that of kubelets, if nobody else has it there.
-OpenShift's own Prometheus would ask the first virtual node for the figures of all others. Who renders without a cluster cannot know whether there is a controller: the port is the old one then. */}}
+{{/*
+First kubelet API port of virtual nodes. Without a value, an existing controller keeps its port, and a new one gets 10250 if that
+is free. OpenShift is excluded, because its Prometheus would scrape the first virtual node in place of all others. Rendering
+without cluster access cannot detect an existing controller, and uses the earlier default.
+*/}}
 {{- define "spillway.kubeletPort" -}}
 {{- $port := int .Values.controller.kubelet.port -}}
 {{- if not $port -}}
@@ -75,7 +78,7 @@ OpenShift's own Prometheus would ask the first virtual node for the figures of a
 {{- end -}}
 {{- end }}
 
-{{/* The Secrets for the registry, of the chart's own value and of the global one, which may be names. */}}
+{{/* Merges imagePullSecrets with global.imagePullSecrets, whose entries may be plain names. */}}
 {{- define "spillway.pullSecrets" -}}
 {{- $all := list -}}
 {{- with .Values.global -}}
@@ -88,15 +91,18 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end -}}
 {{- end }}
 
-{{/* Name of the PriorityClass of a component; empty: the cluster's default. Call it with a list: the root and the component. */}}
+{{/* PriorityClass of a component; empty means the cluster's default. Takes a list: the root context and the component name. */}}
 {{- define "spillway.priorityClass" -}}
 {{- $root := index . 0 -}}
 {{- $own := ternary (printf "spillway-%s" (index . 1)) "" $root.Values.priorityClasses.create -}}
 {{- (index $root.Values (index . 1)).priorityClassName | default $own -}}
 {{- end }}
 
-{{/* UDP port of the first gateway slot. Without a value the agents keep the port they have, and new ones get one that no network plug-in takes
-for a WireGuard of its own. Who renders without a cluster, as GitOps tools do, cannot know whether there are agents: the port is the old one then. */}}
+{{/*
+UDP port of the first gateway slot. Without a value, existing agents keep their port, and new ones get a port that no CNI plugin
+uses for its own WireGuard. Rendering without cluster access, as GitOps tools do, cannot detect existing agents, and uses the
+earlier default.
+*/}}
 {{- define "spillway.port" -}}
 {{- $port := .Values.network.port | default 51820 -}}
 {{- if not .Values.network.port -}}
@@ -114,8 +120,11 @@ for a WireGuard of its own. Who renders without a cluster, as GitOps tools do, c
 {{- $port -}}
 {{- end }}
 
-{{/* Who may read /metrics and /report. Without a value, programs that are there stay as they are, and new ones ask for credentials. Empty: everybody,
-as nobody has decided it. Who renders without a cluster cannot know whether there are any, and gets that too. */}}
+{{/*
+Access mode of /metrics and /report. Without a value, existing workloads keep their mode, and new ones require credentials.
+An empty result omits the flag, which allows all clients. Rendering without cluster access cannot detect existing workloads,
+and also gives an empty result.
+*/}}
 {{- define "spillway.access" -}}
 {{- $access := dig "access" "" .Values.metrics -}}
 {{- if not $access -}}
@@ -137,7 +146,7 @@ as nobody has decided it. Who renders without a cluster cannot know whether ther
 {{- $access -}}
 {{- end }}
 
-{{/* Keeps a pod on Linux and off virtual nodes, whatever taints it tolerates. Call it with a list: the root and the values of the component. */}}
+{{/* Keeps a pod on Linux and off virtual nodes, whatever taints it tolerates. Takes a list: the root context and the component's values. */}}
 {{- define "spillway.realNodeAffinity" -}}
 {{- $component := index . 1 -}}
 {{- $byLabel := ne ((index . 0).Values.virtualNodeAffinity | default "Always") "IfTolerated" -}}
@@ -160,7 +169,7 @@ nodeAffinity:
 {{- end }}
 
 {{/*
-The environment that follows a container's own variables: GOMEMLIMIT, then extraEnv. Call it with the values of a component.
+Environment variables that follow a container's own: GOMEMLIMIT, then extraEnv. Takes the component's values.
 GOMEMLIMIT is 95 % of the container's memory limit (its MiB counted as MB), which leaves headroom for memory outside the Go runtime.
 It follows a limit that a LimitRange or an autoscaler sets. A GOMEMLIMIT in extraEnv replaces it.
 */}}

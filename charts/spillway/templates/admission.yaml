@@ -1,4 +1,4 @@
-{{- /* What tenants may not make, whatever their roles say. The policies are plain files: a test reads them too. */ -}}
+{{- /* Admission policies, which apply in addition to RBAC. They are plain files, so that tests can read them too. */ -}}
 {{- range $path, $_ := .Files.Glob "files/admission/*.yaml" }}
 ---
 {{ include "spillway.labelled" (list $ "controller" ($.Files.Get $path)) }}

@@ -2,9 +2,10 @@
 {{- $c := .Values.controller }}
 {{- $kubeletPort := int (include "spillway.kubeletPort" .) }}
 {{- if lt (int $c.kubelet.lastPort) $kubeletPort }}
-{{- fail (printf "controller.kubelet.lastPort %d is below controller.kubelet.port %d: no virtual node would be reached." (int $c.kubelet.lastPort) $kubeletPort) }}
+{{- fail (printf "controller.kubelet.lastPort %d is below controller.kubelet.port %d: no virtual node would be reachable." (int $c.kubelet.lastPort) $kubeletPort) }}
 {{- end }}
-# Peerings, virtual nodes and the pods on them. One replica leads; all of them answer the API server about new pods.
+# The controller reconciles Peerings, virtual nodes and their pods. One replica is the leader; all replicas serve the
+# webhook.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -17,7 +18,7 @@ spec:
   selector:
     matchLabels: {{- include "spillway.selector" (list . "controller") | nindent 6 }}
   strategy:
-    # The webhook answers at any time.
+    # Keep the webhook available during a rollout.
     type: RollingUpdate
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
   template:
@@ -45,7 +46,7 @@ spec:
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       {{- end }}
-      {{- /* helm upgrade --reuse-values of a release that had no such values brings none */}}
+      {{- /* helm upgrade --reuse-values from an earlier release lacks this value */}}
       {{- with dig "podSecurityContext" (dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "seccompProfile" (dict "type" "RuntimeDefault")) $c }}
       securityContext: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -167,7 +168,7 @@ spec:
             {{- if and (.Values.services).enabled ((.Values.services).health).enabled }}
             - {name: services, containerPort: 9642}
             {{- end }}
-          # On a node whose cores are full answers come late: slow is not dead.
+          # The thresholds are generous, because probes are slow on a node with saturated CPUs.
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
@@ -195,7 +196,7 @@ spec:
       {{- end }}
 {{- if $c.podDisruptionBudget.enabled }}
 ---
-# Drains take one replica at a time, and one that does not work is in nobody's way.
+# Drains evict one replica at a time. An unhealthy replica never blocks a drain.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -209,7 +210,7 @@ spec:
     matchLabels: {{- include "spillway.selector" (list . "controller") | nindent 6 }}
 {{- end }}
 ---
-# Where the API server asks about new pods.
+# The Service through which the API server calls the webhook.
 apiVersion: v1
 kind: Service
 metadata:
@@ -221,7 +222,7 @@ spec:
   ports:
     - {name: webhook, port: 443, targetPort: webhook, protocol: TCP}
 ---
-# Where the measures of all replicas are found. Without an address of its own: who collects asks each of them.
+# Headless, so that Prometheus discovers and scrapes each replica.
 apiVersion: v1
 kind: Service
 metadata:

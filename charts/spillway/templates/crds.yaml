@@ -1,6 +1,6 @@
 {{- /*
-The kinds of Spillway. They are templates and not in crds/, because Helm installs what is there once and never upgrades it. They stay when
-the release goes: with them would go all Peerings and OffloadPolicies, and nobody could bring the pods home.
+Spillway's CRDs. They are templates, because Helm never upgrades the files in crds/. They are kept when the release is uninstalled:
+deleting them would delete all Peerings and OffloadPolicies, and offloaded pods could no longer be brought home.
 */ -}}
 {{- if .Values.crds.install }}
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}

@@ -1,4 +1,5 @@
-# On each virtual node spillwayd keeps a pod that runs nowhere: by its anti-affinity the scheduler keeps off the node what did not ask to leave.
+# spillwayd keeps a guard pod on each virtual node. It runs no containers; its anti-affinity keeps pods that did not opt
+# in off the node.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -6,7 +7,8 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "spillway.labels" (list . "controller") | nindent 4 }}
 rules:
-  # The guards of virtual nodes. Its rights on all pods cover the rest: reading them, showing them as running, and deleting them.
+  # Create the guard pods of virtual nodes. The cluster-wide pod permissions cover reading them, setting their status
+  # and deleting them.
   - apiGroups: [""]
     resources: [pods]
     verbs: [create]
@@ -26,8 +28,8 @@ subjects:
     name: spillwayd
     namespace: {{ .Release.Namespace }}
 ---
-# They are system-node-critical, or a pod of that class could have them evicted. Some providers (GKE) let a namespace have such pods only where a
-# quota counts them.
+# Guard pods are system-node-critical, so that no pod can preempt them. Some cloud providers (GKE) admit such pods only
+# in a namespace that has a quota for them.
 apiVersion: v1
 kind: ResourceQuota
 metadata:

@@ -1,10 +1,10 @@
 {{- with .Values.logs }}
 {{- if .enabled }}
 {{- if not .url }}
-{{- fail "logs.enabled needs logs.url: where your log store takes logs, such as http://loki.monitoring:3100/otlp/v1/logs." }}
+{{- fail "logs.enabled needs logs.url: set it to the URL of your log store, such as http://loki.monitoring:3100/otlp/v1/logs." }}
 {{- end }}
 {{- if and $.Values.controller.enabled (not $.Values.controller.kubelet.enabled) }}
-{{- fail "logs.enabled needs controller.kubelet.enabled: without it nobody can read the logs of offloaded pods." }}
+{{- fail "logs.enabled needs controller.kubelet.enabled: the logs of offloaded pods are read through the kubelet API." }}
 {{- end }}
 {{- $c := $.Values.controller }}
 # Reads the logs of offloaded pods as kubectl logs does, and sends them to this cluster's log store.
@@ -20,7 +20,7 @@ spec:
   selector:
     matchLabels: {{- include "spillway.selector" (list $ "logs") | nindent 6 }}
   strategy:
-    # Two at a time would send everything twice.
+    # Two concurrent pods would send every line twice.
     type: Recreate
   template:
     metadata:
@@ -74,7 +74,7 @@ spec:
             {{- include "spillway.env" . | trim | nindent 12 }}
           ports:
             - {name: http, containerPort: 9641}
-          # It is well while the log store is away: a restart would not help.
+          # The probes pass while the log store is down, because a restart would not help.
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 10
@@ -109,7 +109,7 @@ spec:
         {{- end }}
       {{- end }}
 ---
-# Up to where logs were sent. The collector fills it in, so that a restart neither loses nor repeats lines.
+# The log collector stores its checkpoints here, so that a restart neither loses nor repeats lines.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -131,16 +131,16 @@ metadata:
   name: spillway-logs
   labels: {{- include "spillway.labels" (list $ "logs") | nindent 4 }}
 rules:
-  # Which nodes are virtual, and which pods are on them.
+  # Discover virtual nodes and their pods.
   - apiGroups: [""]
     resources: [nodes, pods]
     verbs: [list, watch]
-  # Their logs. Kubernetes cannot limit this right to the pods of some nodes.
+  # Read the logs of those pods. RBAC cannot restrict this to the pods of certain nodes.
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
   {{- if eq (include "spillway.access" $) "Authorized" }}
-  # Who reads /metrics, and whether he may.
+  # Authenticate and authorize requests to /metrics.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
@@ -170,7 +170,7 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "spillway.labels" (list $ "logs") | nindent 4 }}
 rules:
-  # Up to where logs were sent.
+  # Read and write the checkpoints.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [spillway-logs]
@@ -191,7 +191,7 @@ subjects:
     name: spillway-logs
     namespace: {{ $.Release.Namespace }}
 ---
-# Where its measures are found.
+# Exposes the log collector's metrics.
 apiVersion: v1
 kind: Service
 metadata:
@@ -206,7 +206,7 @@ spec:
     - {name: http, port: 9641, targetPort: http, protocol: TCP}
 {{- if $.Values.networkPolicy.enabled }}
 ---
-# What reaches the collector. What it sends is not limited.
+# Restricts ingress to the log collector. Egress is unrestricted.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,9 +1,9 @@
 {{- if ne .Release.Namespace "spillway-system" }}
-{{- fail (printf "Spillway lives in the namespace spillway-system and not in %s: its Leases, Secrets and certificates are looked for there. Use --namespace spillway-system --create-namespace." .Release.Namespace) }}
+{{- fail (printf "Spillway must be installed in the namespace spillway-system, not in %s: it expects its Leases, Secrets and certificates there. Use --namespace spillway-system --create-namespace." .Release.Namespace) }}
 {{- end }}
 {{- if dig "createNamespace" true .Values.node }}
-# The agents work on the network of their nodes, which no Pod Security level below privileged allows. They have a namespace of their
-# own, so that everything else of Spillway stays under the level restricted, and the keys of the tunnel out of reach of who may run pods here.
+# The agents use the host network, which requires the Pod Security level privileged. They have their own namespace, so
+# that the rest of Spillway stays restricted, and users who may run pods here cannot mount the tunnel keys.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,6 +1,6 @@
 {{- if and .Values.controller.enabled .Values.networkPolicy.enabled }}
 {{- $p := .Values.networkPolicy }}
-# What reaches the controller. Agents are on the network of their nodes, where no NetworkPolicy counts.
+# Restricts the controller's traffic. Agents use the host network, to which NetworkPolicies do not apply.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -12,17 +12,17 @@ spec:
     matchLabels: {{- include "spillway.selector" (list . "controller") | nindent 6 }}
   policyTypes: [Ingress{{ if $p.egress.enabled }}, Egress{{ end }}]
   ingress:
-    # The API server asks about new pods.
+    # The admission webhook.
     - ports:
         - {port: {{ include "spillway.webhookPort" . }}, protocol: TCP}
       {{- with $p.webhookFrom }}
       from: {{- toYaml . | nindent 8 }}
-        # The other replicas pass questions about pods of tenants on to the one that leads.
+        # Other replicas forward admission reviews of tenants' pods to the leader.
         - podSelector:
             matchLabels: {{- include "spillway.selector" (list $ "controller") | nindent 14 }}
       {{- end }}
     {{- if .Values.controller.kubelet.enabled }}
-    # The kubelet APIs of virtual nodes: the API server, and who collects the metrics of nodes.
+    # The kubelet API of virtual nodes, for the API server and for node metrics scrapers.
     - ports:
         {{- with include "spillway.onePort" . }}
         - {port: {{ . }}, protocol: TCP}
@@ -34,7 +34,7 @@ spec:
       {{- end }}
     {{- end }}
     {{- if .Values.controller.usage.enabled }}
-    # The API server hands on what tenants ask about the usage of their pods.
+    # Tenants' requests for resource usage, which the API server proxies.
     - ports:
         - {port: {{ include "spillway.onePort" . | default 9444 }}, protocol: TCP}
       {{- with $p.usageFrom }}
@@ -46,24 +46,24 @@ spec:
         - {port: 9641, protocol: TCP}
       {{- with $p.metricsFrom }}
       from: {{- toYaml . | nindent 8 }}
-        # The other replicas, which look whether this one still leads.
+        # Other replicas check whether this one is still the leader.
         - podSelector:
             matchLabels: {{- include "spillway.selector" (list $ "controller") | nindent 14 }}
       {{- end }}
     {{- if and (.Values.services).enabled ((.Values.services).health).enabled }}
-    # Global load balancers ask whether Services have ready pods here.
+    # Health checks from global load balancers.
     - ports:
         - {port: 9642, protocol: TCP}
     {{- end }}
   {{- if $p.egress.enabled }}
   egress:
-    # DNS, at the ports of its pods: those of OpenShift have 5353.
+    # DNS, by pod port. OpenShift's DNS pods listen on 5353.
     - ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
         - {port: 5353, protocol: UDP}
         - {port: 5353, protocol: TCP}
-    # Its own API server and those of the peers.
+    # The API servers of this cluster and of the peers.
     - ports:
         {{- range $p.egress.ports }}
         - {port: {{ . }}, protocol: TCP}
@@ -74,7 +74,7 @@ spec:
         - ipBlock: {cidr: {{ . }}}
         {{- end }}
       {{- end }}
-    # The other replicas, of which it wants to know whether they still lead, and whether a pod of a tenant fits into its share.
+    # Other replicas, to watch the leader and to forward admission reviews of tenants' pods.
     - ports:
         - {port: 9641, protocol: TCP}
         - {port: {{ include "spillway.webhookPort" . }}, protocol: TCP}
@@ -82,7 +82,7 @@ spec:
         - podSelector:
             matchLabels: {{- include "spillway.selector" (list . "controller") | nindent 14 }}
     {{- if .Values.controller.usage.enabled }}
-    # As provider, the kubelets, which know what pods use.
+    # As a provider, the kubelets, for the resource usage of pods.
     - ports:
         - {port: 10250, protocol: TCP}
     {{- end }}

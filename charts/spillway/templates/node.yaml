@@ -1,6 +1,6 @@
 {{- if .Values.node.enabled }}
 {{- $n := .Values.node }}
-# The agent of each node: routes, address translation and filters to the peers, and on gateways the tunnels.
+# The node agent programs routes, NAT and packet filters for peers. On gateways it also runs the tunnels.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -11,10 +11,12 @@ spec:
   revisionHistoryLimit: 3
   selector:
     matchLabels: {{- include "spillway.selector" (list . "node") | nindent 6 }}
-  # The slot of a gateway moves when its agent ends. One that moves twice within some seconds can lose a packet and both of its repetitions.
+  # A gateway slot fails over when its agent terminates. Two failovers within seconds can drop a packet and both of its
+  # retransmissions.
   minReadySeconds: {{ ternary 0 5 $n.clean }}
   updateStrategy:
-    # Two agents would not do on one node, so the old one goes first. What it made stays in the kernel until the new one takes it over.
+    # Only one agent can run on a node, so the old one terminates first. Its kernel state stays in place until the new
+    # agent adopts it.
     type: RollingUpdate
     rollingUpdate: {maxUnavailable: {{ ternary "100%" $n.maxUnavailable $n.clean }}, maxSurge: 0}
   template:
@@ -38,12 +40,13 @@ spec:
       {{- . | nindent 6 }}
       {{- end }}
       terminationGracePeriodSeconds: {{ $n.terminationGracePeriodSeconds }}
-      # The network that it arranges is that of the node.
+      # The agent configures the node's network.
       hostNetwork: true
-      # Gateways of peers are found by the DNS of the node: that of the cluster is there later than the agent, and may be away.
+      # Resolve peers' gateways with the node's DNS, because the cluster's DNS starts after the agent and may be
+      # unavailable.
       dnsPolicy: Default
       securityContext:
-        # Capabilities count for root only, as long as nodes do not give ambient ones to other users.
+        # Added capabilities are effective only for root, because Kubernetes does not set ambient capabilities.
         runAsUser: 0
         runAsGroup: 0
         runAsNonRoot: false
@@ -94,7 +97,7 @@ spec:
             {{- include "spillway.env" $n | trim | nindent 12 }}
           ports:
             - {name: http, containerPort: {{ $n.httpPort }}, hostPort: {{ $n.httpPort }}}
-          # On a node whose cores are full answers come late: slow is not dead.
+          # The thresholds are generous, because probes are slow on a node with saturated CPUs.
           startupProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
@@ -121,15 +124,15 @@ spec:
             capabilities:
               drop: [ALL]
               add:
-                # Links, routes, rules, nftables, WireGuard, connections that were translated, and settings under net.
+                # Manage links, routes, rules, nftables, WireGuard, conntrack entries and net sysctls.
                 - NET_ADMIN
-                # DNS for pods of tenants is answered at port 53 of a link-local address.
+                # Serve DNS for tenants' pods on port 53 of a link-local address.
                 - NET_BIND_SERVICE
           {{- if $n.clean }}
           volumeMounts:
             - {name: state, mountPath: /host/state}
       volumes:
-        # What was known of the peers is deleted, and then its folder, which only the one around it can do.
+        # The parent of the state directory, so that the directory itself can be deleted too.
         - name: state
           hostPath: {path: {{ dir $n.stateDir }}, type: Directory}
           {{- else }}
@@ -141,18 +144,19 @@ spec:
             - {name: tun, mountPath: /dev/net/tun}
             {{- end }}
       volumes:
-        # What is known of the peers, for a start while the API server is away. It survives a reboot.
+        # Stores the last known peer state across reboots, so that the agent can start while the API server is
+        # unavailable.
         - name: state
           hostPath: {path: {{ $n.stateDir }}, type: DirectoryOrCreate}
-        # Forwarding, and the reverse path filter of its own links. Containers see their own /proc/sys read-only.
+        # Set IP forwarding, and the reverse path filter of the agent's links. A container's own /proc/sys is read-only.
         - name: sysctls
           hostPath: {path: /proc/sys/net, type: Directory}
         {{- if ne $n.wireguard "Kernel" }}
-        # The device of WireGuard inside the agent, for kernels that have none.
+        # The TUN device for userspace WireGuard, on kernels without WireGuard.
         - name: tun
           hostPath: {path: /dev/net/tun, type: CharDevice}
         {{- end }}
-        # The sockets by which WireGuard inside the agent is configured.
+        # The configuration sockets of userspace WireGuard.
         - name: wireguard
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
           {{- end }}

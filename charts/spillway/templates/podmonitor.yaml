@@ -1,6 +1,6 @@
 {{- with .Values.metrics.podMonitor }}
 {{- if and .enabled $.Values.node.enabled (not $.Values.node.clean) }}
-# Prometheus asks the agent of each node, at the address of the node.
+# Scrapes each agent at its node's address.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -20,7 +20,7 @@ spec:
     - port: http
       path: /metrics
       {{- if eq (include "spillway.access" $) "Authorized" }}
-      # A PodMonitor cannot name the token of Prometheus itself. The certificate proves nothing.
+      # A PodMonitor cannot reference Prometheus' own token. The serving certificate cannot be verified.
       scheme: https
       authorization:
         credentials: {name: spillway-metrics, key: token}
@@ -40,7 +40,7 @@ spec:
       {{- end }}
 {{- if eq (include "spillway.access" $) "Authorized" }}
 ---
-# As whom Prometheus asks the agents.
+# The identity with which Prometheus scrapes the agents.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -49,7 +49,7 @@ metadata:
   labels: {{- include "spillway.labels" (list $ "node") | nindent 4 }}
 automountServiceAccountToken: false
 ---
-# Its token, which Kubernetes fills in.
+# Kubernetes populates this Secret with a token for that ServiceAccount.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -66,7 +66,7 @@ metadata:
   name: spillway-metrics
   labels: {{- include "spillway.labels" (list $ "node") | nindent 4 }}
 rules:
-  # What Prometheus reads of the agents.
+  # Prometheus scrapes the agents.
   - nonResourceURLs: [/metrics]
     verbs: [get]
 ---

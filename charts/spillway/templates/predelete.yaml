@@ -1,7 +1,8 @@
-{{- /* helm upgrade --reuse-values of an earlier release brings no preDeleteHook */}}
+{{- /* helm upgrade --reuse-values from an earlier release lacks preDeleteHook */}}
 {{- if and .Values.controller.enabled (dig "enabled" true (.Values.preDeleteHook | default dict)) }}
 {{- $c := .Values.controller }}
-# Fails while the cluster has Peerings, so that Helm does not delete the controller that has to end them. It runs where the controller can.
+# Fails while the cluster has Peerings, so that Helm does not delete the controller that must finalize them. It has the
+# controller's placement.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -10,7 +11,7 @@ metadata:
   labels: {{- include "spillway.labels" (list . "pre-delete") | nindent 4 }}
   annotations:
     helm.sh/hook: pre-delete
-    # A failed Job stays for an hour: its log says what to do, and older versions of Helm do not print it.
+    # A failed Job is kept for an hour, because its log says what to do and older versions of Helm do not print it.
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:

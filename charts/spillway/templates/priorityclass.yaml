@@ -1,8 +1,8 @@
 {{- if .Values.priorityClasses.create }}
-{{- $why := dict "controller" "Spillway's controller: while it is away, no pod is put to or taken from peers." "node" "Spillway's agents: while one is away, its node learns nothing new about peers." }}
-{{- range $component, $why := $why }}
+{{- $descriptions := dict "controller" "Spillway's controller. While it is down, no pods are created in or removed from peers." "node" "Spillway's agents. While one is down, its node gets no updates about peers." }}
+{{- range $component, $description := $descriptions }}
 {{- if (index $.Values $component).enabled }}
-{{- /* Kubernetes lets nobody change the policy of a class, so one that exists keeps its own unless a value says otherwise. */}}
+{{- /* preemptionPolicy is immutable, so an existing class keeps its policy unless a value overrides it. */}}
 {{- $old := lookup "scheduling.k8s.io/v1" "PriorityClass" "" (printf "spillway-%s" $component) | default dict }}
 ---
 apiVersion: scheduling.k8s.io/v1
@@ -11,17 +11,17 @@ metadata:
   name: spillway-{{ $component }}
   labels: {{- include "spillway.labels" (list $ $component) | nindent 4 }}
 value: {{ int64 $.Values.priorityClasses.value }}
-{{- /* Rendered without a cluster, a class says nothing, which is right for those that exist. */}}
+{{- /* Without cluster access the field is omitted, which is correct for existing classes. */}}
 {{- $new := ternary "Never" "" (not (empty (lookup "v1" "Namespace" "" "kube-system"))) }}
 {{- with $.Values.priorityClasses.preemptionPolicy | default $old.preemptionPolicy | default $new }}
 preemptionPolicy: {{ . }}
 {{- end }}
 globalDefault: false
-description: {{ $why | quote }}
+description: {{ $description | quote }}
 {{- end }}
 {{- end }}
 ---
-# Pods of tenants: those of this cluster get room first, and evict them where there is none.
+# For tenants' pods. This cluster's own pods are scheduled first, and preempt them when capacity is short.
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata:
@@ -30,5 +30,5 @@ metadata:
 value: -1000000
 preemptionPolicy: Never
 globalDefault: false
-description: "Pods that other clusters run here: this cluster's own come first."
+description: "Pods that other clusters offload to this one. This cluster's own pods take priority."
 {{- end }}

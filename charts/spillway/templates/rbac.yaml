@@ -1,4 +1,5 @@
-# What spillwayd may do in its own cluster. Each rule says which part of the work needs it.
+# Permissions of spillwayd in its own cluster. The comment on each rule says why it is needed, and is published in
+# docs/security.md.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -16,73 +17,73 @@ metadata:
   name: spillwayd
   labels: {{- include "spillway.labels" (list . "controller") | nindent 4 }}
 rules:
-  # Peerings: read what is wanted, write what was seen.
+  # Reconcile Peerings and report their status.
   - apiGroups: [spillway.dev]
     resources: [peerings]
     verbs: [get, list, watch, patch]
   - apiGroups: [spillway.dev]
     resources: [peerings/status]
     verbs: [patch]
-  # OffloadPolicies: which pods leave; what became of that is written into the status.
+  # Read OffloadPolicies and report their status.
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies]
     verbs: [get, list, watch]
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies/status]
     verbs: [patch]
-  # Migrations: which workloads move; how far they have come is written into the status.
+  # Read Migrations and report their progress.
   - apiGroups: [spillway.dev]
     resources: [migrations]
     verbs: [get, list, watch]
   - apiGroups: [spillway.dev]
     resources: [migrations/status]
     verbs: [patch]
-  # Pods that no longer fit, come home or move are evicted, so that PodDisruptionBudgets hold.
+  # Evict pods that violate a policy, return home or migrate. Eviction respects PodDisruptionBudgets.
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
-  # Pods whose required pod affinity is satisfied in a peer are bound to its virtual node, which the scheduler rejects.
+  # Bind pods whose required pod affinity is satisfied in a peer to its virtual node, which the scheduler rejects.
   - apiGroups: [""]
     resources: [pods/binding]
     verbs: [create]
-  # New pods are steered by a webhook that is registered for the namespaces with policies or Migrations.
+  # Register the mutating pod webhook for namespaces with OffloadPolicies or Migrations.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations]
     resourceNames: [spillway-webhook]
     verbs: [get, patch]
-  # As provider, the API server asks whether new pods of tenants fit into their share.
+  # As a provider, register the webhook that checks new tenant pods against the tenant's share.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations]
     resourceNames: [spillway-webhook]
     verbs: [get, patch]
-  # Who this cluster is, where a ClusterProperty says it (KEP-2149).
+  # Read the cluster ID from its ClusterProperty, if there is one (KEP-2149).
   - apiGroups: [about.k8s.io]
     resources: [clusterproperties]
     verbs: [get]
-  # Virtual nodes; and, as provider, what the real nodes have.
+  # Manage virtual nodes. As a provider, read the capacity of real nodes.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [nodes/status]
     verbs: [patch]
-  # The heartbeats of virtual nodes, and which replica leads.
+  # Virtual node heartbeats and leader election.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, update]
-  # The pods on virtual nodes; and, as provider, what all pods request.
+  # Manage the pods on virtual nodes. As a provider, read the resource requests of all pods.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]
   - apiGroups: [""]
     resources: [pods/status]
     verbs: [patch]
-  # Warnings about pods that run elsewhere; those that an earlier process told are looked up.
+  # Record Events for offloaded pods, and look up those that an earlier process recorded.
   - apiGroups: [""]
     resources: [events]
     verbs: [get, create, patch]
-  # Bursting and Migrations: whose pods are moved, and whether they are whole; what a cluster autoscaler has said of pods that wait
-  # (its Events are listed while they do); the Jobs that Migrations have as gates.
+  # Bursting and Migrations: read the workloads whose pods move and their availability, list the cluster autoscaler's
+  # Events while pods are pending, and run the Jobs of Migration gates.
   - apiGroups: [apps]
     resources: [deployments, replicasets, statefulsets]
     verbs: [list, watch]
@@ -95,28 +96,30 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
-  # Budgets of home hold at a peer that wants it, and pods that two of them select do not begin to move; and, as provider, those of tenants end
-  # when they hold up a drain for too long.
+  # Copy PodDisruptionBudgets to peers that accept them, and do not start moving a pod that two of them select. As a
+  # provider, delete a tenant's PodDisruptionBudgets when they block a drain for too long.
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, watch, deletecollection]
-  # What pods refer to and takes along; and, as provider, a tenant's credential and requests.
+  # Copy the ConfigMaps and Secrets that offloaded pods reference. As a provider, manage a tenant's credential and
+  # namespace requests.
   - apiGroups: [""]
     resources: [configmaps, secrets]
     verbs: [get, list, watch, create, patch]
-  # Services of offloaded namespaces, and what the peer cannot find of their endpoints.
+  # Copy the Services of offloaded namespaces, and the endpoints that the peer cannot discover itself.
   - apiGroups: [""]
     resources: [services]
     verbs: [get, list, watch]
-  # As provider: endpoints of a consumer that is not reached are not ready.
+  # As a provider, mark the endpoints of an unreachable consumer as not ready.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch, patch]
-  # Ingresses of offloaded namespaces, and NetworkPolicies, which the peer enforces on pods that run there.
+  # Copy the Ingresses of offloaded namespaces, and their NetworkPolicies, which the peer enforces on twins.
   - apiGroups: [networking.k8s.io]
     resources: [ingresses, networkpolicies]
     verbs: [get, list, watch]
-  # Bursting and Migrations: load balancers that target pod IPs, and Cilium's policies. Both can cut off pods in a peer.
+  # Bursting and Migrations: detect load balancers that target pod IPs, and Cilium policies. Both can cut off pods in a
+  # peer.
   - apiGroups: [networking.k8s.io]
     resources: [ingressclasses]
     verbs: [list]
@@ -129,16 +132,16 @@ rules:
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkpolicies, ciliumclusterwidenetworkpolicies]
     verbs: [list]
-  # Pods that run elsewhere keep their identity: tokens bound to them.
+  # Request pod-bound tokens, so that offloaded pods keep their ServiceAccount identity.
   - apiGroups: [""]
     resources: [serviceaccounts/token]
     verbs: [create]
-  # The kubelet APIs of virtual nodes: one certificate for all of them, from the signer of kubelets' certificates.
+  # Request the serving certificate that the kubelet APIs of all virtual nodes share, from the kubelet serving signer.
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
     verbs: [create, get, list, watch]
   {{- if .Values.controller.kubelet.approve }}
-  # It approves its own requests for that certificate. Without controller.kubelet.approve it has neither of these rights.
+  # Approve its own requests for that certificate. Both permissions are granted only with controller.kubelet.approve.
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests/approval]
     verbs: [update]
@@ -147,14 +150,15 @@ rules:
     resourceNames: [{{ default "kubernetes.io/kubelet-serving" .Values.controller.kubelet.signer }}]
     verbs: [approve]
   {{- end }}
-  # Who calls a virtual node or reads /metrics, and whether he may, asked as kubelets do.
+  # Authenticate and authorize requests to virtual nodes and /metrics, as a kubelet does.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
-  # Volumes that are made where the first pod of a claim lands; their claims grow with them, and lose a node that is gone.
+  # Provision a volume where the first pod of its PVC is scheduled, update the PVC after an expansion, and clear its
+  # selected node if that node is gone.
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get, list, watch, create, patch, delete]
@@ -167,53 +171,56 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get, list, watch]
-  # The tunnel: the Service CIDRs.
+  # Detect the Service CIDRs for the tunnel.
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
     verbs: [list]
-  # Which pods are on which node, where the network plug-in says it and not the nodes.
+  # Detect the pod CIDRs of each node, if the CNI plugin allocates them instead of Kubernetes.
   - apiGroups: [crd.projectcalico.org]
     resources: [blockaffinities]
     verbs: [list, watch]
   - apiGroups: [cilium.io]
     resources: [ciliumnodes]
     verbs: [list, watch]
-  # As provider: a tenant's namespaces and what is in them from the start.
+  # As a provider, create tenant namespaces and their initial objects.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [serviceaccounts, limitranges]
     verbs: [get, create, patch]
-  # Who replaces the long-lived credential of a tenant ends the tokens that came from it.
+  # Revoke the tokens that were issued with a tenant's long-lived credential when that credential is rotated.
   - apiGroups: [""]
     resources: [serviceaccounts]
     resourceNames: [consumer]
     verbs: [delete]
+  # As a provider, isolate tenant namespaces and grant the tenant access to them.
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, create, patch]
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [rolebindings]
     verbs: [get, create, patch]
-  # Quotas of tenants that count pods which were never made are counted again. At home a pod does not begin to move when they let no other be made.
+  # Manage tenants' quotas, and trigger a recount when they include pods that were never created. At home, do not start
+  # moving a pod if a quota would reject its replacement.
   - apiGroups: [""]
     resources: [resourcequotas]
     verbs: [get, list, watch, create, patch]
-  # As provider: whether the PriorityClass of tenants' pods exists, and is below that of the cluster's own.
+  # As a provider, check that the PriorityClass of tenants' pods exists and is below that of the cluster's own pods.
   - apiGroups: [scheduling.k8s.io]
     resources: [priorityclasses]
     verbs: [get]
-  # The right to read its own Peering, one role per tenant.
+  # Manage one role per tenant that lets it read its own Peering.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles, clusterrolebindings]
     verbs: [get, create, patch, delete]
-  # Tenants get these roles and no other.
+  # Bind these roles, and no others, to tenants.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles]
     resourceNames: [spillway-tenant, spillway-tenant-identity, spillway-tenant-renewal, spillway-tenant-usage]
     verbs: [bind]
-  # As provider: what tenants' pods use, from the kubelets; and who asks for it.
+  # As a provider, scrape the resource usage of tenants' pods from the kubelets, and authenticate the tenants that
+  # request it.
   - apiGroups: [""]
     resources: [nodes/metrics, nodes/stats]
     verbs: [get]
@@ -236,7 +243,7 @@ subjects:
     namespace: {{ .Release.Namespace }}
 {{- if or .Values.controller.kubelet.enabled .Values.controller.usage.enabled }}
 ---
-# Whose client certificates count for the kubelet APIs of virtual nodes: those that count for the API server.
+# Read the API server's client CA, to verify client certificates on the kubelet API of virtual nodes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
@@ -253,8 +260,7 @@ subjects:
     namespace: {{ .Release.Namespace }}
 {{- end }}
 ---
-# The tunnel: who holds a gateway slot, and the Services that make gateways reachable. Volumes at home. As provider: where tenants
-# ask what their pods use.
+# Permissions of spillwayd in its own namespace: for the tunnel, local volumes, and the usage Service for tenants.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -262,18 +268,19 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "spillway.labels" (list . "controller") | nindent 4 }}
 rules:
-  # The claims behind volumes whose first pod stays at home.
+  # Manage the backing PVCs of volumes whose first pod runs at home.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [create, delete]
-  # The tunnel: the Services that make gateways reachable, and who holds a gateway slot.
+  # Watch the Services that expose gateways, and the Leases of gateway slots.
   - apiGroups: [""]
     resources: [services]
     verbs: [list, watch]
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [list, watch]
-  # The Service at which tenants ask what their pods use. Kubernetes cannot limit the right to create to one name.
+  # Manage the Service from which tenants read the resource usage of their pods. RBAC cannot restrict create to one
+  # name.
   - apiGroups: [""]
     resources: [services, endpoints]
     resourceNames: [spillway-usage]
@@ -281,7 +288,7 @@ rules:
   - apiGroups: [""]
     resources: [services, endpoints]
     verbs: [create]
-  # A tenant's right to ask there goes with the tenant.
+  # Revoke a tenant's access to that Service when the tenant is removed.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [rolebindings]
     verbs: [delete]
@@ -301,7 +308,7 @@ subjects:
     name: spillwayd
     namespace: {{ .Release.Namespace }}
 ---
-# What the agent on every node (spillwayd node) may do.
+# Permissions of the node agent (spillwayd node).
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -319,25 +326,25 @@ metadata:
   name: spillway-node
   labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
 rules:
-  # Who is to be joined and how; what gateways measure goes into the status.
+  # Read the tunnel configuration of Peerings, and report the gateways' path measurements.
   - apiGroups: [spillway.dev]
     resources: [peerings]
     verbs: [get, list, watch]
   - apiGroups: [spillway.dev]
     resources: [peerings/status]
     verbs: [patch]
-  # The other nodes; which pods of this one a peer may reach.
+  # Discover the other nodes, and which local pods a peer may reach.
   - apiGroups: [""]
     resources: [nodes, pods, namespaces]
     verbs: [get, list, watch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch]
-  # Services of tenants that their pods know by the address that they have at home.
+  # Translate the home cluster IPs by which tenants' pods address their Services.
   - apiGroups: [""]
     resources: [services]
     verbs: [list, watch]
-  # Who reads /metrics and /report, and whether he may.
+  # Authenticate and authorize requests to /metrics and /report.
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
@@ -366,21 +373,22 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
 rules:
-  # The key of the membership that all agents share. Installations from an early version have the keys of the gateways there too.
+  # Read the gossip key that all agents share. In installations from an early version, this Secret also holds the
+  # gateway keys.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [spillway-tunnel]
     verbs: [get, list, watch]
-  # Where the pods of other nodes are, for gateways.
+  # On gateways, read the pod CIDRs of the other nodes.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [spillway-pods]
     verbs: [get, list, watch]
-  # Who holds a slot.
+  # Acquire and renew gateway slots.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list, watch, create, update, patch]
-  # The Service of a slot leads to its holder.
+  # Point the Service of a gateway slot to its holder.
   - apiGroups: [""]
     resources: [services]
     verbs: [get]
@@ -403,7 +411,7 @@ subjects:
     name: spillway-node
     namespace: spillway-node
 ---
-# Agents on gateways read the keys of the gateways as this account. No pod runs as it.
+# Agents on gateways use this ServiceAccount to read the gateway keys. No pod runs as it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -419,7 +427,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
 rules:
-  # The private keys of the gateways.
+  # Read the private keys of the gateways.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [spillway-gateway-keys]
@@ -447,7 +455,8 @@ metadata:
   namespace: spillway-node
   labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
 rules:
-  # A token to read the keys of the gateways with. The policy spillway-gateway-tokens refuses it to agents on all other nodes.
+  # Request a token to read the gateway keys. The admission policy spillway-gateway-tokens denies it to agents that are
+  # not on a gateway.
   - apiGroups: [""]
     resources: [serviceaccounts/token]
     resourceNames: [spillway-gateway]
@@ -469,7 +478,7 @@ subjects:
     namespace: spillway-node
 {{- if and .Values.network.dns.enabled (not .Values.network.dns.upstream) }}
 ---
-# Where this cluster's own DNS answers: pods of tenants are answered from it.
+# Discover the cluster's DNS Service, to which the queries of tenants' pods are forwarded.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -498,7 +507,8 @@ subjects:
     namespace: spillway-node
 {{- end }}
 ---
-# As whom `spillway doctor` reads what agents say of themselves. Its user needs the right to request a token for it.
+# The identity with which `spillway doctor` reads the agents' reports. Its user needs permission to request a token for
+# it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -513,7 +523,7 @@ metadata:
   name: spillway-report
   labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
 rules:
-  # `spillway doctor` reads the reports of the agents, with a token that it requests for ten minutes.
+  # `spillway doctor` reads the agents' reports with a ten-minute token.
   - nonResourceURLs: [/report]
     verbs: [get]
 ---
@@ -531,32 +541,32 @@ subjects:
     name: spillway-report
     namespace: spillway-node
 ---
-# What a tenant may do inside each of its namespaces. Bound there by spillwayd, which has the role there as well.
+# Permissions of a tenant in each of its namespaces. spillwayd binds this role there to the tenant and to itself.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: spillway-tenant
   labels: {{- include "spillway.labels" (list . "controller") | nindent 4 }}
 rules:
-  # Its pods, and what can change of one that runs.
+  # Manage twins, including ephemeral containers and in-place resizes.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [pods/ephemeralcontainers, pods/resize]
     verbs: [patch]
-  # Its users' logs, exec, attach and port-forward: a WebSocket begins with a GET, SPDY with a POST.
+  # Proxy logs, exec, attach and port-forward for the tenant's users. WebSocket uses GET, and SPDY uses POST.
   - apiGroups: [""]
     resources: [pods/log]
     verbs: [get]
   - apiGroups: [""]
     resources: [pods/exec, pods/attach, pods/portforward]
     verbs: [get, create]
-  # What is wrong with its pods.
+  # Forward the Events of twins to home.
   - apiGroups: [""]
     resources: [events]
     verbs: [list, watch]
-  # What its pods refer to, and what leads to them.
+  # Manage the objects that twins reference, and those that route to or select them.
   - apiGroups: [""]
     resources: [configmaps, secrets, services, persistentvolumeclaims]
     verbs: [get, list, watch, create, update, delete]
@@ -570,7 +580,7 @@ rules:
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, update, delete]
 ---
-# What a tenant may do in the namespace of its identity.
+# Permissions of a tenant in its identity namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -582,13 +592,13 @@ rules:
     resources: [serviceaccounts/token]
     resourceNames: [consumer]
     verbs: [create]
-  # Its requests for namespaces, and the description of its network.
+  # Write the tenant's namespace requests and network description.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [namespaces, network]
     verbs: [get, patch]
 ---
-# The only right of the long-lived credential: to request the short-lived one.
+# The only permission of the long-lived credential: to request short-lived tokens.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -600,7 +610,7 @@ rules:
     resourceNames: [consumer]
     verbs: [create]
 ---
-# What a tenant may do in the namespace of Spillway: ask what its pods use.
+# Permissions of a tenant in Spillway's namespace: to read the resource usage of its pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -612,7 +622,7 @@ rules:
     resourceNames: ["https:spillway-usage:usage"]
     verbs: [get]
 ---
-# For people: who may see the pods of a namespace sees its policies and Migrations, and which peers there are.
+# For users: adds read access to OffloadPolicies, Migrations and Peerings to the default view, edit and admin roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -626,7 +636,7 @@ rules:
     resources: [offloadpolicies, migrations, peerings]
     verbs: [get, list, watch]
 ---
-# For people who may say which pods of a namespace leave, and may move them. Bind it in their namespaces.
+# For users who may offload and migrate the pods of a namespace. Bind it in their namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,7 +1,7 @@
 {{- with .Values.metrics.scrapeConfig }}
 {{- if and .enabled $.Values.controller.enabled $.Values.controller.kubelet.enabled }}
-# Prometheus asks virtual nodes what containers use, and files it as if a kubelet had said it. The operator itself lists only kubelets that it finds
-# by an InternalIP, which virtual nodes have on OpenShift alone.
+# Scrapes container metrics from virtual nodes and labels them as kubelet metrics. The operator itself discovers only
+# kubelets with an InternalIP, which virtual nodes have only on OpenShift.
 apiVersion: monitoring.coreos.com/v1alpha1
 kind: ScrapeConfig
 metadata:
@@ -16,7 +16,8 @@ spec:
   kubernetesSDConfigs:
     - role: Node
   scheme: HTTPS
-  # A ScrapeConfig cannot name the token of Prometheus itself. Certificates of kubelets are seldom of an authority that Prometheus knows.
+  # A ScrapeConfig cannot reference Prometheus' own token. Kubelet certificates are rarely signed by a CA that
+  # Prometheus trusts.
   authorization:
     credentials: {name: spillway-kubelet-metrics, key: token}
   tlsConfig: {insecureSkipVerify: true}
@@ -27,7 +28,7 @@ spec:
   {{- end }}
   relabelings:
     - {sourceLabels: [__meta_kubernetes_node_label_spillway_dev_peer], regex: .+, action: keep}
-    # The operator's own target: nothing is to be counted twice.
+    # Drop the target that the operator already scrapes, to avoid duplicate series.
     - {sourceLabels: [__meta_kubernetes_node_address_InternalIP, __address__], regex: ".+;.+:10250", action: drop}
     - {sourceLabels: [__meta_kubernetes_node_name], targetLabel: node}
     - {sourceLabels: [__meta_kubernetes_node_name], targetLabel: __metrics_path__, replacement: /nodes/$1/metrics/cadvisor}
@@ -40,7 +41,7 @@ spec:
   metricRelabelings: {{- toYaml . | nindent 4 }}
   {{- end }}
 ---
-# As whom Prometheus asks virtual nodes.
+# The identity with which Prometheus scrapes virtual nodes.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -49,7 +50,7 @@ metadata:
   labels: {{- include "spillway.labels" (list $ "controller") | nindent 4 }}
 automountServiceAccountToken: false
 ---
-# Its token, which Kubernetes fills in.
+# Kubernetes populates this Secret with a token for that ServiceAccount.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -66,7 +67,7 @@ metadata:
   name: spillway-kubelet-metrics
   labels: {{- include "spillway.labels" (list $ "controller") | nindent 4 }}
 rules:
-  # What Prometheus reads of virtual nodes.
+  # Prometheus scrapes virtual nodes.
   - apiGroups: [""]
     resources: [nodes/metrics]
     verbs: [get]

@@ -1,7 +1,7 @@
 {{- with .Values.metrics.serviceMonitor }}
 {{- if and .enabled $.Values.controller.enabled }}
 {{- $logs := $.Values.logs | default dict }}
-# Prometheus asks each replica of the controller.
+# Scrapes each replica of the controller.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -15,7 +15,7 @@ metadata:
 spec:
   selector:
     {{- if $logs.enabled }}
-    # The collector of logs as well.
+    # Also selects the log collector.
     matchLabels: {app.kubernetes.io/name: spillway, app.kubernetes.io/instance: {{ $.Release.Name }}}
     matchExpressions: [{key: app.kubernetes.io/component, operator: In, values: [controller, logs]}]
     {{- else }}
@@ -27,7 +27,8 @@ spec:
     - port: http
       path: /metrics
       {{- if eq (include "spillway.access" $) "Authorized" }}
-      # The operator rejects a token file where it denies access to Prometheus' files, as on OpenShift. The certificate proves nothing.
+      # The operator rejects a token file if file system access is denied, as on OpenShift. The serving certificate
+      # cannot be verified.
       scheme: https
       authorization:
         credentials: {name: spillway-controller-metrics, key: token}
@@ -54,7 +55,7 @@ metadata:
   labels: {{- include "spillway.labels" (list $ "controller") | nindent 4 }}
 automountServiceAccountToken: false
 ---
-# Its token, which Kubernetes fills in.
+# Kubernetes populates this Secret with a token for that ServiceAccount.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -5,7 +5,7 @@ they stay in the release for as long as they exist.
 */ -}}
 {{- $live := lookup "rbac.authorization.k8s.io/v1" "ClusterRoleBinding" "" "spillway-services-dns" | default dict }}
 {{- if or (.Values.services).enabled (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $live) .Release.Name) }}
-# CoreDNS answers names of ServiceImports, once its configuration says so.
+# Lets CoreDNS resolve the names of ServiceImports, once it is configured to.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

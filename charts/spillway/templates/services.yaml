@@ -1,13 +1,13 @@
-{{- /* Services between clusters: the kinds of the Multi-Cluster Services API, and what spillwayd may do for them. */ -}}
+{{- /* Multi-cluster Services: the CRDs of the Multi-Cluster Services API, and spillwayd's permissions for them. */ -}}
 {{- if (.Values.services).enabled }}
 {{- if .Values.crds.install }}
 {{- range $path, $_ := .Files.Glob "files/mcs/*.yaml" }}
 {{- $crd := fromYaml ($.Files.Get $path) }}
 {{- $old := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $crd.metadata.name | default dict }}
-{{- /* Another program may have brought them: they are its own then. */ -}}
+{{- /* Skip CRDs that another tool has installed. */ -}}
 {{- if or (empty $old) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old) $.Release.Name) }}
 ---
-# Of sigs.k8s.io/mcs-api, by the Kubernetes Authors, under the Apache License 2.0.
+# From sigs.k8s.io/mcs-api, by the Kubernetes Authors, under the Apache License 2.0.
 {{ merge (dict "metadata" (dict "annotations" (fromYaml (include "spillway.keep" $)) "labels" (fromYaml (include "spillway.labels" (list $ "crds"))))) $crd | toYaml }}
 {{- end }}
 {{- end }}
@@ -19,32 +19,32 @@ metadata:
   name: spillwayd-services
   labels: {{- include "spillway.labels" (list . "controller") | nindent 4 }}
 rules:
-  # What this cluster exports, also by annotations of Services; what became of that is written into the status.
+  # Read ServiceExports, create them for annotated Services, and report their status.
   - apiGroups: [multicluster.x-k8s.io]
     resources: [serviceexports]
     verbs: [list, watch, create, delete]
   - apiGroups: [multicluster.x-k8s.io]
     resources: [serviceexports/status]
     verbs: [update]
-  # What peers export, as objects of this cluster.
+  # Manage the ServiceImports for the peers' exports.
   - apiGroups: [multicluster.x-k8s.io]
     resources: [serviceimports]
     verbs: [list, watch, create, update, delete]
   - apiGroups: [multicluster.x-k8s.io]
     resources: [serviceimports/status]
     verbs: [update]
-  # The Service and the endpoints that stand for each of these.
+  # Manage the derived Service and EndpointSlices of each ServiceImport.
   - apiGroups: [""]
     resources: [services]
     verbs: [create, update, delete]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [create, update, delete]
-  # ExternalDNS reads there under which public names exported Services are reached in this cluster.
+  # Publish the public names of exported Services to ExternalDNS.
   - apiGroups: [externaldns.k8s.io]
     resources: [dnsendpoints]
     verbs: [list, watch, create, update, delete]
-  # As provider: peers say what they export by this right, and no other is given for it.
+  # As a provider, bind the role with which peers publish their exports, and no other.
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [clusterroles]
     resourceNames: [spillway-tenant-exchange]
@@ -64,7 +64,8 @@ subjects:
     name: spillwayd
     namespace: {{ .Release.Namespace }}
 ---
-# What a tenant may do in the namespace of its identity if its Peering exchanges Services: say what it exports, and read what this cluster exports to it.
+# Permissions of a tenant in its identity namespace if its Peering exchanges Services: to publish its exports, and to
+# read this cluster's exports to it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -75,7 +76,7 @@ rules:
     resources: [configmaps]
     verbs: [list, watch, create, update, delete]
 ---
-# For people: who may see a namespace sees what it exports and imports.
+# For users: adds read access to ServiceExports and ServiceImports to the default view, edit and admin roles.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -89,7 +90,7 @@ rules:
     resources: [serviceexports, serviceimports]
     verbs: [get, list, watch]
 ---
-# For people who may export the Services of a namespace. Bind it in their namespaces.
+# For users who may export the Services of a namespace. Bind it in their namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -106,7 +107,8 @@ rules:
 {{- with .Values.services.health }}
 {{- if and .enabled $.Values.controller.enabled }}
 ---
-# Where global load balancers ask whether Services have ready pods in this cluster. Each replica answers.
+# Serves the health checks of global load balancers: whether a Service has ready pods in this cluster. Every replica
+# serves them.
 apiVersion: v1
 kind: Service
 metadata:

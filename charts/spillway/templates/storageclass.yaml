@@ -1,4 +1,5 @@
-# Claims of this class get their volume where their first pod lands: at home or in a peer. Later pods follow it.
+# A PVC of this class gets its volume where its first pod is scheduled: at home or in a peer. Later pods follow the
+# volume.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
@@ -12,7 +13,8 @@ allowVolumeExpansion: true
 #   spillway.dev/remote-class: fast     # the class at a peer; by default the peer's default class
 #   spillway.dev/local-class: standard  # the class at home; by default the default class
 ---
-# Volumes at a peer name this driver. No node has it, so no kubelet of home mounts them, and nobody is asked to attach them.
+# PersistentVolumes whose data is in a peer reference this driver. No node runs it, so they are never attached or
+# mounted at home.
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:

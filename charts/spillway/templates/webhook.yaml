@@ -1,12 +1,13 @@
-# The webhook that steers new pods. spillwayd fills it in: for the namespaces that have OffloadPolicies, and no others. It may
-# register no webhooks beside these two.
+# The webhook that applies OffloadPolicies to new pods. spillwayd populates it, only for the namespaces that need it.
+# RBAC limits spillwayd to the two configurations in this file.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
 metadata:
   name: spillway-webhook
   labels: {{- include "spillway.labels" (list . "controller") | nindent 4 }}
 ---
-# The webhook that keeps tenants to their share. spillwayd fills it in while a Peering shares: for the namespaces of tenants, and no others.
+# The webhook that enforces tenants' shares. spillwayd populates it while a Peering shares capacity, only for tenant
+# namespaces.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata:

@@ -1,5 +1,5 @@
-# Only gateways read the keys of the gateways. The controller writes on the namespace of the agents which nodes those are, and the token of
-# an agent says on which node it runs.
+# Only agents on gateways may read the gateway keys. The controller lists the gateways in an annotation on the agents'
+# namespace, and an agent's token identifies its node.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -25,11 +25,11 @@ spec:
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/gateways'].orValue('').split(',')
   validations:
     - expression: variables.node != '' && variables.node in variables.gateways
-      message: only agents on gateways get the keys of the gateways
+      message: only agents on gateways may read the gateway keys
       reason: Forbidden
-      messageExpression: "'node \"' + variables.node + '\" is no gateway: only agents on gateways get the keys of the gateways'"
+      messageExpression: "'node \"' + variables.node + '\" is not a gateway: only agents on gateways may read the gateway keys'"
     - expression: "!has(object.spec.expirationSeconds) || object.spec.expirationSeconds == null || object.spec.expirationSeconds <= 3600"
-      message: a token for the keys of the gateways ends within an hour
+      message: a token for the gateway keys must expire within an hour
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -40,7 +40,7 @@ spec:
   policyName: spillway-gateway-tokens
   validationActions: [Deny]
 ---
-# No node makes itself a gateway. A node may have the label when it joins the cluster; its kubelet cannot change it later.
+# A node must not make itself a gateway. It may register with the label, but its kubelet cannot change the label later.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -61,7 +61,7 @@ spec:
       expression: object.metadata.?labels[?'spillway.dev/gateway'] != oldObject.metadata.?labels[?'spillway.dev/gateway']
   validations:
     - expression: "false"
-      message: a kubelet does not change the label spillway.dev/gateway of its node
+      message: a kubelet must not change the label spillway.dev/gateway of its node
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -72,7 +72,7 @@ spec:
   policyName: spillway-gateway-label
   validationActions: [Deny]
 ---
-# Peers believe what the status of a Peering says of this cluster's gateways and their public keys. Agents write only what they have measured.
+# Peers trust the gateways and public keys in the status of a Peering, so agents may write only their path measurements.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -103,7 +103,7 @@ spec:
         variables.before.all(k, k == 'tunnel' || k in variables.now) &&
         variables.tunnelNow.all(k, k == 'paths' || k in variables.tunnelBefore && variables.tunnelNow[k] == variables.tunnelBefore[k]) &&
         variables.tunnelBefore.all(k, k == 'paths' || k in variables.tunnelNow)
-      message: an agent changes nothing of a Peering but the paths that it has measured
+      message: an agent may only change status.tunnel.paths of a Peering
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

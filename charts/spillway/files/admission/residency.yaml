@@ -1,5 +1,5 @@
-# A namespace's data residency rule is a valid selector. Only a new value is checked, so a stored invalid one blocks neither its correction
-# nor the deletion of the namespace.
+# A namespace's data residency rule must be a valid selector. Only a new value is checked, so a stored invalid one
+# blocks neither its correction nor the deletion of the namespace.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -40,15 +40,16 @@ spec:
   policyName: spillway-residency-selector
   validationActions: [Deny]
 ---
-# A pod is neither created on nor bound to the virtual node of a Peering that its namespace's rule excludes. Pods of DaemonSets and guards
-# are exempt: they run nowhere.
+# A pod must not be created on or bound to the virtual node of a Peering that its namespace's rule excludes. DaemonSet
+# pods and guard pods are exempt, because they get no twin.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: spillway-residency-pods
 spec:
-  # The API server resolves paramKind before it evaluates matchConditions. With Fail it would refuse every pod of the cluster while it does
-  # not know the kind Peering: after the installation, after its own restart, and without the CRD. The reflector enforces the rule too.
+  # The API server resolves paramKind before it evaluates matchConditions. With Fail it would reject every pod in the
+  # cluster while it has not discovered the kind Peering: after the installation, after its own restart, and without the
+  # CRD. The reflector enforces the rule too.
   failurePolicy: Ignore
   paramKind: {apiVersion: spillway.dev/v1alpha1, kind: Peering}
   matchConstraints:
@@ -65,9 +66,10 @@ spec:
         has(params.spec.borrow) && node == (params.spec.borrow.?nodeName.orValue('') != '' ? params.spec.borrow.nodeName : 'spillway-' + params.metadata.name) ||
         params.?status.?nodes.orValue([]).exists(n, n.name == node)))
   variables:
-    # For a Pod, what reflector.Idle says. A Binding shows only the name of its pod, and a DaemonSet's rolling update stops at a pod that
-    # cannot be bound. So the scheduler may bind a pod whose name can be that of a DaemonSet's pod: generated, and without the hash of a
-    # Deployment's template. A guard pod keeps the scheduler from choosing the node for other pods with such names.
+    # For a Pod, this matches reflector.Idle. A Binding has only the name of its pod, and a DaemonSet's rolling update
+    # stalls on a pod that cannot be bound. So the scheduler may bind any pod whose name could be a DaemonSet pod's:
+    # generated, and without a Deployment's template hash. A guard pod keeps the scheduler from choosing the node for
+    # other pods with such names.
     - name: idle
       expression: >-
         request.kind.kind == 'Binding' ?

@@ -1,4 +1,4 @@
-# A tenant's Services are for its own pods: none takes an address of the cluster or of its nodes.
+# A tenant's Services are for its own pods, and must not expose or intercept addresses of the cluster or its nodes.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -14,8 +14,8 @@ spec:
         apiVersions: [v1]
         operations: [CREATE, UPDATE]
         resources: [services]
-  # Whatever is created in a tenant's namespace, whoever does it (Kubernetes itself creates claims for a tenant's pods), and what the
-  # tenant changes. Spillwayd is free, and so are Kubernetes' controllers when they bind a claim or clean up.
+  # Matches all requests of tenants, and creates by any user except spillwayd, because Kubernetes itself creates PVCs
+  # for a tenant's pods. Updates by Kubernetes' controllers, such as binding a PVC or cleaning up, are exempt.
   matchConditions:
     - name: judged
       expression: >-
@@ -23,9 +23,9 @@ spec:
         request.operation == 'CREATE' && request.userInfo.username != 'system:serviceaccount:spillway-system:spillwayd'
   validations:
     - expression: "!has(object.spec.externalIPs) || size(object.spec.externalIPs) == 0"
-      message: a tenant's Service has no externalIPs
+      message: a tenant's Service must not have externalIPs
     - expression: object.spec.type in ['ClusterIP', 'ExternalName']
-      message: a tenant's Service is of type ClusterIP or ExternalName
+      message: a tenant's Service must be of type ClusterIP or ExternalName
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -35,8 +35,9 @@ spec:
   policyName: spillway-tenant
   validationActions: [Deny]
 ---
-# A tenant's Ingresses have the class that the provider gives it (share.ingressClassName, a label of its namespaces), or there
-# are none. Many controllers prefer the annotation of old to the class, so there is none either.
+# A tenant's Ingresses must use the class that the provider assigns (share.ingressClassName, a label on its namespaces).
+# Without a class, Ingresses are rejected. The legacy class annotation is rejected too, because many controllers prefer
+# it to the field.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -68,22 +69,22 @@ spec:
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/ingress-annotations'].orValue('').split(',')
   validations:
     - expression: variables.offered != ''
-      message: no Ingress of a tenant is served here
+      message: the provider does not allow Ingresses for this tenant (share.ingressClassName)
     - expression: variables.offered == '' || has(object.spec.ingressClassName) && object.spec.ingressClassName == variables.offered
-      message: a tenant's Ingress has the class that it is given
-      messageExpression: "'the class of a tenant is ' + variables.offered"
+      message: a tenant's Ingress must use the class that the provider assigns
+      messageExpression: "'a tenant Ingress must use the class ' + variables.offered"
     - expression: "!has(object.metadata.annotations) || !('kubernetes.io/ingress.class' in object.metadata.annotations)"
-      message: a tenant's Ingress has no annotation kubernetes.io/ingress.class
+      message: a tenant's Ingress must not have the annotation kubernetes.io/ingress.class
     - expression: >-
         variables.hosts == [''] || !has(object.spec.defaultBackend) && object.spec.?rules.orValue([]).all(r, variables.hosts.exists(h,
         r.?host.orValue('') == h || h.startsWith('*.') && r.?host.orValue('').endsWith(h.substring(1))))
-      message: a tenant's Ingress names hosts that it is given (share.ingressHosts)
-      messageExpression: "'Ingresses of a tenant name hosts among ' + variables.hosts.join(', ') + ', and have no default backend'"
+      message: a tenant's Ingress must use only allowed hosts (share.ingressHosts)
+      messageExpression: "'a tenant Ingress must have no default backend and only use the hosts ' + variables.hosts.join(', ')"
     - expression: >-
         variables.annotations == [''] || object.metadata.?annotations.orValue({}).all(a, a.startsWith('spillway.dev/') ||
         variables.annotations.exists(n, a == n || n.endsWith('*') && a.startsWith(n.substring(0, size(n) - 1))))
-      message: a tenant's Ingress has no annotations but those that it is given (share.ingressAnnotations)
-      messageExpression: "'Ingresses of a tenant have annotations among ' + variables.annotations.join(', ')"
+      message: a tenant's Ingress must have only allowed annotations (share.ingressAnnotations)
+      messageExpression: "'a tenant Ingress may only have annotations among ' + variables.annotations.join(', ')"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -93,8 +94,9 @@ spec:
   policyName: spillway-tenant-ingress
   validationActions: [Deny]
 ---
-# Whoever serves a tenant's Ingresses would follow a name to wherever it leads from inside this cluster, also to Services of others. So no Ingress
-# leads to a Service of type ExternalName (share.ingressExternalNames), whichever of the two is made first.
+# The ingress controller resolves an ExternalName from inside this cluster, so it could reach Services outside the
+# tenant. An Ingress must therefore not have an ExternalName Service as a backend (share.ingressExternalNames),
+# regardless of which is created first.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -122,7 +124,7 @@ spec:
         params == null || params.spec.type != 'ExternalName' ||
         object.spec.?defaultBackend.service.name.orValue('') != params.metadata.name && object.spec.?rules.orValue([]).all(r,
         r.?http.paths.orValue([]).all(p, p.backend.?service.name.orValue('') != params.metadata.name))
-      message: a tenant's Ingress leads to no Service of type ExternalName (share.ingressExternalNames)
+      message: a tenant's Ingress must not route to a Service of type ExternalName (share.ingressExternalNames)
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -135,7 +137,8 @@ spec:
     parameterNotFoundAction: Allow
   validationActions: [Deny]
 ---
-# The same for a Service that becomes such a name when there is an Ingress to it.
+# The counterpart of spillway-tenant-ingress-names, for a Service that gets the type ExternalName when an Ingress
+# already routes to it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -164,7 +167,7 @@ spec:
         namespaceObject.metadata.?annotations[?'spillway.dev/ingress-external-names'].orValue('') != 'Refused' || params == null ||
         params.spec.?defaultBackend.service.name.orValue('') != object.metadata.name && params.spec.?rules.orValue([]).all(r,
         r.?http.paths.orValue([]).all(p, p.backend.?service.name.orValue('') != object.metadata.name))
-      message: a tenant's Service that an Ingress leads to is not of type ExternalName (share.ingressExternalNames)
+      message: a tenant's Service that is an Ingress backend must not be of type ExternalName (share.ingressExternalNames)
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -177,7 +180,8 @@ spec:
     parameterNotFoundAction: Allow
   validationActions: [Deny]
 ---
-# A tenant's EndpointSlices lead to its own cluster or to the Internet: whoever serves its Ingresses follows them, from inside this cluster.
+# A tenant's EndpointSlices must point to its own cluster or to the Internet, because the ingress controller connects to
+# them from inside this cluster.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -192,7 +196,8 @@ spec:
         apiVersions: [v1]
         operations: [CREATE, UPDATE]
         resources: [endpointslices]
-  # Kubernetes makes the slices of the tenant's pods here.
+  # Kubernetes creates the EndpointSlices for the tenant's pods in this cluster, so only the tenant's own requests are
+  # checked.
   matchConditions:
     - name: judged
       expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
@@ -208,9 +213,9 @@ spec:
     - expression: >-
         size(variables.ranges) == 0 && !variables.restricted || object.addressType == 'FQDN' || object.endpoints.all(e, e.addresses.all(a,
         variables.ranges.exists(r, cidr(r).containsIP(a)) || !variables.private.exists(r, cidr(r).containsIP(a))))
-      message: a tenant's EndpointSlice leads to the tenant's own cluster or to the Internet (share.endpointCIDRs)
+      message: a tenant's EndpointSlice must point to the tenant's own cluster or to the Internet (share.endpointCIDRs)
     - expression: "!variables.restricted || object.addressType != 'FQDN'"
-      message: a tenant's EndpointSlice is not of type FQDN (share.ingressEndpoints)
+      message: a tenant's EndpointSlice must not be of type FQDN (share.ingressEndpoints)
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -220,7 +225,7 @@ spec:
   policyName: spillway-tenant-endpoints
   validationActions: [Deny]
 ---
-# A tenant's NetworkPolicies are its own: it makes none that looks like the provider's, and leaves those alone.
+# A tenant must not change or delete the provider's NetworkPolicies, or create one with their label.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -243,9 +248,9 @@ spec:
         request.operation == 'CREATE' && request.userInfo.username != 'system:serviceaccount:spillway-system:spillwayd'
   validations:
     - expression: "request.operation == 'CREATE' || !has(oldObject.metadata.labels) || !('spillway.dev/tenant' in oldObject.metadata.labels)"
-      message: this NetworkPolicy is the provider's
+      message: a tenant must not change or delete a NetworkPolicy that is the provider's
     - expression: "request.operation == 'DELETE' || !has(object.metadata.labels) || !('spillway.dev/tenant' in object.metadata.labels)"
-      message: a tenant's NetworkPolicy does not carry the label spillway.dev/tenant
+      message: a tenant's NetworkPolicy must not have the label spillway.dev/tenant
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -255,7 +260,8 @@ spec:
   policyName: spillway-tenant-networkpolicies
   validationActions: [Deny]
 ---
-# A tenant's claims get volumes that are made for them: none takes one that somebody else has made or left.
+# A tenant's PVCs get dynamically provisioned volumes only, so that they cannot bind a volume that another user created
+# or left behind.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -278,11 +284,11 @@ spec:
         request.operation == 'CREATE' && request.userInfo.username != 'system:serviceaccount:spillway-system:spillwayd'
   validations:
     - expression: "object.spec.?volumeName.orValue('') == (oldObject == null ? '' : oldObject.spec.?volumeName.orValue(''))"
-      message: a tenant's claim names no volume
+      message: a tenant's PVC must not set volumeName
     - expression: "!has(object.spec.selector)"
-      message: a tenant's claim selects no volumes
+      message: a tenant's PVC must not have a selector
     - expression: "!has(object.spec.storageClassName) || object.spec.storageClassName != ''"
-      message: a tenant's claim has a storage class
+      message: a tenant's PVC must not have an empty storageClassName
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -292,8 +298,9 @@ spec:
   policyName: spillway-tenant-claims
   validationActions: [Deny]
 ---
-# A tenant's objects have no finalizers of its own: they would keep its namespaces after it has left. Those of Kubernetes come with a claim.
-# Pods may have some: webhooks of the provider, such as that of Kueue, put them on new pods.
+# A tenant must not add finalizers, which would block the deletion of its namespaces after un-peering. Kubernetes' own
+# finalizers, such as PVC protection, are allowed. Pods are exempt, because the provider's webhooks, such as Kueue's,
+# add finalizers to new pods.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -317,7 +324,7 @@ spec:
         object.metadata.?finalizers.orValue([]).all(f, f in ['foregroundDeletion', 'orphan'] ||
         f == 'kubernetes.io/pvc-protection' && request.resource.resource == 'persistentvolumeclaims' ||
         oldObject != null && f in oldObject.metadata.?finalizers.orValue([]))
-      message: a tenant's object has no finalizers
+      message: a tenant must not add finalizers
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -327,8 +334,9 @@ spec:
   policyName: spillway-tenant-finalizers
   validationActions: [Deny]
 ---
-# Kubernetes would fill a Secret of type service-account-token with a token that never expires. The provider's controller watches the ConfigMaps and
-# Secrets with the label spillway.dev/tenant, and reads the tenant's requests for namespaces at each reconcile.
+# Kubernetes would populate a Secret of type service-account-token with a token that never expires. The provider's
+# controller watches ConfigMaps and Secrets with the label spillway.dev/tenant, and reads the tenant's namespace
+# requests on every reconcile.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -349,13 +357,13 @@ spec:
       expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
   validations:
     - expression: "request.resource.resource != 'secrets' || object.?type.orValue('') != 'kubernetes.io/service-account-token'"
-      message: a tenant's Secret is not of type kubernetes.io/service-account-token
+      message: a tenant's Secret must not be of type kubernetes.io/service-account-token
     - expression: >-
         object.metadata.?labels[?'spillway.dev/tenant'].orValue('-') == (oldObject == null ? '-' : oldObject.metadata.?labels[?'spillway.dev/tenant'].orValue('-'))
-      message: a tenant does not set or change the label spillway.dev/tenant
+      message: a tenant must not set or change the label spillway.dev/tenant
     - expression: >-
         !object.metadata.?labels[?'spillway.dev/tenant'].hasValue() || request.name != 'namespaces' || !has(object.data) || size(object.data) <= 10000
-      message: a tenant requests at most 10000 namespaces
+      message: a tenant may request at most 10000 namespaces
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -386,15 +394,15 @@ spec:
       expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
   validations:
     - expression: "!has(object.spec.expirationSeconds) || object.spec.expirationSeconds == null || object.spec.expirationSeconds <= 3600"
-      message: a tenant's token ends within an hour
-    # A request that names none is judged with those of the API server.
+      message: a tenant's token must expire within an hour
+    # A request without audiences is validated with the API server's default audiences.
     - expression: >-
         !has(namespaceObject.metadata.annotations) || !('spillway.dev/api-audiences' in namespaceObject.metadata.annotations) ||
         object.spec.?audiences.orValue(null) == null || object.spec.audiences.all(a, a in namespaceObject.metadata.annotations['spillway.dev/api-audiences'].split(' '))
-      message: a tenant's token is for this cluster's API server
+      message: a tenant's token must be for this cluster's API server
     - expression: >-
         namespaceObject.metadata.?annotations[?'spillway.dev/token-renewal'].orValue('') != 'Credential' || request.userInfo.username.endsWith(':renewal')
-      message: only a tenant's long-lived credential requests its tokens (share.tokenRenewal)
+      message: only a tenant's long-lived credential may request its tokens (share.tokenRenewal)
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -405,8 +413,9 @@ spec:
   policyName: spillway-tenant-tokens
   validationActions: [Deny]
 ---
-# The provider's own pods come first: a tenant's pods have the priority that it is given, run on the nodes that are lent, and end in
-# time. Only the scheduler chooses their node. The Peering (spec.share) says what is asked, and annotations of the namespace repeat it.
+# Protects the provider's own pods: a tenant's pods must use the assigned priority, run on the shared nodes, and
+# terminate within the maximum grace period. Only the scheduler may choose their node. The Peering (spec.share) defines
+# these terms, and annotations on the namespace mirror them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -422,7 +431,8 @@ spec:
         operations: [CREATE, UPDATE]
         resources: [pods]
   matchConditions:
-    # All that can change later of what is judged here are tolerations. A bound pod has a node, and one from before has its old terms.
+    # Of the checked fields, only tolerations can change after creation. The others are not checked on update, because a
+    # bound pod has a nodeName, and an existing pod keeps the terms under which it was created.
     - name: created-or-more-tolerant
       expression: >-
         request.operation == 'CREATE' ||
@@ -438,44 +448,45 @@ spec:
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/tolerable-taints'].orValue('').split(',')
     - name: grace
       expression: namespaceObject.metadata.?annotations[?'spillway.dev/max-grace-period-seconds'].orValue('')
-    # What says that a node is not well may always be tolerated: Kubernetes adds these tolerations itself.
+    # Node health taints may always be tolerated, because Kubernetes adds these tolerations itself.
     - name: unwell
       expression: "['node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable', 'node.kubernetes.io/memory-pressure']"
     - name: before
       expression: "variables.created ? [] : oldObject.spec.?tolerations.orValue([])"
   validations:
     - expression: "!variables.created || variables.class == '' || object.spec.?priorityClassName.orValue('') == variables.class"
-      message: a tenant's pod has the PriorityClass that it is given
-      messageExpression: "'pods of a tenant have the PriorityClass ' + variables.class"
+      message: a tenant's pod must have the PriorityClass that the provider assigns
+      messageExpression: "'pods of a tenant must have the PriorityClass ' + variables.class"
     - expression: >-
         !variables.created || variables.nodes == '' ||
         variables.nodes.split(',').all(l, object.spec.?nodeSelector[?l.split('=')[0]].orValue('-') == l.split('=')[1])
-      message: a tenant's pod selects the nodes that are lent
-      messageExpression: "'pods of a tenant have the node selector ' + variables.nodes"
+      message: a tenant's pod must select the shared nodes
+      messageExpression: "'pods of a tenant must have the node selector ' + variables.nodes"
     - expression: "!variables.created || object.spec.?nodeName.orValue('') == ''"
-      message: a tenant's pod names no node
+      message: a tenant's pod must not set nodeName
     - expression: >-
         object.spec.?tolerations.orValue([]).all(t, t in variables.before || t.?key.orValue('') != '' && (
         t.key in variables.unwell || t.key in variables.taints ||
         t.?operator.orValue('Equal') == 'Equal' && (t.key + '=' + t.?value.orValue('')) in variables.taints))
-      message: a tenant's pod tolerates no taints but those that the provider allows (share.tolerableTaints)
-    # A hostPath is judged by the Pod Security level.
+      message: a tenant's pod may only tolerate taints that the provider allows (share.tolerableTaints)
+    # hostPath volumes are left to the Pod Security level.
     - expression: >-
         !variables.created || namespaceObject.metadata.?annotations[?'spillway.dev/volumes'].orValue('') != 'Portable' ||
         object.spec.?volumes.orValue([]).all(v, has(v.configMap) || has(v.csi) || has(v.downwardAPI) || has(v.emptyDir) || has(v.ephemeral) ||
         has(v.persistentVolumeClaim) || has(v.projected) || has(v.secret) || has(v.hostPath) || v.?image.hasValue())
-      message: a tenant's pod mounts nothing from a server that it names, as by NFS (share.volumes)
-    # Sidecars that the provider adds have tokens for their own servers, which are no use here.
+      message: a tenant's pod must not mount inline network volumes, such as NFS (share.volumes)
+    # Tokens for other audiences are allowed: the API server does not accept them, and sidecars that the provider
+    # injects need them.
     - expression: >-
         !variables.created || object.spec.?volumes.orValue([]).all(v, !has(v.projected) || v.projected.?sources.orValue(null) == null ||
         v.projected.sources.all(s, !has(s.serviceAccountToken) || s.serviceAccountToken.?audience.orValue('') != '' &&
         !s.serviceAccountToken.audience.contains('kubernetes.default')))
-      message: a tenant's pod has no token for this cluster's API server (automountServiceAccountToken is false)
+      message: a tenant's pod must have no token for this cluster's API server (set automountServiceAccountToken to false)
     - expression: >-
         !variables.created || variables.grace == '' ||
         object.spec.?terminationGracePeriodSeconds.orValue(30) <= int(variables.grace)
-      message: a tenant's pod ends in the time that it is given
-      messageExpression: "'pods of a tenant end within ' + variables.grace + ' seconds (terminationGracePeriodSeconds)'"
+      message: a tenant's pod must not exceed the maximum termination grace period
+      messageExpression: "'pods of a tenant must terminate within ' + variables.grace + ' seconds (terminationGracePeriodSeconds)'"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
