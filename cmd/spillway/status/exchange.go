@@ -15,8 +15,8 @@ import (
 // maxServiceProblems limits the text output; JSON has all of them.
 const maxServiceProblems = 5
 
-// addExchange adds the exchange of Services to the rows, which are those of selected. With onlySelected, it leaves out the
-// problems of Services that are not exchanged with these peers.
+// addExchange adds the Service exchange to o.Peerings, which must correspond to selected by index. With onlySelected,
+// it omits the problems of Services that are not exchanged with these peers.
 func (o *Overview) addExchange(ctx context.Context, c *cluster.Cluster, selected []v1alpha1.Peering, onlySelected bool) error {
 	if !slices.ContainsFunc(selected, func(p v1alpha1.Peering) bool { return p.Spec.Services != nil }) {
 		return nil

@@ -17,20 +17,20 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// burstRow is an OffloadPolicy that bursts.
+// burstRow summarizes an OffloadPolicy with when: Burst.
 type burstRow struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	Remote    int32  `json:"remotePods"`
-	Bursting  string `json:"bursting,omitempty"`   // what its condition says
-	Returning string `json:"comingHome,omitempty"` // what its condition says
+	Bursting  string `json:"bursting,omitempty"`   // message of the Bursting condition
+	Returning string `json:"comingHome,omitempty"` // message of the ComingHome condition
 
-	Unreachable string `json:"unreachable,omitempty"` // the message of its Reachable condition
+	Unreachable string `json:"unreachable,omitempty"` // message of the Reachable condition
 }
 
-// lookAtMoves reads the Migrations that go on and the policies that burst. What the user may not read is left out, and so is what
-// an older Spillway does not know.
-func (o *Overview) lookAtMoves(ctx context.Context, c *cluster.Cluster, peer string) error {
+// addMoves adds the active Migrations and the OffloadPolicies, filtered by peer unless it is empty. It skips kinds that
+// the user may not list or whose CRD an older installation lacks.
+func (o *Overview) addMoves(ctx context.Context, c *cluster.Cluster, peer string) error {
 	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
 	if err != nil && !apierrors.IsNotFound(err) {
 		return cluster.WrapError(c, "list Migrations", err)
@@ -38,7 +38,7 @@ func (o *Overview) lookAtMoves(ctx context.Context, c *cluster.Cluster, peer str
 	for i := 0; migrations != nil && i < len(migrations.Items); i++ {
 		m := &migrations.Items[i]
 		o.addUnreadable(v1alpha1.MigrationKind, m)
-		if !migrate.IsFinished(m) && (peer == "" || concerns(m, peer)) {
+		if !migrate.IsFinished(m) && (peer == "" || involvesPeer(m, peer)) {
 			o.Migrations = append(o.Migrations, migrate.NewRow(m))
 		}
 	}
@@ -48,11 +48,11 @@ func (o *Overview) lookAtMoves(ctx context.Context, c *cluster.Cluster, peer str
 	}
 	for i := 0; policies != nil && i < len(policies.Items); i++ {
 		p := &policies.Items[i]
-		if peer == "" || mayGo(p, peer) {
+		if peer == "" || mayUsePeer(p, peer) {
 			o.addPolicy(p)
 		}
-		if o.addUnreadable(v1alpha1.OffloadPolicyKind, p); p.Spec.When == v1alpha1.OffloadBurst && v1alpha1.Unreadable(p, "") == "" && (peer == "" || mayGo(p, peer)) {
-			o.Bursts = append(o.Bursts, burstOf(p))
+		if o.addUnreadable(v1alpha1.OffloadPolicyKind, p); p.Spec.When == v1alpha1.OffloadBurst && v1alpha1.Unreadable(p, "") == "" && (peer == "" || mayUsePeer(p, peer)) {
+			o.Bursts = append(o.Bursts, newBurstRow(p))
 		}
 	}
 	slices.SortFunc(o.Migrations, func(a, b migrate.Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
@@ -60,17 +60,18 @@ func (o *Overview) lookAtMoves(ctx context.Context, c *cluster.Cluster, peer str
 	return nil
 }
 
-// concerns says whether m moves something to or from a peer.
-func concerns(m *v1alpha1.Migration, peer string) bool {
+// involvesPeer reports whether m moves a workload to or from peer.
+func involvesPeer(m *v1alpha1.Migration, peer string) bool {
 	return m.Spec.To.Peer == peer || slices.ContainsFunc(m.Status.Workloads, func(w v1alpha1.MigratedWorkload) bool { return w.From == peer })
 }
 
-// mayGo says whether pods of p may go to a peer, as far as names tell.
-func mayGo(p *v1alpha1.OffloadPolicy, peer string) bool {
+// mayUsePeer reports whether p may send pods to peer. It compares names only, so an entry with a selector always
+// matches.
+func mayUsePeer(p *v1alpha1.OffloadPolicy, peer string) bool {
 	return len(p.Spec.Peers) == 0 || slices.ContainsFunc(p.Spec.Peers, func(c v1alpha1.PeerChoice) bool { return c.Name == peer || c.Name == "" })
 }
 
-func burstOf(p *v1alpha1.OffloadPolicy) burstRow {
+func newBurstRow(p *v1alpha1.OffloadPolicy) burstRow {
 	r := burstRow{Namespace: p.Namespace, Name: p.Name, Remote: p.Status.RemotePods}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionBursting); c != nil {
 		r.Bursting = c.Message
@@ -84,16 +85,16 @@ func burstOf(p *v1alpha1.OffloadPolicy) burstRow {
 	return r
 }
 
-// printMoves writes what moves, below the Peerings.
+// printMoves prints the active Migrations and the bursting policies.
 func (o Overview) printMoves(w io.Writer) {
 	for _, m := range o.Migrations {
 		fmt.Fprintf(w, "\nMigration %s/%s to %s: %s\n", m.Namespace, m.Name, m.To, m.Progress)
 	}
 	for _, b := range o.Bursts {
 		text := console.Plural(int(b.Remote), "pod") + " in peers"
-		for _, more := range []string{b.Bursting, b.Returning, b.Unreachable} {
-			if more != "" {
-				text += "; " + more
+		for _, message := range []string{b.Bursting, b.Returning, b.Unreachable} {
+			if message != "" {
+				text += "; " + message
 			}
 		}
 		fmt.Fprintf(w, "\nOffloadPolicy %s/%s bursts: %s\n", b.Namespace, b.Name, console.Sentence(text))

@@ -17,10 +17,10 @@ func TestOverview_PrintMoves(t *testing.T) {
 	var text strings.Builder
 	burst := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
 	burst.Status.RemotePods = 4
-	burst.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionBursting, Message: "4 of 20 pods found no room at home: 4 in cloud"},
-		{Type: v1alpha1.ConditionComingHome, Message: "there is room for 2, for 40s of 5m"},
+	burst.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionBursting, Message: "16 pods at home, 4 in peers (cloud 4)"},
+		{Type: v1alpha1.ConditionComingHome, Message: "2 pods can come home"},
 		{Type: v1alpha1.ConditionReachable, Message: "pods lose traffic in a peer"}}
 	Overview{Migrations: []migrate.Row{migrate.NewRow(clustertest.Migrated(func(*v1alpha1.Migration) {}))},
-		Bursts: []burstRow{burstOf(burst), burstOf(&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "quiet"}})}}.printMoves(&text)
+		Bursts: []burstRow{newBurstRow(burst), newBurstRow(&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "quiet"}})}}.printMoves(&text)
 	golden.Compare(t, "moves", map[string]string{"overview": text.String()})
 }

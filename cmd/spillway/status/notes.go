@@ -15,18 +15,19 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// accessFlag says who may read figures and reports. The chart leaves it out of installations that are open because they always were.
+// accessFlag is the spillwayd flag that restricts access to /metrics and /report. The chart omits it when it upgrades
+// an installation that predates the flag, which leaves both endpoints open.
 const accessFlag = "--http-access="
 
-// note is something to know of what works, and what to do about it.
+// note is a warning that does not affect readiness, with an optional suggested action.
 type note struct {
 	What   string `json:"what"`
 	Action string `json:"action,omitempty"`
 }
 
-// notesOf names what spillwayd says of a tenant that is in place, such as namespaces that it keeps or does not give, and what an upgrade has left
-// as it was although new Peerings are stricter.
-func notesOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
+// peeringNotes returns spillwayd's warnings about a ready tenant, such as retained or denied namespaces, and the
+// permissive defaults that p kept through an upgrade.
+func peeringNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	var out []note
 	if p.Status.Tenant != nil && meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionTenantReady) {
 		for _, warning := range p.Status.Tenant.Warnings {
@@ -36,33 +37,34 @@ func notesOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	return slices.Concat(out, volumesNotes(ref, p), ingressNotes(ref, p), tenantNotes(ref, p), portsNotes(ref, p))
 }
 
-// clusterNotes names what an upgrade has left as it was for the whole cluster, by what spillwayd has written on the namespace of the agents.
+// clusterNotes reports permissive cluster-wide defaults kept through an upgrade. spillwayd records them in annotations
+// on the agents' namespace.
 func clusterNotes(ref cluster.KubeconfigRef, agents *corev1.Namespace) []note {
 	if agents.Annotations[v1alpha1.AnnotationKeyReaders] != v1alpha1.KeyReadersNodes {
 		return nil
 	}
 	return []note{{
-		What: "every node of this cluster can still read the keys of the gateways, so whoever is root on one node can act as a gateway",
-		Action: fmt.Sprintf("For new keys, which only gateways can read: %s; the tunnels are down for some seconds. "+
+		What: "every node of this cluster can still read the gateway keys, so root on any node can impersonate a gateway",
+		Action: fmt.Sprintf("To generate keys that only gateways can read: %s; this interrupts the tunnels for a few seconds. "+
 			"If you reach a peer's API server only through the tunnel, then run `spillway peer` again", ref.Kubectl("-n", v1alpha1.SystemNamespace, "delete secret", v1alpha1.TunnelSecret)),
 	}}
 }
 
-// decide returns the command that sets the field spec.PART.FIELD, given as "PART.FIELD", to its strict value, and how to keep the current one.
-func decide(ref cluster.KubeconfigRef, p *v1alpha1.Peering, path, strict, kept string) string {
+// patchHint returns the command that sets the field spec.PART.FIELD, given as "PART.FIELD", to its strict value, and how to keep the current one.
+func patchHint(ref cluster.KubeconfigRef, p *v1alpha1.Peering, path, strict, current string) string {
 	part, field, _ := strings.Cut(path, ".")
 	patch := fmt.Sprintf(`'{"spec":{%q:{%q:%q}}}'`, part, field, strict)
-	return ref.Kubectl("patch peering", p.Name, "--type merge -p", patch) + ". To keep it as it is: the same with " + kept
+	return ref.Kubectl("patch peering", p.Name, "--type merge -p", patch) + ". To keep the current behavior, set it to" + current
 }
 
-// portsNotes names a Peering from before pods in the peer were kept to the ports of Services.
+// portsNotes reports a Peering that kept openPorts: All through an upgrade.
 func portsNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	if p.Spec.Borrow == nil || p.Spec.Borrow.OpenPorts != "" || p.Status.Tunnel == nil || p.Status.Tunnel.OpenPorts != v1alpha1.OpenPortsAll {
 		return nil
 	}
 	return []note{{
-		What:   "pods in this peer may still use every port of the pods behind your Services, not only those of the Services",
-		Action: "To close the others, as for new Peerings: " + decide(ref, p, "borrow.openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
+		What:   "pods in this peer can still reach every port of the pods behind your Services, not only the Service ports",
+		Action: "To close the other ports, as for new Peerings: " + patchHint(ref, p, "borrow.openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
 	}}
 }
 
@@ -73,7 +75,7 @@ func volumesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	}
 	return []note{{
 		What:   "pods of this tenant may still mount volumes from any server, such as NFS, with the access that your nodes have",
-		Action: "To forbid it, as for new tenants: " + decide(ref, p, "share.volumes", string(v1alpha1.TenantVolumesPortable), string(v1alpha1.TenantVolumesAny)),
+		Action: "To forbid it, as for new tenants: " + patchHint(ref, p, "share.volumes", string(v1alpha1.TenantVolumesPortable), string(v1alpha1.TenantVolumesAny)),
 	}}
 }
 
@@ -83,13 +85,14 @@ func ingressNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		return nil
 	}
 	return []note{{
-		What: "Ingresses of this tenant may still lead to Services of type ExternalName, which your ingress controller may follow to Services of yours",
+		What: "Ingresses of this tenant may still route to ExternalName Services, through which your ingress controller may expose your own Services",
 		Action: "To forbid it, as for new tenants: " +
-			decide(ref, p, "share.ingressExternalNames", string(v1alpha1.ExternalNamesRefused), string(v1alpha1.ExternalNamesAllowed)),
+			patchHint(ref, p, "share.ingressExternalNames", string(v1alpha1.ExternalNamesRefused), string(v1alpha1.ExternalNamesAllowed)),
 	}}
 }
 
-// installationNotes names what an upgrade of Spillway has left open. controller may be nil.
+// installationNotes reports that /metrics and /report are still unauthenticated after an upgrade. controller may be
+// nil.
 func installationNotes(ref cluster.KubeconfigRef, controller *appsv1.Deployment) []note {
 	if controller == nil {
 		return nil
@@ -100,16 +103,15 @@ func installationNotes(ref cluster.KubeconfigRef, controller *appsv1.Deployment)
 		}
 	}
 	return []note{{
-		What: "anybody who reaches your nodes and spillwayd can read /metrics and /report, which name pods and gateways",
-		Action: "To ask for credentials, as new installations do: " + ref.Spillway("upgrade") +
-			" --set metrics.access=Authorized. To keep it: the same with Everybody",
+		What: "any client that can reach your nodes or spillwayd can read /metrics and /report, which list pod and gateway names",
+		Action: "To require credentials, as new installations do: " + ref.Spillway("upgrade") +
+			" --set metrics.access=Authorized. To keep the current behavior, set it to Everybody",
 	}}
 }
 
-// printNotes writes what there is to know of something.
-func printNotes(w io.Writer, of string, notes []note) {
+func printNotes(w io.Writer, subject string, notes []note) {
 	for _, n := range notes {
-		fmt.Fprintf(w, "\n%s: %s\n", of, console.Sentence(n.What))
+		fmt.Fprintf(w, "\n%s: %s\n", subject, console.Sentence(n.What))
 		if n.Action != "" {
 			fmt.Fprintf(w, "  → %s\n", console.Sentence(n.Action))
 		}

@@ -5,7 +5,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// tenantNotes names the defaults for tokens and EndpointSlices that a tenant keeps after an upgrade.
+// tenantNotes reports the permissive defaults for tokens and EndpointSlices that a tenant keeps after an upgrade.
 func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	share, tenant := p.Spec.Share, p.Status.Tenant
 	if share == nil || tenant == nil {
@@ -14,16 +14,16 @@ func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	var out []note
 	if share.TokenRenewal == "" && tenant.TokenRenewal == v1alpha1.TokenRenewalAny {
 		out = append(out, note{
-			What: "a stolen token of this tenant can still request its successor",
-			Action: "This ends when the consumer is upgraded. To end it now, which slows down the consumer for 12 minutes of each hour: " +
-				decide(ref, p, "share.tokenRenewal", string(v1alpha1.TokenRenewalCredential), string(v1alpha1.TokenRenewalAny)),
+			What: "a stolen token of this tenant can still be used to request new tokens",
+			Action: "Upgrading the consumer fixes this. To forbid it now, which slows down the consumer for 12 minutes of each hour: " +
+				patchHint(ref, p, "share.tokenRenewal", string(v1alpha1.TokenRenewalCredential), string(v1alpha1.TokenRenewalAny)),
 		})
 	}
 	if share.IngressEndpoints == "" && share.IngressClassName != "" && tenant.IngressEndpoints == v1alpha1.IngressEndpointsAny {
 		out = append(out, note{
-			What: "EndpointSlices of this tenant may still lead your ingress controller to DNS names and, without a tunnel, to any address",
+			What: "EndpointSlices of this tenant may still point your ingress controller at DNS names and, without a tunnel, at any address",
 			Action: "To forbid it, as for new tenants (with tunnel mode External, first set share.endpointCIDRs): " +
-				decide(ref, p, "share.ingressEndpoints", string(v1alpha1.IngressEndpointsRestricted), string(v1alpha1.IngressEndpointsAny)),
+				patchHint(ref, p, "share.ingressEndpoints", string(v1alpha1.IngressEndpointsRestricted), string(v1alpha1.IngressEndpointsAny)),
 		})
 	}
 	return out

@@ -8,13 +8,13 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestNotes_TenantDefaults: a default that an upgrade has kept is named until the provider's administrator sets the field.
+// A default kept through an upgrade is reported until the provider's administrator sets the field.
 func TestNotes_TenantDefaults(t *testing.T) {
 	tokens, endpoints := v1alpha1.Tenant{TokenRenewal: "Any"}, v1alpha1.Tenant{IngressEndpoints: "Any"}
 	for name, row := range map[string]struct {
 		share  v1alpha1.Share
 		tenant v1alpha1.Tenant
-		want   string // part of the only action; empty: no note
+		want   string // substring of the only action; empty means no note
 	}{
 		"a new tenant":                   {v1alpha1.Share{IngressClassName: "public"}, v1alpha1.Tenant{TokenRenewal: "Credential", IngressEndpoints: "Restricted"}, ""},
 		"tokens renew themselves":        {v1alpha1.Share{}, tokens, `{"share":{"tokenRenewal":"Credential"}}`},
@@ -23,7 +23,7 @@ func TestNotes_TenantDefaults(t *testing.T) {
 		"the share allows any endpoints": {v1alpha1.Share{IngressClassName: "public", IngressEndpoints: "Any"}, endpoints, ""},
 		"no Ingress is served":           {v1alpha1.Share{}, endpoints, ""},
 	} {
-		got := notesOf(cluster.KubeconfigRef{}, &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &row.share}, Status: v1alpha1.PeeringStatus{Tenant: &row.tenant}})
+		got := peeringNotes(cluster.KubeconfigRef{}, &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &row.share}, Status: v1alpha1.PeeringStatus{Tenant: &row.tenant}})
 		if row.want == "" && len(got) > 0 || row.want != "" && (len(got) != 1 || !strings.Contains(got[0].Action, row.want)) {
 			t.Errorf("%s: %v, want %q", name, got, row.want)
 		}

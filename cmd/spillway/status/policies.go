@@ -11,7 +11,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// policyRow is an OffloadPolicy that cannot be followed wholly.
+// policyRow is an OffloadPolicy whose Ready condition is False.
 type policyRow struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
@@ -23,14 +23,15 @@ type policyRow struct {
 // addPolicy adds a policy if it is not ready.
 func (o *Overview) addPolicy(p *v1alpha1.OffloadPolicy) {
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady)
-	if c == nil || c.Status != metav1.ConditionFalse || v1alpha1.Unreadable(p, "") != "" { // the latter is told apart
+	// printUnreadable reports unreadable policies
+	if c == nil || c.Status != metav1.ConditionFalse || v1alpha1.Unreadable(p, "") != "" {
 		return
 	}
 	o.Policies = append(o.Policies, policyRow{p.Namespace, p.Name, c.Reason, c.Message,
 		"Correct it: " + o.ref().Kubectl("edit offloadpolicy", p.Name, "-n", p.Namespace)})
 }
 
-// printPolicies writes which policies are not followed wholly, and how to mend them.
+// printPolicies prints the policies that are not ready, each with the command to edit it.
 func (o Overview) printPolicies(w io.Writer) {
 	for _, r := range o.Policies {
 		fmt.Fprintf(w, "\nOffloadPolicy %s/%s: %s\n  → %s\n", r.Namespace, r.Name, console.Sentence(r.Message), r.Action)

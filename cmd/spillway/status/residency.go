@@ -23,7 +23,7 @@ func violationsOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []violation {
 	return out
 }
 
-func (r row) printViolations(w io.Writer, ref cluster.KubeconfigRef) {
+func (r peeringRow) printViolations(w io.Writer, ref cluster.KubeconfigRef) {
 	for _, v := range r.Violations {
 		pods := ""
 		if v.Pods > 0 {
@@ -37,7 +37,8 @@ func (r row) printViolations(w io.Writer, ref cluster.KubeconfigRef) {
 	}
 }
 
-// servicesNotes names a Peering that has kept openServices: All through an upgrade. With a single provider, the two values hardly differ.
+// servicesNotes reports a Peering that kept openServices: All through an upgrade. It is silent with a single provider,
+// where All and Allowed hardly differ.
 func servicesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering, all []v1alpha1.Peering) []note {
 	providers := 0
 	for i := range all {
@@ -50,7 +51,7 @@ func servicesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering, all []v1alpha
 	}
 	return []note{{
 		What: "pods in this peer may still use the Services of namespaces that may run pods only in other peers",
-		Action: "To close these, as for new Peerings: " +
-			decide(ref, p, "borrow.openServices", string(v1alpha1.OpenServicesAllowed), string(v1alpha1.OpenServicesAll)),
+		Action: "To forbid it, as for new Peerings: " +
+			patchHint(ref, p, "borrow.openServices", string(v1alpha1.OpenServicesAllowed), string(v1alpha1.OpenServicesAll)),
 	}}
 }

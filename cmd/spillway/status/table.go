@@ -23,24 +23,24 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Overview is what status prints.
+// Overview is the output of `spillway status`.
 type Overview struct {
 	Context         string        `json:"context"`
-	Version         string        `json:"version,omitempty"` // of Spillway in the cluster
+	Version         string        `json:"version,omitempty"` // installed Spillway version
 	ControllerAlive bool          `json:"controllerAlive"`
-	ControllerWhy   string        `json:"controllerWhy,omitempty"` // why one thinks that no controller works
-	Peerings        []row         `json:"peerings"`
-	Migrations      []migrate.Row `json:"migrations,omitempty"` // that go on
+	ControllerWhy   string        `json:"controllerWhy,omitempty"` // why the controller is considered down
+	Peerings        []peeringRow  `json:"peerings"`
+	Migrations      []migrate.Row `json:"migrations,omitempty"` // active ones only
 	Bursts          []burstRow    `json:"bursts,omitempty"`
-	// Policies are those that cannot be followed wholly: they name a peer that is not there, for example.
+	// Policies are the OffloadPolicies that are not ready, for example because they name an unknown peer.
 	Policies []policyRow `json:"policies,omitempty"`
 	// ServiceProblems are conditions of ServiceExports and ServiceImports that report a fault.
 	ServiceProblems []services.Problem `json:"serviceProblems,omitempty"`
-	// Unreadable are objects of which a field cannot be read.
+	// Unreadable are the objects with a field that cannot be parsed.
 	Unreadable []UnreadableRow `json:"unreadable,omitempty"`
 	// Notes are about the installation itself.
 	Notes []note `json:"notes,omitempty"`
-	// Error is, with --wait, why pods cannot be offloaded.
+	// Error is the reason why --wait failed.
 	Error *console.JSONError `json:"error,omitempty"`
 
 	flags cluster.KubeconfigRef // for suggested commands
@@ -48,40 +48,40 @@ type Overview struct {
 
 func (o Overview) ref() cluster.KubeconfigRef { return o.flags.WithContext(o.Context) }
 
-// row is one Peering.
-type row struct {
-	Name      string     `json:"name"`
-	Role      string     `json:"role"` // borrow, share or both
-	Ready     string     `json:"ready"`
-	Removing  bool       `json:"removing,omitempty"`
-	ClusterID string     `json:"clusterID"`
-	Server    string     `json:"server,omitempty"`
-	Nodes     []string   `json:"nodes,omitempty"`
-	Cordoned  bool       `json:"cordoned,omitempty"` // no virtual node takes new pods
-	Old       bool       `json:"old,omitempty"`      // spillwayd has not looked at the last change yet
-	Borrowed  *use       `json:"borrowed,omitempty"`
-	Shared    *use       `json:"shared,omitempty"`
-	Tenant    string     `json:"tenantNamespace,omitempty"`
-	Tunnel    *tunnelRow `json:"tunnel,omitempty"`
-	Since     *time.Time `json:"since,omitempty"` // when ready became what it is
-	Troubles  []trouble  `json:"troubles,omitempty"`
-	Notes     []note     `json:"notes,omitempty"`
+// peeringRow summarizes one Peering.
+type peeringRow struct {
+	Name      string             `json:"name"`
+	Role      string             `json:"role"` // borrow, share or both
+	Ready     string             `json:"ready"`
+	Removing  bool               `json:"removing,omitempty"`
+	ClusterID string             `json:"clusterID"`
+	Server    string             `json:"server,omitempty"`
+	Nodes     []string           `json:"nodes,omitempty"`
+	Cordoned  bool               `json:"cordoned,omitempty"` // all virtual nodes are unschedulable
+	Old       bool               `json:"old,omitempty"`      // spillwayd has not observed the current generation
+	Borrowed  *usage             `json:"borrowed,omitempty"`
+	Shared    *usage             `json:"shared,omitempty"`
+	Tenant    string             `json:"tenantNamespace,omitempty"`
+	Tunnel    *tunnelRow         `json:"tunnel,omitempty"`
+	Since     *time.Time         `json:"since,omitempty"` // last transition of the Ready condition
+	Troubles  []conditionProblem `json:"troubles,omitempty"`
+	Notes     []note             `json:"notes,omitempty"`
 	// Services is absent if the Peering exchanges none.
 	Services *services.Exchange `json:"services,omitempty"`
-	// Violations are at most v1alpha1.MaxViolations.
+	// Violations has at most v1alpha1.MaxViolations entries.
 	Violations []violation `json:"violations,omitempty"`
 }
 
-// use is how much of an offer is used. Pods that have ended do not count.
-type use struct {
+// usage compares the requests of non-terminal pods with the offered capacity.
+type usage struct {
 	Pods    int                 `json:"pods"`
 	Running int                 `json:"running"`
 	Offered corev1.ResourceList `json:"offered"`
-	Used    corev1.ResourceList `json:"used"` // requests
+	Used    corev1.ResourceList `json:"used"` // sum of pod requests
 }
 
-// trouble is a condition that is not True.
-type trouble struct {
+// conditionProblem is a condition that is not True, with the suggested action.
+type conditionProblem struct {
 	Condition string `json:"condition"`
 	Status    string `json:"status"`
 	Reason    string `json:"reason"`
@@ -89,9 +89,10 @@ type trouble struct {
 	Action    string `json:"action"`
 }
 
-// describe sums up p: nodes are its virtual nodes, pods those bound to them, twins the peer's pods that run here.
-func describe(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev1.Node, pods, twins []corev1.Pod) row {
-	r := row{Name: p.Name, Role: peerings.RoleOf(p), Ready: "Unknown", Removing: p.DeletionTimestamp != nil, ClusterID: p.Spec.ClusterID}
+// newPeeringRow summarizes p. nodes are its virtual nodes, pods the pods bound to them, and twins the peer's pods that
+// run in this cluster.
+func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev1.Node, pods, twins []corev1.Pod) peeringRow {
+	r := peeringRow{Name: p.Name, Role: peerings.RoleOf(p), Ready: "Unknown", Removing: p.DeletionTimestamp != nil, ClusterID: p.Spec.ClusterID}
 	if ready := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
 		r.Old = ready.ObservedGeneration < p.Generation
 		r.Ready = string(ready.Status)
@@ -105,54 +106,55 @@ func describe(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev1.Nod
 		for i := range nodes {
 			r.Cordoned = r.Cordoned && nodes[i].Spec.Unschedulable
 			r.Nodes = append(r.Nodes, nodes[i].Name)
-			add(offered, nodes[i].Status.Allocatable)
+			addResources(offered, nodes[i].Status.Allocatable)
 		}
 		if p.Spec.API != nil {
 			r.Server = p.Spec.API.Server
 		}
-		r.Borrowed = useOf(pods, offered)
+		r.Borrowed = newUsage(pods, offered)
 	}
 	if p.Spec.Share != nil {
-		r.Shared = useOf(twins, p.Status.Offer)
+		r.Shared = newUsage(twins, p.Status.Offer)
 		if p.Status.Tenant != nil {
 			r.Tenant = p.Status.Tenant.Namespace
 		}
 	}
-	r.Tunnel, r.Violations = describeTunnel(p), violationsOf(ref, p)
-	r.Troubles, r.Notes = troublesOf(ref, p), notesOf(ref, p)
+	r.Tunnel, r.Violations = newTunnelRow(p), violationsOf(ref, p)
+	r.Troubles, r.Notes = conditionProblems(ref, p), peeringNotes(ref, p)
 	return r
 }
 
-// troublesOf lists the conditions of p that are not True. Ready only repeats one of them, so it counts only alone.
-func troublesOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []trouble {
-	var troubles []trouble
+// conditionProblems lists the conditions of p that are not True. Ready repeats another condition, so it is listed only
+// if no other is.
+func conditionProblems(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []conditionProblem {
+	var problems []conditionProblem
 	var ready *metav1.Condition
 	for i := range p.Status.Conditions {
 		c := &p.Status.Conditions[i]
 		switch {
-		case c.Status == metav1.ConditionTrue, c.Type == v1alpha1.ConditionReadable: // the latter is told of the object itself
+		case c.Status == metav1.ConditionTrue, c.Type == v1alpha1.ConditionReadable: // printUnreadable reports Readable
 		case c.Type == v1alpha1.ConditionReady:
 			ready = c
 		default:
-			troubles = append(troubles, troubleOf(ref, p, *c))
+			problems = append(problems, newConditionProblem(ref, p, *c))
 		}
 	}
-	if len(troubles) == 0 && ready != nil {
-		troubles = append(troubles, troubleOf(ref, p, *ready))
+	if len(problems) == 0 && ready != nil {
+		problems = append(problems, newConditionProblem(ref, p, *ready))
 	}
 	if len(p.Status.Conditions) == 0 {
-		troubles = append(troubles, trouble{v1alpha1.ConditionReady, string(metav1.ConditionUnknown), "NotSeen", "spillwayd has not looked at this Peering yet",
-			"Check that spillwayd works: " + ref.ControllerLogs()})
+		problems = append(problems, conditionProblem{v1alpha1.ConditionReady, string(metav1.ConditionUnknown), "NotSeen", "spillwayd has not reconciled this Peering yet",
+			"Check that spillwayd is running: " + ref.ControllerLogs()})
 	}
-	return troubles
+	return problems
 }
 
-func troubleOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) trouble {
-	return trouble{c.Type, string(c.Status), c.Reason, c.Message, peerings.Advise(ref, p, c)}
+func newConditionProblem(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) conditionProblem {
+	return conditionProblem{c.Type, string(c.Status), c.Reason, c.Message, peerings.Advise(ref, p, c)}
 }
 
-func useOf(pods []corev1.Pod, offered corev1.ResourceList) *use {
-	u := &use{Offered: offered, Used: corev1.ResourceList{}}
+func newUsage(pods []corev1.Pod, offered corev1.ResourceList) *usage {
+	u := &usage{Offered: offered, Used: corev1.ResourceList{}}
 	for i := range pods {
 		phase := pods[i].Status.Phase
 		if podstatus.IsTerminalPhase(phase) {
@@ -162,27 +164,26 @@ func useOf(pods []corev1.Pod, offered corev1.ResourceList) *use {
 		if phase == corev1.PodRunning {
 			u.Running++
 		}
-		add(u.Used, podresource.PodRequests(&pods[i], podresource.PodResourcesOptions{}))
+		addResources(u.Used, podresource.PodRequests(&pods[i], podresource.PodResourcesOptions{}))
 	}
 	return u
 }
 
-// add adds more to sum.
-func add(sum, more corev1.ResourceList) {
-	for name, amount := range more {
+func addResources(sum, list corev1.ResourceList) {
+	for name, amount := range list {
 		total := sum[name]
 		total.Add(amount)
 		sum[name] = total
 	}
 }
 
-// print writes o as a table, with what is wrong below it.
+// print writes o as a table, followed by details and problems.
 func (o Overview) print(w io.Writer, wide bool) error {
 	if !o.ControllerAlive && o.ControllerWhy != "" {
-		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): what follows may be old.\n\n", o.Context, o.ControllerWhy)
+		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): the status below may be stale.\n\n", o.Context, o.ControllerWhy)
 	}
-	if words := cluster.SkewWarning(o.Version, o.ref()); words != "" {
-		fmt.Fprintf(w, "%s\n\n", words)
+	if warning := cluster.SkewWarning(o.Version, o.ref()); warning != "" {
+		fmt.Fprintf(w, "%s\n\n", warning)
 	}
 	if len(o.Peerings) == 0 {
 		_, err := fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", o.Context, peerings.HowToPeer(o.ref()))
@@ -193,8 +194,8 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	header := "NAME\tROLE\tREADY\tNODES\tPODS\tCPU USED/OFFERED\tMEMORY USED/OFFERED\tSINCE"
-	joined := slices.ContainsFunc(o.Peerings, func(r row) bool { return r.Tunnel != nil })
-	if joined {
+	showTunnel := slices.ContainsFunc(o.Peerings, func(r peeringRow) bool { return r.Tunnel != nil })
+	if showTunnel {
 		header += "\tTUNNEL"
 	}
 	if wide {
@@ -202,7 +203,7 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	}
 	fmt.Fprintln(table, header)
 	for _, r := range o.Peerings {
-		fmt.Fprintln(table, strings.Join(r.cells(joined, wide), "\t"))
+		fmt.Fprintln(table, strings.Join(r.cells(showTunnel, wide), "\t"))
 	}
 	if err := table.Flush(); err != nil {
 		return err
@@ -226,8 +227,8 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	return nil
 }
 
-// cells are r's columns. A Peering with both parts shows in them what is borrowed, and what is shared in brackets.
-func (r row) cells(joined, wide bool) []string {
+// cells returns the table cells of r.
+func (r peeringRow) cells(showTunnel, wide bool) []string {
 	ready := r.Ready
 	if r.Removing {
 		ready += ", removing"
@@ -237,12 +238,12 @@ func (r row) cells(joined, wide bool) []string {
 		since = duration.HumanDuration(time.Since(*r.Since))
 	}
 	cells := []string{r.Name, r.Role, ready, console.OrDash(strings.Join(r.Nodes, ",")),
-		r.each(func(u *use) string { return fmt.Sprintf("%d/%d running", u.Running, u.Pods) }),
-		r.each(func(u *use) string { return cores(u.Used) + "/" + cores(u.Offered) }),
-		r.each(func(u *use) string { return mebibytes(u.Used) + "/" + mebibytes(u.Offered) }),
+		r.formatUsage(func(u *usage) string { return fmt.Sprintf("%d/%d running", u.Running, u.Pods) }),
+		r.formatUsage(func(u *usage) string { return formatCPU(u.Used) + "/" + formatCPU(u.Offered) }),
+		r.formatUsage(func(u *usage) string { return formatMemory(u.Used) + "/" + formatMemory(u.Offered) }),
 		since}
-	if joined {
-		cells = append(cells, r.Tunnel.inShort())
+	if showTunnel {
+		cells = append(cells, r.Tunnel.summary())
 	}
 	if wide {
 		cells = append(cells, r.ClusterID, console.OrDash(r.Server), console.OrDash(r.Tenant))
@@ -250,21 +251,21 @@ func (r row) cells(joined, wide bool) []string {
 	return cells
 }
 
-// each shows what is borrowed or, for a mere provider, what is shared; of both, the latter in brackets.
-func (r row) each(show func(*use) string) string {
+// formatUsage formats the borrowed or the shared usage. If r has both, the shared usage follows in parentheses.
+func (r peeringRow) formatUsage(format func(*usage) string) string {
 	switch {
 	case r.Borrowed == nil && r.Shared == nil:
 		return "-"
 	case r.Borrowed == nil:
-		return show(r.Shared)
+		return format(r.Shared)
 	case r.Shared == nil:
-		return show(r.Borrowed)
+		return format(r.Borrowed)
 	}
-	return show(r.Borrowed) + " (" + show(r.Shared) + ")"
+	return format(r.Borrowed) + " (" + format(r.Shared) + ")"
 }
 
-// cores shows CPUs with at most one decimal.
-func cores(list corev1.ResourceList) string {
+// formatCPU formats the CPU of list in cores, with at most one decimal.
+func formatCPU(list corev1.ResourceList) string {
 	milli := list.Cpu().MilliValue()
 	if milli%1000 == 0 {
 		return fmt.Sprint(milli / 1000)
@@ -272,8 +273,8 @@ func cores(list corev1.ResourceList) string {
 	return fmt.Sprintf("%.1f", float64(milli)/1000)
 }
 
-// mebibytes shows memory in Mi below one Gi, else in Gi.
-func mebibytes(list corev1.ResourceList) string {
+// formatMemory formats the memory of list in Mi below 1Gi, and in Gi otherwise.
+func formatMemory(list corev1.ResourceList) string {
 	bytes := float64(list.Memory().Value())
 	switch {
 	case bytes == 0:

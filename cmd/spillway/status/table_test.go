@@ -28,8 +28,8 @@ func TestOverview_Print(t *testing.T) {
 	pod := corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodRunning}}
 	pod.Spec.Containers = []corev1.Container{{Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{"cpu": resource.MustParse("500m"),
 		"memory": resource.MustParse("512Mi")}}}}
-	ended := corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodSucceeded}}
-	o := Overview{Context: "home", ControllerAlive: true, Peerings: []row{describe(cluster.KubeconfigRef{}, p, []corev1.Node{node}, []corev1.Pod{pod, ended}, nil)}}
+	terminal := corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodSucceeded}}
+	o := Overview{Context: "home", ControllerAlive: true, Peerings: []peeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, []corev1.Node{node}, []corev1.Pod{pod, terminal}, nil)}}
 	var text strings.Builder
 	if err := o.print(&text, false); err != nil {
 		t.Fatal(err)
@@ -38,89 +38,89 @@ func TestOverview_Print(t *testing.T) {
 cloud   borrow   False   spillway-cloud   1/1 running   0.5/7.5            512Mi/16.0Gi          -
 
 cloud: NodeReady is False (Unreachable): no answer for 12 s.
-  → Check that the peer runs and that spillwayd of this cluster can reach https://127.0.0.1:6443; in a pod that loopback address means the pod itself, so give one that pods can use: spillway peer --remote-server https://ADDRESS:PORT.
+  → Check that the peer is running and that this cluster's spillwayd can reach https://127.0.0.1:6443; inside a pod a loopback address refers to the pod itself, so set an address that pods can reach: spillway peer --remote-server https://ADDRESS:PORT.
 `
 	if diff := cmp.Diff(want, text.String()); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 }
 
-// TestNotes: what an upgrade left open is named until somebody decides.
-func TestNotes(t *testing.T) {
-	for name, is := range map[string]struct {
-		said, told v1alpha1.TenantVolumes
-		want       int
+// Permissive volumes kept through an upgrade are reported until share.volumes is set.
+func TestNotes_Volumes(t *testing.T) {
+	for name, tc := range map[string]struct {
+		spec, status v1alpha1.TenantVolumes
+		want         int
 	}{
-		"a new tenant":       {"", v1alpha1.TenantVolumesPortable, 0},
-		"one from before":    {"", v1alpha1.TenantVolumesAny, 1},
-		"it was decided":     {v1alpha1.TenantVolumesAny, v1alpha1.TenantVolumesAny, 0},
-		"spillwayd is older": {"", "", 0},
+		"a new tenant":    {"", v1alpha1.TenantVolumesPortable, 0},
+		"upgraded":        {"", v1alpha1.TenantVolumesAny, 1},
+		"set explicitly":  {v1alpha1.TenantVolumesAny, v1alpha1.TenantVolumesAny, 0},
+		"older spillwayd": {"", "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{Volumes: is.said}}}
-			p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Volumes: is.told}}
+			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{Volumes: tc.spec}}}
+			p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Volumes: tc.status}}
 			var text strings.Builder
-			o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []row{describe(cluster.KubeconfigRef{}, p, nil, nil, nil)}}
+			o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []peeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, nil, nil, nil)}}
 			if err := o.print(&text, false); err != nil {
 				t.Fatal(err)
 			}
-			if got := strings.Count(text.String(), "kubectl patch peering home"); got != is.want {
-				t.Errorf("%d notes, want %d:\n%s", got, is.want, text.String())
+			if got := strings.Count(text.String(), "kubectl patch peering home"); got != tc.want {
+				t.Errorf("%d notes, want %d:\n%s", got, tc.want, text.String())
 			}
 		})
 	}
 }
 
-// TestNotes_Ingresses: so are Ingresses to external names, where any are served.
+// Ingresses to ExternalName Services are reported only if the tenant has an ingress class.
 func TestNotes_Ingresses(t *testing.T) {
-	for name, is := range map[string]struct {
-		class      string
-		said, told v1alpha1.ExternalNames
-		want       int
+	for name, tc := range map[string]struct {
+		class        string
+		spec, status v1alpha1.ExternalNames
+		want         int
 	}{
-		"a new tenant":       {"nginx", "", v1alpha1.ExternalNamesRefused, 0},
-		"one from before":    {"nginx", "", v1alpha1.ExternalNamesAllowed, 1},
-		"it has no Ingress":  {"", "", v1alpha1.ExternalNamesAllowed, 0},
-		"it was decided":     {"nginx", v1alpha1.ExternalNamesAllowed, v1alpha1.ExternalNamesAllowed, 0},
-		"spillwayd is older": {"nginx", "", "", 0},
+		"a new tenant":     {"nginx", "", v1alpha1.ExternalNamesRefused, 0},
+		"upgraded":         {"nginx", "", v1alpha1.ExternalNamesAllowed, 1},
+		"no ingress class": {"", "", v1alpha1.ExternalNamesAllowed, 0},
+		"set explicitly":   {"nginx", v1alpha1.ExternalNamesAllowed, v1alpha1.ExternalNamesAllowed, 0},
+		"older spillwayd":  {"nginx", "", "", 0},
 	} {
-		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: is.class, IngressExternalNames: is.said}}}
-		p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{IngressExternalNames: is.told}}
-		if got := notesOf(cluster.KubeconfigRef{}, p); len(got) != is.want {
-			t.Errorf("%s: notes %v, want %d", name, got, is.want)
+		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: tc.class, IngressExternalNames: tc.spec}}}
+		p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{IngressExternalNames: tc.status}}
+		if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) != tc.want {
+			t.Errorf("%s: notes %v, want %d", name, got, tc.want)
 		}
 	}
 }
 
-// TestNotes_Ports: so are ports that an upgrade left open.
+// Ports left open by an upgrade are reported until borrow.openPorts is set.
 func TestNotes_Ports(t *testing.T) {
-	for name, is := range map[string]struct {
-		said, told v1alpha1.OpenPorts
-		want       int
+	for name, tc := range map[string]struct {
+		spec, status v1alpha1.OpenPorts
+		want         int
 	}{
-		"a new Peering":      {"", v1alpha1.OpenPortsService, 0},
-		"one from before":    {"", v1alpha1.OpenPortsAll, 1},
-		"it was decided":     {v1alpha1.OpenPortsAll, v1alpha1.OpenPortsAll, 0},
-		"spillwayd is older": {"", "", 0},
+		"a new Peering":   {"", v1alpha1.OpenPortsService, 0},
+		"upgraded":        {"", v1alpha1.OpenPortsAll, 1},
+		"set explicitly":  {v1alpha1.OpenPortsAll, v1alpha1.OpenPortsAll, 0},
+		"older spillwayd": {"", "", 0},
 	} {
-		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenPorts: is.said}}}
-		p.Status.Tunnel = &v1alpha1.TunnelStatus{OpenPorts: is.told}
-		if got := notesOf(cluster.KubeconfigRef{}, p); len(got) != is.want {
-			t.Errorf("%s: notes %v, want %d", name, got, is.want)
+		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenPorts: tc.spec}}}
+		p.Status.Tunnel = &v1alpha1.TunnelStatus{OpenPorts: tc.status}
+		if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) != tc.want {
+			t.Errorf("%s: notes %v, want %d", name, got, tc.want)
 		}
 	}
 }
 
-// TestNotes_OfTheCluster: keys of gateways that every node can read are named, with the command that changes it.
-func TestNotes_OfTheCluster(t *testing.T) {
+// Gateway keys that every node can read are reported, with the command that replaces them.
+func TestNotes_GatewayKeys(t *testing.T) {
 	for readers, want := range map[string]int{"": 0, v1alpha1.KeyReadersNodes: 1} {
 		agents := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationKeyReaders: readers}}}
 		var text strings.Builder
-		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []row{{Name: "home"}}, Notes: clusterNotes(cluster.KubeconfigRef{}, agents)}
+		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []peeringRow{{Name: "home"}}, Notes: clusterNotes(cluster.KubeconfigRef{}, agents)}
 		if err := o.print(&text, false); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Count(text.String(), "\n  → For new keys, which only gateways can read: kubectl -n spillway-system delete secret spillway-tunnel;"); got != want {
+		if got := strings.Count(text.String(), "\n  → To generate keys that only gateways can read: kubectl -n spillway-system delete secret spillway-tunnel;"); got != want {
 			t.Errorf("readers %q: %d notes, want %d:\n%s", readers, got, want, text.String())
 		}
 	}
@@ -134,11 +134,11 @@ func TestNotes_TenantWarnings(t *testing.T) {
 		Message: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)",
 	}}}
 	want := []note{{What: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)"}}
-	if diff := cmp.Diff(want, notesOf(cluster.KubeconfigRef{}, p)); diff != "" {
+	if diff := cmp.Diff(want, peeringNotes(cluster.KubeconfigRef{}, p)); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 	p.Status.Tenant.Warnings = nil // as with an older controller
-	if got := notesOf(cluster.KubeconfigRef{}, p); len(got) > 0 {
+	if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) > 0 {
 		t.Errorf("got notes %v, want none", got)
 	}
 }

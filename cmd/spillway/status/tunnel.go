@@ -16,17 +16,17 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// tunnelRow is how the networks of one Peering are joined.
+// tunnelRow summarizes the tunnel of one Peering.
 type tunnelRow struct {
 	Mode       string              `json:"mode"`
-	Up         string              `json:"up,omitempty"`    // status of TunnelUp; empty: does not apply
-	Since      *time.Time          `json:"since,omitempty"` // when up became what it is
+	Up         string              `json:"up,omitempty"`    // status of the TunnelUp condition, if there is one
+	Since      *time.Time          `json:"since,omitempty"` // last transition of TunnelUp
 	APIAddress string              `json:"apiAddress,omitempty"`
 	Aliases    []peerings.AliasRow `json:"aliases,omitempty"`
 	Paths      []pathRow           `json:"paths,omitempty"`
 }
 
-// pathRow is the tunnel between gateway slots of one number.
+// pathRow is the path between the two clusters' gateway slots with the same index.
 type pathRow struct {
 	Slot          int32      `json:"slot"`
 	Node          string     `json:"node"`
@@ -42,8 +42,8 @@ type pathRow struct {
 	Since         *time.Time `json:"since,omitempty"`
 }
 
-// describeTunnel sums up how p's networks are joined; nil: nothing is said about it.
-func describeTunnel(p *v1alpha1.Peering) *tunnelRow {
+// newTunnelRow summarizes the tunnel of p. It returns nil if p has no spec.tunnel.
+func newTunnelRow(p *v1alpha1.Peering) *tunnelRow {
 	if p.Spec.Tunnel == nil {
 		return nil
 	}
@@ -72,8 +72,8 @@ func describeTunnel(p *v1alpha1.Peering) *tunnelRow {
 	return r
 }
 
-// console.JoinMessages is the tunnel's cell in the table of peerings.
-func (r *tunnelRow) inShort() string {
+// summary returns the TUNNEL cell of the Peering table. r may be nil.
+func (r *tunnelRow) summary() string {
 	switch {
 	case r == nil:
 		return "-"
@@ -87,7 +87,7 @@ func (r *tunnelRow) inShort() string {
 	return "starting"
 }
 
-// printTunnels writes a table of all paths and, below it, which addresses are seen as which.
+// printTunnels prints a table of all paths, followed by the CIDR aliases.
 func (o Overview) printTunnels(w io.Writer) error {
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	rows := 0
@@ -134,26 +134,26 @@ func (p pathRow) cells() []string {
 		console.ByteCount(p.ReceivedBytes), console.ByteCount(p.SentBytes), since}
 }
 
-// aliasLines tell which ranges are seen as which. r may be nil.
+// aliasLines formats the CIDR aliases of both clusters. r may be nil.
 func (r *tunnelRow) aliasLines(name string) []string {
 	if r == nil {
 		return nil
 	}
-	var theirs, ours []string
+	var remote, local []string
 	for _, a := range r.Aliases {
 		text := a.Range + " → " + a.As
 		if a.Of == "us" {
-			ours = append(ours, text)
+			local = append(local, text)
 		} else {
-			theirs = append(theirs, text)
+			remote = append(remote, text)
 		}
 	}
 	var lines []string
-	if len(theirs) > 0 {
-		lines = append(lines, fmt.Sprintf("%s: its addresses are seen here as: %s", name, strings.Join(theirs, ", ")))
+	if len(remote) > 0 {
+		lines = append(lines, fmt.Sprintf("%s: its CIDRs are aliased in this cluster: %s", name, strings.Join(remote, ", ")))
 	}
-	if len(ours) > 0 {
-		lines = append(lines, fmt.Sprintf("%s: our addresses are seen there as: %s", name, strings.Join(ours, ", ")))
+	if len(local) > 0 {
+		lines = append(lines, fmt.Sprintf("%s: this cluster's CIDRs are aliased in the peer: %s", name, strings.Join(local, ", ")))
 	}
 	return lines
 }

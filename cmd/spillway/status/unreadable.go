@@ -11,34 +11,34 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// UnreadableRow is an object of which a field cannot be read.
+// UnreadableRow is an object with a field that cannot be parsed.
 type UnreadableRow struct {
 	Kind      string `json:"kind"`
 	Namespace string `json:"namespace,omitempty"`
 	Name      string `json:"name"`
-	Why       string `json:"why"` // names the fields and says what can stand there
+	Why       string `json:"why"` // the invalid fields and their expected format
 }
 
-// addUnreadable adds an object if a field of it cannot be read.
+// addUnreadable adds object if it has a field that cannot be parsed.
 func (o *Overview) addUnreadable(kind string, object metav1.Object) {
 	if why := v1alpha1.Unreadable(object, ""); why != "" {
 		o.Unreadable = append(o.Unreadable, UnreadableRow{kind, object.GetNamespace(), object.GetName(), why})
 	}
 }
 
-// printUnreadable writes what cannot be read, what that means, and how to mend it.
+// printUnreadable prints each unreadable object, the consequence, and the command to edit it.
 func (o Overview) printUnreadable(w io.Writer) {
 	for _, r := range o.Unreadable {
-		name, in := r.Name, ""
+		name, namespaceFlag := r.Name, ""
 		if r.Namespace != "" {
-			name, in = r.Namespace+"/"+r.Name, " -n "+r.Namespace
+			name, namespaceFlag = r.Namespace+"/"+r.Name, " -n "+r.Namespace
 		}
-		means := map[string]string{
-			v1alpha1.OffloadPolicyKind: "it governs no new pods, and those that run stay where they are",
-			v1alpha1.MigrationKind:     "it pauses",
+		consequence := map[string]string{
+			v1alpha1.OffloadPolicyKind: "it applies to no new pods, and running pods stay where they are",
+			v1alpha1.MigrationKind:     "it is paused",
 		}[r.Kind]
-		means = cmp.Or(means, "it goes by the rest")
+		consequence = cmp.Or(consequence, "only its other fields apply")
 		fmt.Fprintf(w, "\n%s %s cannot be read, so %s: %s\n  → Correct it: %s\n",
-			r.Kind, name, means, r.Why, o.ref().Kubectl("edit", strings.ToLower(r.Kind), r.Name+in))
+			r.Kind, name, consequence, r.Why, o.ref().Kubectl("edit", strings.ToLower(r.Kind), r.Name+namespaceFlag))
 	}
 }

@@ -17,47 +17,49 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// askEvery is how often it is looked whether everything works.
-const askEvery = time.Second
+// pollInterval is the interval between readiness checks.
+const pollInterval = time.Second
 
-// await looks until pods can be offloaded, or time is over: then why they cannot is an error.
-func await(ctx context.Context, steps *console.Steps, wish statusWish) (Overview, error) {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+// waitUntilReady polls until pods can be offloaded. On timeout it returns the last Overview and an error with the last
+// reason.
+func waitUntilReady(ctx context.Context, steps *console.Steps, opts options) (Overview, error) {
+	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
 	var last Overview
-	why, do := "nobody has answered yet", "Give it more time with --timeout."
+	reason, action := "no response from the API server yet", "Increase --timeout."
 	for {
-		show, c, err := gather(ctx, wish)
+		overview, c, err := gather(ctx, opts)
 		var problem *console.Problem
 		switch {
 		case err == nil:
-			last = show
-			if why, do = show.whyNot(); why == "" {
-				why, do = unready(ctx, c)
+			last = overview
+			if reason, action = overview.notReadyReason(); reason == "" {
+				reason, action = componentsNotReady(ctx, c)
 			}
-			if why == "" {
-				return show, nil
+			if reason == "" {
+				return overview, nil
 			}
-		case ctx.Err() != nil: // what was seen before says more
+		case ctx.Err() != nil: // keep the previous reason, which is more useful than the timeout
 		case errors.As(err, &problem):
-			why, do = problem.Message, problem.Action
+			reason, action = problem.Message, problem.Action
 		default:
-			why = err.Error()
+			reason = err.Error()
 		}
-		steps.Progress("%s", why)
+		steps.Progress("%s", reason)
 		select {
 		case <-ctx.Done():
-			return last, console.Problemf(do, "not ready after %s: %s", wish.timeout, why)
-		case <-time.After(askEvery):
+			return last, console.Problemf(action, "not ready after %s: %s", opts.timeout, reason)
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// whyNot says why pods cannot be offloaded, and what to do; empty: they can, as far as o tells. A Peering that only shares has to be ready, too.
-func (o Overview) whyNot() (why, do string) {
+// notReadyReason returns why pods cannot be offloaded and the suggested action, or empty strings if o shows no problem.
+// Peerings that only share must be ready too.
+func (o Overview) notReadyReason() (reason, action string) {
 	switch {
-	case !o.ControllerAlive && o.ControllerWhy != "": // else nobody knows, as who may not read Leases
-		return "no spillwayd controller works: " + o.ControllerWhy, "Install one: " + o.ref().Spillway("install")
+	case !o.ControllerAlive && o.ControllerWhy != "": // the reason is empty if the user may not read Leases
+		return "no spillwayd controller is running:" + o.ControllerWhy, "Install one: " + o.ref().Spillway("install")
 	case len(o.Peerings) == 0:
 		return "this cluster has no Peering", "Peer it: " + o.ref().Spillway("peer") + " --remote-context OTHER"
 	}
@@ -69,34 +71,38 @@ func (o Overview) whyNot() (why, do string) {
 			t := r.Troubles[0]
 			return fmt.Sprintf("%s: %s is %s: %s", r.Name, t.Condition, t.Status, t.Message), t.Action
 		case r.Ready != string(metav1.ConditionTrue), r.Old:
-			return "spillwayd has not looked at Peering " + r.Name + " as it is now", "Wait a moment."
+			return "spillwayd has not reconciled the current spec of Peering " + r.Name, "Wait a few seconds."
 		case r.Cordoned:
-			return "peer " + r.Name + " is cordoned", "Open it: " + o.ref().Spillway("uncordon", r.Name)
+			return "peer " + r.Name + " is cordoned", "Uncordon it: " + o.ref().Spillway("uncordon", r.Name)
 		}
 	}
 	return "", ""
 }
 
-// deadNodes is how many nodes are not ready, whose agents cannot be either; 0 where the user may not see them.
-func deadNodes(ctx context.Context, c *cluster.Cluster) (dead int32) {
+// countNotReadyNodes counts the real nodes that are not Ready, whose agents cannot be ready either. It returns 0 if the
+// nodes cannot be listed.
+func countNotReadyNodes(ctx context.Context, c *cluster.Cluster) (notReady int32) {
 	nodes, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: "!" + v1alpha1.LabelPeer}))
 	if err != nil || nodes == nil {
 		return 0
 	}
 	for i := range nodes.Items {
 		if _, ready := nodeutil.GetNodeCondition(&nodes.Items[i].Status, corev1.NodeReady); ready == nil || ready.Status != corev1.ConditionTrue {
-			dead++
+			notReady++
 		}
 	}
-	return dead
+	return notReady
 }
 
-// unready says which of Spillway's own pods are not ready, and what to do; empty: all are, or the user may not see them.
-func unready(ctx context.Context, c *cluster.Cluster) (why, do string) {
-	listPods := func(namespace string) string { return "Look at them: " + c.Ref().Kubectl("-n", namespace, "get pods") }
+// componentsNotReady returns which of Spillway's own pods are not ready and the suggested action. It returns empty
+// strings if all are ready or the user may not list them.
+func componentsNotReady(ctx context.Context, c *cluster.Cluster) (reason, action string) {
+	listPods := func(namespace string) string {
+		return "Check the pods: " + c.Ref().Kubectl("-n", namespace, "get pods")
+	}
 	controller, err := cluster.IgnoreForbidden(c.Kube.AppsV1().Deployments(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return "the controller's Deployment cannot be read: " + err.Error(), "Run the same command again."
+		return "cannot read the controller's Deployment: " + err.Error(), "Run the same command again."
 	}
 	if controller != nil {
 		i := slices.IndexFunc(controller.Items, func(d appsv1.Deployment) bool { return d.Name == cluster.ControllerName })
@@ -106,12 +112,12 @@ func unready(ctx context.Context, c *cluster.Cluster) (why, do string) {
 	}
 	agents, err := cluster.IgnoreForbidden(c.Kube.AppsV1().DaemonSets(cluster.NodeNamespace).List(ctx, metav1.ListOptions{}))
 	if err != nil {
-		return "the agents' DaemonSet cannot be read: " + err.Error(), "Run the same command again."
+		return "cannot read the agents' DaemonSet: " + err.Error(), "Run the same command again."
 	}
 	if agents != nil {
-		dead := deadNodes(ctx, c)
+		notReady := countNotReadyNodes(ctx, c)
 		for _, d := range agents.Items {
-			if s := d.Status; d.Name == cluster.AgentName && (s.NumberReady+dead < s.DesiredNumberScheduled || s.ObservedGeneration < d.Generation) {
+			if s := d.Status; d.Name == cluster.AgentName && (s.NumberReady+notReady < s.DesiredNumberScheduled || s.ObservedGeneration < d.Generation) {
 				return fmt.Sprintf("%d of %d agents are ready", s.NumberReady, s.DesiredNumberScheduled), listPods(cluster.NodeNamespace)
 			}
 		}
