@@ -57,13 +57,13 @@ type Exchange struct {
 	Namespaces []string `json:"namespaces"`
 	// Exchanged is whether the Peering's condition ServicesExchanged is True.
 	Exchanged bool `json:"exchanged"`
-	// Imports are the namespace/name of the ServiceImports to which the peer contributes, Exports those of the ServiceExports
-	// that are addressed to it. Both are absent if they were not read.
+	// Imports and Exports list, as namespace/name, the ServiceImports that the peer contributes to and the
+	// ServiceExports that are addressed to it. Both are nil if the objects were not read.
 	Imports []string `json:"imports,omitzero"`
 	Exports []string `json:"exports,omitzero"`
 }
 
-// Summarize returns nil if p exchanges no Services. objects may be nil.
+// Summarize summarizes the Service exchange of p, or returns nil if p exchanges no Services. objects may be nil.
 func Summarize(p *v1alpha1.Peering, objects *Objects) *Exchange {
 	if p == nil || p.Spec.Services == nil {
 		return nil
@@ -90,7 +90,7 @@ func (e *Exchange) String() string {
 	text := "namespaces " + strings.Join(e.Namespaces, ", ")
 	switch {
 	case slices.Equal(e.Namespaces, []string{"*"}):
-		text = "all namespaces but those of the system"
+		text = "all non-system namespaces"
 	case len(e.Namespaces) == 1:
 		text = "namespace " + e.Namespaces[0]
 	}
@@ -117,7 +117,7 @@ type Problem struct {
 	Message   string `json:"message"`
 }
 
-// Problems lists those of all objects, the exports first.
+// Problems returns the problems of all objects, exports first.
 func (o *Objects) Problems() []Problem {
 	var all []Problem
 	add := func(kind string, object metav1.ObjectMeta, conditions []metav1.Condition) {

@@ -1,6 +1,7 @@
-// Package services is `spillway export`, `spillway unexport` and `spillway status services`: which Services clusters export to each other.
+// Package services implements `spillway export`, `spillway unexport` and `spillway status services`.
 //
-// It writes ServiceExports (multicluster.x-k8s.io) and reads what the controller says of them. `kubectl` can do the same.
+// The commands only write ServiceExports (multicluster.x-k8s.io) and read the status that the controller reports, so
+// kubectl can do the same.
 package services
 
 import (
@@ -23,98 +24,98 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// exportWish is a Service that peers are to get, or no longer.
-type exportWish struct {
+// exportOptions holds the parsed command line of export and unexport.
+type exportOptions struct {
 	local     cluster.KubeconfigRef
 	namespace string
 	service   string
 	to        []string
-	end       bool
+	unexport  bool
 	timeout   time.Duration
 	format    string
 }
 
-// Outcome is what export and unexport print with -o.
+// Result is the JSON and YAML output of export and unexport.
 type Outcome struct {
 	Command   string             `json:"command"`
 	OK        bool               `json:"ok"`
-	Changed   bool               `json:"changed"` // something was written to the cluster
+	Changed   bool               `json:"changed"` // the command wrote to the cluster
 	Namespace string             `json:"namespace,omitempty"`
 	Service   string             `json:"service,omitempty"`
-	Name      string             `json:"name,omitempty"` // in DNS
-	Says      string             `json:"says,omitempty"` // the controller, of the export
+	Name      string             `json:"name,omitempty"` // clusterset DNS name
+	Says      string             `json:"says,omitempty"` // message of the export's Ready condition
 	Warnings  []string           `json:"warnings,omitempty"`
 	Steps     []console.Step     `json:"steps"`
 	Error     *console.JSONError `json:"error,omitempty"`
 	Seconds   float64            `json:"seconds"`
 }
 
-// Ended adds how the command went.
-func (o *Outcome) Ended(s *console.Steps, bad *console.JSONError) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = bad == nil, bad, s.Changed, s.Done, console.Seconds(s.Elapsed())
+// Ended records the steps and the error of the command.
+func (o *Outcome) Ended(s *console.Steps, failure *console.JSONError) {
+	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 	if o.Steps == nil {
 		o.Steps = []console.Step{}
 	}
 }
 
-// ExportCommand offers a Service to peers.
+// ExportCommand returns `spillway export`.
 func ExportCommand(term console.Terminal) *cobra.Command {
-	wish := exportWish{}
-	cmd := exporting(term, &wish, &cobra.Command{
+	opts := exportOptions{}
+	cmd := configureCommand(term, &opts, &cobra.Command{
 		Use:   "export SERVICE",
-		Short: "Let peers use a Service of this cluster",
-		Long: `Export a Service: clusters that exchange Services of its namespace find it as SERVICE.NAMESPACE.svc.clusterset.local,
-together with the Services that others export under the same name. The command writes a ServiceExport and waits until the
-peers know of it.
+		Short: "Export a Service to peers",
+		Long: `Export a Service. Clusters that exchange Services of its namespace resolve it as SERVICE.NAMESPACE.svc.clusterset.local,
+merged with the Services that other clusters export under the same name. The command creates a ServiceExport and waits
+until the peers have received it.
 
-Peerings say of which namespaces Services are exchanged: spillway peer --services.`,
+To choose the namespaces whose Services are exchanged, use spillway peer --services.`,
 		Example: `  spillway export web -n shop
 
-  # only to one of the peers
+  # export to one peer only
   spillway export web -n shop --to cloud`,
 	})
-	cmd.Flags().StringSliceVar(&wish.to, "to", nil, "peers that get it (default: no change; for a new export all that exchange its namespace)")
-	cmd.Flags().DurationVar(&wish.timeout, "timeout", 30*time.Second, "how long to wait until the peers know of it; 0: do not wait")
+	cmd.Flags().StringSliceVar(&opts.to, "to", nil, "peers to export to (default: unchanged; for a new export, all that exchange its namespace)")
+	cmd.Flags().DurationVar(&opts.timeout, "timeout", 30*time.Second, "how long to wait until the peers have received the export; 0: do not wait")
 	return cmd
 }
 
-// UnexportCommand takes it back.
+// UnexportCommand returns `spillway unexport`.
 func UnexportCommand(term console.Terminal) *cobra.Command {
-	return exporting(term, &exportWish{end: true}, &cobra.Command{
+	return configureCommand(term, &exportOptions{unexport: true}, &cobra.Command{
 		Use:     "unexport SERVICE",
-		Short:   "Let peers use a Service no longer",
-		Long:    "Delete the ServiceExport of a Service. The Service itself stays, and so do those of other clusters under its name.",
+		Short:   "Stop exporting a Service",
+		Long:    "Delete the ServiceExport of a Service. The Service itself and other clusters' exports of the same name are not affected.",
 		Example: `  spillway unexport web -n shop`,
 	})
 }
 
-func exporting(term console.Terminal, wish *exportWish, cmd *cobra.Command) *cobra.Command {
+func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Command) *cobra.Command {
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return console.Usagef("See which there are: kubectl get services", "%s takes the name of one Service, but got %d", cmd.Name(), len(args))
+			return console.Usagef("List the Services: kubectl get services", "%s takes the name of one Service, but got %d", cmd.Name(), len(args))
 		}
 		return nil
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		wish.service = strings.TrimPrefix(strings.TrimPrefix(args[0], "service/"), "svc/")
-		if err := console.CheckFormat(wish.format, console.FormatJSON, console.FormatYAML); err != nil {
+		opts.service = strings.TrimPrefix(strings.TrimPrefix(args[0], "service/"), "svc/")
+		if err := console.CheckFormat(opts.format, console.FormatJSON, console.FormatYAML); err != nil {
 			return err
 		}
-		s, out := console.NewSteps(term, wish.format), &Outcome{Command: cmd.Name()}
-		return console.FinishChange(term, s, wish.format, out, runExport(cmd.Context(), s, *wish, out))
+		s, out := console.NewSteps(term, opts.format), &Outcome{Command: cmd.Name()}
+		return console.FinishChange(term, s, opts.format, out, runExport(cmd.Context(), s, *opts, out))
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	cluster.AddFlags(flags, &wish.local, nil)
-	flags.StringVarP(&wish.namespace, "namespace", "n", "", "namespace of the Service (default: that of the context)")
-	flags.StringVarP(&wish.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	cluster.AddFlags(flags, &opts.local, nil)
+	flags.StringVarP(&opts.namespace, "namespace", "n", "", "namespace of the Service (default: that of the context)")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
 	return cmd
 }
 
-func runExport(ctx context.Context, s *console.Steps, wish exportWish, out *Outcome) error {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout+4*cluster.RequestTimeout)
+func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *Outcome) error {
+	ctx, cancel := context.WithTimeout(ctx, opts.timeout+4*cluster.RequestTimeout)
 	defer cancel()
-	c, namespace, err := cluster.OpenWithNamespace(wish.local, wish.namespace)
+	c, namespace, err := cluster.OpenWithNamespace(opts.local, opts.namespace)
 	if err != nil {
 		return err
 	}
@@ -125,33 +126,33 @@ func runExport(ctx context.Context, s *console.Steps, wish exportWish, out *Outc
 	if err != nil {
 		return err
 	}
-	out.Namespace, out.Service = namespace, wish.service
+	out.Namespace, out.Service = namespace, opts.service
 	exports := client.ServiceExports(namespace)
-	if wish.end {
-		return s.Run("ServiceExport", func() (string, error) { return unexport(ctx, c, s, exports, wish.service) })
+	if opts.unexport {
+		return s.Run("ServiceExport", func() (string, error) { return unexport(ctx, c, s, exports, opts.service) })
 	}
-	if _, err := c.Kube.CoreV1().Services(namespace).Get(ctx, wish.service, metav1.GetOptions{}); apierrors.IsNotFound(err) {
-		return console.Problemf("See which there are: "+c.Ref().Kubectl("get services -n", namespace),
-			"there is no Service %s in namespace %s", wish.service, namespace)
+	if _, err := c.Kube.CoreV1().Services(namespace).Get(ctx, opts.service, metav1.GetOptions{}); apierrors.IsNotFound(err) {
+		return console.Problemf("List the Services: "+c.Ref().Kubectl("get services -n", namespace),
+			"there is no Service %s in namespace %s", opts.service, namespace)
 	}
-	if err := checkPeers(ctx, c, s, wish.to, out); err != nil {
+	if err := checkPeers(ctx, c, s, opts.to, out); err != nil {
 		return err
 	}
 	var updated string
 	err = s.Run("ServiceExport", func() (result string, err error) {
-		result, updated, err = export(ctx, c, s, exports, wish)
+		result, updated, err = export(ctx, c, s, exports, opts)
 		return result, err
 	})
 	if err != nil {
 		return err
 	}
-	out.Name = exchanged.Domain(namespace, wish.service)
-	if wish.timeout <= 0 {
+	out.Name = exchanged.Domain(namespace, opts.service)
+	if opts.timeout <= 0 {
 		return nil
 	}
 	var conditions []metav1.Condition
-	err = s.Run("peers know of it", func() (string, error) {
-		if conditions, err = await(ctx, exports, wish, updated); err != nil {
+	err = s.Run("peers have received it", func() (string, error) {
+		if conditions, err = waitForExport(ctx, exports, opts, updated); err != nil {
 			return "", err
 		}
 		out.Says = meta.FindStatusCondition(conditions, string(mcs.ServiceExportConditionReady)).Message
@@ -161,7 +162,7 @@ func runExport(ctx context.Context, s *console.Steps, wish exportWish, out *Outc
 		out.warn(s, fault.Message)
 	}
 	if err == nil {
-		s.Headline("Pods find it as %s", out.Name)
+		s.Headline("Pods can resolve it as %s", out.Name)
 	}
 	return err
 }
@@ -171,7 +172,7 @@ func (o *Outcome) warn(s *console.Steps, message string) {
 	s.Note("Warning: %s", console.Sentence(message))
 }
 
-// checkPeers returns an error if a name is that of no Peering. A typo would withdraw the Service from the intended peer.
+// checkPeers returns an error if a name matches no Peering. A typo would withdraw the Service from the intended peer.
 func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names []string, out *Outcome) error {
 	if len(names) == 0 {
 		return nil
@@ -196,14 +197,14 @@ func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names
 	return nil
 }
 
-// export writes the ServiceExport. Peers that were named before stay, unless others are. updated is the new resource
-// version if an existing ServiceExport was changed.
-func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports mcsclient.ServiceExportInterface, wish exportWish) (result, updated string, err error) {
-	have, err := exports.Get(ctx, wish.service, metav1.GetOptions{})
-	to := strings.Join(wish.to, ",")
+// export creates or updates the ServiceExport. Without --to, an existing list of peers is kept. updated is the new
+// resource version if an existing ServiceExport was changed.
+func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports mcsclient.ServiceExportInterface, opts exportOptions) (result, updated string, err error) {
+	current, err := exports.Get(ctx, opts.service, metav1.GetOptions{})
+	to := strings.Join(opts.to, ",")
 	switch {
 	case apierrors.IsNotFound(err):
-		want := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: wish.service}}
+		want := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: opts.service}}
 		if to != "" {
 			want.Annotations = map[string]string{v1alpha1.AnnotationExportTo: to}
 		}
@@ -211,20 +212,20 @@ func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports m
 			return "", "", exchanged.NotServed(c)
 		}
 	case err != nil:
-	case wish.to == nil || have.Annotations[v1alpha1.AnnotationExportTo] == to:
+	case opts.to == nil || current.Annotations[v1alpha1.AnnotationExportTo] == to:
 		return console.Unchanged, "", nil
 	default:
-		have = have.DeepCopy()
-		if have.Annotations == nil {
-			have.Annotations = map[string]string{}
+		current = current.DeepCopy()
+		if current.Annotations == nil {
+			current.Annotations = map[string]string{}
 		}
-		have.Annotations[v1alpha1.AnnotationExportTo] = to
-		if have, err = exports.Update(ctx, have, metav1.UpdateOptions{}); err == nil {
-			updated = have.ResourceVersion
+		current.Annotations[v1alpha1.AnnotationExportTo] = to
+		if current, err = exports.Update(ctx, current, metav1.UpdateOptions{}); err == nil {
+			updated = current.ResourceVersion
 		}
 	}
 	if err != nil {
-		return "", "", cluster.WrapError(c, "write ServiceExport "+wish.service, err)
+		return "", "", cluster.WrapError(c, "write ServiceExport "+opts.service, err)
 	}
 	s.Changed = true
 	return console.WriteResult(updated != ""), updated, nil
@@ -233,7 +234,7 @@ func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports m
 func unexport(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports mcsclient.ServiceExportInterface, service string) (string, error) {
 	err := exports.Delete(ctx, service, metav1.DeleteOptions{})
 	if apierrors.IsNotFound(err) {
-		return "there is none", nil
+		return "not found", nil
 	}
 	if err != nil {
 		return "", cluster.WrapError(c, "delete ServiceExport "+service, err)
@@ -242,26 +243,26 @@ func unexport(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports
 	return "deleted", nil
 }
 
-// statusDelay is how long the status of a changed ServiceExport counts as outdated. An annotation does not change the
-// generation, and the controller does not write a status that stays the same.
+// statusDelay is how long the status of an updated ServiceExport is treated as stale. An annotation does not change the
+// generation, and the controller does not rewrite an unchanged status.
 const statusDelay = 2 * time.Second
 
-// await returns the conditions of an export once it is Ready, and the last ones that it read with an error. updated is the
-// resource version whose status predates this command's change, if any.
-func await(ctx context.Context, exports mcsclient.ServiceExportInterface, wish exportWish, updated string) ([]metav1.Condition, error) {
-	ctx, cancel := context.WithTimeout(ctx, wish.timeout)
+// waitForExport polls until the export is Ready and returns its conditions. On timeout it returns the last conditions
+// and an error. updated is the resource version whose status predates this command's change, if any.
+func waitForExport(ctx context.Context, exports mcsclient.ServiceExportInterface, opts exportOptions, updated string) ([]metav1.Condition, error) {
+	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
-	outdatedUntil := time.Now().Add(min(statusDelay, wish.timeout/2))
-	why := "no controller has looked at it: is Spillway installed with services.enabled=true?"
+	outdatedUntil := time.Now().Add(min(statusDelay, opts.timeout/2))
+	reason := "no controller has reconciled it: is Spillway installed with services.enabled=true?"
 	var conditions []metav1.Condition
 	for {
-		have, err := exports.Get(ctx, wish.service, metav1.GetOptions{})
-		if err == nil && (have.ResourceVersion != updated || time.Now().After(outdatedUntil)) {
-			conditions = have.Status.Conditions
-			for _, kind := range []mcs.ServiceExportConditionType{mcs.ServiceExportConditionReady, mcs.ServiceExportConditionValid} {
-				if is := meta.FindStatusCondition(conditions, string(kind)); is != nil && is.Status != metav1.ConditionTrue {
-					why = is.Message
-				} else if is != nil && kind == mcs.ServiceExportConditionReady {
+		current, err := exports.Get(ctx, opts.service, metav1.GetOptions{})
+		if err == nil && (current.ResourceVersion != updated || time.Now().After(outdatedUntil)) {
+			conditions = current.Status.Conditions
+			for _, conditionType := range []mcs.ServiceExportConditionType{mcs.ServiceExportConditionReady, mcs.ServiceExportConditionValid} {
+				if condition := meta.FindStatusCondition(conditions, string(conditionType)); condition != nil && condition.Status != metav1.ConditionTrue {
+					reason = condition.Message
+				} else if condition != nil && conditionType == mcs.ServiceExportConditionReady {
 					return conditions, nil
 				}
 			}
@@ -271,7 +272,7 @@ func await(ctx context.Context, exports mcsclient.ServiceExportInterface, wish e
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return nil, ctx.Err()
 			}
-			return conditions, console.Problemf("See how it stands: "+wish.local.Spillway("status services"), "after %s not all peers know of it: %s", wish.timeout, why)
+			return conditions, console.Problemf("Check its status: "+opts.local.Spillway("status services"), "timed out after %s waiting for the peers to receive the export: %s", opts.timeout, reason)
 		case <-time.After(200 * time.Millisecond):
 		}
 	}

@@ -26,7 +26,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Overview is what status services prints.
+// Overview is the output of `spillway status services`.
 type Overview struct {
 	Context  string `json:"context"`
 	Services []row  `json:"services"`
@@ -35,37 +35,38 @@ type Overview struct {
 	flags cluster.KubeconfigRef // for suggested commands
 }
 
-// row is one name that clusters export.
+// row summarizes the exports and the import of one Service name.
 type row struct {
 	Namespace string         `json:"namespace"`
 	Name      string         `json:"name"`
 	Type      string         `json:"type,omitempty"`
 	IPs       []string       `json:"ips,omitempty"`
-	Ready     map[string]int `json:"readyEndpoints,omitempty"` // by cluster: its Peering here, or here, or its id
-	Exported  string         `json:"exported,omitempty"`       // what the controller says of this cluster's export
+	Ready     map[string]int `json:"readyEndpoints,omitempty"` // keyed by exchanged.Clusters.NameOf
+	Exported  string         `json:"exported,omitempty"`       // message of the local ServiceExport's Ready condition
 	Troubles  []string       `json:"troubles,omitempty"`
 }
 
-// shadowed tells of the Peering that one would see if there were no such command; empty: there is none.
-func shadowed(ref cluster.KubeconfigRef, all []v1alpha1.Peering) string {
+// shadowedPeeringHint explains how to show a Peering whose name this subcommand shadows. It returns "" if there is
+// none.
+func shadowedPeeringHint(ref cluster.KubeconfigRef, all []v1alpha1.Peering) string {
 	if peerings.Find(all, statusName) == nil {
 		return ""
 	}
-	return "There is also a Peering called " + statusName + ". To see it: " + ref.Spillway("status", "peering/"+statusName)
+	return "There is also a Peering named " + statusName + ". To see it: " + ref.Spillway("status", "peering/"+statusName)
 }
 
-// statusName is the name of the command below status.
+// statusName is the name of the status subcommand.
 const statusName = "services"
 
-// StatusCommand shows who exports what.
+// StatusCommand returns `spillway status services`.
 func StatusCommand(term console.Terminal) *cobra.Command {
-	var access cluster.KubeconfigRef
+	var ref cluster.KubeconfigRef
 	var namespace, format string
 	cmd := &cobra.Command{
 		Use:   statusName,
 		Short: "Show the Services that clusters export to each other",
-		Long: `Show each Service that this cluster exports or imports: its address, how many endpoints are ready in which cluster, which peers get
-it, and where exports of one name disagree.`,
+		Long: `Show each Service that this cluster exports or imports: its address, the ready endpoints per cluster,
+the peers it is exported to, and conflicts between exports of the same name.`,
 		Example: `  spillway status services
   spillway status services -n shop -o json`,
 		Args: console.NoArguments,
@@ -73,27 +74,27 @@ it, and where exports of one name disagree.`,
 			if err := console.CheckFormat(format, console.FormatJSON, console.FormatYAML); err != nil {
 				return err
 			}
-			show, err := gather(cmd.Context(), access, namespace)
+			overview, err := gather(cmd.Context(), ref, namespace)
 			if err != nil {
 				return console.AsFailure(err)
 			}
 			if format != "" {
-				return console.Print(term.Out, format, show)
+				return console.Print(term.Out, format, overview)
 			}
-			return show.print(term.Out)
+			return overview.print(term.Out)
 		},
 	}
 	cmd.Flags().SortFlags = false
-	cluster.AddFlags(cmd.Flags(), &access, nil)
-	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "only of this namespace (default: of all)")
+	cluster.AddFlags(cmd.Flags(), &ref, nil)
+	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "only this namespace (default: all)")
 	cmd.Flags().StringVarP(&format, "output", "o", "", "print json or yaml")
 	return cmd
 }
 
-func gather(ctx context.Context, access cluster.KubeconfigRef, namespace string) (Overview, error) {
+func gather(ctx context.Context, ref cluster.KubeconfigRef, namespace string) (Overview, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
-	c, err := cluster.Open(access, "cluster")
+	c, err := cluster.Open(ref, "cluster")
 	if err != nil {
 		return Overview{}, err
 	}
@@ -108,7 +109,7 @@ func gather(ctx context.Context, access cluster.KubeconfigRef, namespace string)
 	if err != nil {
 		return Overview{}, err
 	}
-	note := shadowed(c.Flags, clusters.Peerings)
+	note := shadowedPeeringHint(c.Flags, clusters.Peerings)
 	exports, err := client.ServiceExports(namespace).List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
 		p := exchanged.NotServed(c)
@@ -126,13 +127,13 @@ func gather(ctx context.Context, access cluster.KubeconfigRef, namespace string)
 	if err != nil {
 		return Overview{}, cluster.WrapError(c, "list EndpointSlices", err)
 	}
-	return Overview{Context: c.Context, Services: rows(exports.Items, imports.Items, endpoints.Items, clusters), Note: note, flags: c.Flags}, nil
+	return Overview{Context: c.Context, Services: buildRows(exports.Items, imports.Items, endpoints.Items, clusters), Note: note, flags: c.Flags}, nil
 }
 
-// rows joins what is exported and imported under one name. Pure.
-func rows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []discoveryv1.EndpointSlice, clusters exchanged.Clusters) []row {
+// buildRows joins exports, imports and endpoints by Service name.
+func buildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []discoveryv1.EndpointSlice, clusters exchanged.Clusters) []row {
 	all := map[string]*row{}
-	at := func(o metav1.ObjectMeta) *row {
+	rowFor := func(o metav1.ObjectMeta) *row {
 		key := o.Namespace + "/" + o.Name
 		if all[key] == nil {
 			all[key] = &row{Namespace: o.Namespace, Name: o.Name}
@@ -140,12 +141,12 @@ func rows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []
 		return all[key]
 	}
 	for i := range imports {
-		r := at(imports[i].ObjectMeta)
+		r := rowFor(imports[i].ObjectMeta)
 		r.Type, r.IPs, r.Ready = string(imports[i].Spec.Type), imports[i].Spec.IPs, map[string]int{}
 		for _, c := range imports[i].Status.Clusters {
 			r.Ready[clusters.NameOf(c.Cluster)] = 0
 		}
-		r.addTroubles(imports[i].Status.Conditions)
+		r.addProblems(imports[i].Status.Conditions)
 	}
 	for _, s := range endpoints {
 		r := all[s.Namespace+"/"+s.Labels[mcs.LabelServiceName]]
@@ -155,13 +156,13 @@ func rows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []
 		r.Ready[clusters.NameOf(s.Labels[mcs.LabelSourceCluster])] += clusterset.CountReady([]*discoveryv1.EndpointSlice{&s})
 	}
 	for i := range exports {
-		r := at(exports[i].ObjectMeta)
+		r := rowFor(exports[i].ObjectMeta)
 		conditions := exports[i].Status.Conditions
-		r.Exported = "the controller has not looked at it yet"
+		r.Exported = "the controller has not reconciled it yet"
 		if ready := meta.FindStatusCondition(conditions, string(mcs.ServiceExportConditionReady)); ready != nil {
 			r.Exported = ready.Message
 		}
-		r.addTroubles(withoutReady(conditions))
+		r.addProblems(withoutReady(conditions))
 	}
 	out := []row{}
 	for _, r := range all {
@@ -171,7 +172,7 @@ func rows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []
 	return out
 }
 
-func (r *row) addTroubles(conditions []metav1.Condition) {
+func (r *row) addProblems(conditions []metav1.Condition) {
 	for _, c := range faults(conditions) {
 		if !slices.Contains(r.Troubles, c.Message) {
 			r.Troubles = append(r.Troubles, c.Message)
@@ -179,7 +180,7 @@ func (r *row) addTroubles(conditions []metav1.Condition) {
 	}
 }
 
-// withoutReady drops an export's condition Ready, whose message is always shown.
+// withoutReady drops an export's Ready condition, whose message is shown separately.
 func withoutReady(conditions []metav1.Condition) []metav1.Condition {
 	return slices.DeleteFunc(slices.Clone(conditions), func(c metav1.Condition) bool { return c.Type == string(mcs.ServiceExportConditionReady) })
 }

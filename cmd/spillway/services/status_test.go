@@ -13,31 +13,31 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestOverview: one line says of each name who exports it and how many endpoints are ready, and what is wrong stands below.
+// Each Service gets one row with its ready endpoints per cluster. Problems follow the table.
 func TestOverview(t *testing.T) {
-	at := func(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Namespace: "shop", Name: name} }
+	objectMeta := func(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Namespace: "shop", Name: name} }
 	condition := func(kind mcs.ServiceExportConditionType, status metav1.ConditionStatus, message string) metav1.Condition {
 		return metav1.Condition{Type: string(kind), Status: status, Message: message}
 	}
 	slice := func(cluster string, ready ...bool) discoveryv1.EndpointSlice {
-		s := discoveryv1.EndpointSlice{ObjectMeta: at("s")}
+		s := discoveryv1.EndpointSlice{ObjectMeta: objectMeta("s")}
 		s.Labels = map[string]string{mcs.LabelServiceName: "web", mcs.LabelSourceCluster: cluster}
-		for _, is := range ready {
-			s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(is)}})
+		for _, isReady := range ready {
+			s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(isReady)}})
 		}
 		return s
 	}
-	o := Overview{Services: rows(
+	o := Overview{Services: buildRows(
 		[]mcs.ServiceExport{
-			{ObjectMeta: at("web"), Status: mcs.ServiceExportStatus{Conditions: []metav1.Condition{
+			{ObjectMeta: objectMeta("web"), Status: mcs.ServiceExportStatus{Conditions: []metav1.Condition{
 				condition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, "exported to cloud"),
 				condition(mcs.ServiceExportConditionConflict, metav1.ConditionTrue, "ports: 80/TCP counts"),
 				condition(v1alpha1.ConditionExportPeerPrefix+"north", metav1.ConditionFalse, "not shown: Ready summarizes it"),
 			}}},
-			{ObjectMeta: at("new")},
+			{ObjectMeta: objectMeta("new")},
 		},
 		[]mcs.ServiceImport{{
-			ObjectMeta: at("web"), Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}},
+			ObjectMeta: objectMeta("web"), Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}},
 			Status: mcs.ServiceImportStatus{Clusters: []mcs.ClusterStatus{{Cluster: "id-1"}, {Cluster: "id-2"}, {Cluster: "id-3"}}},
 		}},
 		[]discoveryv1.EndpointSlice{slice("id-1", true, false), slice("id-1", true), slice("id-2", false)},
@@ -48,7 +48,7 @@ func TestOverview(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := `NAMESPACE   SERVICE   ADDRESS     READY ENDPOINTS           EXPORT
-shop        new       -           -                         the controller has not looked at it yet
+shop        new       -           -                         the controller has not reconciled it yet
 shop        web       10.96.0.9   cloud 0, here 2, id-3 0   exported to cloud
 
 shop/web: ports: 80/TCP counts.
