@@ -1,7 +1,5 @@
-// Package exchanged says for all commands alike what Services are called that clusters exchange, what these clusters are called, and how a cluster
-// begins to take part.
-//
-// It changes nothing. Read(ctx, c), for example, finds the Peering for each cluster that a ServiceImport names.
+// Package exchanged has the helpers that commands share for exported Services: their DNS names, display names for the
+// exporting clusters, and the hint for enabling the exchange. It is read-only.
 package exchanged
 
 import (
@@ -16,17 +14,17 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Here is how people see this cluster among the others.
+// Here is the display name of the local cluster.
 const Here = "here"
 
-// Clusters are those that may exchange Services with this one, and this one.
+// Clusters identifies the local cluster and its peers.
 type Clusters struct {
-	Own      string // id of this cluster; empty: the user may not read it
+	Own      string // local cluster ID; empty if the user may not read it
 	Peerings []v1alpha1.Peering
-	Unread   bool // the user may not read Peerings
+	Unread   bool // the user may not list Peerings
 }
 
-// Read finds them, as far as the user may know them.
+// Read returns the Clusters of c, omitting what the user may not read.
 func Read(ctx context.Context, c *cluster.Cluster) (Clusters, error) {
 	if err := cluster.ReadID(ctx, c); err != nil && !apierrors.IsForbidden(err) {
 		return Clusters{}, err
@@ -41,7 +39,8 @@ func Read(ctx context.Context, c *cluster.Cluster) (Clusters, error) {
 	return Clusters{Own: c.ID, Peerings: list.Items}, nil
 }
 
-// NameOf is the name here of a cluster that a ServiceImport names: Here, or that of its Peering. Without one it keeps its id.
+// NameOf returns the display name of a cluster listed in a ServiceImport: Here, the name of its Peering, or else
+// cluster unchanged.
 func (c Clusters) NameOf(cluster string) string {
 	if c.Own != "" && clusterset.Name(c.Own) == cluster {
 		return Here
@@ -54,17 +53,17 @@ func (c Clusters) NameOf(cluster string) string {
 	return cluster
 }
 
-// Domain is the name by which pods of every cluster find an exported Service.
+// Domain returns the clusterset DNS name of an exported Service.
 func Domain(namespace, service string) string {
 	return service + "." + namespace + ".svc." + clusterset.Domain
 }
 
-// HowToEnable is the command that lets a cluster exchange Services.
+// HowToEnable returns the command that enables the Service exchange.
 func HowToEnable(ref cluster.KubeconfigRef) string {
 	return ref.Spillway("upgrade") + " --set services.enabled=true"
 }
 
-// NotServed is the problem that c does not know the kinds of the Multi-Cluster Services API.
+// NotServed returns the error for a cluster that does not serve the Multi-Cluster Services API.
 func NotServed(c *cluster.Cluster) *console.Problem {
-	return console.Problemf("Let Spillway exchange Services: "+HowToEnable(c.Ref()), "%s does not know the kind ServiceExport", c.Title())
+	return console.Problemf("Enable the Service exchange: "+HowToEnable(c.Ref()), "%s does not have the ServiceExport CRD", c.Title())
 }
