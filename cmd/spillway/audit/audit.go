@@ -1,6 +1,8 @@
-// Package audit is `spillway audit`: what this cluster has in each peer, and what of it violates a data residency rule.
+// Package audit implements `spillway audit`, which lists the objects that this cluster has in each peer and those that
+// violate a data residency rule.
 //
-// It reads the Peerings, the inventory ConfigMap of each, and the controller's Lease. It never reads a Secret, and never contacts a peer.
+// It reads the Peerings, their inventory ConfigMaps and the controller's Lease. It never reads a Secret or contacts a
+// peer.
 package audit
 
 import (
@@ -57,7 +59,7 @@ peer. The exit status is 1 if there is a violation, or if an inventory is missin
 				return err
 			}
 			if opts.namespace != "" && len(validation.IsDNS1123Label(opts.namespace)) > 0 {
-				return console.Usagef("Give the name of a namespace of this cluster.", "--namespace %q is not a valid name", opts.namespace)
+				return console.Usagef("Use the name of a namespace of this cluster.", "--namespace %q is not a valid name", opts.namespace)
 			}
 			if len(args) == 1 {
 				opts.peer = peerings.NamedLike(args[0])
@@ -109,8 +111,8 @@ func gather(ctx context.Context, opts options) (report, error) {
 		return r, nil
 	}
 	in := input{flags: c.Flags}
-	if alive, why, err := cluster.ControllerAlive(ctx, c, false); err == nil && !alive { // an auditor may lack the permission to read Leases
-		in.controllerDown = why
+	if alive, reason, err := cluster.ControllerAlive(ctx, c, false); err == nil && !alive { // an auditor may lack the permission to read Leases
+		in.controllerDown = reason
 	}
 	for i := range all {
 		in.peering = &all[i]

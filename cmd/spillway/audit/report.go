@@ -16,12 +16,12 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// report is what audit prints.
+// report is the output of `spillway audit`.
 type report struct {
 	Command   string             `json:"command"`
 	OK        bool               `json:"ok"`
 	Context   string             `json:"context"`
-	Namespace string             `json:"namespace,omitempty"` // the filter
+	Namespace string             `json:"namespace,omitempty"` // value of --namespace
 	Peers     []peerReport       `json:"peers"`
 	Error     *console.JSONError `json:"error,omitempty"`
 
@@ -39,7 +39,7 @@ const (
 
 type peerReport struct {
 	Name       string              `json:"name"`
-	Inventory  string              `json:"inventory"` // its state
+	Inventory  string              `json:"inventory"` // one of the state constants
 	ChangedAt  *time.Time          `json:"changedAt,omitempty"`
 	Omitted    int                 `json:"omittedNamespaces,omitempty"`
 	Warnings   []console.JSONError `json:"warnings,omitempty"`
@@ -76,24 +76,24 @@ func (in input) controllerLogs() string {
 	return "Check the controller's log: " + in.flags.ControllerLogs()
 }
 
-// reportPeer reports on one peer, and on one namespace unless that is empty.
+// reportPeer builds the report for one peer, limited to namespace unless it is empty.
 func reportPeer(in input, namespace string) peerReport {
 	p := in.peering
 	r := peerReport{Name: p.Name, Inventory: stateCurrent, Namespaces: []namespaceReport{}}
 	var inventory residency.Inventory
 	err := json.Unmarshal([]byte(in.configMap[residency.InventoryKey]), &inventory)
-	why, action := in.whyNotUpdated()
+	reason, action := in.staleReason()
 	switch {
 	case !in.found:
 		r.Inventory = stateMissing
-		why, action = in.whyMissing()
-		r.warn(action, "there is no inventory, because %s", why)
+		reason, action = in.missingReason()
+		r.warn(action, "there is no inventory, because %s", reason)
 	case err != nil:
 		r.Inventory, inventory = stateUnreadable, residency.Inventory{}
 		r.warn(in.controllerLogs(), "%s in ConfigMap %s/%s is not an inventory: %v", residency.InventoryKey, v1alpha1.SystemNamespace, v1alpha1.InventoryPrefix+p.Name, err)
-	case why != "":
+	case reason != "":
 		r.Inventory = stateStale
-		r.warn(action, "the inventory of %s may be stale, because %s", inventory.ChangedAt.UTC().Format(time.RFC3339), why)
+		r.warn(action, "the inventory of %s may be stale, because %s", inventory.ChangedAt.UTC().Format(time.RFC3339), reason)
 	}
 	r.ChangedAt = console.TimeOf(inventory.ChangedAt)
 	for _, ns := range inventory.Namespaces {
@@ -106,7 +106,7 @@ func reportPeer(in input, namespace string) peerReport {
 		r.warn("The provider's administrator can list them: they have the label "+v1alpha1.LabelOrigin,
 			"the inventory is full and omits %s; those with violations are omitted last", console.Plural(r.Omitted, "namespace"))
 	}
-	// The status may know of violations that a missing, stale or full inventory does not show.
+	// The Peering's status may list violations that a missing, stale or truncated inventory lacks.
 	for _, v := range p.Status.Violations {
 		listed := slices.ContainsFunc(r.Violations, func(have violation) bool { return have.Namespace == v.Namespace })
 		if !listed && (namespace == "" || v.Namespace == namespace) {
@@ -139,8 +139,9 @@ func (r *peerReport) addNamespace(in input, ns residency.NamespaceInventory) {
 	}
 }
 
-// whyNotUpdated says what keeps the controller from updating the inventory, and what to do. It is empty if nothing does.
-func (in input) whyNotUpdated() (why, action string) {
+// staleReason returns why the controller cannot update the inventory and the suggested action, or empty strings if it
+// can.
+func (in input) staleReason() (reason, action string) {
 	p := in.peering
 	if in.controllerDown != "" {
 		return "no controller is running (" + in.controllerDown + ")", "Check its pods: " + in.flags.Kubectl("-n", v1alpha1.SystemNamespace, "get pods")
@@ -151,26 +152,26 @@ func (in input) whyNotUpdated() (why, action string) {
 			return fmt.Sprintf("the controller cannot reach the peer (%s is %s: %s)", c.Type, c.Status, c.Reason), "For the cause and its fix: " + in.flags.Spillway("status", "peering/"+p.Name)
 		}
 	}
-	if in.olderController() {
-		return "the controller is of a version that keeps none", "Upgrade it: " + in.flags.Spillway("upgrade")
+	if in.isOlderController() {
+		return "the controller version does not support inventories", "Upgrade it: " + in.flags.Spillway("upgrade")
 	}
 	return "", ""
 }
 
-func (in input) whyMissing() (why, action string) {
-	if why, action = in.whyNotUpdated(); why != "" {
-		return why, action
+func (in input) missingReason() (reason, action string) {
+	if reason, action = in.staleReason(); reason != "" {
+		return reason, action
 	}
 	return "the controller has not written it yet", "Repeat the command in a few seconds. " + in.controllerLogs()
 }
 
-// olderController reports whether a controller without inventories wrote the status. Later ones set status.openServices.
-func (in input) olderController() bool {
+// isOlderController reports whether a controller without inventories wrote the status. Later ones set status.openServices.
+func (in input) isOlderController() bool {
 	p := in.peering
 	return p.Spec.Borrow != nil && len(p.Status.Nodes) > 0 && p.Status.OpenServices == ""
 }
 
-// remedy says how to get forbidden objects of a kind out of a peer.
+// remedy returns the suggested action for removing forbidden objects of a kind from the peer.
 func (in input) remedy(namespace string, kind residency.Kind) string {
 	if kind == residency.PersistentVolumeClaim {
 		return "Spillway never deletes a PVC. Copy its data elsewhere, then delete it in this cluster. To list the PVCs: " + in.flags.Kubectl("-n", namespace, "get pvc")
@@ -185,7 +186,7 @@ func (in input) remedy(namespace string, kind residency.Kind) string {
 	return "Running pods keep what they use. Restart or delete them; their replacements do not go to this peer. To list them: " + pods
 }
 
-// failure is nil if every inventory is current and shows no violation.
+// failure returns nil if every inventory is current and shows no violation.
 func (r report) failure() error {
 	var violating, unknown []string
 	for _, p := range r.Peers {
@@ -206,5 +207,5 @@ func (r report) failure() error {
 	if len(problems) == 0 {
 		return nil
 	}
-	return console.Problemf("The report says what to do.", "%s", strings.Join(problems, ", and "))
+	return console.Problemf("See the report for the suggested actions.", "%s", strings.Join(problems, ", and "))
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestReport_StateOfTheInventory(t *testing.T) {
+func TestReport_InventoryState(t *testing.T) {
 	store := func(text string) func(*input) { return func(in *input) { in.configMap[residency.InventoryKey] = text } }
 	condition := func(conditionType string, status metav1.ConditionStatus, reason string, found bool) func(*input) {
 		return func(in *input) {
@@ -30,8 +30,8 @@ func TestReport_StateOfTheInventory(t *testing.T) {
 		"nothing offloaded": {store(`{"namespaces":[]}`), "", stateCurrent, true, "Nothing is in peer cloud."},
 		"another namespace": {func(*input) {}, "blog", stateCurrent, true, "Nothing of namespace blog is in peer cloud."},
 		"an older controller": {func(in *input) { in.found, in.peering.Status.OpenServices = false, "" }, "", stateMissing, false,
-			"there is no inventory, because the controller is of a version that keeps none.\n  → Upgrade it: spillway upgrade."},
-		"after a rollback": {func(in *input) { in.peering.Status.OpenServices = "" }, "", stateStale, false, "may be stale, because the controller is of a version"},
+			"there is no inventory, because the controller version does not support inventories.\n  → Upgrade it: spillway upgrade."},
+		"after a rollback": {func(in *input) { in.peering.Status.OpenServices = "" }, "", stateStale, false, "may be stale, because the controller version"},
 		"not written yet":  {func(in *input) { in.found = false }, "", stateMissing, false, "has not written it yet"},
 		"the peer never answered": {condition(v1alpha1.ConditionAuthenticated, metav1.ConditionUnknown, v1alpha1.ReasonUnreachable, false), "", stateMissing, false,
 			"there is no inventory, because the controller cannot reach the peer (Authenticated is Unknown: Unreachable)"},

@@ -14,7 +14,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/residency"
 )
 
-// print writes the table, and below it the warnings and violations of each peer.
+// print writes the table, followed by the warnings and violations of each peer.
 func (r report) print(w io.Writer, opts options) error {
 	switch {
 	case r.peerings == 0:
@@ -142,5 +142,6 @@ func (p peerReport) describeViolations() []string {
 	return paragraphs
 }
 
-// oneLine keeps a name that a peer chose from adding rows or columns. console.Output escapes the other control characters.
+// oneLine collapses whitespace, so that a name chosen by a peer cannot add rows or columns. console.Output escapes the
+// other control characters.
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
