@@ -9,7 +9,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Advise says what to do about a condition of p that is not True. ref is the cluster that holds p.
+// Advise returns the suggested action for a condition of p that is not True. ref is the cluster that stores p.
 func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) string {
 	server := "the peer's API server"
 	if p.Spec.API != nil {
@@ -17,31 +17,31 @@ func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) 
 	}
 	switch c.Reason {
 	case v1alpha1.ReasonTenantFailed:
-		return "Solve the problem in the message; spillwayd tries again. See also: " + ref.ControllerLogs()
+		return "Fix the problem in the message; spillwayd retries. See also: " + ref.ControllerLogs()
 	case v1alpha1.ReasonCredentialMissing, v1alpha1.ReasonCredentialRejected:
 		return "Fetch a new credential by running `spillway peer` again with the same contexts."
 	case v1alpha1.ReasonForbidden:
-		return "Check that spillwayd runs in the peer and that its Peering there is TenantReady; then run `spillway peer` again."
+		return "Check that spillwayd is running in the peer and that its Peering there is TenantReady; then run `spillway peer` again."
 	case v1alpha1.ReasonWrongCluster:
 		return fmt.Sprintf("Check that %s is the peer; if it was rebuilt, run `%s` and peer again.", server, ref.Spillway("unpeer", p.Name))
 	case v1alpha1.ReasonUnreachable:
 		return adviseUnreachable(ref, server)
 	case v1alpha1.ReasonNoOffer:
-		return "Check in the peer that spillwayd runs and that the nodes chosen by spec.share.nodeSelector exist and are schedulable (spillway status there)."
+		return "Check in the peer that spillwayd is running and that the nodes selected by spec.share.nodeSelector exist and are schedulable (spillway status there)."
 	case v1alpha1.ReasonDuplicate:
 		return "Delete it: " + ref.Kubectl("delete peering", p.Name)
 	case v1alpha1.ReasonTenantHeld:
-		return "Look at the objects in the message. A finalizer waits for the program that set it: if that is gone, remove the finalizer from the object."
+		return "Check the objects in the message. If the controller that owns a finalizer is gone, remove the finalizer from the object."
 	case v1alpha1.ReasonNodeFailed:
-		return "Solve the problem in the message; spillwayd tries again."
+		return "Fix the problem in the message; spillwayd retries."
 	case v1alpha1.ReasonGuardFailed:
-		return "Solve the problem in the message; spillwayd retries. If an admission policy denies the guard, exempt pods in " +
+		return "Fix the problem in the message; spillwayd retries. If an admission policy denies the guard pod, exempt pods in " +
 			v1alpha1.SystemNamespace + " with the label " + v1alpha1.LabelGuard + ": they run no container."
 	case v1alpha1.ReasonStarting:
 		if c.Type == v1alpha1.ConditionTunnelUp {
-			return "Wait some seconds; if it stays, look at the agents of the gateways: " + ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide")
+			return "Wait a few seconds; if it persists, check the agents on the gateways: " + ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide")
 		}
-		return "Wait some seconds."
+		return "Wait a few seconds."
 	}
 	if c.Type == v1alpha1.ConditionTunnelUp {
 		return adviseTunnel(ref, p, c)
@@ -50,35 +50,36 @@ func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) 
 }
 
 func adviseUnreachable(ref cluster.KubeconfigRef, server string) string {
-	advice := fmt.Sprintf("Check that the peer runs and that spillwayd of this cluster can reach %s; ", server)
-	if onlyHere(server) {
-		return advice + "in a pod that loopback address means the pod itself, so give one that pods can use: " + ref.Spillway("peer") + " --remote-server https://ADDRESS:PORT"
+	advice := fmt.Sprintf("Check that the peer is running and that this cluster's spillwayd can reach %s; ", server)
+	if isLoopback(server) {
+		return advice + "inside a pod a loopback address refers to the pod itself, so set an address that pods can reach: " + ref.Spillway("peer") + " --remote-server https://ADDRESS:PORT"
 	}
 	return advice + "if its pods need another address, run `spillway peer` again with --remote-server."
 }
 
-// NewKeys is what to do when two clusters have the same WireGuard keys, as a cluster and its copy do.
+// NewKeysAdvice returns the suggested action for two clusters that have the same WireGuard keys, as a cluster and its
+// clone do.
 func NewKeys(ref cluster.KubeconfigRef) string {
-	return "If one of the two clusters is a copy of the other, give it keys of its own: " +
+	return "If one of the two clusters is a copy of the other, regenerate its keys: " +
 		ref.Kubectl("-n", v1alpha1.SystemNamespace, "delete secret --ignore-not-found", v1alpha1.TunnelSecret, v1alpha1.GatewaySecret) +
 		"; then run `spillway peer` again."
 }
 
-// adviseTunnel says what to do about a tunnel that is not up.
+// adviseTunnel returns the suggested action for a tunnel that is not up.
 func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) string {
-	doctor := "`" + ref.Spillway("doctor", p.Name) + " --remote-context PEER` walks the path and names the hop that fails."
+	doctor := "`" + ref.Spillway("doctor", p.Name) + " --remote-context PEER` checks each hop and reports the one that fails."
 	switch c.Reason {
 	case v1alpha1.ReasonNoGateway:
-		return "Make a node a gateway: " + ref.Kubectl("label node NODE", v1alpha1.LabelGateway+"=")
+		return "Label a node as a gateway: " + ref.Kubectl("label node NODE", v1alpha1.LabelGateway+"=")
 	case v1alpha1.ReasonNoNetwork:
-		return "Check that the peer's Peering has a tunnel too (spillway status there), and run `spillway peer` again with the same contexts, which tells each " +
-			"cluster of the other."
+		return "Check that the peer's Peering has a tunnel too (spillway status there), and run `spillway peer` again with the same contexts to exchange" +
+			"the clusters' network information."
 	case v1alpha1.ReasonKeyTaken:
 		return NewKeys(ref)
 	case v1alpha1.ReasonRangesRefused:
 		return "Correct the peer's CIDR or alias that the message names, then run `spillway peer` again."
 	case v1alpha1.ReasonAliasPending:
-		return "Wait some seconds; if it stays, run `spillway peer` again with the same contexts, which tells each cluster of the other."
+		return "Wait a few seconds; if it persists, run `spillway peer` again with the same contexts to exchange the clusters' network information."
 	case v1alpha1.ReasonNoHandshake:
 		return fmt.Sprintf("Open UDP %s (or TCP %[1]s) to the gateways of one of the clusters. %s", gatewayPort(p), doctor)
 	case v1alpha1.ReasonLargePacketsLost:
@@ -87,11 +88,11 @@ func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 	return doctor
 }
 
-// WhyNot tells of the first condition among types that p does not hold: a sentence and what to do. p may be nil: the
-// Peering was never seen.
-func WhyNot(ref cluster.KubeconfigRef, p *v1alpha1.Peering, types []string) (what, do string) {
+// ExplainNotReady describes the first condition among types that is not True for p, and returns the suggested action. p
+// is nil if the Peering was never observed.
+func WhyNot(ref cluster.KubeconfigRef, p *v1alpha1.Peering, types []string) (message, action string) {
 	if p == nil {
-		return "its Peering cannot be seen", "Run the same command again."
+		return "its Peering was not found", "Run the same command again."
 	}
 	for _, conditionType := range types {
 		if Holds(p, conditionType) {
@@ -99,14 +100,14 @@ func WhyNot(ref cluster.KubeconfigRef, p *v1alpha1.Peering, types []string) (wha
 		}
 		c := Condition(p, conditionType)
 		if c == nil {
-			return fmt.Sprintf("%s has not been judged yet: spillwayd has not answered to the change", conditionType),
-				"Check that spillwayd works: " + ref.ControllerLogs()
+			return fmt.Sprintf("%s is not reported yet: spillwayd has not reconciled the change", conditionType),
+				"Check that spillwayd is running: " + ref.ControllerLogs()
 		}
-		what = fmt.Sprintf("%s is %s (%s)", c.Type, c.Status, c.Reason)
+		message = fmt.Sprintf("%s is %s (%s)", c.Type, c.Status, c.Reason)
 		if c.Message != "" {
-			what += ": " + c.Message
+			message += ": " + c.Message
 		}
-		return what, Advise(ref, p, *c)
+		return message, Advise(ref, p, *c)
 	}
-	return "everything is as it should be", "Run the same command again."
+	return "all conditions are True", "Run the same command again."
 }

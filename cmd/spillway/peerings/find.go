@@ -1,7 +1,5 @@
-// Package peerings says what a Peering means, for all commands alike: which one the user names, what it holds, and what to do about a
-// condition that is not True.
-//
-// It changes nothing. WhyNot, for example, is what stands between the user and a Peering that is ready.
+// Package peerings has the helpers that commands share for Peerings: selecting one by name or cluster, reading its
+// conditions, and suggesting an action for a condition that is not True. It is read-only.
 package peerings
 
 import (
@@ -18,14 +16,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Roles of a cluster in a Peering, as shown.
+// Display names of a cluster's role in a Peering.
 const (
 	RoleBorrow = "borrow"
 	RoleShare  = "share"
 	RoleBoth   = "both"
 )
 
-// Find returns the Peering of this name among existing, or nil.
+// Find returns the Peering with the given name, or nil.
 func Find(existing []v1alpha1.Peering, name string) *v1alpha1.Peering {
 	for i := range existing {
 		if existing[i].Name == name {
@@ -35,7 +33,7 @@ func Find(existing []v1alpha1.Peering, name string) *v1alpha1.Peering {
 	return nil
 }
 
-// Condition returns p's condition of this type as far as it speaks of the current spec, or nil.
+// Condition returns p's condition of the given type, or nil if it is missing or predates the current generation.
 func Condition(p *v1alpha1.Peering, conditionType string) *metav1.Condition {
 	c := meta.FindStatusCondition(p.Status.Conditions, conditionType)
 	if c == nil || max(c.ObservedGeneration, p.Status.ObservedGeneration) < p.Generation {
@@ -44,13 +42,14 @@ func Condition(p *v1alpha1.Peering, conditionType string) *metav1.Condition {
 	return c
 }
 
-// Holds says whether p's condition of this type is True for the current spec.
+// IsConditionTrue reports whether p's condition of the given type is True for the current generation.
 func Holds(p *v1alpha1.Peering, conditionType string) bool {
 	c := Condition(p, conditionType)
 	return c != nil && c.Status == metav1.ConditionTrue
 }
 
-// TenantOf returns the namespace and Secret that a provider made for its tenant, once both are there.
+// TenantOf returns the tenant of a provider's Peering, and whether its namespace and renewal Secret are ready. p may be
+// nil.
 func TenantOf(p *v1alpha1.Peering) (tenant v1alpha1.Tenant, ready bool) {
 	if p == nil || p.Status.Tenant == nil || !Holds(p, v1alpha1.ConditionTenantReady) {
 		return v1alpha1.Tenant{}, false
@@ -59,7 +58,7 @@ func TenantOf(p *v1alpha1.Peering) (tenant v1alpha1.Tenant, ready bool) {
 	return tenant, tenant.Namespace != "" && tenant.RenewalSecretName != ""
 }
 
-// List lists all Peerings of c, or the one of this name.
+// List returns the Peering with the given name, or all Peerings of c if name is empty.
 func List(ctx context.Context, c *cluster.Cluster, name string) ([]v1alpha1.Peering, error) {
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -70,7 +69,7 @@ func List(ctx context.Context, c *cluster.Cluster, name string) ([]v1alpha1.Peer
 	}
 	found := Find(list.Items, name)
 	if found == nil && len(list.Items) == 0 {
-		return nil, console.Problemf(HowToPeer(c.Ref()), "%s has no Peering %q, nor any other", c.Title(), name)
+		return nil, console.Problemf(HowToPeer(c.Ref()), "%s has no Peering %q, and no other Peerings", c.Title(), name)
 	}
 	if found == nil {
 		return nil, console.Problemf("There are: "+Names(list.Items)+".", "%s has no Peering %q", c.Title(), name)
@@ -78,12 +77,12 @@ func List(ctx context.Context, c *cluster.Cluster, name string) ([]v1alpha1.Peer
 	return []v1alpha1.Peering{*found}, nil
 }
 
-// HowToPeer is what to do where there is no Peering.
+// HowToPeer returns the suggested action for a cluster without Peerings.
 func HowToPeer(ref cluster.KubeconfigRef) string {
-	return "Make one with: " + ref.Spillway("peer") + " --remote-context OTHER"
+	return "Create one with: " + ref.Spillway("peer") + " --remote-context OTHER"
 }
 
-// ModeOf is the tunnel mode of p; without a Peering nobody joins the networks.
+// ModeOf returns the tunnel mode of p, or Off if p is nil.
 func ModeOf(p *v1alpha1.Peering) v1alpha1.TunnelMode {
 	if p == nil {
 		return v1alpha1.TunnelModeOff
@@ -91,7 +90,7 @@ func ModeOf(p *v1alpha1.Peering) v1alpha1.TunnelMode {
 	return v1alpha1.TunnelModeOf(p.Spec.Tunnel)
 }
 
-// LocalOf is what p's cluster says of its own network; nil: nothing yet.
+// LocalNetwork returns the network that p's cluster reports for itself, or nil if it has not reported one yet.
 func LocalOf(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
 	if p == nil || p.Status.Tunnel == nil {
 		return nil
@@ -99,7 +98,7 @@ func LocalOf(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
 	return p.Status.Tunnel.Local
 }
 
-// RemoteOf is what p's cluster knows of the peer's network; nil: nothing yet.
+// RemoteNetwork returns the peer's network as recorded in p, or nil if it is not recorded yet.
 func RemoteOf(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
 	if p == nil || p.Spec.Tunnel == nil {
 		return nil
@@ -107,12 +106,12 @@ func RemoteOf(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
 	return p.Spec.Tunnel.Remote
 }
 
-// Knows says whether here knows what the other cluster says of its network.
-func Knows(here, there *v1alpha1.Peering) bool {
-	return LocalOf(there) != nil && equality.Semantic.DeepEqual(RemoteOf(here), LocalOf(there))
+// HasNetworkOf reports whether local records the network that remote currently reports.
+func Knows(local, remote *v1alpha1.Peering) bool {
+	return LocalOf(remote) != nil && equality.Semantic.DeepEqual(RemoteOf(local), LocalOf(remote))
 }
 
-// RoleOf is what p's cluster does in it.
+// RoleOf returns the role of p's cluster in the peering.
 func RoleOf(p *v1alpha1.Peering) string {
 	switch {
 	case p.Spec.Borrow != nil && p.Spec.Share != nil:
@@ -123,8 +122,8 @@ func RoleOf(p *v1alpha1.Peering) string {
 	return RoleShare
 }
 
-// Pick finds the Peering that a user means among those of home: the one of this name, or the one with remote, or the
-// only one. name may be empty and remote nil; a remote that did not answer has no id and is known by its address.
+// Pick selects one of home's Peerings: by name, else by remote cluster, else the only one. name may be empty and remote
+// nil. An unreachable remote has no ID and is matched by its address.
 func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remote *cluster.Cluster) (*v1alpha1.Peering, error) {
 	if len(existing) == 0 {
 		return nil, console.Problemf("There is nothing to un-peer.", "%s is not peered with any cluster", home.Title())
@@ -135,12 +134,12 @@ func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remot
 			return nil, console.Problemf("There are: "+Names(existing)+".", "%s has no Peering %q", home.Title(), name)
 		}
 		if remote != nil && remote.ID != "" && remote.ID != found.Spec.ClusterID {
-			return nil, console.Problemf("Leave one of the two out.", "the Peering %q of %s is not with the cluster of context %q", name, home.Title(), remote.Context)
+			return nil, console.Problemf("Omit either the name or the remote context.", "the Peering %q of %s is not with the cluster of context %q", name, home.Title(), remote.Context)
 		}
 		return found, nil
 	}
 	if remote != nil {
-		if found := withCluster(existing, remote); found != nil {
+		if found := findByCluster(existing, remote); found != nil {
 			return found, nil
 		}
 		if remote.ID != "" || len(existing) > 1 {
@@ -153,9 +152,9 @@ func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remot
 	return &existing[0], nil
 }
 
-// withCluster returns the Peering with remote, or nil. If the cluster ID could not be read, it matches by server URL and
+// findByCluster returns the Peering with remote, or nil. If the cluster ID could not be read, it matches by server URL and
 // then by CA. Clusters can share either, so only a unique match counts.
-func withCluster(existing []v1alpha1.Peering, remote *cluster.Cluster) *v1alpha1.Peering {
+func findByCluster(existing []v1alpha1.Peering, remote *cluster.Cluster) *v1alpha1.Peering {
 	var byServer, byCA []*v1alpha1.Peering
 	for i := range existing {
 		switch p := &existing[i]; {
@@ -177,7 +176,7 @@ func withCluster(existing []v1alpha1.Peering, remote *cluster.Cluster) *v1alpha1
 	return nil
 }
 
-// Names lists the names, sorted.
+// Names returns the sorted names of the Peerings, separated by commas.
 func Names(existing []v1alpha1.Peering) string {
 	names := make([]string, len(existing))
 	for i := range existing {

@@ -9,8 +9,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestHiddenServices: pods in peers find the Services of namespaces that a label, an OffloadPolicy or a Migration opens; who may not read
-// what decides that is told nothing.
+// A label, an OffloadPolicy or a Migration exposes the Services of a namespace. The result is nil if the user may not
+// list one of these kinds.
 func TestHiddenServices(t *testing.T) {
 	clusters := clustertest.New(t)
 	add := func(namespace, label string) {
@@ -47,15 +47,15 @@ func TestHiddenServices(t *testing.T) {
 		}
 	}
 	if want := []string{"closed", "disabled"}; !slices.Equal(hidden, want) {
-		t.Errorf("pods in peers do not find the Services of %v, want %v", hidden, want)
+		t.Errorf("Services are hidden in %v, want %v", hidden, want)
 	}
 	if isHidden("cache", "closed") {
-		t.Error("a Service that is not there counts as hidden")
+		t.Error("a nonexistent Service is reported as hidden")
 	}
-	for _, right := range []string{"get namespaces", "get services", "get offloadpolicies", "get migrations"} {
-		clusters.Home.Deny(right)
+	for _, permission := range []string{"get namespaces", "get services", "get offloadpolicies", "get migrations"} {
+		clusters.Home.Deny(permission)
 		if isHidden, err := peerings.HiddenServices(t.Context(), home, nil); isHidden != nil || err != nil {
-			t.Errorf("without the right to %s: it is said what is hidden, or an error: %v", right, err)
+			t.Errorf("without permission to %s: want a nil result and no error, got error %v", permission, err)
 		}
 	}
 }

@@ -22,26 +22,27 @@ const (
 )
 
 const (
-	// Home is how a user, and status.to, call this cluster.
+	// Home is the name of the local cluster on the command line and in a Migration's status.to.
 	Home = "home"
 
-	// A cluster may be consumer and provider of the same peer, and then one Peering has both parts. Each part has its
-	// own field manager, so that applying one never takes the other away.
+	// A Peering has both a share and a borrow part if the cluster is provider and consumer of the same peer. Each part
+	// has its own field manager, so that applying one never removes the other.
 	ManagerShare  = "spillway-cli-share"
 	ManagerBorrow = "spillway-cli-borrow"
 )
 
-// MaxLength is the most characters a Peering's name may have; the API server enforces it too.
+// MaxNameLength is the maximum length of a Peering's name. The API server enforces it too.
 const MaxLength = 40
 
-// notInLabels matches everything that may not stand in a DNS label. Compiled per call: it runs twice a command.
-const notInLabels = `[^a-z0-9]+`
+// invalidLabelChars matches runs of non-alphanumeric characters. It is compiled per call, which happens twice per
+// command.
+const invalidLabelChars = `[^a-z0-9]+`
 
-// Sanitise makes a DNS label of at most MaxLength characters from the name of a kubeconfig context. Of a longer
-// one the end is kept (cloud providers put the cluster's own name there) with a hash of the whole. Empty when nothing
-// usable is in it.
+// NameFromContext derives a DNS label of at most MaxNameLength characters from the name of a kubeconfig context. A
+// longer name keeps its end, where cloud providers put the cluster name, and gets a hash of the whole. The result is
+// empty if context has no usable characters.
 func Sanitise(context string) string {
-	label := strings.Trim(regexp.MustCompile(notInLabels).ReplaceAllString(strings.ToLower(context), "-"), "-")
+	label := strings.Trim(regexp.MustCompile(invalidLabelChars).ReplaceAllString(strings.ToLower(context), "-"), "-")
 	if len(label) <= MaxLength {
 		return label
 	}
@@ -51,25 +52,25 @@ func Sanitise(context string) string {
 	return strings.Trim(tail, "-") + "-" + hash
 }
 
-// NamedLike is the name of the Peering that a user names as kubectl does, peering/NAME, or by its name alone.
-func NamedLike(word string) string {
-	return strings.TrimPrefix(strings.TrimPrefix(word, "peerings/"), "peering/")
+// ParseName returns the Peering name in an argument of the form NAME, peering/NAME or peerings/NAME.
+func NamedLike(arg string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(arg, "peerings/"), "peering/")
 }
 
-// CheckName refuses what cannot be a Peering's name. flag is the flag it came from.
+// CheckName validates a Peering name that was given with flag.
 func CheckName(flag, name string) error {
 	if name == "" {
-		return console.Usagef(fmt.Sprintf("Give one with %s.", flag), "no usable name can be made from the context's name")
+		return console.Usagef(fmt.Sprintf("Set one with %s.", flag), "cannot derive a valid name from the context's name")
 	}
 	if len(name) > MaxLength || len(validation.IsDNS1123Label(name)) > 0 {
 		return console.Usagef(fmt.Sprintf("Use at most %d lower-case letters, digits and hyphens, with a letter or digit at both ends.", MaxLength),
-			"%s %q cannot be the name of a Peering", flag, name)
+			"%s %q is not a valid Peering name", flag, name)
 	}
 	return nil
 }
 
-// onlyHere says whether an address means this machine, so that no other can use it.
-func onlyHere(server string) bool {
+// isLoopback reports whether the host of the server URL is a loopback address.
+func isLoopback(server string) bool {
 	parsed, err := url.Parse(server)
 	if err != nil {
 		return false

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSanitise(t *testing.T) {
+func TestNameFromContext(t *testing.T) {
 	for context, want := range map[string]string{
 		"home":                           "home",
 		"kubernetes-admin@Cluster.local": "kubernetes-admin-cluster-local",
@@ -16,14 +16,14 @@ func TestSanitise(t *testing.T) {
 	} {
 		got := Sanitise(context)
 		if len(got) > MaxLength || !strings.Contains(got, strings.Trim(want, "-")) || len(context) < 40 && got != want {
-			t.Errorf("sanitise(%q) = %q, want %q", context, got, want)
+			t.Errorf("NameFromContext(%q) = %q, want %q", context, got, want)
 		}
 		if got != "" && CheckName("--name", got) != nil {
-			t.Errorf("sanitise(%q) = %q, which is no name", context, got)
+			t.Errorf("NameFromContext(%q) = %q, which is not a valid name", context, got)
 		}
 	}
 	long := strings.Repeat("x", 50)
 	if Sanitise(long+"a") == Sanitise(long+"b") || Sanitise("a"+long) == Sanitise("b"+long) {
-		t.Error("two long contexts got one name")
+		t.Error("two long contexts got the same name")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// A remote that does not answer has no ID. The CA that it shares with other peers must not select one of those.
+// An unreachable remote has no ID. A CA that it shares with other peers must not select one of them.
 func TestPick_UnreachableRemoteWithSharedCA(t *testing.T) {
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("shared")})
 	var existing []v1alpha1.Peering

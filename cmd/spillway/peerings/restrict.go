@@ -15,11 +15,11 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// metadataList asks an API server for the metadata of a list's objects, and accepts nothing else.
+// metadataList is the Accept header that requests object metadata only, with no fallback to full objects.
 const metadataList = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
 
-// Restrict returns the set with the data residency rules of its namespace, as the controller applies them. Secrets and ConfigMaps that the
-// user may not list restrict nothing.
+// Restrict applies the data residency rules of namespace to set, as the controller does. It ignores Secrets and
+// ConfigMaps that the user may not list.
 func Restrict(ctx context.Context, c *cluster.Cluster, set policy.Set, namespace *corev1.Namespace, all []v1alpha1.Peering) (policy.Set, error) {
 	type object struct {
 		kind residency.Kind
@@ -56,8 +56,8 @@ func listDisabled(ctx context.Context, c *cluster.Cluster, namespace string, kin
 	return list.Items, nil
 }
 
-// UncheckedRule says that a namespace has a data residency rule, to a user who may not list the Peerings that it selects from. It is empty
-// if the namespace has none, or is nil.
+// UncheckedRule returns the warning for a user who may not list Peerings that the namespace's data residency rule was
+// not checked. It returns "" if namespace is nil or has no rule.
 func UncheckedRule(namespace *corev1.Namespace) string {
 	if namespace == nil {
 		return ""

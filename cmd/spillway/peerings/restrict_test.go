@@ -46,7 +46,7 @@ func TestHiddenServices_ByPeer(t *testing.T) {
 			map[string]any{"spec": map[string]any{"peers": []any{map[string]any{"name": peer}}}}))
 	}
 	for open, want := range map[v1alpha1.OpenServices]map[string]string{
-		v1alpha1.OpenServicesAllowed: {"for-cloud": "", "for-edge": "open towards other peers only", "eu-only": "may not use peer cloud"},
+		v1alpha1.OpenServicesAllowed: {"for-cloud": "", "for-edge": "with other peers only", "eu-only": "may not use peer cloud"},
 		v1alpha1.OpenServicesAll:     {"for-cloud": "", "for-edge": "", "eu-only": "may not use peer cloud"},
 	} {
 		cloud := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: open}}}
@@ -54,9 +54,9 @@ func TestHiddenServices_ByPeer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for namespace, why := range want {
-			if hidden.Has("db", namespace) != (why != "") || !strings.Contains(hidden.Why(namespace), why) {
-				t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace), hidden.Why(namespace), why)
+		for namespace, reason := range want {
+			if hidden.Has("db", namespace) != (reason != "") || !strings.Contains(hidden.Why(namespace), reason) {
+				t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace), hidden.Why(namespace), reason)
 			}
 		}
 	}

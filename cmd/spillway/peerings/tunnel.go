@@ -10,13 +10,14 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// PathsInShort sums up the measured paths of p: 0.4 ms, MTU 1420, over UDP.
+// SummarizePaths describes the first path of p that is up, for example "0.4 ms, MTU 1420, over UDP", and adds the count
+// if several are up.
 func PathsInShort(p *v1alpha1.Peering) string {
 	if p == nil || p.Status.Tunnel == nil {
 		return ""
 	}
 	var up int
-	var words []string
+	var parts []string
 	for i := range p.Status.Tunnel.Paths {
 		path := &p.Status.Tunnel.Paths[i]
 		if !path.Up {
@@ -26,22 +27,23 @@ func PathsInShort(p *v1alpha1.Peering) string {
 			continue
 		}
 		if path.RTT != nil {
-			words = append(words, console.Milliseconds(path.RTT.Duration))
+			parts = append(parts, console.Milliseconds(path.RTT.Duration))
 		}
 		if path.MTU > 0 {
-			words = append(words, fmt.Sprintf("MTU %d", path.MTU))
+			parts = append(parts, fmt.Sprintf("MTU %d", path.MTU))
 		}
 		if path.Transport != "" {
-			words = append(words, "over "+path.Transport)
+			parts = append(parts, "over "+path.Transport)
 		}
 	}
 	if up > 1 {
-		words = append(words, console.Plural(up, "path"))
+		parts = append(parts, console.Plural(up, "path"))
 	}
-	return strings.Join(words, ", ")
+	return strings.Join(parts, ", ")
 }
 
-// gatewayPort is the port at which this cluster's gateways say that they are reached, or else those of the peer.
+// gatewayPort returns the port of the first endpoint that the local gateways advertise, else the peer's, else the
+// default port.
 func gatewayPort(p *v1alpha1.Peering) string {
 	var slots []v1alpha1.GatewaySlot
 	if p.Status.Tunnel != nil {
@@ -60,18 +62,18 @@ func gatewayPort(p *v1alpha1.Peering) string {
 	return strconv.Itoa(v1alpha1.TunnelPort)
 }
 
-// AliasRow is a range of one cluster that the other sees under another.
+// AliasRow is a CIDR of one cluster and its alias in the other.
 type AliasRow struct {
-	Of    string `json:"of"` // peer or us: whose range it is
+	Of    string `json:"of"` // owner of the CIDR: "peer" or "us"
 	Range string `json:"range"`
 	As    string `json:"as"`
 }
 
-func AliasesOf(whose string, aliases []v1alpha1.Alias) []AliasRow {
+func AliasesOf(owner string, aliases []v1alpha1.Alias) []AliasRow {
 	var rows []AliasRow
 	for _, a := range aliases {
 		if a.Range != a.As {
-			rows = append(rows, AliasRow{whose, a.Range, a.As})
+			rows = append(rows, AliasRow{owner, a.Range, a.As})
 		}
 	}
 	return rows

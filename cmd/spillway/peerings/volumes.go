@@ -11,8 +11,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/volumes"
 )
 
-// ReadVolumes reads what volumes.Check needs for the pods of a namespace. It returns nil if none of specs has a PVC, or if
-// the user may not read all of it.
+// ReadVolumes reads the objects that volumes.Check needs for the pods of a namespace. It returns nil if none of specs
+// has a PVC, or if the user may not list all of these objects.
 func ReadVolumes(ctx context.Context, c *cluster.Cluster, namespace string, specs ...*corev1.PodSpec) (*volumes.Snapshot, error) {
 	if !slices.ContainsFunc(specs, volumes.HasPVC) {
 		return nil, nil
