@@ -52,7 +52,7 @@ func (c ciliumConfig) obstacle() Obstacle {
 		return Obstacle{}
 	}
 	return Obstacle{
-		"Cilium leads packets past the tables of the host, where the tunnel is",
+		"Cilium's eBPF host routing bypasses the host's netfilter rules, which the tunnel needs",
 		fmt.Sprintf("Set bpf.hostLegacyRouting=true in Cilium's Helm values (enable-host-legacy-routing in ConfigMap %s/%s), and restart its DaemonSet.",
 			c.Namespace, ciliumConfigName),
 	}

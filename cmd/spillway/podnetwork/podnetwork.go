@@ -1,5 +1,5 @@
-// Package podnetwork recognises the pod network of a cluster for commands: what it is called, how Spillway knows which pod is on which node, and which
-// of its settings is in the way of the tunnel.
+// Package podnetwork detects a cluster's network plugin, describes how Spillway maps pod IPs to nodes with it, and
+// finds plugin settings that break the tunnel.
 package podnetwork
 
 import (
@@ -18,16 +18,17 @@ import (
 	"github.com/spillway-dev/spillway/peering/podnet"
 )
 
-// plugin is a network plug-in that is recognised.
+// plugin is a known network plugin.
 type plugin struct {
-	part, name string // of the name of its DaemonSet, and what people call it
-	obstacle   func(context.Context, *cluster.Cluster) (Obstacle, error)
+	keyword, name string // substring of the DaemonSet's name, and display name
+	obstacle      func(context.Context, *cluster.Cluster) (Obstacle, error)
 }
 
-// Obstacle is a setting by which packets pass by what the tunnel needs. Empty: there is none.
+// Obstacle is a plugin setting that makes packets bypass the tunnel. The zero value means that there is none.
 type Obstacle struct{ What, Fix string }
 
-// plugins has the most special first: GKE's Dataplane V2 is a Cilium, Cilium runs on top of a cloud's plug-in, and Canal has parts of Calico and Flannel.
+// plugins returns the known plugins, most specific first: GKE Dataplane V2 is based on Cilium, Cilium can run on top of
+// a cloud's plugin, and Canal combines Calico and Flannel.
 func plugins() []plugin {
 	return []plugin{
 		{"anetd", "GKE Dataplane V2", dataplaneV2Obstacle},
@@ -46,7 +47,8 @@ func plugins() []plugin {
 	}
 }
 
-// Scheduled returns the sorted names of the DaemonSets that select a node. A replaced plug-in often stays, with a selector that matches none.
+// Scheduled returns the sorted names of the DaemonSets that select at least one node. A replaced plugin often stays
+// installed with a selector that matches none.
 func Scheduled(daemonSets []appsv1.DaemonSet) (names []string) {
 	for i := range daemonSets {
 		if daemonSets[i].Status.DesiredNumberScheduled > 0 {
@@ -58,10 +60,10 @@ func Scheduled(daemonSets []appsv1.DaemonSet) (names []string) {
 }
 
 func (p plugin) matches(daemonSet string) bool {
-	return strings.Contains(strings.ToLower(daemonSet), p.part)
+	return strings.Contains(strings.ToLower(daemonSet), p.keyword)
 }
 
-func recognise(daemonSets []string) (found plugin, daemonSet string) {
+func detect(daemonSets []string) (found plugin, daemonSet string) {
 	for _, p := range plugins() {
 		if i := slices.IndexFunc(daemonSets, p.matches); i >= 0 {
 			return p, daemonSets[i]
@@ -70,28 +72,29 @@ func recognise(daemonSets []string) (found plugin, daemonSet string) {
 	return plugin{}, ""
 }
 
-// Name says which network a cluster with these DaemonSets has, and how that is known; empty: none that is known.
+// Name returns the display name of the plugin among daemonSets and its DaemonSet, or "" if no plugin is known.
 func Name(daemonSets []string) string {
-	p, set := recognise(daemonSets)
+	p, set := detect(daemonSets)
 	if set == "" {
 		return ""
 	}
 	return fmt.Sprintf("%s (DaemonSet %s)", p.name, set)
 }
 
-// How says who tells which pod is on which node.
+// DescribeSource describes where Spillway reads the mapping of pod IPs to nodes.
 func How(source podnet.Source) string {
 	return map[podnet.Source]string{
-		"":              "the nodes' podCIDRs say where pods are",
-		podnet.PodCIDRs: "the nodes' podCIDRs say where pods are",
-		podnet.Calico:   "its BlockAffinities say where pods are",
-		podnet.Cilium:   "its CiliumNodes say where pods are",
-		podnet.OVN:      "an annotation of the nodes says where pods are",
-		podnet.Pods:     "only the pods themselves say where they are",
+		"":              "pod IPs from the nodes' podCIDRs",
+		podnet.PodCIDRs: "pod IPs from the nodes' podCIDRs",
+		podnet.Calico:   "pod IPs from BlockAffinities",
+		podnet.Cilium:   "pod IPs from CiliumNodes",
+		podnet.OVN:      "pod IPs from a node annotation",
+		podnet.Pods:     "pod IPs from the pods' status",
 	}[source]
 }
 
-// Find returns the first obstacle of any plug-in in the cluster. It skips settings that do not exist or that the user may not read.
+// Find returns the first obstacle of any plugin in the cluster. It skips settings that do not exist or that the user
+// may not read.
 func Find(ctx context.Context, c *cluster.Cluster, daemonSets []string) (Obstacle, error) {
 	var errs []error
 	for _, p := range plugins() {
@@ -116,16 +119,17 @@ func calicoObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 			BPFEnabled bool `json:"bpfEnabled"`
 		} `json:"spec"`
 	}
-	if err := read(ctx, c.Kube, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix); err != nil || !felix.Spec.BPFEnabled {
+	if err := getJSON(ctx, c.Kube, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix); err != nil || !felix.Spec.BPFEnabled {
 		return Obstacle{}, err
 	}
 	return Obstacle{
-		"Calico's eBPF data plane leads packets past the tables of the host, where the tunnel is",
+		"Calico's eBPF data plane bypasses the host's netfilter rules, which the tunnel needs",
 		"Use its standard data plane: " + c.Flags.Kubectl(`patch felixconfiguration default --type merge -p '{"spec":{"bpfEnabled":false}}'`) + ", and run kube-proxy again.",
 	}, nil
 }
 
-// ovnObstacle: what pods send to the outside passes by the host unless OVN-Kubernetes is told to route it there.
+// ovnObstacle reports that pod egress bypasses the host's network stack, as it does in OVN-Kubernetes unless
+// routingViaHost is set.
 func ovnObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 	var network struct {
 		Spec struct {
@@ -138,17 +142,17 @@ func ovnObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 			} `json:"defaultNetwork"`
 		} `json:"spec"`
 	}
-	if err := read(ctx, c.Kube, "/apis/operator.openshift.io/v1/networks/cluster", &network); err != nil || network.Spec.DefaultNetwork.OVN.Gateway.ViaHost {
+	if err := getJSON(ctx, c.Kube, "/apis/operator.openshift.io/v1/networks/cluster", &network); err != nil || network.Spec.DefaultNetwork.OVN.Gateway.ViaHost {
 		return Obstacle{}, err
 	}
 	return Obstacle{
-		"OVN-Kubernetes leads packets past the tables of the host, where the tunnel is",
-		"Route them there: " + c.Flags.Kubectl("patch networks.operator.openshift.io cluster --type merge -p",
+		"OVN-Kubernetes bypasses the host's netfilter rules, which the tunnel needs",
+		"Route pod traffic through the host: " + c.Flags.Kubectl("patch networks.operator.openshift.io cluster --type merge -p",
 			`'{"spec":{"defaultNetwork":{"ovnKubernetesConfig":{"gatewayConfig":{"routingViaHost":true}}}}}'`),
 	}, nil
 }
 
-func read(ctx context.Context, client kubernetes.Interface, path string, into any) error {
+func getJSON(ctx context.Context, client kubernetes.Interface, path string, into any) error {
 	text, err := client.Discovery().RESTClient().Get().AbsPath(path).DoRaw(ctx)
 	if err != nil {
 		return err
