@@ -14,20 +14,20 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Stored is an object as an API server stores it: of this namespace and name, with these labels, and with more.
-func Stored(namespace, name string, labels, more map[string]any) map[string]any {
+// Stored returns an unstructured object with the given metadata and additional top-level fields.
+func Stored(namespace, name string, labels, fields map[string]any) map[string]any {
 	o := map[string]any{"metadata": map[string]any{"namespace": namespace, "name": name, "uid": "uid-" + name, "labels": labels}}
-	maps.Copy(o, more)
+	maps.Copy(o, fields)
 	return o
 }
 
-// Clusters are two clusters in memory, home and cloud, and a kubeconfig for both.
+// Clusters holds two fake clusters, home and cloud, and a kubeconfig for both.
 type Clusters struct {
 	Home, Cloud *Server
 	Kubeconfig  string
 }
 
-// New serves them until the test ends.
+// New starts both clusters. They stop when the test ends.
 func New(t *testing.T) *Clusters {
 	p := &Clusters{Home: NewServer(t, "id-home"), Cloud: NewServer(t, "id-cloud"), Kubeconfig: filepath.Join(t.TempDir(), "config")}
 	config := clientcmdapi.NewConfig()
@@ -48,7 +48,7 @@ func New(t *testing.T) *Clusters {
 	return p
 }
 
-// Open makes clients for one of the clusters.
+// Open returns the clients for a kubeconfig context.
 func (p *Clusters) Open(t *testing.T, context string) *cluster.Cluster {
 	c, err := cluster.Open(cluster.KubeconfigRef{Kubeconfig: p.Kubeconfig, Context: context}, "cluster")
 	if err != nil {
@@ -57,13 +57,13 @@ func (p *Clusters) Open(t *testing.T, context string) *cluster.Cluster {
 	return c
 }
 
-// RunControllers works in both clusters until the test ends.
+// RunControllers runs a Controller in each cluster until the test ends.
 func (p *Clusters) RunControllers(t *testing.T) {
 	RunController(t, p.Open(t, "home"), "")
 	RunController(t, p.Open(t, "cloud"), "")
 }
 
-// AddGateways labels a node of each cluster, whose agent reports no routes.
+// AddGateways adds a gateway node to each cluster, whose agent reports no routes.
 func (p *Clusters) AddGateways() {
 	for _, s := range []*Server{p.Home, p.Cloud} {
 		s.Put("/api/v1/nodes/gate", map[string]any{"metadata": map[string]any{"name": "gate", "labels": map[string]any{v1alpha1.LabelGateway: ""}}})
@@ -71,7 +71,7 @@ func (p *Clusters) AddGateways() {
 	}
 }
 
-// Peering reads a Peering of the cluster behind context.
+// Peering gets a Peering from the cluster of a kubeconfig context.
 func (p *Clusters) Peering(t *testing.T, context, name string) *v1alpha1.Peering {
 	t.Helper()
 	peering, err := p.Open(t, context).Peerings.Get(t.Context(), name, metav1.GetOptions{})

@@ -21,48 +21,49 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Controller stands in for spillwayd: it answers to Peerings as the real one does, as far as the CLI can see.
+// Controller is a fake spillwayd. It reconciles the parts of a Peering that the CLI observes.
 type Controller struct {
-	C     *cluster.Cluster
-	stuck string // reason for which the consumer never gets Authenticated; empty: it does
-	Deaf  bool   // no packet passes the tunnel
+	C           *cluster.Cluster
+	authFailure string // if set, Authenticated stays False with this reason
+	Deaf        bool   // TunnelUp stays False with reason NoHandshake
 }
 
-// RunController works in c until the test ends.
-func RunController(t *testing.T, c *cluster.Cluster, stuck string) {
-	(&Controller{C: c, stuck: stuck}).Run(t)
+// RunController runs a Controller in c until the test ends. A non-empty authFailure is the reason with which
+// authentication fails.
+func RunController(t *testing.T, c *cluster.Cluster, authFailure string) {
+	(&Controller{C: c, authFailure: authFailure}).Run(t)
 }
 
 func (k *Controller) Run(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	c := k.C
-	signLife(ctx, t, c)
-	kick := make(chan struct{}, 1)
-	poke := func() {
+	createLease(ctx, t, c)
+	queue := make(chan struct{}, 1)
+	enqueue := func() {
 		select {
-		case kick <- struct{}{}:
+		case queue <- struct{}{}:
 		default:
 		}
 	}
 	var group sync.WaitGroup
 	group.Go(func() {
-		_ = cluster.WatchUntil(ctx, cluster.PeeringSource(c), metav1.ListOptions{}, func(map[string]*v1alpha1.Peering) bool { poke(); return false })
+		_ = cluster.WatchUntil(ctx, cluster.PeeringSource(c), metav1.ListOptions{}, func(map[string]*v1alpha1.Peering) bool { enqueue(); return false })
 	})
 	group.Go(func() {
-		_ = cluster.WatchUntil(ctx, secretsOf(c), metav1.ListOptions{}, func(map[string]*corev1.Secret) bool { poke(); return false })
+		_ = cluster.WatchUntil(ctx, secretSource(c), metav1.ListOptions{}, func(map[string]*corev1.Secret) bool { enqueue(); return false })
 	})
 	group.Go(func() {
-		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{}, func(map[string]*corev1.Pod) bool { poke(); return false })
+		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{}, func(map[string]*corev1.Pod) bool { enqueue(); return false })
 	})
 	group.Go(func() {
 		for {
 			select {
 			case <-ctx.Done():
 				return
-			case <-kick:
+			case <-queue:
 				if err := k.reconcile(ctx); err != nil && ctx.Err() == nil {
 					t.Logf("controller of %s: %v", c.Context, err)
-					poke()
+					enqueue()
 				}
 			}
 		}
@@ -70,8 +71,8 @@ func (k *Controller) Run(t *testing.T) {
 	t.Cleanup(func() { cancel(); group.Wait() })
 }
 
-// signLife renews the Lease once, for long.
-func signLife(ctx context.Context, t *testing.T, c *cluster.Cluster) {
+// createLease creates the controller's Lease, valid for an hour.
+func createLease(ctx context.Context, t *testing.T, c *cluster.Cluster) {
 	holder, seconds := "test", int32(3600)
 	now := metav1.NewMicroTime(time.Now())
 	_, err := c.Kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.SystemNamespace}}, metav1.CreateOptions{})
@@ -94,15 +95,15 @@ func (k *Controller) reconcile(ctx context.Context) error {
 	for i := range list.Items {
 		p := &list.Items[i]
 		if p.DeletionTimestamp != nil {
-			err = errors.Join(err, k.clean(ctx, p))
+			err = errors.Join(err, k.finalize(ctx, p))
 			continue
 		}
-		err = errors.Join(err, k.serve(ctx, p))
+		err = errors.Join(err, k.sync(ctx, p))
 	}
 	return err
 }
 
-func (k *Controller) serve(ctx context.Context, p *v1alpha1.Peering) error {
+func (k *Controller) sync(ctx context.Context, p *v1alpha1.Peering) error {
 	var want []string
 	if p.Spec.Borrow != nil {
 		want = append(want, peerings.FinalizerConsumer)
@@ -120,17 +121,17 @@ func (k *Controller) serve(ctx context.Context, p *v1alpha1.Peering) error {
 	}
 	status := *p.Status.DeepCopy()
 	if p.Spec.Share != nil {
-		if err := k.serveTenant(ctx, p, &status); err != nil {
+		if err := k.syncTenant(ctx, p, &status); err != nil {
 			return err
 		}
 	}
 	if p.Spec.Borrow != nil {
-		if err := k.serveNode(ctx, p, &status); err != nil {
+		if err := k.syncNode(ctx, p, &status); err != nil {
 			return err
 		}
 	}
-	k.serveTunnel(p, &status)
-	k.serveExchange(p, &status)
+	k.syncTunnel(p, &status)
+	k.syncExchange(p, &status)
 	status.ObservedGeneration = p.Generation
 	if equality.Semantic.DeepEqual(status, p.Status) {
 		return nil
@@ -140,7 +141,7 @@ func (k *Controller) serve(ctx context.Context, p *v1alpha1.Peering) error {
 	return err
 }
 
-func (k *Controller) serveTenant(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) error {
+func (k *Controller) syncTenant(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) error {
 	namespace := "spillway-tenant-" + p.Name
 	_, err := k.C.Kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 		Name: namespace, Labels: map[string]string{v1alpha1.LabelTenant: p.Spec.ClusterID},
@@ -159,25 +160,25 @@ func (k *Controller) serveTenant(ctx context.Context, p *v1alpha1.Peering, statu
 	}
 	status.Offer = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("8"), corev1.ResourceMemory: resource.MustParse("16Gi")}
 	status.Tenant = &v1alpha1.Tenant{Namespace: namespace, RenewalSecretName: "renewal"}
-	k.say(p, status, v1alpha1.ConditionTenantReady, v1alpha1.ReasonTenantReady)
+	k.setCondition(p, status, v1alpha1.ConditionTenantReady, v1alpha1.ReasonTenantReady)
 	if p.Spec.Borrow == nil {
-		k.say(p, status, v1alpha1.ConditionReady, v1alpha1.ReasonPeeringReady)
+		k.setCondition(p, status, v1alpha1.ConditionReady, v1alpha1.ReasonPeeringReady)
 	}
 	return nil
 }
 
-func (k *Controller) serveNode(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) error {
+func (k *Controller) syncNode(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) error {
 	secret, err := k.C.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace).Get(ctx, p.Spec.API.SecretName, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return err
 	}
-	reason := k.stuck
+	reason := k.authFailure
 	if apierrors.IsNotFound(err) || len(secret.Data["token"]) == 0 {
 		reason = v1alpha1.ReasonCredentialMissing
 	}
 	if reason != "" {
-		k.say(p, status, v1alpha1.ConditionAuthenticated, reason)
-		k.say(p, status, v1alpha1.ConditionReady, reason)
+		k.setCondition(p, status, v1alpha1.ConditionAuthenticated, reason)
+		k.setCondition(p, status, v1alpha1.ConditionReady, reason)
 		return nil
 	}
 	node := v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)
@@ -190,15 +191,15 @@ func (k *Controller) serveNode(ctx context.Context, p *v1alpha1.Peering, status 
 		return err
 	}
 	status.Nodes = []v1alpha1.VirtualNode{{Name: node}}
-	k.say(p, status, v1alpha1.ConditionAuthenticated, v1alpha1.ReasonAuthenticated)
-	k.say(p, status, v1alpha1.ConditionNodeReady, v1alpha1.ReasonNodeReady)
-	k.say(p, status, v1alpha1.ConditionReady, v1alpha1.ReasonPeeringReady)
+	k.setCondition(p, status, v1alpha1.ConditionAuthenticated, v1alpha1.ReasonAuthenticated)
+	k.setCondition(p, status, v1alpha1.ConditionNodeReady, v1alpha1.ReasonNodeReady)
+	k.setCondition(p, status, v1alpha1.ConditionReady, v1alpha1.ReasonPeeringReady)
 	return nil
 }
 
-// serveTunnel says what this cluster is like, and that packets pass once both clusters have judged the other's ranges.
-// Every cluster here has the same range, so each sees the other's under an alias.
-func (k *Controller) serveTunnel(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) {
+// syncTunnel reports the local network, and sets TunnelUp once each cluster has seen the other's CIDRs. All fake
+// clusters use the same pod CIDR, so each assigns an alias.
+func (k *Controller) syncTunnel(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) {
 	if peerings.ModeOf(p) != v1alpha1.TunnelModeTunnel {
 		meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionTunnelUp)
 		status.Tunnel = nil
@@ -223,26 +224,26 @@ func (k *Controller) serveTunnel(p *v1alpha1.Peering, status *v1alpha1.PeeringSt
 	if k.Deaf {
 		reason = v1alpha1.ReasonNoHandshake
 	}
-	k.say(p, status, v1alpha1.ConditionTunnelUp, reason)
+	k.setCondition(p, status, v1alpha1.ConditionTunnelUp, reason)
 	if reason != v1alpha1.ReasonTunnelUp {
-		k.say(p, status, v1alpha1.ConditionReady, reason)
+		k.setCondition(p, status, v1alpha1.ConditionReady, reason)
 	}
 }
 
-// serveExchange reports that Services are exchanged if there is a tunnel.
-func (k *Controller) serveExchange(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) {
+// syncExchange reports that Services are exchanged if there is a tunnel.
+func (k *Controller) syncExchange(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus) {
 	switch {
 	case p.Spec.Services == nil:
 		meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionServicesExchanged)
 	case peerings.ModeOf(p) == v1alpha1.TunnelModeTunnel:
-		k.say(p, status, v1alpha1.ConditionServicesExchanged, v1alpha1.ReasonServicesExchanged)
+		k.setCondition(p, status, v1alpha1.ConditionServicesExchanged, v1alpha1.ReasonServicesExchanged)
 	default:
-		k.say(p, status, v1alpha1.ConditionServicesExchanged, v1alpha1.ReasonNotExchanged)
+		k.setCondition(p, status, v1alpha1.ConditionServicesExchanged, v1alpha1.ReasonNotExchanged)
 	}
 }
 
-// say sets a condition: True when its reason is one of success.
-func (k *Controller) say(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, conditionType, reason string) {
+// setCondition sets a condition, which is True if reason is a success reason.
+func (k *Controller) setCondition(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, conditionType, reason string) {
 	c := metav1.Condition{Type: conditionType, Status: metav1.ConditionFalse, Reason: reason, ObservedGeneration: p.Generation}
 	if reason == conditionType || reason == v1alpha1.ReasonPeeringReady {
 		c.Status = metav1.ConditionTrue
@@ -250,8 +251,8 @@ func (k *Controller) say(p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, co
 	meta.SetStatusCondition(&status.Conditions, c)
 }
 
-// clean does what the finalizers stand for.
-func (k *Controller) clean(ctx context.Context, p *v1alpha1.Peering) error {
+// finalize deletes the virtual nodes, their pods and the tenant of p, and then removes its finalizers.
+func (k *Controller) finalize(ctx context.Context, p *v1alpha1.Peering) error {
 	nodes, err := cluster.VirtualNodes(ctx, k.C, p.Name)
 	if err != nil {
 		return err
@@ -282,6 +283,6 @@ func (k *Controller) clean(ctx context.Context, p *v1alpha1.Peering) error {
 	return err
 }
 
-func secretsOf(c *cluster.Cluster) cluster.Source[*corev1.Secret] {
+func secretSource(c *cluster.Cluster) cluster.Source[*corev1.Secret] {
 	return cluster.NewSource[*corev1.Secret](c.Kube.CoreV1().Secrets(metav1.NamespaceAll))
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// RealNode is a Ready node with a kernel; edits change it.
+// RealNode returns a Ready Linux node with edits applied.
 func RealNode(name string, edits ...func(*corev1.Node)) corev1.Node {
 	node := corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{}},
@@ -34,17 +34,17 @@ func Kernel(version string) func(*corev1.Node) {
 
 func NotReady(n *corev1.Node) { n.Status.Conditions[0].Status = corev1.ConditionFalse }
 
-// Ago is a moment before that of the facts of offloaded.
+// Ago returns the time d before the fixed instant that test fixtures use as now.
 func Ago(d time.Duration) metav1.Time { return metav1.NewTime(time.Unix(1_800_000_000, 0).Add(-d)) }
 
-// Migrated is a Migration of web to cloud in three steps that is in the middle of its second.
+// Migrated returns a three-step Migration of web to cloud that is in its second step, with change applied.
 func Migrated(change func(*v1alpha1.Migration)) *v1alpha1.Migration {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-to-cloud", CreationTimestamp: Ago(10 * time.Minute)}}
 	m.Spec.To, m.Spec.Steps = v1alpha1.Destination{Peer: "cloud"}, []int32{10, 50, 100}
 	stepTime := Ago(time.Minute)
 	m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationGating, Step: 2, Share: 50, StepTime: &stepTime,
-		Message: "step 2 of 3 (50%): soaks for 20s more", Detail: "soaks for 20s more",
-		Conditions: []metav1.Condition{{Type: v1alpha1.ConditionGateHolds, Status: metav1.ConditionTrue, Reason: "Holds", Message: "0.0 % errors, p99 12ms"}},
+		Message: "step 2 of 3 (50%): the pods have moved; they soak for 1m0s", Detail: "the pods have moved; they soak for 1m0s",
+		Conditions: []metav1.Condition{{Type: v1alpha1.ConditionGateHolds, Status: metav1.ConditionTrue, Reason: "Holds", Message: "0 of 60 requests failed, p99 was 12ms"}},
 		Workloads: []v1alpha1.MigratedWorkload{
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, Moved: 5},
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "queue"}, From: "west", Replicas: 3, Moved: 1}}}

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Reads returns the paths of the GET requests so far, and forgets them. Those that asked for metadata only end in " (metadata)".
+// Reads returns the paths of the GET requests since the last call. Metadata-only requests end in " (metadata)".
 func (s *Server) Reads() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

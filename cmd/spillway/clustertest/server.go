@@ -1,6 +1,8 @@
-// Package clustertest has clusters for tests: small API servers in memory, and controllers that answer to Peerings as spillwayd does.
+// Package clustertest provides fake clusters for CLI tests: in-memory API servers, and controllers that reconcile
+// Peerings like spillwayd.
 //
-// They know no schema and run no pods. New(t) serves two clusters, home and cloud, and writes a kubeconfig for both.
+// The servers validate no schema and run no pods. New starts two clusters, home and cloud, and writes a kubeconfig for
+// both.
 package clustertest
 
 import (
@@ -26,25 +28,27 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// token is the credential that Server takes.
+// token is the bearer token that Server accepts.
 const token = "let-me-in"
 
-// Server is a small API server in memory: objects of any kind, list, watch, patch, finalizers. It knows no schema.
+// Server is a schemaless in-memory API server. It supports objects of any kind, list, watch, patch and finalizers.
 type Server struct {
 	*httptest.Server
-	denied []string // "verb resource" the user may not do
+	denied []string // forbidden requests, as "verb resource"
 	NoCRDs bool
-	NoMCS  bool // the cluster does not know the kinds of the Multi-Cluster Services API
-	// Reports is a token without which agents say nothing; who may, gets it. Empty: they tell everybody, and there is none.
+	NoMCS  bool // do not serve the Multi-Cluster Services API
+	// ReportToken is the token that agents require for their reports, and that the TokenRequest API issues. If it is
+	// empty, reports are unauthenticated.
 	Reports string
-	Budget  func(pod string, evictions int) bool // whether a pod may not be evicted now, after so many have been; nil: all may
+	// reports whether to reject an eviction, given the number so far; nil allows all
+	Budget func(pod string, evictions int) bool
 
 	mu      sync.Mutex
-	objects map[string]map[string]any // by path without /status
+	objects map[string]map[string]any // keyed by path without /status
 	version int
 	log     []apiEvent
-	changed chan struct{} // closed at the next event
-	writes  []string      // "METHOD path" of everything that changed something
+	changed chan struct{} // closed on the next event
+	writes  []string      // "METHOD path" of each write request
 	reads   []string
 	evicted int
 }
@@ -55,45 +59,45 @@ type apiEvent struct {
 	path   string
 }
 
-// NewServer serves a cluster with this id until the test ends.
+// NewServer starts a server with the given cluster ID. It stops when the test ends.
 func NewServer(t *testing.T, id string) *Server {
 	s := &Server{objects: map[string]map[string]any{}, changed: make(chan struct{})}
 	s.Server = httptest.NewUnstartedServer(http.HandlerFunc(s.serve))
-	s.Config.ErrorLog = zap.NewStdLog(zap.NewNop()) // clients that hang up
+	s.Config.ErrorLog = zap.NewStdLog(zap.NewNop()) // silence errors from clients that disconnect
 	s.StartTLS()
 	t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
 	s.Put("/api/v1/namespaces/kube-system", map[string]any{"metadata": map[string]any{"name": "kube-system", "uid": id}})
 	return s
 }
 
-// Deny takes rights away: "verb resource".
-func (s *Server) Deny(rights ...string) {
+// Deny replaces the set of forbidden requests, each given as "verb resource".
+func (s *Server) Deny(permissions ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.denied = rights
+	s.denied = permissions
 }
 
-func (s *Server) denies(right string) bool {
+func (s *Server) isDenied(permission string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Contains(s.denied, right)
+	return slices.Contains(s.denied, permission)
 }
 
-// Put stores an object as it is.
+// Put stores an object without recording a write.
 func (s *Server) Put(path string, object map[string]any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.store(path, object)
 }
 
-// Drop takes an object away, as its deletion by others does.
+// Drop deletes an object as another client would, without recording a write.
 func (s *Server) Drop(path string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.remove(path, s.objects[path])
 }
 
-// Written returns the writes so far and forgets them.
+// Written returns the writes since the last call.
 func (s *Server) Written() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,30 +114,30 @@ func (s *Server) Paths() []string {
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Authorization") != "Bearer "+token {
-		refuse(w, http.StatusUnauthorized, metav1.StatusReasonUnauthorized, "Unauthorized")
+		writeError(w, http.StatusUnauthorized, metav1.StatusReasonUnauthorized, "Unauthorized")
 		return
 	}
 	s.recordRead(r)
 	path, isStatus := strings.CutSuffix(r.URL.Path, "/status")
-	collection, named := split(path)
+	collection, named := splitPath(path)
 	resource := collection[strings.LastIndex(collection, "/")+1:]
 	switch {
 	case r.URL.Path == "/apis/spillway.dev/v1alpha1" && !s.NoCRDs:
 		Answer(w, metav1.APIResourceList{APIResources: []metav1.APIResource{{Name: "peerings"}}})
 	case r.URL.Path == "/apis/spillway.dev/v1alpha1", r.URL.Path == "/apis/about.k8s.io", s.NoMCS && strings.HasPrefix(r.URL.Path, "/apis/multicluster.x-k8s.io/"):
-		refuse(w, http.StatusNotFound, metav1.StatusReasonNotFound, "the server could not find the requested resource")
+		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, "the server could not find the requested resource")
 	case r.URL.Path == "/apis/cilium.io/v2": // discovery, if a test has stored it
 		s.get(w, path)
 	case strings.HasSuffix(r.URL.Path, "/eviction"):
 		s.evict(w, strings.TrimSuffix(r.URL.Path, "/eviction"))
 	case resource == "selfsubjectaccessreviews":
-		s.review(w, r)
-	case s.denies(strings.ToLower(r.Method) + " " + resource):
-		refuse(w, http.StatusForbidden, metav1.StatusReasonForbidden, "user may not "+strings.ToLower(r.Method)+" "+resource)
+		s.reviewAccess(w, r)
+	case s.isDenied(strings.ToLower(r.Method) + " " + resource):
+		writeError(w, http.StatusForbidden, metav1.StatusReasonForbidden, "user may not "+strings.ToLower(r.Method)+" "+resource)
 	case strings.HasSuffix(path, "/serviceaccounts/"+report.Reader+"/token"):
-		s.issue(w)
+		s.issueToken(w)
 	case strings.HasSuffix(path, "/proxy/report"):
-		s.tell(w, r)
+		s.proxyReport(w, r)
 	case r.Method == http.MethodGet && !named && r.URL.Query().Has("watch"):
 		s.watch(w, r, collection, resource)
 	case r.Method == http.MethodGet && !named:
@@ -141,14 +145,14 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodGet:
 		s.get(w, path)
 	case r.Method == http.MethodDelete && !named:
-		s.clear(w, r, collection, resource)
+		s.deleteCollection(w, r, collection, resource)
 	default:
 		s.write(w, r, path, isStatus)
 	}
 }
 
-// split separates a path into that of the collection and whether an object is named.
-func split(path string) (collection string, named bool) {
+// splitPath returns the collection path of path, and whether path names an object.
+func splitPath(path string) (collection string, named bool) {
 	parts := strings.Split(strings.Trim(path, "/"), "/")
 	rest := parts[2:] // api/v1/…
 	if parts[0] == "apis" && len(parts) > 3 {
@@ -163,31 +167,31 @@ func split(path string) (collection string, named bool) {
 	return path, false
 }
 
-func (s *Server) review(w http.ResponseWriter, r *http.Request) {
+func (s *Server) reviewAccess(w http.ResponseWriter, r *http.Request) {
 	body, err := readBody(r)
 	if err != nil {
-		refuse(w, http.StatusBadRequest, metav1.StatusReasonBadRequest, err.Error())
+		writeError(w, http.StatusBadRequest, metav1.StatusReasonBadRequest, err.Error())
 		return
 	}
-	asked := body["spec"].(map[string]any)["resourceAttributes"].(map[string]any)
-	denied := s.denies(fmt.Sprintf("%s %s", asked["verb"], asked["resource"]))
+	attributes := body["spec"].(map[string]any)["resourceAttributes"].(map[string]any)
+	denied := s.isDenied(fmt.Sprintf("%s %s", attributes["verb"], attributes["resource"]))
 	Answer(w, map[string]any{"status": map[string]any{"allowed": !denied}})
 }
 
-// issue gives the token for reports.
-func (s *Server) issue(w http.ResponseWriter) {
+// issueToken serves the TokenRequest for agent reports.
+func (s *Server) issueToken(w http.ResponseWriter) {
 	switch {
-	case s.denies("create token"):
-		refuse(w, http.StatusForbidden, metav1.StatusReasonForbidden, "user may not create token")
+	case s.isDenied("create token"):
+		writeError(w, http.StatusForbidden, metav1.StatusReasonForbidden, "user may not create token")
 	case s.Reports == "":
-		refuse(w, http.StatusNotFound, metav1.StatusReasonNotFound, "serviceaccounts "+report.Reader+" not found")
+		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, "serviceaccounts "+report.Reader+" not found")
 	default:
 		Answer(w, map[string]any{"status": map[string]any{"token": s.Reports}})
 	}
 }
 
-// tell hands on what the agent of a node says, by https only if it asks for tokens.
-func (s *Server) tell(w http.ResponseWriter, r *http.Request) {
+// proxyReport serves a node agent's report. The agent uses HTTPS if and only if it requires a token.
+func (s *Server) proxyReport(w http.ResponseWriter, r *http.Request) {
 	path := strings.Replace(r.URL.Path, "/nodes/https:", "/nodes/", 1)
 	switch secure := path != r.URL.Path; {
 	case s.Reports == "" && secure:
@@ -199,7 +203,7 @@ func (s *Server) tell(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// readBody reads what was sent, as JSON or protobuf. Empty for nothing.
+// readBody decodes a JSON or protobuf request body. It returns nil for an empty body.
 func readBody(r *http.Request) (map[string]any, error) {
 	data, err := io.ReadAll(r.Body)
 	if err != nil || len(data) == 0 {
@@ -225,18 +229,18 @@ func (s *Server) get(w http.ResponseWriter, path string) {
 		Answer(w, object)
 		return
 	}
-	refuse(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
+	writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
 }
 
-// inCollection says whether path is in collection, or in any namespace's collection of that resource when collection
-// is cluster-wide.
+// inCollection reports whether path is in collection. A cluster-wide collection includes the resource's objects in
+// every namespace.
 func inCollection(path, collection, resource string) bool {
 	parent := path[:strings.LastIndex(path, "/")]
 	prefix := strings.TrimSuffix(collection, resource)
 	return parent == collection || strings.HasPrefix(parent, prefix+"namespaces/") && strings.HasSuffix(parent, "/"+resource)
 }
 
-func selected(r *http.Request, object map[string]any) bool {
+func matchesSelectors(r *http.Request, object map[string]any) bool {
 	meta, _ := object["metadata"].(map[string]any)
 	set := labels.Set{}
 	have, _ := meta["labels"].(map[string]any)
@@ -259,7 +263,7 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request, collection, resour
 	defer s.mu.Unlock()
 	items := []any{}
 	for _, path := range slices.Sorted(maps.Keys(s.objects)) {
-		if inCollection(path, collection, resource) && selected(r, s.objects[path]) {
+		if inCollection(path, collection, resource) && matchesSelectors(r, s.objects[path]) {
 			items = append(items, s.objects[path])
 		}
 	}
@@ -270,12 +274,12 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request, collection, resour
 	Answer(w, list)
 }
 
-// clear deletes what is selected of a collection.
-func (s *Server) clear(w http.ResponseWriter, r *http.Request, collection, resource string) {
+// deleteCollection deletes the objects of a collection that match the request's selectors.
+func (s *Server) deleteCollection(w http.ResponseWriter, r *http.Request, collection, resource string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, path := range slices.Sorted(maps.Keys(s.objects)) {
-		if inCollection(path, collection, resource) && selected(r, s.objects[path]) {
+		if inCollection(path, collection, resource) && matchesSelectors(r, s.objects[path]) {
 			s.writes = append(s.writes, r.Method+" "+path)
 			s.remove(path, s.objects[path])
 		}
@@ -290,11 +294,11 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, collection, resou
 	_, _ = fmt.Sscan(r.URL.Query().Get("resourceVersion"), &next)
 	for {
 		s.mu.Lock()
-		news, changed := slices.Clone(s.log[next:]), s.changed
+		events, changed := slices.Clone(s.log[next:]), s.changed
 		next = len(s.log)
 		s.mu.Unlock()
-		for _, event := range news {
-			if inCollection(event.path, collection, resource) && selected(r, event.Object) {
+		for _, event := range events {
+			if inCollection(event.path, collection, resource) && matchesSelectors(r, event.Object) {
 				_ = json.NewEncoder(w).Encode(event)
 			}
 		}
@@ -314,9 +318,9 @@ func (s *Server) evict(w http.ResponseWriter, path string) {
 	old, exists := s.objects[path]
 	switch {
 	case !exists:
-		refuse(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
+		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
 	case s.Budget != nil && s.Budget(path[strings.LastIndex(path, "/")+1:], s.evicted):
-		refuse(w, http.StatusTooManyRequests, metav1.StatusReasonTooManyRequests, "Cannot evict pod as it would violate the pod's disruption budget.")
+		writeError(w, http.StatusTooManyRequests, metav1.StatusReasonTooManyRequests, "Cannot evict pod as it would violate the pod's disruption budget.")
 	default:
 		s.evicted++
 		s.writes = append(s.writes, "EVICT "+path)
@@ -331,7 +335,7 @@ func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isSt
 	defer s.mu.Unlock()
 	body, err := readBody(r)
 	if err != nil {
-		refuse(w, http.StatusBadRequest, metav1.StatusReasonBadRequest, err.Error())
+		writeError(w, http.StatusBadRequest, metav1.StatusReasonBadRequest, err.Error())
 		return
 	}
 	if r.Method == http.MethodPost {
@@ -339,11 +343,11 @@ func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isSt
 	}
 	old, exists := s.objects[path]
 	if !exists && (r.Method == http.MethodDelete || r.Method == http.MethodPut || r.Header.Get("Content-Type") == "application/merge-patch+json") {
-		refuse(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
+		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
 		return
 	}
 	if exists && r.Method == http.MethodPost {
-		refuse(w, http.StatusConflict, metav1.StatusReasonAlreadyExists, path+" already exists")
+		writeError(w, http.StatusConflict, metav1.StatusReasonAlreadyExists, path+" already exists")
 		return
 	}
 	s.writes = append(s.writes, r.Method+" "+r.URL.Path)
@@ -363,11 +367,11 @@ func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isSt
 	Answer(w, s.store(path, object))
 }
 
-// remove deletes the object at path, or marks it when finalizers hold it.
+// remove deletes the object at path, or sets its deletionTimestamp if it has finalizers.
 func (s *Server) remove(path string, old map[string]any) map[string]any {
 	object := copyObject(old)
 	meta := object["metadata"].(map[string]any)
-	if held, _ := meta["finalizers"].([]any); len(held) == 0 {
+	if finalizers, _ := meta["finalizers"].([]any); len(finalizers) == 0 {
 		delete(s.objects, path)
 		s.record("DELETED", path, object)
 		return object
@@ -376,7 +380,7 @@ func (s *Server) remove(path string, old map[string]any) map[string]any {
 	return s.store(path, object)
 }
 
-// store keeps object, numbers it and tells the watches.
+// store saves a copy of object, sets its UID, generation and resource version, and notifies watchers.
 func (s *Server) store(path string, object map[string]any) map[string]any {
 	object = copyObject(object)
 	old, exists := s.objects[path]
@@ -388,7 +392,7 @@ func (s *Server) store(path string, object map[string]any) map[string]any {
 	if !exists || fmt.Sprint(old["spec"]) != fmt.Sprint(object["spec"]) {
 		meta["generation"] = generation + 1
 	}
-	if held, _ := meta["finalizers"].([]any); exists && len(held) == 0 && meta["deletionTimestamp"] != nil {
+	if finalizers, _ := meta["finalizers"].([]any); exists && len(finalizers) == 0 && meta["deletionTimestamp"] != nil {
 		delete(s.objects, path)
 		s.record("DELETED", path, object)
 		return object
@@ -410,7 +414,8 @@ func (s *Server) record(kind, path string, object map[string]any) {
 	s.changed = make(chan struct{})
 }
 
-// mergeInto applies an RFC 7386 patch; that is near enough to server-side apply for objects with one writer per field.
+// mergeInto applies an RFC 7386 merge patch, which approximates server-side apply for objects with one writer per
+// field.
 func mergeInto(object, patch map[string]any) {
 	for key, value := range patch {
 		inner, isMap := value.(map[string]any)
@@ -428,12 +433,12 @@ func mergeInto(object, patch map[string]any) {
 
 func copyObject(object map[string]any) map[string]any {
 	data, _ := json.Marshal(object)
-	fresh := map[string]any{}
-	_ = json.Unmarshal(data, &fresh)
-	if fresh == nil {
-		fresh = map[string]any{}
+	clone := map[string]any{}
+	_ = json.Unmarshal(data, &clone)
+	if clone == nil {
+		clone = map[string]any{}
 	}
-	return fresh
+	return clone
 }
 
 func Answer(w http.ResponseWriter, value any) {
@@ -441,7 +446,7 @@ func Answer(w http.ResponseWriter, value any) {
 	_ = json.NewEncoder(w).Encode(value)
 }
 
-func refuse(w http.ResponseWriter, code int, reason metav1.StatusReason, message string) {
+func writeError(w http.ResponseWriter, code int, reason metav1.StatusReason, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(metav1.Status{
@@ -450,7 +455,7 @@ func refuse(w http.ResponseWriter, code int, reason metav1.StatusReason, message
 	})
 }
 
-// Report puts what the agent of a node says where the API server leads to it.
+// Report creates the Node of r and serves r as its agent's report through the node proxy.
 func (s *Server) Report(t *testing.T, r report.Node, ready bool, labels map[string]any) {
 	data, err := json.Marshal(r)
 	if err != nil {
