@@ -17,9 +17,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// runPods stands in for scheduler, kubelet and the twins of pods: servers run, clients end with a result, which says
-// something else through the tunnel. A pod named in broken ends with that message.
-func (p *pair) runPods(t *testing.T, broken map[string]string) {
+// runPods fakes the scheduler and kubelets. Server pods run, and client pods succeed with a result that is slower
+// through the tunnel. A pod named in failures fails with that message.
+func (p *pair) runPods(t *testing.T, failures map[string]string) {
 	ctx, cancel := context.WithCancel(t.Context())
 	c := p.Open(t, "home")
 	var group sync.WaitGroup
@@ -27,7 +27,7 @@ func (p *pair) runPods(t *testing.T, broken map[string]string) {
 		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{}, func(pods map[string]*corev1.Pod) bool {
 			for _, pod := range pods {
 				if pod.Status.Phase == "" && strings.HasPrefix(pod.Namespace, bench.NamespacePrefix) {
-					p.Home.Put("/api/v1/namespaces/"+pod.Namespace+"/pods/"+pod.Name, runPod(pod, broken[pod.Name]))
+					p.Home.Put("/api/v1/namespaces/"+pod.Namespace+"/pods/"+pod.Name, runPod(pod, failures[pod.Name]))
 				}
 			}
 			return false
@@ -36,7 +36,7 @@ func (p *pair) runPods(t *testing.T, broken map[string]string) {
 	t.Cleanup(func() { cancel(); group.Wait() })
 }
 
-func runPod(pod *corev1.Pod, broken string) map[string]any {
+func runPod(pod *corev1.Pod, failures string) map[string]any {
 	pod = pod.DeepCopy()
 	pod.Spec.NodeName, pod.Status.PodIP, pod.Status.Phase = "near-1", "10.244.1.7", corev1.PodRunning
 	if pod.Spec.NodeSelector[v1alpha1.LabelPeer] != "" {
@@ -48,8 +48,8 @@ func runPod(pod *corev1.Pod, broken string) map[string]any {
 		if strings.Contains(args, "100.64.1.9") {
 			message = `{"upBitsPerSecond":2e9,"downBitsPerSecond":4.5e8,"tcp":{"count":9,"medianMicros":12000,"p99Micros":20000},"udp":{"count":200,"lost":1,"medianMicros":11900,"p99Micros":16000}}`
 		}
-		if broken != "" {
-			pod.Status.Phase, message = corev1.PodFailed, broken
+		if failures != "" {
+			pod.Status.Phase, message = corev1.PodFailed, failures
 		}
 		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "netbench",
 			State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: message}}}}
@@ -60,12 +60,12 @@ func runPod(pod *corev1.Pod, broken string) map[string]any {
 	return object
 }
 
-// joinedPair is a pair whose networks are joined, with spillwayd's Deployment at home.
-func joinedPair(t *testing.T) *pair {
+// newTunnelPair returns peered clusters with a tunnel, and spillwayd's Deployment at home.
+func newTunnelPair(t *testing.T) *pair {
 	p := newPair(t)
 	p.RunControllers(t)
 	p.AddGateways()
-	p.must(t, "peer", "--remote-context", "cloud")
+	p.mustRun(t, "peer", "--remote-context", "cloud")
 	p.Home.Put("/apis/apps/v1/namespaces/spillway-system/deployments/spillwayd", map[string]any{
 		"metadata": map[string]any{"name": "spillwayd", "namespace": "spillway-system"},
 		"spec": map[string]any{"template": map[string]any{"spec": map[string]any{"containers": []any{map[string]any{"name": "a",
@@ -74,18 +74,19 @@ func joinedPair(t *testing.T) *pair {
 	return p
 }
 
-// leftOfBench are the paths of what a bench left, Services aside, which go with their namespace.
-func (p *pair) leftOfBench() []string {
+// benchLeftovers returns the paths of the objects that a benchmark left behind. It omits Services, which are deleted
+// with their namespace.
+func (p *pair) benchLeftovers() []string {
 	return slices.DeleteFunc(p.Home.Paths(), func(path string) bool {
 		return !strings.Contains(path, bench.NamespacePrefix) || strings.Contains(path, "/services/")
 	})
 }
 
-func TestBench_ThroughAndBeside(t *testing.T) {
-	p := joinedPair(t)
+func TestBench_TunnelAndBaseline(t *testing.T) {
+	p := newTunnelPair(t)
 	p.runPods(t, nil)
 	p.Home.Written()
-	out := p.must(t, "bench", "network", "cloud")
+	out := p.mustRun(t, "bench", "network", "cloud")
 	want := `
 From a pod on near-1 to one on spillway-cloud (through the tunnel) and to one on near-1 (beside it):
 
@@ -101,11 +102,11 @@ UDP lost                 0.5 %        0.0 %        -
 	if !strings.HasSuffix(out, want) {
 		t.Errorf("-want +got:\n%s", cmp.Diff(want, out))
 	}
-	if left := p.leftOfBench(); len(left) > 0 {
+	if left := p.benchLeftovers(); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
 	var result bench.Result
-	if err := json.Unmarshal([]byte(p.must(t, "bench", "network", "-o", "json", "--duration", "1s")), &result); err != nil {
+	if err := json.Unmarshal([]byte(p.mustRun(t, "bench", "network", "-o", "json", "--duration", "1s")), &result); err != nil {
 		t.Fatal(err)
 	}
 	if !result.OK || result.Image != "registry.example.org/spillwayd:v1" || result.Tunnel.Server != "spillway-cloud" || result.Beside.UDP.MedianMicros != 80 {
@@ -114,33 +115,33 @@ UDP lost                 0.5 %        0.0 %        -
 }
 
 func TestBench_CleansUpAfterFailure(t *testing.T) {
-	p := joinedPair(t)
+	p := newTunnelPair(t)
 	p.runPods(t, map[string]string{"far-server-client": "connect to 100.64.1.9:5201: i/o timeout"})
 	code, out, errs := p.run(t, "bench", "network")
 	if code != exitFailed || !strings.Contains(errs, "i/o timeout") || !strings.Contains(errs, "spillway doctor cloud") ||
 		!strings.Contains(out, "✓ temporary namespace is gone") {
 		t.Errorf("exit %d:\n%s%s", code, out, errs)
 	}
-	if left := p.leftOfBench(); len(left) > 0 {
+	if left := p.benchLeftovers(); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
 }
 
 func TestBench_PodsThatNeverRun(t *testing.T) {
-	p := joinedPair(t)
+	p := newTunnelPair(t)
 	code, _, errs := p.run(t, "bench", "network", "--timeout", "1s")
 	if code != exitFailed || !strings.Contains(errs, "timed out waiting for pod near-server; it is Pending") {
 		t.Errorf("exit %d: %s", code, errs)
 	}
-	if left := p.leftOfBench(); len(left) > 0 {
+	if left := p.benchLeftovers(); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
 }
 
-func TestBench_Refuses(t *testing.T) {
+func TestBench_Errors(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
-	for _, test := range []struct{ do, want string }{
+	for _, test := range []struct{ command, want string }{
 		{"bench network", "does not borrow from any peer"},
 		{"peer --remote-context cloud", ""},
 		{"bench network", `the tunnel of Peering "cloud" is Off`},
@@ -149,30 +150,30 @@ func TestBench_Refuses(t *testing.T) {
 		{"bench network", "uses a spillwayd image"},
 		{"bench network --context cloud", "does not borrow from any peer"},
 	} {
-		code, out, errs := p.run(t, strings.Fields(test.do)...)
+		code, out, errs := p.run(t, strings.Fields(test.command)...)
 		if (code == 0) != (test.want == "") || !strings.Contains(errs, test.want) {
-			t.Errorf("%s: exit %d, want %q\n%s%s", test.do, code, test.want, out, errs)
+			t.Errorf("%s: exit %d, want %q\n%s%s", test.command, code, test.want, out, errs)
 		}
 	}
 }
 
 func TestDoctor_PodToPod(t *testing.T) {
 	for name, test := range map[string]struct {
-		broken map[string]string
-		want   string
+		failures map[string]string
+		want     string
 	}{
-		"both ways": {nil, "both ways, 12.0 ms there and back"},
-		"there":     {map[string]string{"near-client": "i/o timeout"}, "a pod of the consumer does not reach one at the provider"},
-		"back":      {map[string]string{"far-client": "i/o timeout"}, "a pod at the provider does not reach one of the consumer"},
+		"both ways":         {nil, "both ways, 12.0 ms there and back"},
+		"to the provider":   {map[string]string{"near-client": "i/o timeout"}, "a pod of the consumer does not reach one at the provider"},
+		"from the provider": {map[string]string{"far-client": "i/o timeout"}, "a pod at the provider does not reach one of the consumer"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := joinedPair(t)
-			p.runPods(t, test.broken)
+			p := newTunnelPair(t)
+			p.runPods(t, test.failures)
 			_, out, errs := p.run(t, "doctor", "--remote-context", "cloud", "--pods")
 			if !strings.Contains(out, test.want) {
 				t.Errorf("output lacks %q:\n%s%s", test.want, out, errs)
 			}
-			if left := p.leftOfBench(); len(left) > 0 {
+			if left := p.benchLeftovers(); len(left) > 0 {
 				t.Errorf("left behind: %v", left)
 			}
 		})

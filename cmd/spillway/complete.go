@@ -12,50 +12,51 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 )
 
-// completeWithin bounds what a shell waits for when somebody presses the tab key.
-const completeWithin = 2 * time.Second
+// completionTimeout limits how long shell completion waits for the cluster.
+const completionTimeout = 2 * time.Second
 
-// addCompletion has shells complete the names of contexts for every command, and those of peers, pods, Services and workloads where they are arguments.
+// addCompletion registers shell completion for context flags, and for arguments that name peers, pods, Services or
+// workloads.
 func addCompletion(root *cobra.Command) {
-	arguments := map[string]func(context.Context, *cluster.Cluster, string) []string{
+	listers := map[string]func(context.Context, *cluster.Cluster, string) []string{
 		"status": peerNames, "check": peerNames, "unpeer": peerNames, "doctor": peerNames, "drain": peerNames, "cordon": peerNames, "uncordon": peerNames,
-		"audit": peerNames, "explain": explainedNames, "migrate": workloadNames,
+		"audit": peerNames, "explain": serviceAndPodNames, "migrate": workloadNames,
 	}
 	for _, cmd := range root.Commands() {
-		for flag, file := range map[string]string{"context": "kubeconfig", "remote-context": "remote-kubeconfig"} {
+		for flag, kubeconfigFlag := range map[string]string{"context": "kubeconfig", "remote-context": "remote-kubeconfig"} {
 			if cmd.Flags().Lookup(flag) == nil {
 				continue
 			}
-			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-				return beginning(contextNames(cmd, file), typed), cobra.ShellCompDirectiveNoFileComp
+			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+				return filterByPrefix(contextNames(cmd, kubeconfigFlag), prefix), cobra.ShellCompDirectiveNoFileComp
 			})
 		}
-		if names := arguments[cmd.Name()]; names != nil {
-			cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+		if names := listers[cmd.Name()]; names != nil {
+			cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 				if len(args) > 0 && cmd.Name() != "migrate" {
 					return nil, cobra.ShellCompDirectiveNoFileComp
 				}
-				return beginning(ask(cmd, names), typed), cobra.ShellCompDirectiveNoFileComp
+				return filterByPrefix(listNames(cmd, names), prefix), cobra.ShellCompDirectiveNoFileComp
 			}
 		}
 	}
 }
 
-func beginning(names []string, typed string) []string {
-	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, typed) })
+func filterByPrefix(names []string, prefix string) []string {
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) })
 }
 
-func valueOf(cmd *cobra.Command, flag string) string {
+func flagValue(cmd *cobra.Command, flag string) string {
 	if f := cmd.Flag(flag); f != nil {
 		return f.Value.String()
 	}
 	return ""
 }
 
-func contextNames(cmd *cobra.Command, file string) []string {
-	path := valueOf(cmd, file)
+func contextNames(cmd *cobra.Command, kubeconfigFlag string) []string {
+	path := flagValue(cmd, kubeconfigFlag)
 	if path == "" {
-		path = valueOf(cmd, "kubeconfig")
+		path = flagValue(cmd, "kubeconfig")
 	}
 	raw, err := cluster.Load(path)
 	if err != nil {
@@ -69,11 +70,11 @@ func contextNames(cmd *cobra.Command, file string) []string {
 	return names
 }
 
-// ask opens the cluster that the command line names so far, and lists something there. Who completes wants no errors.
-func ask(cmd *cobra.Command, names func(context.Context, *cluster.Cluster, string) []string) []string {
-	ctx, cancel := context.WithTimeout(context.Background(), completeWithin)
+// listNames calls names on the cluster that the flags select. It ignores errors, which completion cannot show.
+func listNames(cmd *cobra.Command, names func(context.Context, *cluster.Cluster, string) []string) []string {
+	ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
 	defer cancel()
-	c, namespace, err := cluster.OpenWithNamespace(cluster.KubeconfigRef{Kubeconfig: valueOf(cmd, "kubeconfig"), Context: valueOf(cmd, "context")}, valueOf(cmd, "namespace"))
+	c, namespace, err := cluster.OpenWithNamespace(cluster.KubeconfigRef{Kubeconfig: flagValue(cmd, "kubeconfig"), Context: flagValue(cmd, "context")}, flagValue(cmd, "namespace"))
 	if err != nil {
 		return nil
 	}
@@ -91,7 +92,7 @@ func peerNames(ctx context.Context, c *cluster.Cluster, _ string) (names []strin
 	return names
 }
 
-func explainedNames(ctx context.Context, c *cluster.Cluster, namespace string) (names []string) {
+func serviceAndPodNames(ctx context.Context, c *cluster.Cluster, namespace string) (names []string) {
 	if list, err := c.Kube.CoreV1().Services(namespace).List(ctx, metav1.ListOptions{Limit: 500}); err == nil {
 		for _, service := range list.Items {
 			names = append(names, "service/"+service.Name)

@@ -7,10 +7,9 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 )
 
-// TestComplete: the tab key completes names of contexts and peers.
 func TestComplete(t *testing.T) {
 	p := newPair(t)
-	peered(t, p)
+	setUpPeering(t, p)
 	p.Home.Put("/api/v1/namespaces/shop/services/web", clustertest.Stored("shop", "web", nil, nil))
 	for want, args := range map[string][]string{
 		"service/web":                     {"explain", "-n", "shop", "se"},
@@ -18,7 +17,7 @@ func TestComplete(t *testing.T) {
 		"cloud":                           {"peer", "--remote-context", "cl"},
 		"cloud ":                          {"drain", ""},
 	} {
-		out := p.must(t, append([]string{"__complete"}, args...)...)
+		out := p.mustRun(t, append([]string{"__complete"}, args...)...)
 		var names []string
 		for line := range strings.Lines(out) {
 			if line = strings.TrimSpace(line); line != "" && line[0] != ':' {
@@ -31,13 +30,13 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// TestStatus_Waits: it ends well exactly when pods can be offloaded.
+// `status --wait` and `check` succeed only if pods can be offloaded.
 func TestStatus_Waits(t *testing.T) {
 	p := newPair(t)
 	if code, _, errs := p.run(t, "status", "--wait", "--timeout", "100ms"); code != exitFailed || !strings.Contains(errs, "not ready after 100ms") {
 		t.Errorf("without a Peering: exit %d: %s", code, errs)
 	}
-	peered(t, p)
+	setUpPeering(t, p)
 	for _, args := range [][]string{{"status", "--wait"}, {"check", "cloud"}} {
 		if code, out, errs := p.run(t, append(args, "--timeout", "10s")...); code != exitOK {
 			t.Errorf("%v: exit %d\n%s%s", args, code, out, errs)

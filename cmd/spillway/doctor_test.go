@@ -12,7 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-func TestDoctor_WalksBothClusters(t *testing.T) {
+func TestDoctor_ChecksBothClusters(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	for _, side := range []struct {
@@ -24,18 +24,18 @@ func TestDoctor_WalksBothClusters(t *testing.T) {
 			Tunnel: report.Tunnel{Links: []string{"spillway0"}, Peers: []report.Peer{{Peer: side.peer,
 				PublicKey: "key-of-" + side.peer}}}}, true, map[string]any{v1alpha1.LabelGateway: ""})
 	}
-	p.must(t, "peer", "--remote-context", "cloud", "--endpoint", "192.0.2.1:51820")
-	out := p.must(t, "doctor", "--remote-context", "cloud")
+	p.mustRun(t, "peer", "--remote-context", "cloud", "--endpoint", "192.0.2.1:51820")
+	out := p.mustRun(t, "doctor", "--remote-context", "cloud")
 	if !strings.Contains(out, "All checked hops work.") || !strings.Contains(out, "✓ agents                 2 nodes answered") {
-		t.Errorf("doctor says:\n%s", out)
+		t.Errorf("doctor output:\n%s", out)
 	}
-	p.Home.Reports = "a-token-of-home" // its agents ask who reads, those of the other cluster are of before
-	if out := p.must(t, "doctor", "--remote-context", "cloud"); !strings.Contains(out, "✓ agents                 2 nodes answered") {
+	p.Home.Reports = "a-token-of-home" // home's agents require a token; cloud's behave like an older version
+	if out := p.mustRun(t, "doctor", "--remote-context", "cloud"); !strings.Contains(out, "✓ agents                 2 nodes answered") {
 		t.Errorf("doctor does not get reports with a token:\n%s", out)
 	}
 	p.Home.Deny("create token")
 	if _, _, errs := p.run(t, "doctor", "--remote-context", "cloud"); !strings.Contains(errs, "the right to create serviceaccounts/token for spillway-report in namespace spillway-node") {
-		t.Errorf("doctor does not say which right is missing:\n%s", errs)
+		t.Errorf("doctor does not name the missing permission:\n%s", errs)
 	}
 	p.Home.Deny()
 	p.Cloud.Deny("get proxy")

@@ -24,13 +24,13 @@ func withPods(t *testing.T, pods int) *pair {
 	return p
 }
 
-// govern has a policy govern the pods of namespace shop.
-func (p *pair) govern(spec map[string]any, status map[string]any) {
+// putPolicy stores the OffloadPolicy web, which selects all pods of namespace shop.
+func (p *pair) putPolicy(spec map[string]any, status map[string]any) {
 	p.Home.Put("/apis/spillway.dev/v1alpha1/namespaces/shop/offloadpolicies/web", map[string]any{
 		"metadata": map[string]any{"name": "web", "namespace": "shop"}, "spec": spec, "status": status})
 }
 
-func (p *pair) left() (pods int) {
+func (p *pair) countPods() (pods int) {
 	for _, path := range p.Home.Paths() {
 		if strings.Contains(path, "/pods/") {
 			pods++
@@ -43,30 +43,30 @@ func TestDrain_EvictsUnderBudgets(t *testing.T) {
 	p := withPods(t, 12)
 	p.Home.Put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web-pdb",
 		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"}, "spec": map[string]any{"selector": map[string]any{}}})
-	asked := 0
-	p.Home.Budget = func(string, int) bool { asked++; return asked == 3 } // the third question comes too early
-	out := p.must(t, "drain", "cloud", "--max-concurrent", "2")
+	attempts := 0
+	p.Home.Budget = func(string, int) bool { attempts++; return attempts == 3 } // reject the third eviction
+	out := p.mustRun(t, "drain", "cloud", "--max-concurrent", "2")
 	for _, want := range []string{"12 pods will be evicted", "✓ node spillway-cloud is cordoned", "✓ the pods are gone", "12 pods evicted", "spillway uncordon cloud"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
 	writes := p.Home.Written()
-	if n := p.left(); n != 0 || !slices.Contains(writes, "PATCH /api/v1/nodes/spillway-cloud") ||
-		slices.IndexFunc(writes, evicted) < slices.Index(writes, "PATCH /api/v1/nodes/spillway-cloud") {
+	if n := p.countPods(); n != 0 || !slices.Contains(writes, "PATCH /api/v1/nodes/spillway-cloud") ||
+		slices.IndexFunc(writes, isEviction) < slices.Index(writes, "PATCH /api/v1/nodes/spillway-cloud") {
 		t.Errorf("%d pods are left; written: %v", n, writes)
 	}
-	if out := p.must(t, "uncordon", "cloud"); !strings.Contains(out, "✓ node spillway-cloud is uncordoned") {
+	if out := p.mustRun(t, "uncordon", "cloud"); !strings.Contains(out, "✓ node spillway-cloud is uncordoned") {
 		t.Error(out)
 	}
-	if out := p.must(t, "uncordon", "cloud"); !strings.Contains(out, console.Unchanged) {
+	if out := p.mustRun(t, "uncordon", "cloud"); !strings.Contains(out, console.Unchanged) {
 		t.Error(out)
 	}
 }
 
-func evicted(write string) bool { return strings.HasPrefix(write, "EVICT") }
+func isEviction(write string) bool { return strings.HasPrefix(write, "EVICT") }
 
-func TestDrain_SaysWhatHolds(t *testing.T) {
+func TestDrain_ReportsBlockingBudget(t *testing.T) {
 	p := withPods(t, 3)
 	p.Home.Put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web-pdb",
 		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"}, "spec": map[string]any{"selector": map[string]any{}}})
@@ -85,33 +85,33 @@ func TestDrain_SaysWhatHolds(t *testing.T) {
 	}
 }
 
-func TestDrain_Refuses(t *testing.T) {
+func TestDrain_Preconditions(t *testing.T) {
 	always := map[string]any{"when": "Always"}
 	for name, row := range map[string]struct {
 		prepare func(*pair)
 		args    []string
 		code    int
 		want    []string
-		pods    int // left
+		pods    int // remaining afterwards
 	}{
 		"a pod without a controller": {prepare: func(p *pair) { p.addPod("bare", "") }, args: []string{"drain", "cloud"}, code: 1,
 			want: []string{"1 pod on cloud would be lost", "shop/bare", "--force"}, pods: 2},
-		"one, by force": {prepare: func(p *pair) { p.addPod("bare", "") }, args: []string{"drain", "cloud", "--force"},
+		"a pod without a controller, forced": {prepare: func(p *pair) { p.addPod("bare", "") }, args: []string{"drain", "cloud", "--force"},
 			want: []string{"1 pod without a controller will be lost: shop/bare"}},
-		"nowhere to go": {prepare: func(p *pair) { p.govern(always, nil) }, args: []string{"drain", "cloud"}, code: 1,
+		"no other placement": {prepare: func(p *pair) { p.putPolicy(always, nil) }, args: []string{"drain", "cloud"}, code: 1,
 			want: []string{"can run in cloud only", "OffloadPolicy web", "--force"}, pods: 1},
-		"nowhere, by force": {prepare: func(p *pair) { p.govern(always, nil) }, args: []string{"drain", "cloud", "--force"},
+		"no other placement, forced": {prepare: func(p *pair) { p.putPolicy(always, nil) }, args: []string{"drain", "cloud", "--force"},
 			want: []string{"The replacement of shop/web-7-00 would stay Pending"}},
-		"a bursting policy": {prepare: func(p *pair) { p.govern(map[string]any{"when": "Burst"}, nil) }, args: []string{"drain", "cloud"},
+		"a bursting policy": {prepare: func(p *pair) { p.putPolicy(map[string]any{"when": "Burst"}, nil) }, args: []string{"drain", "cloud"},
 			want: []string{"1 pod evicted"}},
 		"dry run":                   {args: []string{"drain", "cloud", "--dry-run"}, want: []string{"1 pod will be evicted", "nothing was changed"}, pods: 1},
 		"no such peer":              {args: []string{"drain", "clout"}, code: 1, want: []string{`no peer "clout"`, "There are: cloud."}, pods: 1},
 		"a peer that lends nothing": {args: []string{"drain", "home", "--context", "cloud"}, code: 1, want: []string{"only shares"}, pods: 1},
-		"cordon of no peer":         {args: []string{"cordon", "clout"}, code: 1, want: []string{`no peer "clout"`}, pods: 1},
+		"cordon of an unknown peer": {args: []string{"cordon", "clout"}, code: 1, want: []string{`no peer "clout"`}, pods: 1},
 		"two peers":                 {args: []string{"cordon", "a", "b"}, code: 2, want: []string{"one peer, but got 2"}, pods: 1},
 		"bad name":                  {args: []string{"uncordon", "A_B"}, code: 2, want: []string{`PEER "A_B"`}, pods: 1},
-		"nothing at once":           {args: []string{"drain", "cloud", "--max-concurrent", "0"}, code: 2, want: []string{"--max-concurrent 0 must be positive"}, pods: 1},
-		"no time":                   {args: []string{"drain", "cloud", "--timeout", "0s"}, code: 2, want: []string{"--timeout 0s must be positive"}, pods: 1},
+		"zero concurrency":          {args: []string{"drain", "cloud", "--max-concurrent", "0"}, code: 2, want: []string{"--max-concurrent 0 must be positive"}, pods: 1},
+		"invalid timeout":           {args: []string{"drain", "cloud", "--timeout", "0s"}, code: 2, want: []string{"--timeout 0s must be positive"}, pods: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := withPods(t, 1)
@@ -119,8 +119,8 @@ func TestDrain_Refuses(t *testing.T) {
 				row.prepare(p)
 			}
 			code, out, errs := p.run(t, row.args...)
-			if code != row.code || p.left() != row.pods {
-				t.Errorf("exit %d, want %d; %d pods left, want %d\n%s%s", code, row.code, p.left(), row.pods, out, errs)
+			if code != row.code || p.countPods() != row.pods {
+				t.Errorf("exit %d, want %d; %d pods left, want %d\n%s%s", code, row.code, p.countPods(), row.pods, out, errs)
 			}
 			for _, want := range row.want {
 				if !strings.Contains(out+errs, want) {
@@ -128,7 +128,7 @@ func TestDrain_Refuses(t *testing.T) {
 				}
 			}
 			if row.pods > 0 {
-				checkUnwritten(t, p)
+				expectNoWrites(t, p)
 			}
 		})
 	}
@@ -136,11 +136,11 @@ func TestDrain_Refuses(t *testing.T) {
 
 func TestRepatriate_FollowsPodsHome(t *testing.T) {
 	p := withPods(t, 3)
-	p.govern(map[string]any{"when": "Burst"}, nil)
+	p.putPolicy(map[string]any{"when": "Burst"}, nil)
 	c := p.Open(t, "home")
-	go func() { // stands in for spillwayd
+	go func() { // fakes spillwayd
 		ctx := t.Context()
-		_ = cluster.WatchUntil(ctx, policiesOf(c), cluster.ByName("web"), func(found map[string]*v1alpha1.OffloadPolicy) bool {
+		_ = cluster.WatchUntil(ctx, policySource(c), cluster.ByName("web"), func(found map[string]*v1alpha1.OffloadPolicy) bool {
 			if found["shop/web"].Annotations[v1alpha1.AnnotationRepatriate] == "" {
 				return false
 			}
@@ -150,20 +150,20 @@ func TestRepatriate_FollowsPodsHome(t *testing.T) {
 			return true
 		})
 	}()
-	out := p.must(t, "repatriate", "-n", "shop")
+	out := p.mustRun(t, "repatriate", "-n", "shop")
 	for _, want := range []string{"✓ OffloadPolicy shop/web is annotated", "✓ the pods are home", "3 pods came home"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
-	if wrote := p.wrote("offloadpolicies"); len(wrote) != 1 {
-		t.Errorf("written: %v", wrote)
+	if writes := p.writesTo("offloadpolicies"); len(writes) != 1 {
+		t.Errorf("written: %v", writes)
 	}
 }
 
 func TestRepatriate_BadInput(t *testing.T) {
-	held := map[string]any{"conditions": []any{map[string]any{"type": v1alpha1.ConditionComingHome, "status": "False", "reason": "NoRoom",
-		"message": "home has room for none: 200m CPU is free, each needs 500m"}}}
+	held := map[string]any{"conditions": []any{map[string]any{"type": v1alpha1.ConditionComingHome, "status": "False", "reason": v1alpha1.ReasonHeld,
+		"message": "no node has capacity for 500m CPU"}}}
 	for name, row := range map[string]struct {
 		spec map[string]any
 		args []string
@@ -171,18 +171,18 @@ func TestRepatriate_BadInput(t *testing.T) {
 		want []string
 	}{
 		"some stay": {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--timeout", "1s"}, 1,
-			[]string{"0 of 2 pods came home", "remaining: 2 pods of shop/web: home has room for none: 200m CPU is free", "They move home once there is capacity"}},
-		"not waited for":  {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--no-wait"}, 0, []string{"The pods move home as capacity allows"}},
-		"does not burst":  {map[string]any{"when": "Always"}, []string{"web", "-n", "shop"}, 1, []string{`the OffloadPolicy "web" does not burst (when: Always)`}},
-		"none bursts":     {map[string]any{"when": "Always"}, []string{"-n", "shop"}, 1, []string{`no OffloadPolicy of namespace "shop" bursts`, "--all-namespaces"}},
-		"no such policy":  {map[string]any{"when": "Burst"}, []string{"wep", "-n", "shop"}, 1, []string{`no OffloadPolicy "wep"`, "There are: web."}},
-		"both namespaces": {map[string]any{"when": "Burst"}, []string{"-n", "shop", "-A"}, 2, []string{"all policies of all namespaces"}},
-		"bad name":        {map[string]any{"when": "Burst"}, []string{"Web"}, 2, []string{`"Web" is not a valid OffloadPolicy name`}},
-		"no time":         {map[string]any{"when": "Burst"}, []string{"--timeout", "-1s"}, 2, []string{"--timeout -1s must be positive"}},
+			[]string{"0 of 2 pods came home", "remaining: 2 pods of shop/web: no node has capacity for 500m CPU", "They move home once there is capacity"}},
+		"no wait":          {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--no-wait"}, 0, []string{"The pods move home as capacity allows"}},
+		"does not burst":   {map[string]any{"when": "Always"}, []string{"web", "-n", "shop"}, 1, []string{`the OffloadPolicy "web" does not burst (when: Always)`}},
+		"no policy bursts": {map[string]any{"when": "Always"}, []string{"-n", "shop"}, 1, []string{`no OffloadPolicy of namespace "shop" bursts`, "--all-namespaces"}},
+		"no such policy":   {map[string]any{"when": "Burst"}, []string{"wep", "-n", "shop"}, 1, []string{`no OffloadPolicy "wep"`, "There are: web."}},
+		"both namespaces":  {map[string]any{"when": "Burst"}, []string{"-n", "shop", "-A"}, 2, []string{"all policies of all namespaces"}},
+		"bad name":         {map[string]any{"when": "Burst"}, []string{"Web"}, 2, []string{`"Web" is not a valid OffloadPolicy name`}},
+		"invalid timeout":  {map[string]any{"when": "Burst"}, []string{"--timeout", "-1s"}, 2, []string{"--timeout -1s must be positive"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := withPods(t, 2)
-			p.govern(row.spec, held)
+			p.putPolicy(row.spec, held)
 			code, out, errs := p.run(t, append([]string{"repatriate"}, row.args...)...)
 			if code != row.code {
 				t.Errorf("exit %d, want %d\n%s%s", code, row.code, out, errs)
@@ -196,27 +196,27 @@ func TestRepatriate_BadInput(t *testing.T) {
 	}
 }
 
-// policiesOf is about the OffloadPolicies of c.
-func policiesOf(c *cluster.Cluster) cluster.Source[*v1alpha1.OffloadPolicy] {
+func policySource(c *cluster.Cluster) cluster.Source[*v1alpha1.OffloadPolicy] {
 	return cluster.NewSource[*v1alpha1.OffloadPolicy](c.Policies(metav1.NamespaceAll))
 }
 
-// TestUnpeer_Foresees: pods whose successors could go nowhere are named, and refuse it without --force. A dry run only says so.
-func TestUnpeer_Foresees(t *testing.T) {
+// Without --force, unpeer fails and lists the pods whose replacements could not be scheduled. A dry run only lists
+// them.
+func TestUnpeer_ReportsUnschedulablePods(t *testing.T) {
 	p := withPods(t, 2)
 	p.RunControllers(t)
-	p.govern(map[string]any{"when": "Always"}, nil)
-	const says = "the OffloadPolicy web allows its pods neither at home nor in another schedulable peer"
-	if out := p.must(t, "unpeer", "cloud", "--dry-run"); !strings.Contains(out, "The next shop/web-7-00 would stay Pending: "+says) {
+	p.putPolicy(map[string]any{"when": "Always"}, nil)
+	const reason = "the OffloadPolicy web allows its pods neither at home nor in another schedulable peer"
+	if out := p.mustRun(t, "unpeer", "cloud", "--dry-run"); !strings.Contains(out, "The next shop/web-7-00 would stay Pending: "+reason) {
 		t.Errorf("dry run:\n%s", out)
 	}
 	code, _, errs := p.run(t, "unpeer", "cloud")
-	if code != exitFailed || !strings.Contains(errs, "2 pods can run in cloud only, and would stay Pending elsewhere: shop/web-7-00 ("+says+")") ||
-		!strings.Contains(errs, "when: Allowed") || p.left() != 2 {
-		t.Errorf("exit %d, %d pods left:\n%s", code, p.left(), errs)
+	if code != exitFailed || !strings.Contains(errs, "2 pods can run in cloud only, and would stay Pending elsewhere: shop/web-7-00 ("+reason+")") ||
+		!strings.Contains(errs, "when: Allowed") || p.countPods() != 2 {
+		t.Errorf("exit %d, %d pods left:\n%s", code, p.countPods(), errs)
 	}
-	p.must(t, "unpeer", "cloud", "--force")
-	if p.left() != 0 {
+	p.mustRun(t, "unpeer", "cloud", "--force")
+	if p.countPods() != 0 {
 		t.Error("with --force pods are left")
 	}
 }

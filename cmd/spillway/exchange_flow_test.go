@@ -11,12 +11,13 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// exchangingPair exchanges the Services of shop. Both clusters export web, cloud alone db, and home alone cart.
-func exchangingPair(t *testing.T) *pair {
+// newExchangePair returns clusters that exchange the Services of shop. Both export web, only cloud exports db, and only
+// home exports cart.
+func newExchangePair(t *testing.T) *pair {
 	p := newPair(t)
 	p.RunControllers(t)
 	p.AddGateways()
-	p.must(t, "peer", "--remote-context", "cloud", "--services", "shop")
+	p.mustRun(t, "peer", "--remote-context", "cloud", "--services", "shop")
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {
 		putImport(s, "web", nil, "id-home", "id-cloud")
 		putImport(s, "db", nil, "id-cloud")
@@ -60,7 +61,7 @@ func expectOutput(t *testing.T, out string, parts ...string) {
 func expectJSON[T any](t *testing.T, p *pair, want T, args ...string) {
 	t.Helper()
 	var got T
-	if err := json.Unmarshal([]byte(p.must(t, append(args, "-o", "json")...)), &got); err != nil {
+	if err := json.Unmarshal([]byte(p.mustRun(t, append(args, "-o", "json")...)), &got); err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -69,7 +70,7 @@ func expectJSON[T any](t *testing.T, p *pair, want T, args ...string) {
 }
 
 func TestExport_UnknownPeerChangesNothing(t *testing.T) {
-	p := exchangingPair(t)
+	p := newExchangePair(t)
 	p.Home.Put("/api/v1/namespaces/shop/services/new", clustertest.Stored("shop", "new", nil, nil))
 	for _, args := range [][]string{{"web", "--to", "clod"}, {"web", "--to", "cloud,clod"}, {"new", "--to", "clod", "--timeout", "0"}} {
 		code, _, errs := p.run(t, append([]string{"export", "-n", "shop"}, args...)...)
@@ -78,12 +79,12 @@ func TestExport_UnknownPeerChangesNothing(t *testing.T) {
 		}
 		expectOutput(t, errs, `--to "clod" names no peer`, "Its peers are: cloud.")
 	}
-	checkUnwritten(t, p)
-	expectOutput(t, p.must(t, "export", "web", "-n", "shop", "--to", "cloud"), "exported to cloud")
+	expectNoWrites(t, p)
+	expectOutput(t, p.mustRun(t, "export", "web", "-n", "shop", "--to", "cloud"), "exported to cloud")
 }
 
 func TestExport_Warnings(t *testing.T) {
-	p := exchangingPair(t)
+	p := newExchangePair(t)
 	putExport(p.Home, "web", condition("Ready", "True", "Exported", "exported to cloud"), condition("example.org/Future", "False", "Why", "a port is left out"))
 	p.Home.Deny("get peerings")
 	type result struct{ Warnings []string }
@@ -98,17 +99,17 @@ func TestUnpeer_NamesImports(t *testing.T) {
 	}
 	type result struct{ Imports []impact }
 	want := result{[]impact{{"home", []string{"shop/db"}, []string{"shop/web"}}, {"cloud", []string{"shop/cart"}, []string{"shop/web"}}}}
-	p := exchangingPair(t)
-	expectOutput(t, p.must(t, "unpeer", "--remote-context", "cloud", "--dry-run"), "In home, 1 imported Service will stop working: shop/db",
+	p := newExchangePair(t)
+	expectOutput(t, p.mustRun(t, "unpeer", "--remote-context", "cloud", "--dry-run"), "In home, 1 imported Service will stop working: shop/db",
 		"In cloud, 1 imported Service will stop working: shop/cart", "will lose the peer's endpoints and keep the others: shop/web")
 	expectJSON(t, p, want, "unpeer", "--remote-context", "cloud", "--dry-run")
-	expectOutput(t, p.must(t, "unpeer", "--context", "cloud", "--dry-run"), "will stop working: shop/cart", "cannot be listed from here")
+	expectOutput(t, p.mustRun(t, "unpeer", "--context", "cloud", "--dry-run"), "will stop working: shop/cart", "cannot be listed from here")
 	p.Cloud.Deny("get serviceimports")
-	expectOutput(t, p.must(t, "unpeer", "--dry-run"), "will stop working: shop/db", "you may not list ServiceImports")
+	expectOutput(t, p.mustRun(t, "unpeer", "--dry-run"), "will stop working: shop/db", "you may not list ServiceImports")
 	p.Cloud.Deny()
-	checkUnwritten(t, p)
+	expectNoWrites(t, p)
 
-	p.must(t, "peer", "--context", "cloud", "--remote-context", "home")
+	p.mustRun(t, "peer", "--context", "cloud", "--remote-context", "home")
 	expectJSON(t, p, result{}, "unpeer", "--borrow-only", "--dry-run") // the exchange continues
 	expectJSON(t, p, want, "unpeer", "--remote-context", "cloud")
 }
@@ -124,19 +125,19 @@ func TestStatus_ShowsExchange(t *testing.T) {
 		Peerings        []peering
 		ServiceProblems []problem
 	}
-	p := exchangingPair(t)
+	p := newExchangePair(t)
 	putExport(p.Home, "cart", condition("Conflict", "True", "PortConflict", "port 81 is dropped"))
 	putImport(p.Home, "db", []any{condition("example.org/Future", "False", "Why", "a fault of a new kind")}, "id-cloud")
-	expectOutput(t, p.must(t, "status"), "cloud: exchanges Services of namespace shop; 2 imports (shop/db, shop/web), 2 exports (shop/cart, shop/web)",
+	expectOutput(t, p.mustRun(t, "status"), "cloud: exchanges Services of namespace shop; 2 imports (shop/db, shop/web), 2 exports (shop/cart, shop/web)",
 		"ServiceExport shop/cart: Conflict is True (PortConflict): port 81 is dropped.", "ServiceImport shop/db: example.org/Future is False",
 		"spillway explain service/db -n shop --context home")
-	expectOutput(t, p.must(t, "status", "services"), "shop/db: a fault of a new kind.")
+	expectOutput(t, p.mustRun(t, "status", "services"), "shop/db: a fault of a new kind.")
 	expectJSON(t, p, result{
 		[]peering{{exchange{[]string{"shop"}, []string{"shop/db", "shop/web"}, []string{"shop/cart", "shop/web"}, true}}},
 		[]problem{{"ServiceExport", "cart", "Conflict"}, {"ServiceImport", "db", "example.org/Future"}},
 	}, "status")
 	p.Home.Deny("get serviceimports")
-	expectOutput(t, p.must(t, "status"), "cloud: exchanges Services of namespace shop\n")
+	expectOutput(t, p.mustRun(t, "status"), "cloud: exchanges Services of namespace shop\n")
 }
 
 func TestPeer_ShowsExchange(t *testing.T) {
@@ -148,10 +149,10 @@ func TestPeer_ShowsExchange(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	args := []string{"peer", "--remote-context", "cloud", "--services", "shop,web"}
-	expectOutput(t, p.must(t, args...), "! the exchange of Services has a problem", "ServicesExchanged is False (NotExchanged)")
+	expectOutput(t, p.mustRun(t, args...), "! the exchange of Services has a problem", "ServicesExchanged is False (NotExchanged)")
 	expectJSON(t, p, result{&exchange{[]string{"shop", "web"}, false}}, args...)
 	p.AddGateways()
-	expectOutput(t, p.must(t, args...), "✓ Services are exchanged", "namespaces shop, web", "spillway export SERVICE")
+	expectOutput(t, p.mustRun(t, args...), "✓ Services are exchanged", "namespaces shop, web", "spillway export SERVICE")
 	expectJSON(t, p, result{&exchange{[]string{"shop", "web"}, true}}, args...)
-	expectOutput(t, p.must(t, "peer", "--remote-context", "cloud", "--services", "none"), "✓ Services are not exchanged")
+	expectOutput(t, p.mustRun(t, "peer", "--remote-context", "cloud", "--services", "none"), "✓ Services are not exchanged")
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// withPod is a peered pair: pod shop/web-0 of home is on the virtual node and its twin runs in the cloud.
+// withPod returns peered clusters in which home's pod shop/web-0 is bound to the virtual node and its twin runs in
+// cloud.
 func withPod(t *testing.T) *pair {
 	p := newPair(t)
 	condition := func(kind string) any { return map[string]any{"type": kind, "status": "True"} }
@@ -32,7 +33,7 @@ func withPod(t *testing.T) *pair {
 			"tolerations": []any{map[string]any{"key": v1alpha1.TaintVirtualNode, "operator": "Exists"}}}
 	}
 	status := map[string]any{"phase": "Running", "conditions": []any{map[string]any{"type": "Ready", "status": "True"}}}
-	ours := map[string]any{v1alpha1.LabelOrigin: "id-home"}
+	originLabels := map[string]any{v1alpha1.LabelOrigin: "id-home"}
 	p.Home.Put("/api/v1/namespaces/shop", clustertest.Stored("", "shop", map[string]any{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}, nil))
 	p.Home.Put("/api/v1/nodes/spillway-cloud", clustertest.Stored("", "spillway-cloud", map[string]any{v1alpha1.LabelPeer: "cloud"},
 		map[string]any{"status": map[string]any{"conditions": []any{map[string]any{"type": "Ready", "status": "True"}}}}))
@@ -44,24 +45,24 @@ func withPod(t *testing.T) *pair {
 	p.Home.Put("/api/v1/namespaces/shop/events/e2", clustertest.Stored("shop", "e2", nil,
 		map[string]any{"reason": "Other", "message": "another pod", "involvedObject": map[string]any{"uid": "uid-other"}}))
 
-	twin := clustertest.Stored("shop-1f2e", "web-0", ours, map[string]any{"spec": spec("worker-2"), "status": status})
+	twin := clustertest.Stored("shop-1f2e", "web-0", originLabels, map[string]any{"spec": spec("worker-2"), "status": status})
 	twin["metadata"].(map[string]any)["annotations"] = map[string]any{v1alpha1.AnnotationOriginUID: "uid-web-0"}
 	p.Cloud.Put("/api/v1/namespaces/shop-1f2e/pods/web-0", twin)
-	p.Cloud.Put("/api/v1/namespaces/shop-1f2e/configmaps/settings", clustertest.Stored("shop-1f2e", "settings", ours, nil))
+	p.Cloud.Put("/api/v1/namespaces/shop-1f2e/configmaps/settings", clustertest.Stored("shop-1f2e", "settings", originLabels, nil))
 	p.Cloud.Put("/api/v1/namespaces/shop-1f2e/secrets/tls", clustertest.Stored("shop-1f2e", "tls", nil, nil))
 	p.Home.Written()
 	p.Cloud.Written()
 	return p
 }
 
-func TestExplain_LooksAtBothClusters(t *testing.T) {
+func TestExplain_ReadsBothClusters(t *testing.T) {
 	p := withPod(t)
 	var s explain.Story
-	if err := json.Unmarshal([]byte(p.must(t, "explain", "pod/web-0", "-n", "shop", "--remote-context", "cloud", "-o", "json")), &s); err != nil {
+	if err := json.Unmarshal([]byte(p.mustRun(t, "explain", "pod/web-0", "-n", "shop", "--remote-context", "cloud", "-o", "json")), &s); err != nil {
 		t.Fatal(err)
 	}
 	if !s.OK || s.Verdict != "Pod shop/web-0 runs in the peer cloud, on node worker-2 there." || s.Where.NodeKind != "virtual" || len(s.Peerings) != 1 {
-		t.Errorf("story is %+v", s)
+		t.Errorf("got report %+v", s)
 	}
 	if want := (&explain.Twin{Context: "cloud", Namespace: "shop-1f2e", Name: "web-0", State: "there", Node: "worker-2", Phase: "Running",
 		Ready: true}); !cmp.Equal(want, s.Twin) {
@@ -73,32 +74,32 @@ func TestExplain_LooksAtBothClusters(t *testing.T) {
 		t.Error(cmp.Diff(want, s.Needs))
 	}
 	if len(s.Said) != 1 || s.Said[0].Reason != "Scheduled" {
-		t.Errorf("said: %+v, want the pod's own event alone", s.Said)
+		t.Errorf("got Events %+v, want only the pod's own", s.Said)
 	}
-	checkUnwritten(t, p)
+	expectNoWrites(t, p)
 }
 
-// TestExplain_TellsWhatItCan: the provider cannot be looked at, or much may not be read; there is a story all the same.
-func TestExplain_TellsWhatItCan(t *testing.T) {
+// explain still prints a report if the provider is unreachable or permissions are missing.
+func TestExplain_PartialAccess(t *testing.T) {
 	p := withPod(t)
 	for name, row := range map[string]struct {
 		args []string
 		deny []string
 		want []string
 	}{
-		"provider not named": {nil, nil, []string{"runs in the peer cloud.", "--remote-context Cloud_2", "here; follows the pod"}},
-		"provider dead":      {[]string{"--remote-context", "dead"}, nil, []string{"runs in the peer cloud.", "does not answer"}},
-		"not the provider":   {[]string{"--remote-context", "home"}, nil, []string{`is not the cluster that Peering "cloud" stands for`}},
-		"unknown context":    {[]string{"--remote-context", "nowhere"}, nil, []string{`no context "nowhere"`}},
-		"few rights at home": {nil, []string{"get nodes", "get events", "get namespaces", "get secrets", "get leases"},
+		"provider not named":   {nil, nil, []string{"runs in the peer cloud.", "--remote-context Cloud_2", "here; follows the pod"}},
+		"provider unreachable": {[]string{"--remote-context", "dead"}, nil, []string{"runs in the peer cloud.", "does not answer"}},
+		"not the provider":     {[]string{"--remote-context", "home"}, nil, []string{`is not the cluster that Peering "cloud" stands for`}},
+		"unknown context":      {[]string{"--remote-context", "nowhere"}, nil, []string{`no context "nowhere"`}},
+		"few permissions at home": {nil, []string{"get nodes", "get events", "get namespaces", "get secrets", "get leases"},
 			[]string{"(it may not be read)", "may not be read; follows"}},
-		"no right to Peerings": {nil, []string{"get peerings", "get nodes"}, []string{"of which you may read nothing"}},
-		"plural kind":          {[]string{"-o", "yaml"}, nil, []string{"verdict: Pod shop/web-0 runs in the peer cloud."}},
+		"Peerings forbidden": {nil, []string{"get peerings", "get nodes"}, []string{"of which you may read nothing"}},
+		"plural kind":        {[]string{"-o", "yaml"}, nil, []string{"verdict: Pod shop/web-0 runs in the peer cloud."}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p.Home.Deny(row.deny...)
 			defer p.Home.Deny()
-			out := p.must(t, append([]string{"explain", "pods", "web-0", "-n", "shop"}, row.args...)...)
+			out := p.mustRun(t, append([]string{"explain", "pods", "web-0", "-n", "shop"}, row.args...)...)
 			for _, want := range row.want {
 				if !strings.Contains(out, want) {
 					t.Errorf("output lacks %q:\n%s", want, out)
@@ -106,7 +107,7 @@ func TestExplain_TellsWhatItCan(t *testing.T) {
 			}
 		})
 	}
-	checkUnwritten(t, p)
+	expectNoWrites(t, p)
 }
 
 func TestExplain_BadInput(t *testing.T) {
@@ -116,18 +117,18 @@ func TestExplain_BadInput(t *testing.T) {
 		code int
 		want []string
 	}{
-		"no pod":              {nil, exitUsage, []string{"there is no pod or Service to explain", "pod/NAME"}},
-		"another kind":        {[]string{"deployment/web"}, exitUsage, []string{"knows pods and Services only"}},
-		"two pods":            {[]string{"pod/a", "pod/b"}, exitUsage, []string{"takes one pod or Service"}},
-		"no name":             {[]string{"pod/"}, exitUsage, []string{`"" cannot be the name of a pod`}},
-		"no name of a kind":   {[]string{"svc", "A b"}, exitUsage, []string{`"A b" cannot be the name of a Service`}},
-		"Service, peer named": {[]string{"svc/web", "--remote-context", "cloud"}, exitUsage, []string{"--remote-context is for pods only", "--context"}},
-		"bad namespace":       {[]string{"pod/a", "-n", "A b"}, exitUsage, []string{"cannot be the name of a namespace"}},
-		"bad format":          {[]string{"pod/a", "-o", "wide"}, exitUsage, []string{"Use json, yaml."}},
-		"no such pod":         {[]string{"pod/db"}, exitFailed, []string{`there is no pod "db" in namespace "default"`, "get pods --all-namespaces"}},
-		"elsewhere":           {[]string{"web-0"}, exitFailed, []string{`in namespace "default"`, "There is one of that name elsewhere: -n shop."}},
-		"name of its owner":   {[]string{"pod/web", "-n", "shop"}, exitFailed, []string{"Did you mean pod/web-0?"}},
-		"cluster unreachable": {[]string{"pod/web-0", "--context", "dead"}, exitFailed, []string{"does not answer"}},
+		"no pod":               {nil, exitUsage, []string{"there is no pod or Service to explain", "pod/NAME"}},
+		"another kind":         {[]string{"deployment/web"}, exitUsage, []string{"knows pods and Services only"}},
+		"two pods":             {[]string{"pod/a", "pod/b"}, exitUsage, []string{"takes one pod or Service"}},
+		"no name":              {[]string{"pod/"}, exitUsage, []string{`"" cannot be the name of a pod`}},
+		"invalid Service name": {[]string{"svc", "A b"}, exitUsage, []string{`"A b" cannot be the name of a Service`}},
+		"Service, peer named":  {[]string{"svc/web", "--remote-context", "cloud"}, exitUsage, []string{"--remote-context is for pods only", "--context"}},
+		"bad namespace":        {[]string{"pod/a", "-n", "A b"}, exitUsage, []string{"cannot be the name of a namespace"}},
+		"bad format":           {[]string{"pod/a", "-o", "wide"}, exitUsage, []string{"Use json, yaml."}},
+		"no such pod":          {[]string{"pod/db"}, exitFailed, []string{`there is no pod "db" in namespace "default"`, "get pods --all-namespaces"}},
+		"in another namespace": {[]string{"web-0"}, exitFailed, []string{`in namespace "default"`, "There is one of that name elsewhere: -n shop."}},
+		"name of its owner":    {[]string{"pod/web", "-n", "shop"}, exitFailed, []string{"Did you mean pod/web-0?"}},
+		"cluster unreachable":  {[]string{"pod/web-0", "--context", "dead"}, exitFailed, []string{"does not answer"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			code, _, errs := p.run(t, append([]string{"explain"}, row.args...)...)

@@ -12,7 +12,7 @@ import (
 
 const mcsPath = "/apis/multicluster.x-k8s.io/v1beta1/namespaces/shop/"
 
-// withService is a peered pair: home and cloud export the Service shop/web to each other, and cloud alone exports shop/db.
+// withService returns peered clusters that both export the Service shop/web. Only cloud exports shop/db.
 func withService(t *testing.T) *pair {
 	p := withPod(t)
 	p.Home.Put("/apis/spillway.dev/v1alpha1/peerings/cloud", clustertest.Stored("", "cloud", nil, map[string]any{
@@ -22,7 +22,7 @@ func withService(t *testing.T) *pair {
 	p.Home.Put(mcsPath+"serviceexports/web", clustertest.Stored("shop", "web", nil, map[string]any{"status": map[string]any{"conditions": []any{
 		map[string]any{"type": "Ready", "status": "True", "message": "exported to cloud"},
 		clustertest.ExportDelivery("cloud", v1alpha1.ReasonExportDelivered, "")}}}))
-	ours := map[string]any{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
+	importLabels := map[string]any{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
 	for name, clusters := range map[string][]string{"web": {"id-home", "id-cloud"}, "db": {"id-cloud"}} {
 		from := []any{}
 		for _, cluster := range clusters {
@@ -31,37 +31,37 @@ func withService(t *testing.T) *pair {
 				v1alpha1.LabelExchange: v1alpha1.ExchangeImport, "multicluster.kubernetes.io/service-name": name, "multicluster.kubernetes.io/source-cluster": cluster,
 			}, map[string]any{"endpoints": []any{map[string]any{"addresses": []any{"10.1.0.7"}}}}))
 		}
-		p.Home.Put(mcsPath+"serviceimports/"+name, clustertest.Stored("shop", name, ours, map[string]any{
+		p.Home.Put(mcsPath+"serviceimports/"+name, clustertest.Stored("shop", name, importLabels, map[string]any{
 			"spec": map[string]any{"type": "ClusterSetIP", "ips": []any{"10.96.0.9"}}, "status": map[string]any{"clusters": from}}))
 	}
 	p.Home.Written()
 	return p
 }
 
-// TestExplain_Service: a Service is explained from what this cluster knows, also where only others have it, or where much may not be read.
+// A Service is explained from local objects, even if only peers export it or permissions are missing.
 func TestExplain_Service(t *testing.T) {
 	p := withService(t)
 	var s explain.ServiceStory
-	if err := json.Unmarshal([]byte(p.must(t, "explain", "service/web", "-n", "shop", "-o", "json")), &s); err != nil {
+	if err := json.Unmarshal([]byte(p.mustRun(t, "explain", "service/web", "-n", "shop", "-o", "json")), &s); err != nil {
 		t.Fatal(err)
 	}
 	if !s.OK || s.Verdict != "Service shop/web answers in 2 clusters: here, cloud." || len(s.Export.Peers) != 1 || !s.Export.Peers[0].Has || s.Import.IPs[0] != "10.96.0.9" {
-		t.Errorf("story is %+v", s)
+		t.Errorf("got report %+v", s)
 	}
 	for name, row := range map[string]struct {
 		args []string
 		deny []string
 		want []string
 	}{
-		"only in another cluster": {[]string{"svc/db"}, nil, []string{"answers in 1 cluster: cloud.", "this cluster has no Service db"}},
-		"as kubectl has it":       {[]string{"services", "web"}, nil, []string{"web.shop.svc.clusterset.local"}},
-		"few rights": {[]string{"svc/web"}, []string{"get peerings", "get namespaces", "get deployments", "get leases"},
+		"only in another cluster":        {[]string{"svc/db"}, nil, []string{"answers in 1 cluster: cloud.", "this cluster has no Service db"}},
+		"kind and name as two arguments": {[]string{"services", "web"}, nil, []string{"web.shop.svc.clusterset.local"}},
+		"few permissions": {[]string{"svc/web"}, []string{"get peerings", "get namespaces", "get deployments", "get leases"},
 			[]string{"answers in 2 clusters: id-cloud, id-home.", "exported to cloud"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p.Home.Deny(row.deny...)
 			defer p.Home.Deny()
-			out := p.must(t, append([]string{"explain", "-n", "shop"}, row.args...)...)
+			out := p.mustRun(t, append([]string{"explain", "-n", "shop"}, row.args...)...)
 			for _, want := range row.want {
 				if !strings.Contains(out, want) {
 					t.Errorf("output lacks %q:\n%s", want, out)
@@ -69,10 +69,10 @@ func TestExplain_Service(t *testing.T) {
 			}
 		})
 	}
-	checkUnwritten(t, p)
+	expectNoWrites(t, p)
 }
 
-// TestExplain_ServiceOff: without the exchange, the command says how to switch it on.
+// If the Service exchange is disabled, explain prints the command that enables it.
 func TestExplain_ServiceOff(t *testing.T) {
 	const enable = "spillway upgrade --context home --set services.enabled=true"
 	p := withService(t)
@@ -80,21 +80,21 @@ func TestExplain_ServiceOff(t *testing.T) {
 		"metadata": map[string]any{"name": "spillway-controller", "namespace": "spillway-system"},
 		"spec":     map[string]any{"template": map[string]any{"spec": map[string]any{"containers": []any{map[string]any{"args": []any{"controller"}}}}}},
 	})
-	for name, absent := range map[string]bool{"the kinds are there": false, "the cluster lacks the kinds": true} {
+	for name, absent := range map[string]bool{"CRDs installed": false, "CRDs missing": true} {
 		t.Run(name, func(t *testing.T) {
 			p.Home.NoMCS = absent
-			if out := p.must(t, "explain", "svc/web", "-n", "shop"); !strings.Contains(out, "is not exported: Spillway does not exchange Services") || !strings.Contains(out, enable) {
+			if out := p.mustRun(t, "explain", "svc/web", "-n", "shop"); !strings.Contains(out, "is not exported: Spillway does not exchange Services") || !strings.Contains(out, enable) {
 				t.Errorf("output is:\n%s", out)
 			}
 		})
 	}
-	p.Home.NoMCS = true // so that no import of that name is known
+	p.Home.NoMCS = true // hides the ServiceImport db
 	if code, _, errs := p.run(t, "explain", "svc/db", "-n", "shop"); code != exitFailed || !strings.Contains(errs, enable) {
 		t.Errorf("exit %d: %s", code, errs)
 	}
 }
 
-// TestExplain_NoSuchService: the command fails as for a pod that does not exist, and says what to do.
+// An unknown Service fails like an unknown pod, with a suggested action.
 func TestExplain_NoSuchService(t *testing.T) {
 	p := withService(t)
 	for args, want := range map[string]string{
@@ -104,8 +104,8 @@ func TestExplain_NoSuchService(t *testing.T) {
 	} {
 		code, _, errs := p.run(t, append([]string{"explain"}, strings.Fields(args)...)...)
 		if code != exitFailed || !strings.Contains(errs, "there is no Service") || !strings.Contains(errs, want) {
-			t.Errorf("%s: exit %d, and not %q:\n%s", args, code, want, errs)
+			t.Errorf("%s: exit %d, want %q in:\n%s", args, code, want, errs)
 		}
 	}
-	p.failsForMachines(t, "explain", "svc/api", "-n", "shop")
+	p.expectJSONFailure(t, "explain", "svc/api", "-n", "shop")
 }

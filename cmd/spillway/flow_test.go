@@ -19,7 +19,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// pair is a pair of clusters, and runs commands on it.
+// pair runs CLI commands against two fake clusters.
 type pair struct{ *clustertest.Clusters }
 
 func newPair(t *testing.T) *pair { return &pair{clustertest.New(t)} }
@@ -32,8 +32,8 @@ func (p *pair) run(t *testing.T, args ...string) (code int, out, errs string) {
 	return code, stdout.String(), stderr.String()
 }
 
-// must is run for what has to succeed.
-func (p *pair) must(t *testing.T, args ...string) string {
+// mustRun is like run, but fails the test on a non-zero exit code. It returns stdout.
+func (p *pair) mustRun(t *testing.T, args ...string) string {
 	t.Helper()
 	code, out, errs := p.run(t, args...)
 	if code != 0 {
@@ -45,7 +45,7 @@ func (p *pair) must(t *testing.T, args ...string) string {
 func TestPeer_FirstTime(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
-	out := p.must(t, "peer", "--remote-context", "cloud", "--share", "80%", "--share-resources", "cpu=4", "--node-labels", "cost=low")
+	out := p.mustRun(t, "peer", "--remote-context", "cloud", "--share", "80%", "--share-resources", "cpu=4", "--node-labels", "cost=low")
 	for _, want := range []string{"✓ provider: Peering home", "✓ consumer: credential", "✓ consumer: NodeReady", "✓ consumer: Ready", "spillway-cloud"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
@@ -84,21 +84,21 @@ func TestPeer_FirstTime(t *testing.T) {
 func TestPeer_RepeatedWritesNothing(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
-	p.must(t, "peer", "--remote-context", "cloud", "--share", "80", "--node-labels", "cost=low")
+	p.mustRun(t, "peer", "--remote-context", "cloud", "--share", "80", "--node-labels", "cost=low")
 	p.Home.Written()
 	p.Cloud.Written()
-	out := p.must(t, "peer", "--remote-context", "cloud")
+	out := p.mustRun(t, "peer", "--remote-context", "cloud")
 	if n := strings.Count(out, console.Unchanged); n != 3 {
 		t.Errorf("%d steps unchanged, want 3:\n%s", n, out)
 	}
-	checkUnwritten(t, p)
+	expectNoWrites(t, p)
 }
 
 func TestPeer_BothWays(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
-	p.must(t, "peer", "--remote-context", "cloud")
-	p.must(t, "peer", "--context", "cloud", "--remote-context", "home")
+	p.mustRun(t, "peer", "--remote-context", "cloud")
+	p.mustRun(t, "peer", "--context", "cloud", "--remote-context", "home")
 	for context, name := range map[string]string{"home": "cloud", "cloud": "home"} {
 		peering, err := p.Open(t, context).Peerings.Get(t.Context(), name, metav1.GetOptions{})
 		if err != nil {
@@ -108,7 +108,7 @@ func TestPeer_BothWays(t *testing.T) {
 			t.Errorf("%s in %s is %s, want both", name, context, peerings.RoleOf(peering))
 		}
 	}
-	p.must(t, "unpeer", "cloud", "--borrow-only")
+	p.mustRun(t, "unpeer", "cloud", "--borrow-only")
 	for context, want := range map[string]string{"home": peerings.RoleShare, "cloud": peerings.RoleBorrow} {
 		list, err := p.Open(t, context).Peerings.List(t.Context(), metav1.ListOptions{})
 		if err != nil || len(list.Items) != 1 {
@@ -124,7 +124,7 @@ func TestPeer_JSON(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	var result peer.Outcome
-	if err := json.Unmarshal([]byte(p.must(t, "peer", "--remote-context", "cloud", "-o", "json")), &result); err != nil {
+	if err := json.Unmarshal([]byte(p.mustRun(t, "peer", "--remote-context", "cloud", "-o", "json")), &result); err != nil {
 		t.Fatal(err)
 	}
 	if !result.OK || !result.Changed || result.Consumer.Peering != "cloud" || result.Provider.ClusterID != "id-cloud" ||
@@ -144,7 +144,7 @@ func TestPeer_NeverAuthenticated(t *testing.T) {
 	}
 }
 
-// addPod puts a pod on the virtual node; owner empty: it has no controller.
+// addPod stores a pod on the virtual node. If owner is empty, the pod has no controller.
 func (p *pair) addPod(name, owner string) {
 	pod := map[string]any{
 		"metadata": map[string]any{"name": name, "namespace": "shop"},
@@ -162,36 +162,36 @@ func TestUnpeer_LeavesNothing(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	before := [][]string{p.Home.Paths(), p.Cloud.Paths()}
-	p.must(t, "peer", "--remote-context", "cloud")
+	p.mustRun(t, "peer", "--remote-context", "cloud")
 	p.addPod("web-1", "web")
 	p.addPod("bare", "")
-	out := p.must(t, "unpeer", "--dry-run")
+	out := p.mustRun(t, "unpeer", "--dry-run")
 	for _, want := range []string{"1 pod will be deleted, and their controllers create new ones elsewhere: ReplicaSet shop/web (1)",
 		"1 pod without a controller will be lost: shop/bare", "nothing was changed"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("dry run lacks %q:\n%s", want, out)
 		}
 	}
-	out = p.must(t, "unpeer", "cloud")
+	out = p.mustRun(t, "unpeer", "cloud")
 	if !strings.Contains(out, "nothing is left") || !strings.Contains(out, `that of context "Cloud_2"`) {
-		t.Errorf("unpeer says:\n%s", out)
+		t.Errorf("unpeer output:\n%s", out)
 	}
 	if diff := cmp.Diff(before, [][]string{p.Home.Paths(), p.Cloud.Paths()}); diff != "" {
 		t.Errorf("left behind (-before +after):\n%s", diff)
 	}
 }
 
-func TestUnpeer_DeadProvider(t *testing.T) {
+func TestUnpeer_UnreachableProvider(t *testing.T) {
 	for name, args := range map[string][]string{"found in kubeconfig": {"unpeer"}, "named": {"unpeer", "--remote-context", "cloud"}} {
 		t.Run(name, func(t *testing.T) {
 			p := newPair(t)
 			before := p.Home.Paths()
 			clustertest.RunController(t, p.Open(t, "home"), "")
 			clustertest.RunController(t, p.Open(t, "cloud"), "")
-			p.must(t, "peer", "--remote-context", "cloud")
+			p.mustRun(t, "peer", "--remote-context", "cloud")
 			p.Cloud.CloseClientConnections()
 			p.Cloud.Close()
-			out := p.must(t, args...)
+			out := p.mustRun(t, args...)
 			for _, want := range []string{"home is clean", "The provider still has its Peering home", "spillway unpeer --context"} {
 				if !strings.Contains(out, want) {
 					t.Errorf("output lacks %q:\n%s", want, out)
@@ -204,13 +204,13 @@ func TestUnpeer_DeadProvider(t *testing.T) {
 	}
 }
 
-func TestUnpeer_AtProviderAlone(t *testing.T) {
+func TestUnpeer_AtProviderOnly(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
-	p.must(t, "peer", "--remote-context", "cloud")
-	out := p.must(t, "unpeer", "--context", "cloud", "home")
+	p.mustRun(t, "peer", "--remote-context", "cloud")
+	out := p.mustRun(t, "unpeer", "--context", "cloud", "home")
 	if !strings.Contains(out, "The consumer still has its Peering") {
-		t.Errorf("unpeer says:\n%s", out)
+		t.Errorf("unpeer output:\n%s", out)
 	}
 	if list, err := p.Open(t, "cloud").Peerings.List(t.Context(), metav1.ListOptions{}); err != nil || len(list.Items) != 0 {
 		t.Errorf("provider has %v %v", list, err)
@@ -219,7 +219,7 @@ func TestUnpeer_AtProviderAlone(t *testing.T) {
 
 func TestUnpeer_NoController(t *testing.T) {
 	p := newPair(t)
-	t.Run("peer", func(t *testing.T) { p.RunControllers(t); p.must(t, "peer", "--remote-context", "cloud") })
+	t.Run("peer", func(t *testing.T) { p.RunControllers(t); p.mustRun(t, "peer", "--remote-context", "cloud") })
 	p.addPod("web-1", "web")
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {
 		s.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/spillwayd", map[string]any{
@@ -230,8 +230,8 @@ func TestUnpeer_NoController(t *testing.T) {
 	if code != exitFailed || !strings.Contains(errs, "no spillwayd controller is running in the consumer") || !strings.Contains(errs, "--force") {
 		t.Errorf("exit %d: %s", code, errs)
 	}
-	checkUnwritten(t, p)
-	p.must(t, "unpeer", "cloud", "--force")
+	expectNoWrites(t, p)
+	p.mustRun(t, "unpeer", "cloud", "--force")
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {
 		for _, path := range s.Paths() {
 			if strings.Contains(path, "/peerings/") || strings.Contains(path, "/nodes/") || strings.Contains(path, "/pods/") ||
@@ -242,24 +242,25 @@ func TestUnpeer_NoController(t *testing.T) {
 	}
 }
 
-// checkUnwritten fails if anything but a status, which is the controllers' to write, was written since the last look.
-func checkUnwritten(t *testing.T, p *pair) {
+// expectNoWrites fails if anything was written since the last call of Written. It ignores status updates, which the
+// controllers make.
+func expectNoWrites(t *testing.T, p *pair) {
 	t.Helper()
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {
 		if writes := slices.DeleteFunc(s.Written(), func(w string) bool { return strings.HasSuffix(w, "/status") }); len(writes) > 0 {
-			t.Errorf("something was written: %v", writes)
+			t.Errorf("unexpected writes: %v", writes)
 		}
 	}
 }
 
-func TestPeer_SaysWhatItTouchesBeforeItWrites(t *testing.T) {
+func TestPeer_WarnsBeforeFirstWrite(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	p.Home.Put("/api/v1/namespaces/shop/services/cart", map[string]any{"metadata": map[string]any{
 		"name": "cart", "namespace": "shop", "annotations": map[string]any{corev1.AnnotationTopologyMode: "Auto"}}})
-	out := p.must(t, "peer", "--remote-context", "cloud")
-	said, written := strings.Index(out, "shop/cart"), strings.Index(out, "provider: Peering")
-	if said < 0 || said > written {
+	out := p.mustRun(t, "peer", "--remote-context", "cloud")
+	warned, written := strings.Index(out, "shop/cart"), strings.Index(out, "provider: Peering")
+	if warned < 0 || warned > written {
 		t.Errorf("the Service with topology hints is not named before the first write:\n%s", out)
 	}
 }

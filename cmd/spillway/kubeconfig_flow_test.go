@@ -26,7 +26,8 @@ func (p *pair) editKubeconfig(t *testing.T, edit func(*clientcmdapi.Config)) {
 	}
 }
 
-// kops writes the address of a load balancer, and a name that the API server's certificate has.
+// A kops kubeconfig has a load balancer's address as the server, and a tls-server-name from the API server's
+// certificate.
 func TestPeer_TLSServerName(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
@@ -35,16 +36,17 @@ func TestPeer_TLSServerName(t *testing.T) {
 	for _, args := range [][]string{
 		{"--remote-context", "cloud"},
 		{"--remote-context", "cloud", "--remote-server", "https://api.cloud.invalid"},
-		{"--remote-context", "Cloud_2", "--name", "cloud"}, // without a name: the one that works stays
+		// this context has no tls-server-name, so the existing one is kept
+		{"--remote-context", "Cloud_2", "--name", "cloud"},
 	} {
-		p.must(t, append([]string{"peer"}, args...)...)
+		p.mustRun(t, append([]string{"peer"}, args...)...)
 		if got := p.Peering(t, "home", "cloud").Spec.API.TLSServerName; got != name {
 			t.Errorf("peer %q: tlsServerName is %q, want %q", args, got, name)
 		}
 	}
 }
 
-// All profiles of minikube share one CA file, and pods reach the API server at another address than the user does.
+// All minikube profiles share one CA file, and pods reach the API server at a different address than the user does.
 func TestUnpeer_FindsProviderByCAFile(t *testing.T) {
 	for name, path := range map[string]func(dir string) string{
 		"absolute path": func(dir string) string { return filepath.Join(dir, "ca.crt") },
@@ -61,18 +63,18 @@ func TestUnpeer_FindsProviderByCAFile(t *testing.T) {
 				stopped := clustertest.NewServer(t, "id-stopped")
 				stopped.Close()
 				config.Clusters["dead"].Server = stopped.URL
-				config.Contexts["A-stopped"] = config.Contexts["dead"] // is tried first
+				config.Contexts["A-stopped"] = config.Contexts["dead"] // sorts first, so it is tried first
 				for _, cluster := range config.Clusters {
 					cluster.CertificateAuthority, cluster.CertificateAuthorityData = path(dir), nil
 				}
 			})
-			p.must(t, "peer", "--remote-context", "cloud", "--remote-server", "https://api.cloud.invalid")
-			out := p.must(t, "unpeer", "cloud")
+			p.mustRun(t, "peer", "--remote-context", "cloud", "--remote-server", "https://api.cloud.invalid")
+			out := p.mustRun(t, "unpeer", "cloud")
 			if list, err := p.Open(t, "cloud").Peerings.List(t.Context(), metav1.ListOptions{}); err != nil || len(list.Items) != 0 {
 				t.Errorf("the provider has %d Peerings, error %v:\n%s", len(list.Items), err, out)
 			}
 			if !strings.Contains(out, "nothing is left") {
-				t.Errorf("unpeer says:\n%s", out)
+				t.Errorf("unpeer output:\n%s", out)
 			}
 		})
 	}
@@ -85,7 +87,7 @@ func TestSuggestedCommands_RepeatClusterFlags(t *testing.T) {
 	for command, want := range map[string]string{
 		"status":              "spillway peer" + flags + " --remote-context OTHER",
 		"cordon west":         "spillway peer" + flags + " --remote-context OTHER",
-		"cordon west -o json": `"action": "Make one with: spillway peer` + flags,
+		"cordon west -o json": `"action": "Create one with: spillway peer` + flags,
 		"migrate list":        "spillway migrate deployment/NAME --to PEER" + flags,
 	} {
 		var out strings.Builder

@@ -1,8 +1,8 @@
-// Command spillway peers Kubernetes clusters, un-peers them and shows how their peerings are.
+// Command spillway installs Spillway, peers Kubernetes clusters, moves workloads between them and reports their status.
 //
-// It only writes and reads objects: Peerings, the Secret with the credential that a provider hands out, and, for a
-// measurement, a temporary namespace with pods. The controllers and agents (spillwayd) of both clusters do the work;
-// everything done here can be done with kubectl or GitOps too.
+// It only reads and writes API objects, such as Peerings, the Secret with the provider's credential, and a temporary
+// namespace with pods for benchmarks. The controllers and agents (spillwayd) of both clusters do the work, so kubectl
+// or GitOps can do the same.
 //
 //	spillway peer --context home --remote-context cloud
 //	spillway status
@@ -70,7 +70,7 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 	if err == nil {
 		return exitOK
 	}
-	if format := machineFormat(cmd, args); format != "" && !out.Written { // else the result says it
+	if format := machineFormat(cmd, args); format != "" && !out.Written { // a printed result already includes the error
 		_ = console.PrintFailure(out, format, strings.TrimPrefix(cmd.CommandPath(), cmd.Root().DisplayName()+" "), err)
 	}
 	style := console.StyleFor(term.Err)
@@ -82,66 +82,67 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 	return exitUsage
 }
 
-// machineFormat is json or yaml when a machine reads along, also where the command line is wrong; else it is empty.
+// machineFormat returns json or yaml if the command line requests that output, and "" otherwise. It also scans args,
+// because flag parsing may have failed.
 func machineFormat(cmd *cobra.Command, args []string) string {
-	said := ""
+	format := ""
 	if flag := cmd.Flag("output"); flag != nil {
-		said = flag.Value.String()
+		format = flag.Value.String()
 	}
 	for i, arg := range args {
 		for _, flag := range []string{"-o", "--output"} {
 			if rest, ok := strings.CutPrefix(arg, flag); ok && rest != "" {
-				said = strings.TrimPrefix(rest, "=")
+				format = strings.TrimPrefix(rest, "=")
 			} else if ok && i+1 < len(args) {
-				said = args[i+1]
+				format = args[i+1]
 			}
 		}
 	}
-	if said == console.FormatJSON || said == console.FormatYAML {
-		return said
+	if format == console.FormatJSON || format == console.FormatYAML {
+		return format
 	}
 	return ""
 }
 
-const rootExample = `  # put Spillway into both clusters
+const rootExample = `  # install Spillway in both clusters
   spillway install --context home
   spillway install --context cloud
 
-  # the cluster of context home may run pods in the cluster of context cloud
+  # let the cluster home run pods in the cluster cloud
   spillway peer --context home --remote-context cloud
 
-  # run the pods of a Deployment there, and home again
+  # move a Deployment to the peer and back
   spillway migrate deployment/web -n shop --to cloud
   spillway migrate deployment/web -n shop --to home
 
-  # which peerings are there, what do they offer, what is wrong
+  # show the peerings, their capacity and their problems
   spillway status
 
-  # why is this pod where it is, and what does the provider say of it
+  # explain a pod's placement and its status in the provider
   spillway explain pod/web-0 -n shop
 
-  # what is in which peer, and does it violate a data residency rule
+  # list the objects in each peer and data residency violations
   spillway audit
 
-  # do pods reach each other? if not, which hop fails, and how to mend it
+  # diagnose pod connectivity between the clusters
   spillway doctor
 
   # move a workload to a peer in steps
   spillway migrate deployment/web -n shop --to cloud --steps 10,50,100
 
-  # let peers use a Service
+  # export a Service to peers
   spillway export web -n shop
 
-  # take all pods away from a peer
+  # evict all pods from a peer
   spillway drain cloud
 
-  # what does the tunnel carry
+  # measure the tunnel's throughput and latency
   spillway bench network
 
-  # bring the pods home and forget the peer
+  # bring the pods home and remove the peering
   spillway unpeer cloud
 
-  # take Spillway out of a cluster
+  # remove Spillway from a cluster
   spillway uninstall --context home`
 
 func rootCommand(program string, term console.Terminal) *cobra.Command {
@@ -151,7 +152,7 @@ func rootCommand(program string, term console.Terminal) *cobra.Command {
 		Long: `Spillway lets independent Kubernetes clusters lend each other capacity. A peered cluster appears as a virtual node;
 the scheduler binds pods to it, and they run in the peer.
 
-The cluster whose pods run elsewhere is the consumer, the one that runs them the provider.`,
+The cluster whose pods run elsewhere is the consumer. The cluster that runs them is the provider.`,
 		Example:       rootExample,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -161,19 +162,19 @@ The cluster whose pods run elsewhere is the consumer, the one that runs them the
 	if strings.HasPrefix(filepath.Base(program), "kubectl-") {
 		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl spillway"}
 	}
-	root.SetFlagErrorFunc(explainFlag)
-	root.AddCommand(commands(term)...)
+	root.SetFlagErrorFunc(flagError)
+	root.AddCommand(subcommands(term)...)
 	addCompletion(root)
-	rename(root, root.DisplayName())
+	rewriteExamples(root, root.DisplayName())
 	return root
 }
 
-// commands are all there are, in no order.
-func commands(term console.Terminal) []*cobra.Command {
-	showing := status.Command(term)
-	showing.AddCommand(services.StatusCommand(term))
+// subcommands returns all top-level commands, in no particular order.
+func subcommands(term console.Terminal) []*cobra.Command {
+	statusCmd := status.Command(term)
+	statusCmd.AddCommand(services.StatusCommand(term))
 	return []*cobra.Command{
-		peer.Command(term), unpeer.Command(term), showing, status.CheckCommand(term), explain.Command(term), doctor.Command(term), bench.Command(term),
+		peer.Command(term), unpeer.Command(term), statusCmd, status.CheckCommand(term), explain.Command(term), doctor.Command(term), bench.Command(term),
 		install.Command(term), install.UpgradeCommand(term), install.RollbackCommand(term), uninstall.Command(term),
 		migrate.Command(term), migrate.SwitchCommand(term), repatriate.Command(term),
 		drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term),
@@ -182,25 +183,25 @@ func commands(term console.Terminal) []*cobra.Command {
 	}
 }
 
-// rename makes the examples of cmd and what is below it say how the program is called.
-func rename(cmd *cobra.Command, name string) {
+// rewriteExamples replaces the program name in the examples of cmd and its subcommands.
+func rewriteExamples(cmd *cobra.Command, name string) {
 	cmd.Example = strings.ReplaceAll(cmd.Example, "  spillway ", "  "+name+" ")
-	for _, below := range cmd.Commands() {
-		rename(below, name)
+	for _, sub := range cmd.Commands() {
+		rewriteExamples(sub, name)
 	}
 }
 
-// explainFlag turns what is wrong with a flag into a sentence.
-func explainFlag(cmd *cobra.Command, err error) error {
+// flagError converts a flag parsing error into a usage error with a suggested action.
+func flagError(cmd *cobra.Command, err error) error {
 	if cmd.HasSubCommands() && !takesArguments(cmd) && cmd.Flags().NArg() > 0 {
 		return console.NoArguments(cmd, cmd.Flags().Args())
 	}
 	var value *pflag.InvalidValueError
 	if errors.As(err, &value) && value.GetFlag().Value.Type() == "duration" {
-		return console.Usagef("Write it like 90s or 2m.", "--%s %q is not a time", value.GetFlag().Name, value.GetValue())
+		return console.Usagef("Use a duration like 90s or 2m.", "--%s %q is not a duration", value.GetFlag().Name, value.GetValue())
 	}
 	return console.Usagef(fmt.Sprintf("'%s --help' lists the flags.", cmd.CommandPath()), "%s", err)
 }
 
-// takesArguments says whether cmd does something with arguments, besides having commands below it.
+// takesArguments reports whether cmd accepts positional arguments besides subcommand names.
 func takesArguments(cmd *cobra.Command) bool { return strings.Contains(cmd.Use, " ") }

@@ -26,7 +26,7 @@ const migrationsPath = "/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/"
 // withShop peers home with cloud and puts workloads into namespace shop of home.
 func withShop(t *testing.T) *pair {
 	p := newPair(t)
-	peered(t, p)
+	setUpPeering(t, p)
 	p.Home.Put("/api/v1/namespaces/shop", map[string]any{"metadata": map[string]any{"name": "shop"}})
 	pods := map[string]any{"metadata": map[string]any{"labels": map[string]any{"app": "web"}},
 		"spec": map[string]any{"containers": []any{map[string]any{"name": "web",
@@ -52,17 +52,17 @@ func withShop(t *testing.T) *pair {
 	return p
 }
 
-// stage is a status that a Migration gets, and when.
+// stage is one status that the fake controller gives a Migration.
 type stage struct {
 	status v1alpha1.MigrationStatus
 }
 
-func at(phase v1alpha1.MigrationPhase, step, moved int32, message string) stage {
+func ref(phase v1alpha1.MigrationPhase, step, moved int32, message string) stage {
 	return stage{status: v1alpha1.MigrationStatus{Phase: phase, Step: step, Message: message, Detail: message, Workloads: []v1alpha1.MigratedWorkload{
 		{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, Moved: moved}}}}
 }
 
-// runMigrations gives each new Migration of namespace shop the stages, one after the other, until the test ends.
+// runMigrations applies the stages in order to each new Migration of namespace shop, until the test ends.
 func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 	ctx, cancel := context.WithCancel(t.Context())
 	c := p.Open(t, "home")
@@ -71,7 +71,7 @@ func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, migrate.Source(c, "shop"), metav1.ListOptions{}, func(found map[string]*v1alpha1.Migration) bool {
 			for _, m := range found {
-				if m.Labels["told"] != "" || done[m.UID] == len(stages) {
+				if m.Labels["preexisting"] != "" || done[m.UID] == len(stages) {
 					continue
 				}
 				status := stages[done[m.UID]].status
@@ -91,26 +91,26 @@ func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 	t.Cleanup(func() { cancel(); group.Wait() })
 }
 
-// has puts a Migration of deployment/web into namespace shop.
-func (p *pair) has(name string, s stage) {
+// putMigration stores a Migration of deployment/web in namespace shop, which runMigrations ignores.
+func (p *pair) putMigration(name string, s stage) {
 	s.status.ObservedGeneration = 1
-	p.Home.Put(migrationsPath+name, map[string]any{"metadata": map[string]any{"name": name, "namespace": "shop", "labels": map[string]any{"told": "yes"}},
+	p.Home.Put(migrationsPath+name, map[string]any{"metadata": map[string]any{"name": name, "namespace": "shop", "labels": map[string]any{"preexisting": "yes"}},
 		"spec": v1alpha1.MigrationSpec{Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment,
 			Name: "web"}}}, To: v1alpha1.Destination{Peer: "cloud"}},
 		"status": s.status})
 }
 
-// wrote are the writes to objects of this kind, but for statuses.
-func (p *pair) wrote(kind string) []string {
-	return slices.DeleteFunc(p.Home.Written(), func(w string) bool { return !strings.Contains(w, "/"+kind) || strings.HasSuffix(w, "/status") })
+// writesTo returns the writes to a resource at home, except status updates.
+func (p *pair) writesTo(resource string) []string {
+	return slices.DeleteFunc(p.Home.Written(), func(w string) bool { return !strings.Contains(w, "/"+resource) || strings.HasSuffix(w, "/status") })
 }
 
-func TestMigrate_ShowsEachStepUntilAllHasMoved(t *testing.T) {
+func TestMigrate_ShowsEachStep(t *testing.T) {
 	p := withShop(t)
-	p.has("web-to-cloud", at(v1alpha1.MigrationCompleted, 1, 10, ""))
-	p.runMigrations(t, at(v1alpha1.MigrationMoving, 1, 0, "1 pod on its way"), at(v1alpha1.MigrationGating, 1, 1, "soaks"), at(v1alpha1.MigrationMoving, 2, 1, ""),
-		at(v1alpha1.MigrationMoving, 3, 5, ""), at(v1alpha1.MigrationCompleted, 3, 10, "all has moved"))
-	out := p.must(t, "migrate", "deploy/web", "-n", "shop", "--to", "cloud", "--steps", "10,50%,100", "--max-concurrent", "2", "--on-failure", "pause",
+	p.putMigration("web-to-cloud", ref(v1alpha1.MigrationCompleted, 1, 10, ""))
+	p.runMigrations(t, ref(v1alpha1.MigrationMoving, 1, 0, "1 pod is moving"), ref(v1alpha1.MigrationGating, 1, 1, "soaks"), ref(v1alpha1.MigrationMoving, 2, 1, ""),
+		ref(v1alpha1.MigrationMoving, 3, 5, ""), ref(v1alpha1.MigrationCompleted, 3, 10, "all workloads have moved to cloud"))
+	out := p.mustRun(t, "migrate", "deploy/web", "-n", "shop", "--to", "cloud", "--steps", "10,50%,100", "--max-concurrent", "2", "--on-failure", "pause",
 		"--soak", "1m", "--http", "http://web.shop.svc", "--max-p99", "300ms")
 	for _, want := range []string{"deployment/web moves from home to cloud: 1, 5, 10 of its 10 pods", "Dependencies: configmap/settings, service/web",
 		"✓ Migration web-to-cloud-2", "Deleted the finished Migration web-to-cloud,", "✓ step 1 of 3 (10 %)", "✓ step 2 of 3 (50 %)",
@@ -134,29 +134,29 @@ func TestMigrate_ShowsEachStepUntilAllHasMoved(t *testing.T) {
 		t.Error(diff)
 	}
 	if diff := cmp.Diff([]string{"POST " + strings.TrimSuffix(migrationsPath, "/"), "DELETE " + migrationsPath + "web-to-cloud"},
-		p.wrote("migrations")); diff != "" {
+		p.writesTo("migrations")); diff != "" {
 		t.Error(diff)
 	}
 }
 
-func TestMigrate_Ends(t *testing.T) {
+func TestMigrate_Outcomes(t *testing.T) {
 	for name, row := range map[string]struct {
 		args   []string
 		stages []stage
 		code   int
 		want   []string
 	}{
-		"refused": {stages: []stage{at(v1alpha1.MigrationRefused, 0, 0, "the peer cloud has no room for 10 pods")}, code: 1,
-			want: []string{"was refused: the peer cloud has no room for 10 pods.", "Nothing has moved."}},
-		"rolled back": {stages: []stage{at(v1alpha1.MigrationMoving, 1, 3, ""), at(v1alpha1.MigrationRollingBack, 1, 2, ""),
-			at(v1alpha1.MigrationRolledBack, 1, 0, "the gate did not hold: 12 % errors")}, code: 1,
-			want: []string{"was rolled back: the gate did not hold: 12 % errors.", "Everything is back where it was"}},
-		"paused": {stages: []stage{at(v1alpha1.MigrationPaused, 1, 3, "the gate did not hold")}, code: 1,
-			want: []string{"is paused: the gate did not hold.", "spillway migrate resume web-to-cloud -n shop"}},
-		"not waited for": {args: []string{"--no-wait"}, stages: []stage{at(v1alpha1.MigrationMoving, 1, 0, "")},
+		"refused": {stages: []stage{ref(v1alpha1.MigrationRefused, 0, 0, "cloud has no capacity for 10 pods")}, code: 1,
+			want: []string{"was refused: cloud has no capacity for 10 pods.", "Nothing has moved."}},
+		"rolled back": {stages: []stage{ref(v1alpha1.MigrationMoving, 1, 3, ""), ref(v1alpha1.MigrationRollingBack, 1, 2, ""),
+			ref(v1alpha1.MigrationRolledBack, 1, 0, "the gate failed: 12 % errors")}, code: 1,
+			want: []string{"was rolled back: the gate failed: 12 % errors.", "Everything is back where it was"}},
+		"paused": {stages: []stage{ref(v1alpha1.MigrationPaused, 1, 3, "the gate failed")}, code: 1,
+			want: []string{"is paused: the gate failed.", "spillway migrate resume web-to-cloud -n shop"}},
+		"no wait": {args: []string{"--no-wait"}, stages: []stage{ref(v1alpha1.MigrationMoving, 1, 0, "")},
 			want: []string{"It continues without this command", "spillway migrate status web-to-cloud -n shop"}},
-		"not waited for, refused": {args: []string{"--wait=false"}, stages: []stage{at(v1alpha1.MigrationRefused, 0, 0, "no room")}, code: 1,
-			want: []string{"was refused: no room"}},
+		"no wait, refused": {args: []string{"--wait=false"}, stages: []stage{ref(v1alpha1.MigrationRefused, 0, 0, "no capacity")}, code: 1,
+			want: []string{"was refused: no capacity"}},
 		"dry run": {args: []string{"--dry-run"}, want: []string{"deployment/web moves from home to cloud: 10 pods in one step",
 			"nothing was changed"}},
 	} {
@@ -174,33 +174,33 @@ func TestMigrate_Ends(t *testing.T) {
 					t.Errorf("output lacks %q:\n%s%s", want, out, errs)
 				}
 			}
-			if wrote := p.wrote("migrations"); (name == "dry run") != (len(wrote) == 0) {
-				t.Errorf("written: %v", wrote)
+			if writes := p.writesTo("migrations"); (name == "dry run") != (len(writes) == 0) {
+				t.Errorf("written: %v", writes)
 			}
 		})
 	}
 }
 
-// interrupter gathers what a command prints, and interrupts it once these words are there.
+// interrupter buffers a command's output, and calls interrupt once the output contains trigger.
 type interrupter struct {
 	bytes.Buffer
-	at        string
+	trigger   string
 	interrupt func()
 }
 
 func (w *interrupter) Write(p []byte) (int, error) {
 	n, err := w.Buffer.Write(p)
-	if strings.Contains(w.String(), w.at) {
+	if strings.Contains(w.String(), w.trigger) {
 		w.interrupt()
 	}
 	return n, err
 }
 
-func TestMigrate_InterruptedGoesOn(t *testing.T) {
+func TestMigrate_ContinuesAfterInterrupt(t *testing.T) {
 	p := withShop(t)
-	p.runMigrations(t, at(v1alpha1.MigrationMoving, 1, 3, ""))
+	p.runMigrations(t, ref(v1alpha1.MigrationMoving, 1, 3, ""))
 	ctx, interrupt := context.WithCancel(t.Context())
-	out, errs := &interrupter{at: "✓ Migration web-to-cloud", interrupt: interrupt}, &bytes.Buffer{}
+	out, errs := &interrupter{trigger: "✓ Migration web-to-cloud", interrupt: interrupt}, &bytes.Buffer{}
 	t.Setenv("KUBECONFIG", p.Kubeconfig)
 	code := run(ctx, []string{"spillway", "migrate", "deployment/web", "-n", "shop", "--to", "cloud"},
 		console.Terminal{Out: out, Err: errs})
@@ -208,17 +208,17 @@ func TestMigrate_InterruptedGoesOn(t *testing.T) {
 		!strings.Contains(errs.String(), "spillway migrate status web-to-cloud -n shop") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
-	if wrote := p.wrote("migrations"); len(wrote) != 1 {
-		t.Errorf("written: %v", wrote)
+	if writes := p.writesTo("migrations"); len(writes) != 1 {
+		t.Errorf("written: %v", writes)
 	}
 }
 
 func TestSwitch_MovesAllInOneStep(t *testing.T) {
 	p := withShop(t)
 	p.Home.Put("/apis/apps/v1/namespaces/shop/statefulsets/db", clustertest.Stored("shop", "db", nil, map[string]any{}))
-	p.runMigrations(t, at(v1alpha1.MigrationMoving, 1, 3, ""), at(v1alpha1.MigrationCompleted, 1, 10, ""))
+	p.runMigrations(t, ref(v1alpha1.MigrationMoving, 1, 3, ""), ref(v1alpha1.MigrationCompleted, 1, 10, ""))
 	var result migrate.Result
-	if err := json.Unmarshal([]byte(p.must(t, "switch", "namespace", "shop", "--to", "cloud", "-o", "json")), &result); err != nil {
+	if err := json.Unmarshal([]byte(p.mustRun(t, "switch", "namespace", "shop", "--to", "cloud", "-o", "json")), &result); err != nil {
 		t.Fatal(err)
 	}
 	m := result.Migration
@@ -228,11 +228,11 @@ func TestSwitch_MovesAllInOneStep(t *testing.T) {
 	}
 }
 
-func TestMigrate_Steered(t *testing.T) {
+func TestMigrate_PauseResumeRollback(t *testing.T) {
 	p := withShop(t)
-	p.has("busy", at(v1alpha1.MigrationMoving, 1, 3, ""))
-	p.has("done", at(v1alpha1.MigrationCompleted, 1, 10, ""))
-	p.has("stuck", at(v1alpha1.MigrationPaused, 1, 5, "the gate did not hold"))
+	p.putMigration("busy", ref(v1alpha1.MigrationMoving, 1, 3, ""))
+	p.putMigration("done", ref(v1alpha1.MigrationCompleted, 1, 10, ""))
+	p.putMigration("stuck", ref(v1alpha1.MigrationPaused, 1, 5, "the gate failed"))
 	reply := func(name string, phase v1alpha1.MigrationPhase, moved int32) {
 		c := p.Open(t, "home")
 		ctx := t.Context()
@@ -242,7 +242,7 @@ func TestMigrate_Steered(t *testing.T) {
 				if m.Generation == 1 || m.Spec.Paused && phase != v1alpha1.MigrationPaused {
 					return false
 				}
-				s := at(phase, 1, moved, "said").status
+				s := ref(phase, 1, moved, "as requested").status
 				s.ObservedGeneration = m.Generation
 				data, _ := json.Marshal(map[string]any{"status": s})
 				_, err := c.Migrations("shop").Patch(ctx, name, types.MergePatchType, data, metav1.PatchOptions{}, "status")
@@ -251,35 +251,35 @@ func TestMigrate_Steered(t *testing.T) {
 		}()
 	}
 	reply("busy", v1alpha1.MigrationPaused, 4)
-	if out := p.must(t, "migrate", "pause", "busy", "-n", "shop"); !strings.Contains(out, "It is paused: 4 of 10 moved") {
+	if out := p.mustRun(t, "migrate", "pause", "busy", "-n", "shop"); !strings.Contains(out, "It is paused: 4 of 10 moved") {
 		t.Error(out)
 	}
 	reply("done", v1alpha1.MigrationRolledBack, 0)
-	if out := p.must(t, "migrate", "rollback", "done", "-n", "shop"); !strings.Contains(out, "Everything is back where it was: said.") {
+	if out := p.mustRun(t, "migrate", "rollback", "done", "-n", "shop"); !strings.Contains(out, "Everything is back where it was: as requested.") {
 		t.Error(out)
 	}
 	reply("stuck", v1alpha1.MigrationCompleted, 10)
-	if out := p.must(t, "migrate", "resume", "stuck", "-n", "shop"); !strings.Contains(out, "1 workload moved to cloud") {
+	if out := p.mustRun(t, "migrate", "resume", "stuck", "-n", "shop"); !strings.Contains(out, "1 workload moved to cloud") {
 		t.Error(out)
 	}
-	out := p.must(t, "migrate", "list", "-A")
+	out := p.mustRun(t, "migrate", "list", "-A")
 	for _, want := range []string{"busy    cloud   Paused       0%      4/10", "done    cloud   RolledBack", "stuck   cloud   Completed"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("list lacks %q:\n%s", want, out)
 		}
 	}
-	if out := p.must(t, "migrate", "status", "busy", "-n", "shop"); !strings.Contains(out, "deployment/web   home   4/10") || !strings.Contains(out, "████░░") {
+	if out := p.mustRun(t, "migrate", "status", "busy", "-n", "shop"); !strings.Contains(out, "deployment/web   home   4/10") || !strings.Contains(out, "████░░") {
 		t.Error(out)
 	}
 }
 
-// TestMigrate_BadInput: a sentence on what is wrong, one on what to do, the right exit code, and nothing is written.
+// Invalid input prints the problem and a suggested action, sets the right exit code, and writes nothing.
 func TestMigrate_BadInput(t *testing.T) {
 	for name, row := range badMigrations() {
 		t.Run(name, func(t *testing.T) {
 			p := withShop(t)
-			p.has("busy", at(v1alpha1.MigrationPaused, 1, 5, ""))
-			p.has("done", at(v1alpha1.MigrationCompleted, 1, 10, ""))
+			p.putMigration("busy", ref(v1alpha1.MigrationPaused, 1, 5, ""))
+			p.putMigration("done", ref(v1alpha1.MigrationCompleted, 1, 10, ""))
 			code, out, errs := p.run(t, row.args...)
 			if code != row.code {
 				t.Errorf("exit %d, want %d\n%s%s", code, row.code, out, errs)
@@ -289,57 +289,59 @@ func TestMigrate_BadInput(t *testing.T) {
 					t.Errorf("stderr lacks %q:\n%s", want, errs)
 				}
 			}
-			checkUnwritten(t, p)
+			expectNoWrites(t, p)
 		})
 	}
 }
 
-// badLine is a command line that is refused.
-type badLine struct {
+// badInput is an invalid command line and the expected failure.
+type badInput struct {
 	args []string
 	code int
 	want []string // in stderr
 }
 
-func badMigrations() map[string]badLine {
-	web := func(more ...string) []string {
-		return append([]string{"migrate", "deployment/web", "-n", "shop", "--to", "cloud"}, more...)
+func badMigrations() map[string]badInput {
+	web := func(flags ...string) []string {
+		return append([]string{"migrate", "deployment/web", "-n", "shop", "--to", "cloud"}, flags...)
 	}
-	queue := func(more ...string) []string { return append([]string{"migrate", "sts/queue", "-n", "shop"}, more...) }
-	rows := map[string]badLine{
-		"nothing":           {[]string{"migrate", "--to", "cloud"}, 2, []string{"there is no workload to move", "deployment/web"}},
-		"no destination":    {queue(), 2, []string{"there is no destination"}},
-		"both":              {web("--all"), 2, []string{"are mutually exclusive"}},
-		"twice":             {web("deploy/web"), 2, []string{"deployment/web is given twice"}},
-		"bare name":         {[]string{"migrate", "web", "--to", "cloud"}, 2, []string{`"web" does not name a workload`}},
-		"kind":              {[]string{"migrate", "replicationcontroller/x", "--to", "cloud"}, 2, []string{`"replicationcontroller" is not a kind of workload`}},
-		"DaemonSet":         {[]string{"migrate", "ds/x", "--to", "cloud"}, 2, []string{`"ds/x" cannot be moved`, "belong to the nodes"}},
-		"pod":               {[]string{"migrate", "pod/x", "--to", "cloud"}, 2, []string{"that creates it"}},
-		"selector":          {[]string{"migrate", "-l", "a==b==c", "--to", "cloud"}, 2, []string{`--selector "a==b==c"`}},
-		"place":             {queue("--to", "The_Cloud"), 2, []string{`--to "The_Cloud" is not a valid peer name`}},
-		"falling steps":     {web("--steps", "50,10,100"), 2, []string{"10 does not come after 50", "rise to 100"}},
-		"equal steps":       {web("--steps", "50,50,100"), 2, []string{"50 does not come after 50"}},
-		"steps that stop":   {web("--steps", "10,50"), 2, []string{"ends at 50"}},
-		"step of nothing":   {web("--steps", "0,100"), 2, []string{`"0" is not a percentage`}},
-		"step too far":      {web("--steps", "50,200"), 2, []string{`"200" is not a percentage`}},
-		"empty step":        {web("--steps", "50,,100"), 2, []string{`"" is not a percentage`}},
-		"soak":              {web("--soak", "60"), 2, []string{`--soak "60" is not a time`}},
-		"step timeout":      {web("--step-timeout", "0s"), 2, []string{"--step-timeout 0s"}},
-		"failure":           {web("--on-failure", "panic"), 2, []string{"Use rollback or pause."}},
-		"none at once":      {web("--max-concurrent", "0"), 2, []string{"--max-concurrent 0 must be positive"}},
-		"no http":           {web("--max-p99", "1s"), 2, []string{"--max-p99 requires --http"}},
-		"no address":        {web("--http", "web.shop.svc"), 2, []string{`--http "web.shop.svc" is not an HTTP URL`}},
-		"errors":            {web("--http", "http://web", "--max-error-percent", "101"), 2, []string{"--max-error-percent 101"}},
-		"no prometheus":     {web("--query", "up"), 2, []string{"--query requires --prometheus"}},
-		"no query":          {web("--prometheus", "http://prom", "--max", "1"), 2, []string{"the query for Prometheus is missing"}},
-		"no limit":          {web("--prometheus", "http://prom", "--query", "up"), 2, []string{"Add --min or --max."}},
-		"limit":             {web("--prometheus", "http://prom", "--query", "up", "--min", "one"), 2, []string{`--min "one"`}},
-		"job":               {web("--job", "A"), 2, []string{`--job "A"`}},
-		"name":              {web("--name", "A"), 2, []string{`"A" is not a valid Migration name`}},
-		"namespace":         {[]string{"migrate", "--all", "-n", "A", "--to", "cloud"}, 2, []string{`"A" is not a valid namespace name`}},
-		"unknown flag":      {web("--step"), 2, []string{"unknown flag: --step", "migrate --help"}},
-		"two namespaces":    {[]string{"switch", "namespace", "a", "b", "--to", "cloud"}, 2, []string{"one namespace"}},
-		"no such namespace": {[]string{"switch", "namespace", "shoop", "--to", "cloud"}, 1, []string{`no namespace "shoop"`}},
+	queue := func(flags ...string) []string {
+		return append([]string{"migrate", "sts/queue", "-n", "shop"}, flags...)
+	}
+	rows := map[string]badInput{
+		"nothing":             {[]string{"migrate", "--to", "cloud"}, 2, []string{"there is no workload to move", "deployment/web"}},
+		"no destination":      {queue(), 2, []string{"there is no destination"}},
+		"both":                {web("--all"), 2, []string{"are mutually exclusive"}},
+		"twice":               {web("deploy/web"), 2, []string{"deployment/web is given twice"}},
+		"bare name":           {[]string{"migrate", "web", "--to", "cloud"}, 2, []string{`"web" does not name a workload`}},
+		"kind":                {[]string{"migrate", "replicationcontroller/x", "--to", "cloud"}, 2, []string{`"replicationcontroller" is not a kind of workload`}},
+		"DaemonSet":           {[]string{"migrate", "ds/x", "--to", "cloud"}, 2, []string{`"ds/x" cannot be moved`, "belong to the nodes"}},
+		"pod":                 {[]string{"migrate", "pod/x", "--to", "cloud"}, 2, []string{"that creates it"}},
+		"selector":            {[]string{"migrate", "-l", "a==b==c", "--to", "cloud"}, 2, []string{`--selector "a==b==c"`}},
+		"peer name":           {queue("--to", "The_Cloud"), 2, []string{`--to "The_Cloud" is not a valid peer name`}},
+		"decreasing steps":    {web("--steps", "50,10,100"), 2, []string{"10 does not come after 50", "rise to 100"}},
+		"equal steps":         {web("--steps", "50,50,100"), 2, []string{"50 does not come after 50"}},
+		"last step below 100": {web("--steps", "10,50"), 2, []string{"ends at 50"}},
+		"zero step":           {web("--steps", "0,100"), 2, []string{`"0" is not a percentage`}},
+		"step above 100":      {web("--steps", "50,200"), 2, []string{`"200" is not a percentage`}},
+		"empty step":          {web("--steps", "50,,100"), 2, []string{`"" is not a percentage`}},
+		"soak":                {web("--soak", "60"), 2, []string{`--soak "60" is not a duration`}},
+		"step timeout":        {web("--step-timeout", "0s"), 2, []string{"--step-timeout 0s"}},
+		"failure":             {web("--on-failure", "panic"), 2, []string{"Use rollback or pause."}},
+		"zero concurrency":    {web("--max-concurrent", "0"), 2, []string{"--max-concurrent 0 must be positive"}},
+		"no http":             {web("--max-p99", "1s"), 2, []string{"--max-p99 requires --http"}},
+		"no address":          {web("--http", "web.shop.svc"), 2, []string{`--http "web.shop.svc" is not an HTTP URL`}},
+		"errors":              {web("--http", "http://web", "--max-error-percent", "101"), 2, []string{"--max-error-percent 101"}},
+		"no prometheus":       {web("--query", "up"), 2, []string{"--query requires --prometheus"}},
+		"no query":            {web("--prometheus", "http://prom", "--max", "1"), 2, []string{"the query for Prometheus is missing"}},
+		"no limit":            {web("--prometheus", "http://prom", "--query", "up"), 2, []string{"Add --min or --max."}},
+		"limit":               {web("--prometheus", "http://prom", "--query", "up", "--min", "one"), 2, []string{`--min "one"`}},
+		"job":                 {web("--job", "A"), 2, []string{`--job "A"`}},
+		"name":                {web("--name", "A"), 2, []string{`"A" is not a valid Migration name`}},
+		"namespace":           {[]string{"migrate", "--all", "-n", "A", "--to", "cloud"}, 2, []string{`"A" is not a valid namespace name`}},
+		"unknown flag":        {web("--step"), 2, []string{"unknown flag: --step", "migrate --help"}},
+		"two namespaces":      {[]string{"switch", "namespace", "a", "b", "--to", "cloud"}, 2, []string{"one namespace"}},
+		"no such namespace":   {[]string{"switch", "namespace", "shoop", "--to", "cloud"}, 1, []string{`no namespace "shoop"`}},
 		"no such workload": {[]string{"migrate", "deployment/wep", "-n", "shop", "--to", "cloud"}, 1,
 			[]string{`no Deployment "wep" in namespace "shop"`, "There are: web."}},
 		"nothing selected": {[]string{"migrate", "-l", "tier=back", "-n", "shop", "--to", "cloud"}, 1, []string{"matches none of the 4 workloads"}},
@@ -347,15 +349,15 @@ func badMigrations() map[string]badLine {
 		"no such job":      {queue("--to", "cloud", "--job", "smoke"), 1, []string{`no CronJob "smoke"`, "There are: report."}},
 		"volume": {[]string{"migrate", "sts/db", "-n", "shop", "--to", "cloud"}, 1,
 			[]string{"statefulset/db has PVCs (volumeClaimTemplates data), which cannot follow", "Nothing has moved."}},
-		"moved already": {web(), 1, []string{`the Migration "busy" is already moving deployment/web (Paused)`, "spillway migrate rollback busy -n shop"}},
-		"name taken":    {queue("--to", "cloud", "--name", "done"), 1, []string{`the Migration "done" already exists`}},
+		"already moving": {web(), 1, []string{`the Migration "busy" is already moving deployment/web (Paused)`, "spillway migrate rollback busy -n shop"}},
+		"name taken":     {queue("--to", "cloud", "--name", "done"), 1, []string{`the Migration "done" already exists`}},
 	}
 	for verb, reason := range map[string]string{"pause": "there is nothing to pause", "resume": "there is nothing to resume", "status": "", "rollback": ""} {
-		rows[verb+" of nothing"] = badLine{[]string{"migrate", verb}, 2, []string{"takes the name of one Migration"}}
-		rows[verb+" of another"] = badLine{[]string{"migrate", verb, "lost", "-n", "shop"}, 1,
+		rows[verb+" without a name"] = badInput{[]string{"migrate", verb}, 2, []string{"takes the name of one Migration"}}
+		rows[verb+" of an unknown Migration"] = badInput{[]string{"migrate", verb, "lost", "-n", "shop"}, 1,
 			[]string{`no Migration "lost" in namespace "shop"`, "There are: busy, done."}}
 		if reason != "" {
-			rows[verb+" of an ended one"] = badLine{[]string{"migrate", verb, "done", "-n", "shop"}, 1,
+			rows[verb+" of a finished Migration"] = badInput{[]string{"migrate", verb, "done", "-n", "shop"}, 1,
 				[]string{fmt.Sprintf("the Migration done is Completed: %s", reason)}}
 		}
 	}

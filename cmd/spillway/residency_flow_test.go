@@ -18,8 +18,8 @@ import (
 
 const controllerLeases = "/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases"
 
-// borrow stores a Peering as a running controller leaves it, and its inventory.
-func (p *pair) borrow(t *testing.T, name string, status v1alpha1.PeeringStatus, namespaces ...residency.NamespaceInventory) {
+// putProvider stores a reconciled Peering with a provider, its inventory, and the controller's Lease.
+func (p *pair) putProvider(t *testing.T, name string, status v1alpha1.PeeringStatus, namespaces ...residency.NamespaceInventory) {
 	status.Nodes = []v1alpha1.VirtualNode{{Name: "spillway-" + name}}
 	p.Home.Put("/apis/spillway.dev/v1alpha1/peerings/"+name, clustertest.Stored("", name, nil, map[string]any{
 		"spec": map[string]any{"borrow": map[string]any{}}, "status": status}))
@@ -33,14 +33,15 @@ func (p *pair) borrow(t *testing.T, name string, status v1alpha1.PeeringStatus, 
 		map[string]any{"spec": map[string]any{"leaseDurationSeconds": 3600, "renewTime": metav1.NewMicroTime(time.Now())}}))
 }
 
-// withViolation has two peers. The namespace shop may not use edge, and still has objects there.
+// withViolation returns a home cluster with two peers. The namespace shop may not use edge, but still has objects
+// there.
 func withViolation(t *testing.T) *pair {
 	p := newPair(t)
 	const rule = "namespace shop may not use peer edge"
-	p.borrow(t, "cloud", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAllowed},
+	p.putProvider(t, "cloud", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAllowed},
 		residency.NamespaceInventory{Namespace: "blog", RemoteNamespace: "blog-home", Objects: map[residency.Kind]int{residency.Service: 1}},
 		residency.NamespaceInventory{Namespace: "shop", RemoteNamespace: "shop-home", Objects: map[residency.Kind]int{residency.Pod: 4, residency.Secret: 2}})
-	p.borrow(t, "edge", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAll, Violations: []v1alpha1.Violation{{Namespace: "shop", Pods: 3, Message: rule}}},
+	p.putProvider(t, "edge", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAll, Violations: []v1alpha1.Violation{{Namespace: "shop", Pods: 3, Message: rule}}},
 		residency.NamespaceInventory{Namespace: "shop", Objects: map[residency.Kind]int{residency.Pod: 3, residency.Secret: 1, residency.PersistentVolumeClaim: 1},
 			Violations: []residency.Violation{
 				{Kind: residency.Pod, Count: 3, Names: []string{"web-0", "web-1"}, Message: rule},
@@ -102,7 +103,7 @@ func TestAudit_FiltersAndFormats(t *testing.T) {
 		}
 	}
 	for format, want := range map[string]string{"yaml": "remoteNamespace: shop-home", "wide": "0            shop-home"} {
-		if out := p.must(t, "audit", "cloud", "-o", format); !strings.Contains(out, want) {
+		if out := p.mustRun(t, "audit", "cloud", "-o", format); !strings.Contains(out, want) {
 			t.Errorf("-o %s lacks %q:\n%s", format, want, out)
 		}
 	}
@@ -116,16 +117,16 @@ func TestAudit_ReadsNoSecret(t *testing.T) {
 	if diff := cmp.Diff(want, slices.Compact(slices.Sorted(slices.Values(p.Home.Reads())))); diff != "" {
 		t.Errorf("reads, -want +got:\n%s", diff)
 	}
-	checkUnwritten(t, p)
+	expectNoWrites(t, p)
 }
 
 func TestAudit_WithoutAProvider(t *testing.T) {
 	p := newPair(t)
-	if out := p.must(t, "audit"); !strings.Contains(out, "not peered with any other") {
+	if out := p.mustRun(t, "audit"); !strings.Contains(out, "not peered with any other") {
 		t.Errorf("without Peerings:\n%s", out)
 	}
 	p.Home.Put("/apis/spillway.dev/v1alpha1/peerings/lab", clustertest.Stored("", "lab", nil, map[string]any{"spec": map[string]any{"share": map[string]any{}}}))
-	if out := p.must(t, "audit"); !strings.Contains(out, "does not borrow from any peer") {
+	if out := p.mustRun(t, "audit"); !strings.Contains(out, "does not borrow from any peer") {
 		t.Errorf("with a Peering that only shares:\n%s", out)
 	}
 }
@@ -162,24 +163,24 @@ func TestStatus_ReportsViolations(t *testing.T) {
 	p := withViolation(t)
 	want := "\nedge: namespace shop violates a data residency rule with 3 running pods: namespace shop may not use peer edge.\n" +
 		"  → For the objects and how to remove them: spillway audit edge -n shop.\n"
-	if out := p.must(t, "status"); !strings.Contains(out, want) {
+	if out := p.mustRun(t, "status"); !strings.Contains(out, want) {
 		t.Errorf("output lacks %q:\n%s", want, out)
 	}
 	var result struct {
 		Peerings []struct{ Violations []v1alpha1.Violation }
 	}
-	out := p.must(t, "status", "edge", "-o", "json")
+	out := p.mustRun(t, "status", "edge", "-o", "json")
 	if err := json.Unmarshal([]byte(out), &result); err != nil || len(result.Peerings[0].Violations) != 1 || result.Peerings[0].Violations[0].Pods != 3 {
 		t.Errorf("%v:\n%s", err, out)
 	}
 }
 
-func TestStatus_NamesOpenServicesWithSeveralProviders(t *testing.T) {
+func TestStatus_WarnsOfOpenServicesWithSeveralProviders(t *testing.T) {
 	p := withViolation(t)
 	const optIn = `kubectl patch peering edge --type merge -p '{"spec":{"borrow":{"openServices":"Allowed"}}}'`
 	check := func(when string, want int, args ...string) {
 		t.Helper()
-		if out := p.must(t, append([]string{"status"}, args...)...); strings.Count(out, optIn) != want || strings.Count(out, "openServices") != want {
+		if out := p.mustRun(t, append([]string{"status"}, args...)...); strings.Count(out, optIn) != want || strings.Count(out, "openServices") != want {
 			t.Errorf("%s: want %d notes:\n%s", when, want, out)
 		}
 	}

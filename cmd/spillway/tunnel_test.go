@@ -18,7 +18,7 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	p.AddGateways()
-	out := p.must(t, "peer", "--remote-context", "cloud", "--remote-endpoint", "vpn.example.org:51820", "--endpoint", "none")
+	out := p.mustRun(t, "peer", "--remote-context", "cloud", "--remote-endpoint", "vpn.example.org:51820", "--endpoint", "none")
 	for _, want := range []string{"Tunnel (both clusters have gateways)", "✓ tunnel: the clusters know each other's network", "✓ tunnel: TunnelUp",
 		"0.43 ms, MTU 1420, over UDP", "✓ consumer: Ready"} {
 		if !strings.Contains(out, want) {
@@ -27,20 +27,20 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 	}
 	atHome, atCloud := p.Peering(t, "home", "cloud"), p.Peering(t, "cloud", "home")
 	for _, side := range []struct {
-		here, there *v1alpha1.Peering
-		endpoints   []string
+		local, there *v1alpha1.Peering
+		endpoints    []string
 	}{{atHome, atCloud, []string{"none"}}, {atCloud, atHome, []string{"vpn.example.org:51820"}}} {
 		want := &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Endpoints: side.endpoints, Remote: side.there.Status.Tunnel.Local}
-		if diff := cmp.Diff(want, side.here.Spec.Tunnel); diff != "" {
-			t.Errorf("Peering %s (-want +got):\n%s", side.here.Name, diff)
+		if diff := cmp.Diff(want, side.local.Spec.Tunnel); diff != "" {
+			t.Errorf("Peering %s (-want +got):\n%s", side.local.Name, diff)
 		}
 	}
 	p.Home.Written()
 	p.Cloud.Written()
-	p.must(t, "peer", "--remote-context", "cloud")
-	checkUnwritten(t, p)
+	p.mustRun(t, "peer", "--remote-context", "cloud")
+	expectNoWrites(t, p)
 	var result peer.Outcome
-	if err := json.Unmarshal([]byte(p.must(t, "peer", "--remote-context", "cloud", "--endpoint", "auto", "--api-via", "tunnel", "-o", "json")),
+	if err := json.Unmarshal([]byte(p.mustRun(t, "peer", "--remote-context", "cloud", "--endpoint", "auto", "--api-via", "tunnel", "-o", "json")),
 		&result); err != nil {
 		t.Fatal(err)
 	}
@@ -50,17 +50,17 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 	if got := p.Peering(t, "home", "cloud").Spec.Tunnel.Endpoints; len(got) > 0 {
 		t.Errorf("--endpoint auto left %v", got)
 	}
-	p.must(t, "peer", "--remote-context", "cloud", "--tunnel", "Off")
+	p.mustRun(t, "peer", "--remote-context", "cloud", "--tunnel", "Off")
 	off := p.Peering(t, "home", "cloud")
 	if peerings.ModeOf(off) != v1alpha1.TunnelModeOff || off.Spec.API.Via != v1alpha1.APIDirect {
 		t.Errorf("after --tunnel Off: mode %s, API via %s", peerings.ModeOf(off), off.Spec.API.Via)
 	}
 }
 
-func TestPeer_WithoutGatewaysSaysHow(t *testing.T) {
+func TestPeer_WithoutGatewaysPrintsHint(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
-	out := p.must(t, "peer", "--remote-context", "cloud")
+	out := p.mustRun(t, "peer", "--remote-context", "cloud")
 	for _, want := range []string{"Off (no node of the consumer is a gateway)", "kubectl --context home label node NODE spillway.dev/gateway=",
 		"kubectl --context cloud label node"} {
 		if !strings.Contains(out, want) {
@@ -71,12 +71,12 @@ func TestPeer_WithoutGatewaysSaysHow(t *testing.T) {
 		t.Errorf("wrote %+v", got)
 	}
 	p.AddGateways()
-	if out := p.must(t, "peer", "--remote-context", "cloud"); !strings.Contains(out, "✓ tunnel: TunnelUp") {
-		t.Errorf("gateways came, and the second run says:\n%s", out)
+	if out := p.mustRun(t, "peer", "--remote-context", "cloud"); !strings.Contains(out, "✓ tunnel: TunnelUp") {
+		t.Errorf("output after adding gateways:\n%s", out)
 	}
 }
 
-func TestPeer_NothingPassesTheTunnel(t *testing.T) {
+func TestPeer_NoHandshake(t *testing.T) {
 	p := newPair(t)
 	clustertest.RunController(t, p.Open(t, "home"), "")
 	(&clustertest.Controller{C: p.Open(t, "cloud"), Deaf: true}).Run(t)
@@ -93,14 +93,14 @@ func TestPeer_NothingPassesTheTunnel(t *testing.T) {
 	}
 }
 
-func TestUnpeer_SaysThatTheTunnelGoes(t *testing.T) {
+func TestUnpeer_ReportsTunnelRemoval(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	p.AddGateways()
 	before := [][]string{p.Home.Paths(), p.Cloud.Paths()}
-	p.must(t, "peer", "--remote-context", "cloud")
-	if out := p.must(t, "unpeer", "cloud"); !strings.Contains(out, "The tunnel goes too") {
-		t.Errorf("unpeer says:\n%s", out)
+	p.mustRun(t, "peer", "--remote-context", "cloud")
+	if out := p.mustRun(t, "unpeer", "cloud"); !strings.Contains(out, "The tunnel goes too") {
+		t.Errorf("unpeer output:\n%s", out)
 	}
 	if diff := cmp.Diff(before, [][]string{p.Home.Paths(), p.Cloud.Paths()}); diff != "" {
 		t.Errorf("left behind (-before +after):\n%s", diff)
@@ -111,7 +111,7 @@ func TestPeer_CreatesPeeringsWithNetworkPending(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	p.AddGateways()
-	p.must(t, "peer", "--remote-context", "cloud")
+	p.mustRun(t, "peer", "--remote-context", "cloud")
 	for context, name := range map[string]string{"home": "cloud", "cloud": "home"} {
 		revisions, err := p.Open(t, context).Peerings.Watch(t.Context(), metav1.ListOptions{ResourceVersion: "1"})
 		if err != nil {

@@ -19,7 +19,7 @@ func (p *pair) abandonVolumes(t *testing.T) {
 	}
 }
 
-// TestUnpeer_KeepsDataInProvider: removing the provider's Peering deletes the tenant's PVCs.
+// Deleting the provider's Peering would delete the tenant's PVCs, so unpeer keeps it.
 func TestUnpeer_KeepsDataInProvider(t *testing.T) {
 	for name, row := range map[string]struct {
 		prepare func(*testing.T, *pair)
@@ -33,7 +33,7 @@ func TestUnpeer_KeepsDataInProvider(t *testing.T) {
 				"metadata": map[string]any{"name": "spillwayd"},
 				"spec":     map[string]any{"renewTime": "2020-01-01T00:00:00.000000Z", "leaseDurationSeconds": 15}})
 		}, []string{"unpeer", "cloud", "--force"}},
-		"an earlier run gave up the volumes": {func(t *testing.T, p *pair) {
+		"an earlier run abandoned the volumes": {func(t *testing.T, p *pair) {
 			p.RunControllers(t)
 			p.abandonVolumes(t)
 		}, []string{"unpeer", "cloud"}},
@@ -44,9 +44,9 @@ func TestUnpeer_KeepsDataInProvider(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPair(t)
-			t.Run("peer", func(t *testing.T) { p.RunControllers(t); p.must(t, "peer", "--remote-context", "cloud") })
+			t.Run("peer", func(t *testing.T) { p.RunControllers(t); p.mustRun(t, "peer", "--remote-context", "cloud") })
 			row.prepare(t, p)
-			out := p.must(t, row.args...)
+			out := p.mustRun(t, row.args...)
 			if !strings.Contains(out, "spillway unpeer --context") || !strings.Contains(out, "deletes the data") {
 				t.Errorf("unpeer does not say what is left:\n%s", out)
 			}
@@ -54,7 +54,7 @@ func TestUnpeer_KeepsDataInProvider(t *testing.T) {
 			if err != nil || kept.DeletionTimestamp != nil || kept.Spec.Share == nil {
 				t.Fatalf("the provider no longer shares (%v):\n%s", err, out)
 			}
-			p.must(t, "unpeer", "--context", "cloud", "home", "--force")
+			p.mustRun(t, "unpeer", "--context", "cloud", "home", "--force")
 			if list, err := p.Open(t, "cloud").Peerings.List(t.Context(), metav1.ListOptions{}); err != nil || len(list.Items) != 0 {
 				t.Errorf("after the printed command, the provider has %v (%v)", list, err)
 			}
@@ -65,14 +65,14 @@ func TestUnpeer_KeepsDataInProvider(t *testing.T) {
 func TestUnpeer_NamesPVCsOfTheConsumer(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
-	p.must(t, "peer", "--remote-context", "cloud")
+	p.mustRun(t, "peer", "--remote-context", "cloud")
 	peering, err := p.Open(t, "cloud").Peerings.Get(t.Context(), "home", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.Cloud.Put("/api/v1/namespaces/shop-1f2e/persistentvolumeclaims/data", map[string]any{"metadata": map[string]any{
 		"name": "data", "namespace": "shop-1f2e", "labels": map[string]any{v1alpha1.LabelOrigin: peering.Spec.ClusterID}}})
-	if out := p.must(t, "unpeer", "--context", "cloud", "home", "--dry-run"); !strings.Contains(out, "shop-1f2e/data") {
+	if out := p.mustRun(t, "unpeer", "--context", "cloud", "home", "--dry-run"); !strings.Contains(out, "shop-1f2e/data") {
 		t.Errorf("the dry run does not name the PVC:\n%s", out)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/status"
 )
 
-// TestUnreadable: objects with a time that nobody can read are named by the commands that read them, and keep none from working.
+// Commands report objects with an invalid duration, and keep working for the other objects.
 func TestUnreadable(t *testing.T) {
 	p := newPair(t)
 	put := func(kind, resource, namespace, name string, spec map[string]any) {
@@ -33,7 +33,7 @@ func TestUnreadable(t *testing.T) {
 
 	const day = `spec.burst.after: "1d" is not a duration such as 30s, 10m or 1h30m`
 	const soak = `spec.gate.soak: "30" is not a duration such as 30s, 10m or 1h30m`
-	out := p.must(t, "status", "-o", "json")
+	out := p.mustRun(t, "status", "-o", "json")
 	var got status.Overview
 	if err := json.Unmarshal([]byte(out), &got); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -47,7 +47,7 @@ func TestUnreadable(t *testing.T) {
 		args []string
 		want string
 	}{
-		{[]string{"status"}, "OffloadPolicy blog/typo cannot be read, so it governs no new pods, and those that run stay where they are: " + day +
+		{[]string{"status"}, "OffloadPolicy blog/typo cannot be read, so it applies to no new pods, and running pods stay where they are: " + day +
 			"\n  → Correct it: kubectl --context home edit offloadpolicy typo -n blog\n"},
 		{[]string{"migrate", "status", "move", "-n", "shop"}, "It is paused until it can be read: " + soak},
 		{[]string{"migrate", "list", "-A"}, "move"},

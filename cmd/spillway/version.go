@@ -14,44 +14,45 @@ import (
 	"github.com/spillway-dev/spillway/internal/version"
 )
 
-// build says what this program was made from.
-type build struct {
-	Version    string `json:"version"`
-	Commit     string `json:"commit,omitempty"`
-	Go         string `json:"go"`
-	Platform   string `json:"platform"`
-	Kubernetes string `json:"kubernetes"` // version of the Kubernetes libraries
-	Cluster    *there `json:"cluster,omitempty"`
+// versionInfo is the output of `spillway version`.
+type versionInfo struct {
+	Version    string         `json:"version"`
+	Commit     string         `json:"commit,omitempty"`
+	Go         string         `json:"go"`
+	Platform   string         `json:"platform"`
+	Kubernetes string         `json:"kubernetes"` // version of the Kubernetes libraries
+	Cluster    *serverVersion `json:"cluster,omitempty"`
 }
 
-// there is the Spillway of a cluster.
-type there struct {
+// serverVersion is the Spillway version installed in a cluster.
+type serverVersion struct {
 	Context string `json:"context"`
 	Version string `json:"version"`
 
 	ref cluster.KubeconfigRef
 }
 
-// lookWithin is how long the cluster may take to say its version: the command is run where there is none, too.
-const lookWithin = 2 * time.Second
+// versionTimeout limits the request for the server version. It is short because the command is also run without a
+// reachable cluster.
+const versionTimeout = 2 * time.Second
 
-// installedAt asks a cluster for its version; nil: there is none, or it does not tell.
-func installedAt(ctx context.Context, at cluster.KubeconfigRef) *there {
-	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+// readServerVersion returns the version installed in a cluster, or nil if there is none or it cannot be read.
+func readServerVersion(ctx context.Context, at cluster.KubeconfigRef) *serverVersion {
+	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
 	c, err := cluster.Open(at, "cluster")
 	if err != nil {
 		return nil
 	}
 	if found := cluster.InstalledVersion(ctx, c); found != "" {
-		return &there{Context: c.Context, Version: found, ref: c.Ref()}
+		return &serverVersion{Context: c.Context, Version: found, ref: c.Ref()}
 	}
 	return nil
 }
 
-// thisBuild reads what the linker and the go command noted.
-func thisBuild() build {
-	b := build{
+// clientVersion returns the build information of this binary.
+func clientVersion() versionInfo {
+	b := versionInfo{
 		Version: version.Version(), Commit: version.Commit(), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 	}
 	info, ok := debug.ReadBuildInfo()
@@ -72,16 +73,16 @@ func versionCommand(term console.Terminal) *cobra.Command {
 	var at cluster.KubeconfigRef
 	cmd := &cobra.Command{
 		Use:     "version",
-		Short:   "Print the version of this program, and that of the cluster",
+		Short:   "Print the client version and the version installed in the cluster",
 		Example: "  spillway version\n  spillway version --client",
 		Args:    console.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := console.CheckFormat(format, console.FormatJSON, console.FormatYAML); err != nil {
 				return err
 			}
-			b := thisBuild()
+			b := clientVersion()
 			if !client {
-				b.Cluster = installedAt(cmd.Context(), at)
+				b.Cluster = readServerVersion(cmd.Context(), at)
 			}
 			if format != "" {
 				return console.AsFailure(console.Print(term.Out, format, b))
@@ -90,8 +91,8 @@ func versionCommand(term console.Terminal) *cobra.Command {
 				b.Platform, b.Kubernetes)
 			if b.Cluster != nil && err == nil {
 				_, err = fmt.Fprintf(term.Out, "in context %s: %s\n", b.Cluster.Context, b.Cluster.Version)
-				if words := cluster.SkewWarning(b.Cluster.Version, b.Cluster.ref); words != "" {
-					fmt.Fprintln(term.Err, words)
+				if warning := cluster.SkewWarning(b.Cluster.Version, b.Cluster.ref); warning != "" {
+					fmt.Fprintln(term.Err, warning)
 				}
 			}
 			return console.AsFailure(err)
@@ -99,7 +100,7 @@ func versionCommand(term console.Terminal) *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	cluster.AddFlags(cmd.Flags(), &at, nil)
-	cmd.Flags().BoolVar(&client, "client", false, "only this program's; ask no cluster")
+	cmd.Flags().BoolVar(&client, "client", false, "print the client version only; do not contact a cluster")
 	cmd.Flags().StringVarP(&format, "output", "o", "", "print json or yaml")
 	return cmd
 }
