@@ -46,8 +46,8 @@ func PathsInShort(p *v1alpha1.Peering) string {
 // default port.
 func gatewayPort(p *v1alpha1.Peering) string {
 	var slots []v1alpha1.GatewaySlot
-	if p.Status.Tunnel != nil {
-		slots = append(slots, p.Status.Tunnel.Local.Gateways...)
+	if local := LocalOf(p); local != nil {
+		slots = append(slots, local.Gateways...)
 	}
 	if p.Spec.Tunnel != nil && p.Spec.Tunnel.Remote != nil {
 		slots = append(slots, p.Spec.Tunnel.Remote.Gateways...)
