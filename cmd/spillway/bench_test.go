@@ -162,7 +162,7 @@ func TestDoctor_PodToPod(t *testing.T) {
 		failures map[string]string
 		want     string
 	}{
-		"both ways":         {nil, "both ways, 12.0 ms there and back"},
+		"both ways":         {nil, "both ways, 12.0 ms round trip"},
 		"to the provider":   {map[string]string{"near-client": "i/o timeout"}, "a pod of the consumer does not reach one at the provider"},
 		"from the provider": {map[string]string{"far-client": "i/o timeout"}, "a pod at the provider does not reach one of the consumer"},
 	} {

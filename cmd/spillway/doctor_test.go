@@ -26,15 +26,15 @@ func TestDoctor_ChecksBothClusters(t *testing.T) {
 	}
 	p.mustRun(t, "peer", "--remote-context", "cloud", "--endpoint", "192.0.2.1:51820")
 	out := p.mustRun(t, "doctor", "--remote-context", "cloud")
-	if !strings.Contains(out, "All checked hops work.") || !strings.Contains(out, "✓ agents                 2 nodes answered") {
+	if !strings.Contains(out, "All checked hops work.") || !strings.Contains(out, "✓ agents                 2 nodes responded") {
 		t.Errorf("doctor output:\n%s", out)
 	}
 	p.Home.Reports = "a-token-of-home" // home's agents require a token; cloud's behave like an older version
-	if out := p.mustRun(t, "doctor", "--remote-context", "cloud"); !strings.Contains(out, "✓ agents                 2 nodes answered") {
+	if out := p.mustRun(t, "doctor", "--remote-context", "cloud"); !strings.Contains(out, "✓ agents                 2 nodes responded") {
 		t.Errorf("doctor does not get reports with a token:\n%s", out)
 	}
 	p.Home.Deny("create token")
-	if _, _, errs := p.run(t, "doctor", "--remote-context", "cloud"); !strings.Contains(errs, "the right to create serviceaccounts/token for spillway-report in namespace spillway-node") {
+	if _, _, errs := p.run(t, "doctor", "--remote-context", "cloud"); !strings.Contains(errs, "permission to create serviceaccounts/token for spillway-report in namespace spillway-node") {
 		t.Errorf("doctor does not name the missing permission:\n%s", errs)
 	}
 	p.Home.Deny()

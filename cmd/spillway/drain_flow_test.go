@@ -207,7 +207,7 @@ func TestUnpeer_ReportsUnschedulablePods(t *testing.T) {
 	p.RunControllers(t)
 	p.putPolicy(map[string]any{"when": "Always"}, nil)
 	const reason = "the OffloadPolicy web allows its pods neither at home nor in another schedulable peer"
-	if out := p.mustRun(t, "unpeer", "cloud", "--dry-run"); !strings.Contains(out, "The next shop/web-7-00 would stay Pending: "+reason) {
+	if out := p.mustRun(t, "unpeer", "cloud", "--dry-run"); !strings.Contains(out, "The replacement of shop/web-7-00 would stay Pending: "+reason) {
 		t.Errorf("dry run:\n%s", out)
 	}
 	code, _, errs := p.run(t, "unpeer", "cloud")

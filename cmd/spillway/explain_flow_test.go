@@ -89,11 +89,11 @@ func TestExplain_PartialAccess(t *testing.T) {
 	}{
 		"provider not named":   {nil, nil, []string{"runs in the peer cloud.", "--remote-context Cloud_2", "here; follows the pod"}},
 		"provider unreachable": {[]string{"--remote-context", "dead"}, nil, []string{"runs in the peer cloud.", "does not answer"}},
-		"not the provider":     {[]string{"--remote-context", "home"}, nil, []string{`is not the cluster that Peering "cloud" stands for`}},
+		"not the provider":     {[]string{"--remote-context", "home"}, nil, []string{`is not the cluster that Peering "cloud" refers to`}},
 		"unknown context":      {[]string{"--remote-context", "nowhere"}, nil, []string{`no context "nowhere"`}},
 		"few permissions at home": {nil, []string{"get nodes", "get events", "get namespaces", "get secrets", "get leases"},
-			[]string{"(it may not be read)", "may not be read; follows"}},
-		"Peerings forbidden": {nil, []string{"get peerings", "get nodes"}, []string{"of which you may read nothing"}},
+			[]string{"(no permission to read it)", "could not be read; follows"}},
+		"Peerings forbidden": {nil, []string{"get peerings", "get nodes"}, []string{"which you have no permission to read"}},
 		"plural kind":        {[]string{"-o", "yaml"}, nil, []string{"verdict: Pod shop/web-0 runs in the peer cloud."}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -118,7 +118,7 @@ func TestExplain_BadInput(t *testing.T) {
 		want []string
 	}{
 		"no pod":               {nil, exitUsage, []string{"there is no pod or Service to explain", "pod/NAME"}},
-		"another kind":         {[]string{"deployment/web"}, exitUsage, []string{"knows pods and Services only"}},
+		"another kind":         {[]string{"deployment/web"}, exitUsage, []string{"supports only pods and Services"}},
 		"two pods":             {[]string{"pod/a", "pod/b"}, exitUsage, []string{"takes one pod or Service"}},
 		"no name":              {[]string{"pod/"}, exitUsage, []string{`"" cannot be the name of a pod`}},
 		"invalid Service name": {[]string{"svc", "A b"}, exitUsage, []string{`"A b" cannot be the name of a Service`}},
@@ -126,7 +126,7 @@ func TestExplain_BadInput(t *testing.T) {
 		"bad namespace":        {[]string{"pod/a", "-n", "A b"}, exitUsage, []string{"cannot be the name of a namespace"}},
 		"bad format":           {[]string{"pod/a", "-o", "wide"}, exitUsage, []string{"Use json, yaml."}},
 		"no such pod":          {[]string{"pod/db"}, exitFailed, []string{`there is no pod "db" in namespace "default"`, "get pods --all-namespaces"}},
-		"in another namespace": {[]string{"web-0"}, exitFailed, []string{`in namespace "default"`, "There is one of that name elsewhere: -n shop."}},
+		"in another namespace": {[]string{"web-0"}, exitFailed, []string{`in namespace "default"`, "The name exists in another namespace: -n shop."}},
 		"name of its owner":    {[]string{"pod/web", "-n", "shop"}, exitFailed, []string{"Did you mean pod/web-0?"}},
 		"cluster unreachable":  {[]string{"pod/web-0", "--context", "dead"}, exitFailed, []string{"does not answer"}},
 	} {

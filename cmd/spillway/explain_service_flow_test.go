@@ -45,7 +45,7 @@ func TestExplain_Service(t *testing.T) {
 	if err := json.Unmarshal([]byte(p.mustRun(t, "explain", "service/web", "-n", "shop", "-o", "json")), &s); err != nil {
 		t.Fatal(err)
 	}
-	if !s.OK || s.Verdict != "Service shop/web answers in 2 clusters: here, cloud." || len(s.Export.Peers) != 1 || !s.Export.Peers[0].Has || s.Import.IPs[0] != "10.96.0.9" {
+	if !s.OK || s.Verdict != "Service shop/web is served by 2 clusters: here, cloud." || len(s.Export.Peers) != 1 || !s.Export.Peers[0].Has || s.Import.IPs[0] != "10.96.0.9" {
 		t.Errorf("got report %+v", s)
 	}
 	for name, row := range map[string]struct {
@@ -53,10 +53,10 @@ func TestExplain_Service(t *testing.T) {
 		deny []string
 		want []string
 	}{
-		"only in another cluster":        {[]string{"svc/db"}, nil, []string{"answers in 1 cluster: cloud.", "this cluster has no Service db"}},
+		"only in another cluster":        {[]string{"svc/db"}, nil, []string{"is served by 1 cluster: cloud.", "this cluster has no Service db"}},
 		"kind and name as two arguments": {[]string{"services", "web"}, nil, []string{"web.shop.svc.clusterset.local"}},
 		"few permissions": {[]string{"svc/web"}, []string{"get peerings", "get namespaces", "get deployments", "get leases"},
-			[]string{"answers in 2 clusters: id-cloud, id-home.", "exported to cloud"}},
+			[]string{"is served by 2 clusters: id-cloud, id-home.", "exported to cloud"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p.Home.Deny(row.deny...)
@@ -99,7 +99,7 @@ func TestExplain_NoSuchService(t *testing.T) {
 	p := withService(t)
 	for args, want := range map[string]string{
 		"svc/api -n shop": "spillway export api -n shop --context OTHER",
-		"svc/web":         "There is one of that name elsewhere: -n shop.",
+		"svc/web":         "The name exists in another namespace: -n shop.",
 		"svc/we -n shop":  "Did you mean service/web?",
 	} {
 		code, _, errs := p.run(t, append([]string{"explain"}, strings.Fields(args)...)...)

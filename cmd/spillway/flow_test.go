@@ -166,14 +166,14 @@ func TestUnpeer_LeavesNothing(t *testing.T) {
 	p.addPod("web-1", "web")
 	p.addPod("bare", "")
 	out := p.mustRun(t, "unpeer", "--dry-run")
-	for _, want := range []string{"1 pod will be deleted, and their controllers create new ones elsewhere: ReplicaSet shop/web (1)",
+	for _, want := range []string{"1 pod will be deleted and recreated elsewhere: ReplicaSet shop/web (1)",
 		"1 pod without a controller will be lost: shop/bare", "nothing was changed"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("dry run lacks %q:\n%s", want, out)
 		}
 	}
 	out = p.mustRun(t, "unpeer", "cloud")
-	if !strings.Contains(out, "nothing is left") || !strings.Contains(out, `that of context "Cloud_2"`) {
+	if !strings.Contains(out, "nothing is left") || !strings.Contains(out, `The other cluster is context "Cloud_2"`) {
 		t.Errorf("unpeer output:\n%s", out)
 	}
 	if diff := cmp.Diff(before, [][]string{p.Home.Paths(), p.Cloud.Paths()}); diff != "" {

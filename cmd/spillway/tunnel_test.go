@@ -44,7 +44,7 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 		&result); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(&peer.Joined{Mode: "Tunnel", Why: "as it is", Via: "Tunnel", Up: true}, result.Tunnel); diff != "" {
+	if diff := cmp.Diff(&peer.Joined{Mode: "Tunnel", Why: "unchanged", Via: "Tunnel", Up: true}, result.Tunnel); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 	if got := p.Peering(t, "home", "cloud").Spec.Tunnel.Endpoints; len(got) > 0 {
@@ -99,7 +99,7 @@ func TestUnpeer_ReportsTunnelRemoval(t *testing.T) {
 	p.AddGateways()
 	before := [][]string{p.Home.Paths(), p.Cloud.Paths()}
 	p.mustRun(t, "peer", "--remote-context", "cloud")
-	if out := p.mustRun(t, "unpeer", "cloud"); !strings.Contains(out, "The tunnel goes too") {
+	if out := p.mustRun(t, "unpeer", "cloud"); !strings.Contains(out, "The tunnel is removed too") {
 		t.Errorf("unpeer output:\n%s", out)
 	}
 	if diff := cmp.Diff(before, [][]string{p.Home.Paths(), p.Cloud.Paths()}); diff != "" {

@@ -51,7 +51,7 @@ func TestUnreadable(t *testing.T) {
 			"\n  → Correct it: kubectl --context home edit offloadpolicy typo -n blog\n"},
 		{[]string{"migrate", "status", "move", "-n", "shop"}, "It is paused until it can be read: " + soak},
 		{[]string{"migrate", "list", "-A"}, "move"},
-		{[]string{"explain", "pod/web", "-n", "blog"}, "OffloadPolicy typo, which is for this pod or may be: see spillway status"},
+		{[]string{"explain", "pod/web", "-n", "blog"}, "OffloadPolicy typo, which may apply to this pod: see spillway status"},
 	} {
 		if _, out, errs := p.run(t, row.args...); !strings.Contains(out, row.want) {
 			t.Errorf("spillway %s: want %q in\n%s", strings.Join(row.args, " "), row.want, out+errs)
