@@ -23,8 +23,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// Unprivileged is the UID:GID of the nonroot user, for images that need no privileges.
-const Unprivileged = "65532:65532"
+// NonRootUser is the UID:GID of the nonroot user, for images that need no privileges.
+const NonRootUser = "65532:65532"
 
 // Spec describes an image that contains one binary and the system files it needs.
 type Spec struct {
@@ -40,14 +40,14 @@ type Spec struct {
 	Links []string
 	// User is UID:GID. It defaults to root.
 	User string
-	// Roots adds the public root CAs as /etc/ssl/certs/ca-certificates.crt.
-	Roots bool
+	// RootCAs adds the public root CAs as /etc/ssl/certs/ca-certificates.crt.
+	RootCAs bool
 	// Labels are the image's labels, with the OCI keys org.opencontainers.image.*.
 	Labels map[string]string
 	// Created is the image's creation time. It defaults to the Unix epoch. Files have no timestamps.
 	Created time.Time
-	// Stored skips layer compression, which saves time for images that are only used locally.
-	Stored bool
+	// Uncompressed skips layer compression, which saves time for images that are only used locally.
+	Uncompressed bool
 }
 
 // Build reads the binary and builds the image in memory.
@@ -95,7 +95,7 @@ func (s Spec) layer() (v1.Layer, error) {
 	if err := s.writeLayer(&content); err != nil {
 		return nil, err
 	}
-	if s.Stored {
+	if s.Uncompressed {
 		return static.NewLayer(content.Bytes(), types.OCIUncompressedLayer), nil
 	}
 	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content.Bytes())), nil }

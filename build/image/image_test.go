@@ -29,7 +29,7 @@ func testSpec(t *testing.T) Spec {
 		t.Fatal(err)
 	}
 	return Spec{
-		Arch: "arm64", Program: program, Name: "app", Args: []string{"serve"}, Links: []string{"tar"}, User: Unprivileged, Roots: true,
+		Arch: "arm64", Program: program, Name: "app", Args: []string{"serve"}, Links: []string{"tar"}, User: NonRootUser, RootCAs: true,
 		Labels: map[string]string{"org.opencontainers.image.title": "app"}, Created: time.Unix(1_800_000_000, 0),
 	}
 }
@@ -87,7 +87,7 @@ func layerFiles(t *testing.T, img v1.Image) map[string]tarEntry {
 
 func TestBuild_UncompressedLayer(t *testing.T) {
 	spec := testSpec(t)
-	spec.Stored = true
+	spec.Uncompressed = true
 	layers, err := mustBuild(t, spec).Layers()
 	if err != nil {
 		t.Fatal(err)

@@ -32,7 +32,7 @@ func (s Spec) writeLayer(w io.Writer) error {
 	if err := addFile(tw, "etc/group", []byte(etcGroup)); err != nil {
 		return err
 	}
-	if s.Roots {
+	if s.RootCAs {
 		if err := addRootCAs(tw); err != nil {
 			return err
 		}

@@ -5,5 +5,5 @@ const Repository = "ghcr.io/spillway-dev/spillwayd"
 
 // Spillwayd returns the spec of the spillwayd image, for both releases and the lab.
 func Spillwayd(program, arch string) Spec {
-	return Spec{Arch: arch, Program: program, Name: "spillwayd", User: Unprivileged, Roots: true}
+	return Spec{Arch: arch, Program: program, Name: "spillwayd", User: NonRootUser, RootCAs: true}
 }

@@ -67,7 +67,7 @@ func smallModule(t *testing.T) string {
 func buildImage(t *testing.T, arch string) []byte {
 	t.Helper()
 	dir := smallModule(t)
-	program, err := binary.Compilation{Folder: dir, Package: "./small", OS: "linux", Arch: arch, Out: t.TempDir(), Version: "1.2.3", Commit: "abc"}.Run(t.Context())
+	program, err := binary.Compilation{Dir: dir, Package: "./small", OS: "linux", Arch: arch, Out: t.TempDir(), Version: "1.2.3", Commit: "abc"}.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 			return err
 		}
 		defer os.RemoveAll(dir)
-		path, err = binary.Compilation{Folder: ".", Package: "./cmd/spillway", OS: goos, Arch: arch, Out: dir, Version: r.version, Commit: r.src.Revision}.Run(ctx)
+		path, err = binary.Compilation{Dir: ".", Package: "./cmd/spillway", OS: goos, Arch: arch, Out: dir, Version: r.version, Commit: r.src.Revision}.Run(ctx)
 		if err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ func TestDoctor_ChecksBothClusters(t *testing.T) {
 	if !strings.Contains(out, "All checked hops work.") || !strings.Contains(out, "✓ agents                 2 nodes responded") {
 		t.Errorf("doctor output:\n%s", out)
 	}
-	p.Home.Reports = "a-token-of-home" // home's agents require a token; cloud's behave like an older version
+	p.Home.ReportToken = "a-token-of-home" // home's agents require a token; cloud's behave like an older version
 	if out := p.mustRun(t, "doctor", "--remote-context", "cloud"); !strings.Contains(out, "✓ agents                 2 nodes responded") {
 		t.Errorf("doctor does not get reports with a token:\n%s", out)
 	}

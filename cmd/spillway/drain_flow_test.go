@@ -44,7 +44,7 @@ func TestDrain_EvictsUnderBudgets(t *testing.T) {
 	p.Home.Put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web-pdb",
 		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"}, "spec": map[string]any{"selector": map[string]any{}}})
 	attempts := 0
-	p.Home.Budget = func(string, int) bool { attempts++; return attempts == 3 } // reject the third eviction
+	p.Home.BlockEviction = func(string, int) bool { attempts++; return attempts == 3 } // reject the third eviction
 	out := p.mustRun(t, "drain", "cloud", "--max-concurrent", "2")
 	for _, want := range []string{"12 pods will be evicted", "✓ node spillway-cloud is cordoned", "✓ the pods are gone", "12 pods evicted", "spillway uncordon cloud"} {
 		if !strings.Contains(out, want) {
@@ -70,7 +70,7 @@ func TestDrain_ReportsBlockingBudget(t *testing.T) {
 	p := withPods(t, 3)
 	p.Home.Put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web-pdb",
 		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"}, "spec": map[string]any{"selector": map[string]any{}}})
-	p.Home.Budget = func(_ string, evictions int) bool { return evictions == 1 }
+	p.Home.BlockEviction = func(_ string, evictions int) bool { return evictions == 1 }
 	code, out, errs := p.run(t, "drain", "cloud", "--timeout", "1s", "-o", "json")
 	if code != exitFailed || !strings.Contains(errs, "is not empty after 1s: 1 of 3 gone; 2 wait for budget web-pdb.") ||
 		!strings.Contains(errs, "The peer stays cordoned") {

@@ -57,7 +57,7 @@ func withPod(t *testing.T) *pair {
 
 func TestExplain_ReadsBothClusters(t *testing.T) {
 	p := withPod(t)
-	var s explain.Story
+	var s explain.PodReport
 	if err := json.Unmarshal([]byte(p.mustRun(t, "explain", "pod/web-0", "-n", "shop", "--remote-context", "cloud", "-o", "json")), &s); err != nil {
 		t.Fatal(err)
 	}
@@ -68,13 +68,13 @@ func TestExplain_ReadsBothClusters(t *testing.T) {
 		Ready: true}); !cmp.Equal(want, s.Twin) {
 		t.Error(cmp.Diff(want, s.Twin))
 	}
-	if want := []explain.Need{{Kind: explain.KindConfigMap, Name: "settings", Optional: false, Home: explain.PresenceThere,
-		Provider: explain.PresenceThere}, {Kind: explain.KindSecret, Name: "tls", Optional: false,
-		Home: explain.PresenceThere, Provider: explain.PresenceForeign}}; !cmp.Equal(want, s.Needs) {
-		t.Error(cmp.Diff(want, s.Needs))
+	if want := []explain.Dependency{{Kind: explain.KindConfigMap, Name: "settings", Optional: false, Home: explain.PresenceFound,
+		Provider: explain.PresenceFound}, {Kind: explain.KindSecret, Name: "tls", Optional: false,
+		Home: explain.PresenceFound, Provider: explain.PresenceForeign}}; !cmp.Equal(want, s.Dependencies) {
+		t.Error(cmp.Diff(want, s.Dependencies))
 	}
-	if len(s.Said) != 1 || s.Said[0].Reason != "Scheduled" {
-		t.Errorf("got Events %+v, want only the pod's own", s.Said)
+	if len(s.Timeline) != 1 || s.Timeline[0].Reason != "Scheduled" {
+		t.Errorf("got Events %+v, want only the pod's own", s.Timeline)
 	}
 	expectNoWrites(t, p)
 }

@@ -41,7 +41,7 @@ func withService(t *testing.T) *pair {
 // A Service is explained from local objects, even if only peers export it or permissions are missing.
 func TestExplain_Service(t *testing.T) {
 	p := withService(t)
-	var s explain.ServiceStory
+	var s explain.ServiceReport
 	if err := json.Unmarshal([]byte(p.mustRun(t, "explain", "service/web", "-n", "shop", "-o", "json")), &s); err != nil {
 		t.Fatal(err)
 	}

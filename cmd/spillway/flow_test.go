@@ -123,7 +123,7 @@ func TestPeer_BothWays(t *testing.T) {
 func TestPeer_JSON(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
-	var result peer.Outcome
+	var result peer.Result
 	if err := json.Unmarshal([]byte(p.mustRun(t, "peer", "--remote-context", "cloud", "-o", "json")), &result); err != nil {
 		t.Fatal(err)
 	}

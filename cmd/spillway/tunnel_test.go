@@ -39,12 +39,12 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 	p.Cloud.Written()
 	p.mustRun(t, "peer", "--remote-context", "cloud")
 	expectNoWrites(t, p)
-	var result peer.Outcome
+	var result peer.Result
 	if err := json.Unmarshal([]byte(p.mustRun(t, "peer", "--remote-context", "cloud", "--endpoint", "auto", "--api-via", "tunnel", "-o", "json")),
 		&result); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(&peer.Joined{Mode: "Tunnel", Why: "unchanged", Via: "Tunnel", Up: true}, result.Tunnel); diff != "" {
+	if diff := cmp.Diff(&peer.TunnelResult{Mode: "Tunnel", Why: "unchanged", Via: "Tunnel", Up: true}, result.Tunnel); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 	if got := p.Peering(t, "home", "cloud").Spec.Tunnel.Endpoints; len(got) > 0 {
@@ -79,7 +79,7 @@ func TestPeer_WithoutGatewaysPrintsHint(t *testing.T) {
 func TestPeer_NoHandshake(t *testing.T) {
 	p := newPair(t)
 	clustertest.RunController(t, p.Open(t, "home"), "")
-	(&clustertest.Controller{C: p.Open(t, "cloud"), Deaf: true}).Run(t)
+	(&clustertest.Controller{C: p.Open(t, "cloud"), NoHandshake: true}).Run(t)
 	p.AddGateways()
 	code, out, errs := p.run(t, "peer", "--remote-context", "cloud", "--tunnel", "tunnel", "--timeout", "5s")
 	if code != exitFailed || !strings.Contains(out, "✗ tunnel: TunnelUp") {

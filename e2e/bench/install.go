@@ -81,7 +81,7 @@ func (b *testbed) scheduleOn(ctx context.Context, realNodes bool) error {
 
 // peer runs `spillway peer`.
 func (b *testbed) peer(ctx context.Context) error {
-	dir, err := lab.Programs(ctx, nil)
+	dir, err := lab.BuildSpillway(ctx, nil)
 	if err != nil {
 		return err
 	}

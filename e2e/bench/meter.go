@@ -118,7 +118,7 @@ func (b *testbed) cpuTimes() (all [2]map[string]time.Duration, err error) {
 func countWrites(requests []lab.RequestCount, client string) map[string]int64 {
 	writes := map[string]int64{}
 	for _, r := range requests {
-		if !r.Write() || r.Resource == "leases" || client != "" && r.Client != client {
+		if !r.IsWrite() || r.Resource == "leases" || client != "" && r.Client != client {
 			continue
 		}
 		name := r.Verb + " " + r.Resource

@@ -31,7 +31,7 @@ const (
 )
 
 // stabilization returns the policy's comeHome.stabilization.
-func stabilization() time.Duration { return framework.Times(8*time.Second, 20*time.Second) }
+func stabilization() time.Duration { return framework.ShortOrLong(8*time.Second, 20*time.Second) }
 
 // TestBurst creates 20 pods, of which 7 fit at home and the rest overflow. When home has capacity again, all of them
 // must return without violating the PodDisruptionBudget or leaving the Service short of endpoints.
@@ -50,20 +50,20 @@ func TestBurst(t *testing.T) {
 
 	s.eventually(shortTimeout, "the PodDisruptionBudget counts the pods", func(ctx context.Context) error { return s.sampleBudget(ctx, "peak") })
 
-	s.history.Mark("peak")
+	s.history.TrackMinReady("peak")
 	stopWatching := s.watchBudget("peak")
 	s.scale("ballast", 0)
 	s.waitForPods(longTimeout, "peak", peakPods, 0)
 	// The 13 pods that overflowed each returned once, and the other 7 never moved.
 	s.expectCreated("peak", peakPods, peakPods-podsThatFit)
-	framework.Always(s, 5*time.Second, "the pods stay at home", func(context.Context) error { return s.checkPods("peak", peakPods, 0) })
+	framework.Consistently(s, 5*time.Second, "the pods stay at home", func(context.Context) error { return s.checkPods("peak", peakPods, 0) })
 	s.expectCreated("peak", peakPods, peakPods-podsThatFit)
 	if samples, err := stopWatching(); err != nil {
 		s.Errorf("of %d samples: %v", samples, err)
 	} else {
 		s.Logf("%d samples of the budget and of the Service's endpoints: never violated", samples)
 	}
-	if minReady := s.history.Least("peak"); minReady < minAvailable {
+	if minReady := s.history.MinReady("peak"); minReady < minAvailable {
 		s.Errorf("Ready pods dropped to %d, want at least %d", minReady, minAvailable)
 	}
 	s.waitForCondition("burst", v1alpha1.ConditionBursting, metav1.ConditionFalse)
@@ -75,7 +75,7 @@ func (s *scenario) overflow() time.Duration {
 	s.Helper()
 	s.createBurstPolicy()
 	s.fillHome(podsThatFit * peakCPU)
-	spec := server(framework.Times(2*time.Second, 5*time.Second))
+	spec := server(framework.ShortOrLong(2*time.Second, 5*time.Second))
 	spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: *resource.NewMilliQuantity(peakCPU, resource.DecimalSI)}
 	s.createService("peak")
 	s.createPDB("peak", minAvailable)
@@ -83,9 +83,9 @@ func (s *scenario) overflow() time.Duration {
 
 	s.waitForPods(longTimeout, "peak", podsThatFit, peakPods-podsThatFit)
 	var unschedulable, ready time.Time
-	for _, l := range s.history.Of("peak") {
-		if l.Stuck.After(unschedulable) {
-			unschedulable = l.Stuck
+	for _, l := range s.history.Records("peak") {
+		if l.Unschedulable.After(unschedulable) {
+			unschedulable = l.Unschedulable
 		}
 		if l.Ready.After(ready) {
 			ready = l.Ready

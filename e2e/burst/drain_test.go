@@ -35,11 +35,11 @@ func TestDrain(t *testing.T) {
 			func() { s.kubectl("uncordon", framework.VirtualNode) }},
 	} {
 		s.scaleInPeer("web", drainPods)
-		s.history.Mark("web")
+		s.history.TrackMinReady("web")
 		drain.start()
 		s.waitForPods(longTimeout, "web", drainPods, 0)
 		s.expectCreated("web", (i+1)*drainPods, (i+1)*drainPods)
-		if minReady := s.history.Least("web"); minReady < drainPods-1 {
+		if minReady := s.history.MinReady("web"); minReady < drainPods-1 {
 			s.Errorf("%s drain: Ready pods dropped to %d, want at least %d", drain.name, minReady, drainPods-1)
 		}
 		drain.undo()
@@ -60,7 +60,7 @@ func (s *scenario) scaleInPeer(name string, replicas int) {
 // scaleAtHome scales up a Deployment while the virtual node is cordoned, so that its new pods start at home.
 func (s *scenario) scaleAtHome(name string, replicas int) {
 	s.Helper()
-	_, offloaded, _ := s.history.Now(name)
+	_, offloaded, _ := s.history.CurrentCounts(name)
 	s.cordon(framework.VirtualNode, true)
 	defer s.cordon(framework.VirtualNode, false)
 	s.scale(name, replicas)

@@ -47,8 +47,8 @@ func TestStagedMigration(t *testing.T) {
 	defer stop(time.Now())
 
 	start := time.Now()
-	s.migrate("forward", v1alpha1.MigrationSpec{To: toWest(), Steps: []int32{10, 50, 100}, Gate: soakGate(framework.Times(time.Second, 3*time.Second)),
-		MaxConcurrent: framework.Times(ptr.To[int32](webPods/2), nil)})
+	s.migrate("forward", v1alpha1.MigrationSpec{To: toWest(), Steps: []int32{10, 50, 100}, Gate: soakGate(framework.ShortOrLong(time.Second, 3*time.Second)),
+		MaxConcurrent: framework.ShortOrLong(ptr.To[int32](webPods/2), nil)})
 	s.waitForPhase("forward", migrationTimeout, v1alpha1.MigrationCompleted)
 	s.waitForPods(shortTimeout, "web", 0, webPods)
 	s.expectCreated("web", webPods, webPods)
@@ -89,7 +89,7 @@ func (s *scenario) migrateWithFailingGate() {
 	gateSpec := soakGate(3 * time.Second)
 	gateSpec.HTTP = &v1alpha1.HTTPGate{URL: gate.URL + "/"}
 	s.migrate("gated", v1alpha1.MigrationSpec{To: toWest(), Steps: []int32{10, 50, 100}, Gate: gateSpec,
-		MaxConcurrent: framework.Times(ptr.To[int32](webPods/2), nil)})
+		MaxConcurrent: framework.ShortOrLong(ptr.To[int32](webPods/2), nil)})
 	s.eventually(migrationTimeout, "the second step begins", func(ctx context.Context) error {
 		m, err := s.migrations.Get(ctx, "gated", metav1.GetOptions{})
 		if err == nil && m.Status.Step < 2 {
@@ -152,9 +152,9 @@ func conditionOf(m *v1alpha1.Migration, kind string) *metav1.Condition {
 
 // startLoad starts a pod at home that requests a URL at a steady rate. stop deletes the pod, waits for the requests in
 // flight, which may still time out, and fails the test if any request has failed since start.
-func (s *scenario) startLoad(url string) (tally *load.Tally, stop func(start time.Time)) {
+func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start time.Time)) {
 	s.Helper()
-	tally = &load.Tally{}
+	tally = &load.Collector{}
 	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * requestTimeout.Seconds())), Containers: []corev1.Container{{
 		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), requestTimeout.String()},
 	}}}
@@ -192,7 +192,7 @@ func (s *scenario) startLoad(url string) (tally *load.Tally, stop func(start tim
 
 // expectNoFailures fails the test if a request has failed since start, or if the client has not been sending requests
 // from then until now.
-func (s *scenario) expectNoFailures(stage string, requests *load.Tally, start time.Time) {
+func (s *scenario) expectNoFailures(stage string, requests *load.Collector, start time.Time) {
 	s.Helper()
 	now := time.Now()
 	during := requests.Since(start)
@@ -214,10 +214,10 @@ func (s *scenario) expectNoFailures(stage string, requests *load.Tally, start ti
 
 // expectAllRespond fails the test unless all pods of "web", and no others, respond from now on. offloaded is whether
 // they must be in the peer.
-func (s *scenario) expectAllRespond(requests *load.Tally, offloaded bool) {
+func (s *scenario) expectAllRespond(requests *load.Collector, offloaded bool) {
 	s.Helper()
 	since := requests.Last()
-	var sum load.Sum
+	var sum load.Summary
 	s.eventually(shortTimeout, "all pods answer", func(context.Context) error {
 		if sum = requests.Since(since); len(sum.Pods) < webPods {
 			return fmt.Errorf("%d of %d have answered: %v", len(sum.Pods), webPods, sum)
@@ -225,11 +225,11 @@ func (s *scenario) expectAllRespond(requests *load.Tally, offloaded bool) {
 		return nil
 	})
 	want := map[string]bool{}
-	for _, l := range s.history.Of("web") {
-		if l.Gone.IsZero() {
+	for _, l := range s.history.Records("web") {
+		if l.Deleted.IsZero() {
 			want[l.Name] = true
 		}
-		if l.Gone.IsZero() && l.Away() != offloaded {
+		if l.Deleted.IsZero() && l.IsOffloaded() != offloaded {
 			s.Errorf("pod %s is on node %s", l.Name, l.Node)
 		}
 	}

@@ -31,11 +31,11 @@ const (
 	longTimeout = 4 * time.Minute
 )
 
-var shared = framework.Shared[*framework.Duo]{
-	Start: func(ctx context.Context) (*framework.Duo, error) {
+var shared = framework.SharedFixture[*framework.ClusterPair]{
+	Start: func(ctx context.Context) (*framework.ClusterPair, error) {
 		return framework.Start(ctx, framework.Options{Tunnel: true, Progress: os.Stderr})
 	},
-	Down: func(ctx context.Context, d *framework.Duo) error { return d.Down(ctx) },
+	Down: func(ctx context.Context, d *framework.ClusterPair) error { return d.Down(ctx) },
 }
 
 func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
@@ -43,9 +43,9 @@ func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 // scenario is one test or benchmark, with its own namespace at home.
 type scenario struct {
 	testing.TB
-	*framework.Duo
+	*framework.ClusterPair
 	ns         string
-	history    *podhistory.Trail
+	history    *podhistory.Recorder
 	policies   peeringclient.Policies
 	migrations peeringclient.Migrations
 }
@@ -54,8 +54,8 @@ type scenario struct {
 // Migrations let pods leave.
 func newScenario(t testing.TB) *scenario {
 	t.Helper()
-	framework.NeedsRealNodes(t)
-	s := &scenario{TB: t, Duo: shared.Get(t), ns: strings.ToLower(t.Name())}
+	framework.SkipUnlessRealNodes(t)
+	s := &scenario{TB: t, ClusterPair: shared.Get(t), ns: strings.ToLower(t.Name())}
 	config := s.Lab.Cluster(framework.East).Config()
 	policies, err := peeringclient.NewPolicies(config)
 	s.check(err)
@@ -109,7 +109,7 @@ func (s *scenario) recordHistory() {
 
 // diagnostics returns the history and state of the scenario's namespace, and the end of each spillwayd log.
 func (s *scenario) diagnostics() string {
-	text := s.history.String() + podhistory.Explain(context.Background(), s.Lab.Cluster(framework.East).Config(), s.ns)
+	text := s.history.String() + podhistory.DumpNamespace(context.Background(), s.Lab.Cluster(framework.East).Config(), s.ns)
 	for _, cluster := range []string{framework.East, framework.West} {
 		log, _ := os.ReadFile(s.Lab.Cluster(cluster).Component(lab.Spillwayd).Log())
 		lines := strings.Split(strings.TrimSpace(string(log)), "\n")
@@ -144,7 +144,7 @@ func (s *scenario) waitForPods(timeout time.Duration, app string, home, offloade
 }
 
 func (s *scenario) checkPods(app string, home, offloaded int) error {
-	if h, a, others := s.history.Now(app); h != home || a != offloaded || others > 0 {
+	if h, a, others := s.history.CurrentCounts(app); h != home || a != offloaded || others > 0 {
 		return fmt.Errorf("%d Ready pods of %s are at home and %d in the peer, want %d and %d; %d others are not Ready or terminating", h, app, a, home, offloaded, others)
 	}
 	return nil
@@ -178,7 +178,7 @@ func (s *scenario) cordon(node string, on bool) {
 // spillway runs the CLI against home, and fails the test if it fails.
 func (s *scenario) spillway(args ...string) {
 	s.Helper()
-	out, err := s.Duo.Spillway(s.Context(), append(args, "--context", framework.East)...)
+	out, err := s.ClusterPair.Spillway(s.Context(), append(args, "--context", framework.East)...)
 	s.Logf("spillway %s:\n%s", strings.Join(args, " "), out)
 	if err != nil {
 		s.Fatalf("spillway %s: %v\n%s", strings.Join(args, " "), err, out)

@@ -61,7 +61,7 @@ func TestStatefulSetMoves(t *testing.T) {
 // created after the previous one was Ready.
 func (s *scenario) expectOrder(stage string, first int) {
 	s.Helper()
-	history := s.history.Of("ordinal")
+	history := s.history.Records("ordinal")
 	if len(history) != first+ordinals {
 		s.Errorf("%s: there were %d pods in total, want %d", stage, len(history), first+ordinals)
 		return
@@ -70,7 +70,7 @@ func (s *scenario) expectOrder(stage string, first int) {
 		if want := fmt.Sprintf("ordinal-%d", ordinals-1-i); l.Name != want {
 			s.Errorf("%s: number %d to move is %s, want %s", stage, i+1, l.Name, want)
 		}
-		if before := history[first+i-1]; i > 0 && (before.Ready.IsZero() || l.Seen.Before(before.Ready)) {
+		if before := history[first+i-1]; i > 0 && (before.Ready.IsZero() || l.FirstSeen.Before(before.Ready)) {
 			s.Errorf("%s: %s was created before %s was Ready", stage, l.Name, before.Name)
 		}
 	}

@@ -21,7 +21,7 @@ const port = 8080
 
 // drainPeriod is how long a terminating pod keeps serving. It exceeds the time that both clusters take to remove its
 // endpoint.
-func drainPeriod() time.Duration { return framework.Times(5*time.Second, 8*time.Second) }
+func drainPeriod() time.Duration { return framework.ShortOrLong(5*time.Second, 8*time.Second) }
 
 // server returns a pod that responds with its name and node, and keeps serving for drain when it is terminated. It has
 // no resource requests, so that a test depends on capacity only if it adds some.

@@ -150,7 +150,7 @@ func (f *fixture) compare(t *testing.T) {
 func newZonedFixture(t *testing.T) *fixture {
 	t.Helper()
 	clusters := []lab.ClusterOptions{zonedCluster(controlName), zonedCluster(consumerName), zonedCluster(providerName)}
-	if framework.Long() {
+	if framework.IsLong() {
 		clusters = append(clusters, zonedCluster("cloud2"), zonedCluster("cloud3"))
 	}
 	return newFixture(t, clusters...)
@@ -161,7 +161,7 @@ func newFixture(t testing.TB, clusters ...lab.ClusterOptions) *fixture {
 	t.Helper()
 	ctx, f := t.Context(), &fixture{}
 	var err error
-	if f.bin, err = lab.Programs(ctx, os.Stderr); err != nil {
+	if f.bin, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		t.Fatal(err)
 	}
 	if f.lab, err = lab.Up(ctx, lab.Options{Clusters: clusters, Progress: os.Stderr}); err != nil {
@@ -176,14 +176,14 @@ func newFixture(t testing.TB, clusters ...lab.ClusterOptions) *fixture {
 		t.Fatal(err)
 	}
 	for _, c := range f.lab.Clusters()[:min(3, len(clusters))] {
-		side, err := framework.NewSide(ctx, c, "bystanders")
+		side, err := framework.NewClusterClients(ctx, c, "bystanders")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := framework.Controls(ctx, side.Kube); err != nil {
+		if err := framework.WaitForLeader(ctx, side.Kube); err != nil {
 			t.Fatal(err)
 		}
-		f.clusters = append(f.clusters, &cluster{Side: side, observed: map[string]string{}})
+		f.clusters = append(f.clusters, &cluster{ClusterClients: side, observed: map[string]string{}})
 	}
 	return f
 }

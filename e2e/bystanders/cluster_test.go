@@ -33,7 +33,7 @@ const (
 
 // cluster is a cluster that runs the bystander workloads.
 type cluster struct {
-	*framework.Side
+	*framework.ClusterClients
 	observed map[string]string // by step and subject
 }
 
@@ -100,7 +100,7 @@ const maxStallFactor = 5
 func (c *cluster) settle(ctx context.Context, step string, stallAfter time.Duration) error {
 	var states map[string]string
 	changed := time.Now()
-	err := framework.Until(ctx, maxStallFactor*stallAfter, func(ctx context.Context) error {
+	err := framework.PollUntil(ctx, maxStallFactor*stallAfter, func(ctx context.Context) error {
 		current, err := c.workloadStates(ctx)
 		if err != nil {
 			return err
@@ -160,7 +160,7 @@ var errNotSettled = errors.New("not all workloads are ready")
 // recordHints records whether the endpoints of the Service "search" have topology hints.
 func (c *cluster) recordHints(ctx context.Context, step string) error {
 	hinted := ""
-	err := framework.Until(ctx, stallTimeout, func(ctx context.Context) error {
+	err := framework.PollUntil(ctx, stallTimeout, func(ctx context.Context) error {
 		slices, err := c.Kube.DiscoveryV1().EndpointSlices("shop").List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=search"})
 		if err != nil {
 			return err
@@ -222,7 +222,7 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 		return err
 	}
 	outcome, before, changed := "drained", 0, time.Now()
-	err := framework.Until(ctx, maxStallFactor*stallTimeout, func(ctx context.Context) error {
+	err := framework.PollUntil(ctx, maxStallFactor*stallTimeout, func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
 		if err != nil {
 			return err
@@ -273,7 +273,7 @@ func (c *cluster) killNode(ctx context.Context, step, node string) error {
 		return err
 	}
 	outcome := "replaced"
-	err := framework.Until(ctx, timeout, func(ctx context.Context) error {
+	err := framework.PollUntil(ctx, timeout, func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{LabelSelector: "app in (search, dns)"})
 		if err != nil {
 			return err

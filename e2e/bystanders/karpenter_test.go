@@ -93,7 +93,7 @@ func (c *cluster) patchNodePool(ctx context.Context, patch string) error {
 
 // awaitPlacement waits until the sorted values of placement are want.
 func (c *cluster) awaitPlacement(ctx context.Context, want ...string) (got map[string]string, err error) {
-	err = framework.Until(ctx, timeout, func(ctx context.Context) (err error) {
+	err = framework.PollUntil(ctx, timeout, func(ctx context.Context) (err error) {
 		if err := c.triggerConsolidation(ctx); err != nil {
 			return err
 		}

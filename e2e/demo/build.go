@@ -64,7 +64,7 @@ func (d *demo) build(ctx context.Context, realNodes bool) error {
 
 // buildSpillway builds Spillway's binaries for the clusters and hard-links the CLI into bin/.
 func (d *demo) buildSpillway(ctx context.Context) error {
-	built, err := lab.Programs(ctx, nil)
+	built, err := lab.BuildSpillway(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (d *demo) precompile(ctx context.Context, names []string, report func(strin
 	if len(packages) == 0 { // not built from this module
 		return nil
 	}
-	return compile.Packages{What: "Kubernetes", Dir: module, Paths: packages}.Run(ctx, report)
+	return compile.Packages{DisplayName: "Kubernetes", Dir: module, Paths: packages}.Run(ctx, report)
 }
 
 // useDownloads reports whether the lab downloads release binaries instead of compiling them.
@@ -121,7 +121,7 @@ func (d *demo) labBuild(ctx context.Context, names []string, report func(string)
 // buildBinary builds a package of this checkout into bin/. It omits -trimpath, because the lab locates its checkout by
 // source path.
 func (d *demo) buildBinary(ctx context.Context, program, dir string) error {
-	build := compile.Command(ctx, "go", "build", gobuild.QuickLink, "-o", d.binPath(program), dir)
+	build := compile.Command(ctx, "go", "build", gobuild.StripFlag, "-o", d.binPath(program), dir)
 	build.Dir, build.Env = d.root, compile.Environment()
 	build.Stderr = os.Stderr
 	if err := build.Run(); err != nil {

@@ -70,7 +70,7 @@ func (d *demo) prepare(ctx context.Context) ([]stage, error) {
 		return nil, errors.New("not a Spillway checkout: run make demo in one")
 	}
 	d.root = filepath.Dir(strings.TrimSpace(string(out)))
-	if _, err := lab.ReadState(keptLabName); d.keep && err == nil && lab.Alive(keptLabName) {
+	if _, err := lab.ReadState(keptLabName); d.keep && err == nil && lab.IsAlive(keptLabName) {
 		return nil, errors.New("the clusters of an earlier make demo KEEP=1 are still running: remove them with make lab-down, then try again")
 	}
 	host := d.inspectHost(ctx)
@@ -111,7 +111,7 @@ func (d *demo) startClusters(ctx context.Context) error {
 	}
 	up := exec.CommandContext(ctx, d.binPath("lab"), d.labUpArgs()...)
 	up.Stderr = progress
-	up.Env = gobuild.Inherited(false) // share the build cache with the demo's other builds
+	up.Env = gobuild.EnvWithGC(false) // share the build cache with the demo's other builds
 	up.Cancel = func() error { return up.Process.Signal(syscall.SIGTERM) }
 	up.WaitDelay = time.Minute
 	start := time.Now()

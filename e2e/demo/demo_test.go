@@ -111,7 +111,7 @@ func TestHasStartupObjects(t *testing.T) {
 
 // Request statistics are reported only during a migration, every few seconds, broken down by cluster.
 func TestRequests(t *testing.T) {
-	second := load.Second{OK: 200, Failed: 1, Nodes: map[string]int{"home-real-1": 150, "spillway-cloud": 30, "cloud-real-2": 20}}
+	second := load.Sample{OK: 200, Failed: 1, Nodes: map[string]int{"home-real-1": 150, "spillway-cloud": 30, "cloud-real-2": 20}}
 	r := &requestStats{}
 	if line := r.add(second); line != "" {
 		t.Errorf("reported before the migration: %q", line)
@@ -127,7 +127,7 @@ func TestRequests(t *testing.T) {
 	}
 	var none *requestStats
 	none.setReporting(true) // nil on simulated nodes
-	if got := rateLine([]load.Second{{}}); !strings.Contains(got, "0 requests/s") {
+	if got := rateLine([]load.Sample{{}}); !strings.Contains(got, "0 requests/s") {
 		t.Errorf("a second without responses: %q", got)
 	}
 }

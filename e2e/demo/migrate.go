@@ -143,11 +143,11 @@ func countByCluster(nodes map[string]int) (inHome, inCloud int) {
 
 // requestStats collects the results of the client's requests. It is nil on simulated nodes.
 type requestStats struct {
-	tally load.Tally
+	tally load.Collector
 
 	mu        sync.Mutex // guards the fields below
 	reporting bool
-	pending   []load.Second // not reported yet
+	pending   []load.Sample // not reported yet
 }
 
 // setReporting turns the periodic summary on or off.
@@ -162,7 +162,7 @@ func (r *requestStats) setReporting(on bool) {
 
 // add records one second of results. While reporting is on, it returns a summary line every secondsPerReport calls.
 // Otherwise it returns "".
-func (r *requestStats) add(s load.Second) string {
+func (r *requestStats) add(s load.Sample) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.reporting {
@@ -178,7 +178,7 @@ func (r *requestStats) add(s load.Second) string {
 }
 
 // rateLine summarizes several seconds of requests.
-func rateLine(seconds []load.Second) string {
+func rateLine(seconds []load.Sample) string {
 	ok, failed, inHome, inCloud := 0, 0, 0, 0
 	for _, s := range seconds {
 		h, t := countByCluster(s.Nodes)
@@ -224,7 +224,7 @@ func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(),
 		return nil, nil, fmt.Errorf("read the log of pod %s: %w", client, err)
 	}
 	stats = &requestStats{}
-	stats.tally.Each = func(s load.Second) {
+	stats.tally.OnSample = func(s load.Sample) {
 		if line := stats.add(s); line != "" {
 			d.out.line("     %s", line)
 		}

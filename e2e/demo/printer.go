@@ -116,4 +116,4 @@ func (l *lineWriter) Close() {
 	l.partial = nil
 }
 
-func formatDuration(d time.Duration) string { return compile.Seconds(d) }
+func formatDuration(d time.Duration) string { return compile.FormatDuration(d) }

@@ -59,7 +59,7 @@ func (s testCase) pod(side, node string) (*corev1.Pod, error) {
 	if pod.Spec.NodeSelector == nil {
 		pod.Spec.NodeSelector = map[string]string{}
 	}
-	maps.Copy(pod.Spec.NodeSelector, framework.On(node))
+	maps.Copy(pod.Spec.NodeSelector, framework.NodeSelector(node))
 	pod.Spec.Tolerations = append(pod.Spec.Tolerations, corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists})
 	if pod.Spec.TerminationGracePeriodSeconds == nil {
 		pod.Spec.TerminationGracePeriodSeconds = new(int64(1))

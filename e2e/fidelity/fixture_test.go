@@ -28,14 +28,14 @@ const (
 
 // fixture is two peered clusters with one real node each. Tests share it and use separate namespaces.
 type fixture struct {
-	*framework.Duo
+	*framework.ClusterPair
 	lab      *lab.Lab
 	kube     kubernetes.Interface // home's
 	provider kubernetes.Interface // the peer's
 	homeNode string               // the real node of home
 }
 
-var shared = framework.Shared[*fixture]{Start: startFixture, Down: func(ctx context.Context, f *fixture) error { return f.Down(ctx) }}
+var shared = framework.SharedFixture[*fixture]{Start: startFixture, Down: func(ctx context.Context, f *fixture) error { return f.Down(ctx) }}
 
 func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 
@@ -44,13 +44,13 @@ func startFixture(ctx context.Context) (*fixture, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fixture{Duo: d, lab: d.Lab, kube: d.Home, provider: d.Away, homeNode: d.Node}, nil
+	return &fixture{ClusterPair: d, lab: d.Lab, kube: d.Home, provider: d.Provider, homeNode: d.Node}, nil
 }
 
 // getFixture returns the shared clusters, and starts them on first use.
 func getFixture(t testing.TB) *fixture {
 	t.Helper()
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	return shared.Get(t)
 }
 
@@ -58,7 +58,7 @@ func getFixture(t testing.TB) *fixture {
 func (f *fixture) createNamespace(t testing.TB, name string) {
 	t.Helper()
 	core := f.kube.CoreV1()
-	err := f.Namespace(t.Context(), name)
+	err := f.CreateNamespace(t.Context(), name)
 	for _, c := range configMaps() {
 		_, e := core.ConfigMaps(name).Create(t.Context(), c, metav1.CreateOptions{})
 		err = errors.Join(err, e)

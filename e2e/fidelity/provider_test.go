@@ -56,7 +56,7 @@ func TestNameCollisions(t *testing.T) {
 func (f *fixture) tenantNamespace(t *testing.T, ns string) (remote string) {
 	t.Helper()
 	framework.Eventually(t, waitTimeout, "the peer has a namespace for "+ns, func(ctx context.Context) (err error) {
-		remote, err = f.Remote(ctx, ns)
+		remote, err = f.TenantNamespace(ctx, ns)
 		return err
 	})
 	return remote

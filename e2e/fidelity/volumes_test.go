@@ -121,7 +121,7 @@ func (f *fixture) testUnpeerDeadPeer(t *testing.T, ns string) {
 // deleteRetained acts as the provider's administrator and deletes the tenant namespace with the PVC that home
 // abandoned.
 func (f *fixture) deleteRetained(ctx context.Context, namespace string) error {
-	remote, err := f.Remote(ctx, namespace)
+	remote, err := f.TenantNamespace(ctx, namespace)
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func (f *fixture) restartPeer(ctx context.Context, peer *lab.Cluster) error {
 	if _, err := pods.Create(ctx, probe, metav1.CreateOptions{}); err != nil {
 		return err
 	}
-	err := framework.Until(ctx, 3*waitTimeout, func(ctx context.Context) error {
+	err := framework.PollUntil(ctx, 3*waitTimeout, func(ctx context.Context) error {
 		pod, err := pods.Get(ctx, probe.Name, metav1.GetOptions{})
 		if err == nil && pod.Status.Phase != corev1.PodSucceeded {
 			err = fmt.Errorf("pod %s on %q is %s", pod.Name, pod.Spec.NodeName, pod.Status.Phase)
@@ -279,7 +279,7 @@ func (f *fixture) runPod(t *testing.T, ns, name, node string, volume corev1.Volu
 		Volumes: []corev1.Volume{{Name: "data", VolumeSource: volume}},
 	}}
 	if node != "" {
-		pod.Spec.NodeSelector = framework.On(node)
+		pod.Spec.NodeSelector = framework.NodeSelector(node)
 	}
 	pods := f.kube.CoreV1().Pods(ns)
 	if _, err := pods.Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {

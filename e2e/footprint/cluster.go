@@ -18,7 +18,7 @@ const pageSize = 500
 
 // SnapshotCluster snapshots every object of every listable resource, keyed by "resource[.group] [namespace/]name". It skips
 // Events and metrics, and requires admin permissions.
-func OfCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
+func SnapshotCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 	config = rest.CopyConfig(config)
 	config.WarningHandler = rest.NoWarnings{} // suppress deprecation warnings
 	config.QPS, config.Burst = 200, 200       // one list per resource

@@ -46,9 +46,9 @@ func TestLab(t *testing.T) {
 		t.Fatal(err)
 	}
 	snapshot := func() (cluster, node footprint.Footprint) {
-		cluster, err := footprint.OfCluster(t.Context(), c.Config())
+		cluster, err := footprint.SnapshotCluster(t.Context(), c.Config())
 		if err == nil {
-			node, err = footprint.OfNode(t.Context(), func(ctx context.Context, args ...string) (*exec.Cmd, error) {
+			node, err = footprint.SnapshotNode(t.Context(), func(ctx context.Context, args ...string) (*exec.Cmd, error) {
 				return l.RealNodes().Command(ctx, nodes.Items[0].Name, args...)
 			})
 		}

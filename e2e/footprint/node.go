@@ -38,9 +38,9 @@ for p in /proc/[0-9]*; do
 done
 `
 
-// OfNode snapshots a node: links (including WireGuard devices), addresses, routes, rules, nftables, network sysctls,
+// SnapshotNode snapshots a node: links (including WireGuard devices), addresses, routes, rules, nftables, network sysctls,
 // mounts, processes, listening ports, and the files in /etc, /run and the directories of Spillway and CNI.
-func OfNode(ctx context.Context, command Command) (Footprint, error) {
+func SnapshotNode(ctx context.Context, command Command) (Footprint, error) {
 	cmd, err := command(ctx, "sh", "-c", script)
 	if err != nil {
 		return nil, err

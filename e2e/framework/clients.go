@@ -14,17 +14,17 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// Side is a lab cluster with admin clients.
-type Side struct {
+// ClusterClients is a lab cluster with admin clients.
+type ClusterClients struct {
 	*lab.Cluster
 	Kube     kubernetes.Interface
 	Peerings peeringclient.Peerings
-	Nodes    []string // names of the nodes that existed when NewSide was called
+	Nodes    []string // names of the nodes that existed when NewClusterClients was called
 }
 
-// NewSide creates clients that connect directly to the cluster's API server with the given user agent.
-func NewSide(ctx context.Context, c *lab.Cluster, userAgent string) (*Side, error) {
-	s := &Side{Cluster: c}
+// NewClusterClients creates clients that connect directly to the cluster's API server with the given user agent.
+func NewClusterClients(ctx context.Context, c *lab.Cluster, userAgent string) (*ClusterClients, error) {
+	s := &ClusterClients{Cluster: c}
 	config := rest.CopyConfig(c.Config())
 	config.UserAgent = userAgent
 	var err error

@@ -16,7 +16,7 @@ import (
 func TestPollUntil_ReturnsLastNonTimeoutError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		polls := 0
-		err := Until(t.Context(), time.Second, func(ctx context.Context) error {
+		err := PollUntil(t.Context(), time.Second, func(ctx context.Context) error {
 			if polls++; polls > 3 {
 				<-ctx.Done()
 				return ctx.Err()
@@ -27,7 +27,7 @@ func TestPollUntil_ReturnsLastNonTimeoutError(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		start := time.Now()
-		err = Until(t.Context(), time.Minute, func(context.Context) error {
+		err = PollUntil(t.Context(), time.Minute, func(context.Context) error {
 			if time.Since(start) < time.Second {
 				return errors.New("not yet")
 			}
@@ -42,10 +42,10 @@ func TestPollUntil_ReturnsLastNonTimeoutError(t *testing.T) {
 // TestPollUntil_BacksOff checks that PollUntil backs off, but still sees a condition that is met just before the
 // timeout.
 func TestPollUntil_BacksOff(t *testing.T) {
-	t.Setenv(LongForm, "")
+	t.Setenv(LongEnv, "")
 	synctest.Test(t, func(t *testing.T) {
 		polls, start := 0, time.Now()
-		err := Until(t.Context(), 10*time.Second, func(context.Context) error {
+		err := PollUntil(t.Context(), 10*time.Second, func(context.Context) error {
 			if polls++; time.Since(start) < 9900*time.Millisecond {
 				return errors.New("not yet")
 			}
@@ -61,7 +61,7 @@ func TestPollUntil_BacksOff(t *testing.T) {
 func TestPollUntil_RetriesAfterHungPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		polls, start := 0, time.Now()
-		err := Until(t.Context(), 30*time.Second, func(context.Context) error {
+		err := PollUntil(t.Context(), 30*time.Second, func(context.Context) error {
 			if polls++; polls > 2 {
 				return nil
 			}
@@ -86,14 +86,14 @@ func TestPool(t *testing.T) {
 	t.Run("AtOnce", func(t *testing.T) {
 		for _, name := range []string{"A", "B"} {
 			t.Run(name, func(t *testing.T) {
-				p.Take(t)
+				p.Acquire(t)
 				both.Done()
 				both.Wait() // hold the fixture until the other test has one too
 			})
 		}
 	})
 	t.Run("Later", func(t *testing.T) {
-		t.Run("C", func(t *testing.T) { p.Take(t) })
+		t.Run("C", func(t *testing.T) { p.Acquire(t) })
 	})
 	if created.Load() != 2 || len(p.free) != 2 {
 		t.Errorf("%d fixtures were created, %d are free, want 2 and 2", created.Load(), len(p.free))
@@ -101,12 +101,12 @@ func TestPool(t *testing.T) {
 }
 
 func TestShortOrLong(t *testing.T) {
-	t.Setenv(LongForm, "")
-	if n := Times(1, 20); n != 1 {
+	t.Setenv(LongEnv, "")
+	if n := ShortOrLong(1, 20); n != 1 {
 		t.Errorf("short form: %d", n)
 	}
-	t.Setenv(LongForm, "1")
-	if n := Times(1, 20); n != 20 {
+	t.Setenv(LongEnv, "1")
+	if n := ShortOrLong(1, 20); n != 20 {
 		t.Errorf("long form: %d", n)
 	}
 }

@@ -4,16 +4,16 @@ package framework
 
 import "os"
 
-// LongForm is the environment variable that enables the full repetition counts and durations. `make test-long` runs
+// LongEnv is the environment variable that enables the full repetition counts and durations. `make test-long` runs
 // tests that way.
-const LongForm = "SPILLWAY_LONG"
+const LongEnv = "SPILLWAY_LONG"
 
-// Long reports whether tests run in their long form.
-func Long() bool { return os.Getenv(LongForm) != "" }
+// IsLong reports whether tests run in their long form.
+func IsLong() bool { return os.Getenv(LongEnv) != "" }
 
-// Times returns long in the long form and short otherwise. Use it for repetition counts and durations.
-func Times[N any](short, long N) N {
-	if Long() {
+// ShortOrLong returns long in the long form and short otherwise. Use it for repetition counts and durations.
+func ShortOrLong[N any](short, long N) N {
+	if IsLong() {
 		return long
 	}
 	return short
@@ -21,4 +21,4 @@ func Times[N any](short, long N) N {
 
 // RequestRate returns the requests per second for tests in which no request may fail. Each request opens its own
 // connection, so 200 cost up to half a core. The short form uses fewer because two such tests run in parallel.
-func RequestRate() int { return Times(120, 200) }
+func RequestRate() int { return ShortOrLong(120, 200) }

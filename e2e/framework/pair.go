@@ -40,8 +40,8 @@ const (
 	West = "west" // the provider
 	// VirtualNode is the name of west's virtual node in east.
 	VirtualNode = "spillway-" + West
-	// Soon is the timeout for operations that usually take a few seconds.
-	Soon = 90 * time.Second
+	// DefaultTimeout is the timeout for operations that usually take a few seconds.
+	DefaultTimeout = 90 * time.Second
 )
 
 // Options configures Start.
@@ -64,16 +64,16 @@ type Options struct {
 	// Serve lets other processes use the pair, see lab.Lab.Serve.
 	Serve bool
 	// ArgsFor returns extra arguments for a cluster's spillwayd. Optional.
-	ArgsOf func(cluster string) []string
+	ArgsFor func(cluster string) []string
 	// Progress receives one line per step. Optional.
 	Progress io.Writer
 }
 
 // ClusterPair is a pair of peered clusters. It is safe for concurrent use.
-type Duo struct {
+type ClusterPair struct {
 	Lab *lab.Lab
 	// Home and Provider are admin clients for east and west.
-	Home, Away kubernetes.Interface
+	Home, Provider kubernetes.Interface
 	// Node is the real node of east.
 	Node string
 
@@ -85,39 +85,39 @@ type Duo struct {
 	namespaces []string // guarded by mu; created by CreateNamespace
 }
 
-// Missing returns the unmet prerequisites for real nodes, or nil if there are none.
-func Missing() []string {
+// MissingPrerequisites returns the unmet prerequisites for real nodes, or nil if there are none.
+func MissingPrerequisites() []string {
 	if os.Geteuid() != 0 {
 		return []string{"needs root: real nodes"}
 	}
 	return realnode.Preflight()
 }
 
-// NeedsRealNodes skips the test if real nodes cannot run here or -short is set.
-func NeedsRealNodes(t testing.TB) {
+// SkipUnlessRealNodes skips the test if real nodes cannot run here or -short is set.
+func SkipUnlessRealNodes(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts real nodes")
 	}
-	if missing := Missing(); len(missing) > 0 {
+	if missing := MissingPrerequisites(); len(missing) > 0 {
 		t.Skip("real nodes cannot run here: " + strings.Join(missing, "; "))
 	}
 }
 
 // Start starts and peers both clusters, and waits until no node has the not-ready taint. The caller must call Down,
 // unless Start returns an error.
-func Start(ctx context.Context, o Options) (*Duo, error) {
+func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 	d, err := attachShared(ctx, o)
 	if d != nil || err != nil {
 		return d, err
 	}
-	d = &Duo{features: features{Metrics: o.Metrics, Tunnel: o.Tunnel}}
+	d = &ClusterPair{features: features{Metrics: o.Metrics, Tunnel: o.Tunnel}}
 	if o.Debug {
 		if d.Debug, err = freeAddresses(ctx, East, West); err != nil {
 			return nil, err
 		}
 	}
-	if d.binDir, err = lab.Programs(ctx, o.Progress); err != nil {
+	if d.binDir, err = lab.BuildSpillway(ctx, o.Progress); err != nil {
 		return nil, err
 	}
 	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Clusters: []lab.ClusterOptions{
@@ -133,7 +133,7 @@ func Start(ctx context.Context, o Options) (*Duo, error) {
 }
 
 // Down tears down the lab. For the shared pair, it deletes the namespaces created by CreateNamespace and detaches.
-func (d *Duo) Down(ctx context.Context) error {
+func (d *ClusterPair) Down(ctx context.Context) error {
 	if d.shared {
 		return d.releaseShared(ctx)
 	}
@@ -141,10 +141,10 @@ func (d *Duo) Down(ctx context.Context) error {
 }
 
 // extraArgs returns a function that yields the extra arguments of a cluster's spillwayd.
-func (d *Duo) extraArgs(o Options) func(cluster string) []string {
+func (d *ClusterPair) extraArgs(o Options) func(cluster string) []string {
 	return func(cluster string) (args []string) {
-		if o.ArgsOf != nil {
-			args = o.ArgsOf(cluster)
+		if o.ArgsFor != nil {
+			args = o.ArgsFor(cluster)
 		}
 		if address := d.Debug[cluster]; address != "" {
 			args = append(args, "--debug-address", address)
@@ -167,9 +167,9 @@ func freeAddresses(ctx context.Context, names ...string) (map[string]string, err
 	return out, nil
 }
 
-func (d *Duo) start(ctx context.Context, o Options) error {
+func (d *ClusterPair) start(ctx context.Context, o Options) error {
 	err := d.Lab.StartSpillway(ctx, lab.SpillwayOptions{
-		Binary: filepath.Join(d.binDir, "spillwayd"), CLI: filepath.Join(d.binDir, "spillway"), ArgsOf: d.extraArgs(o), Agents: o.Tunnel,
+		Binary: filepath.Join(d.binDir, "spillwayd"), CLI: filepath.Join(d.binDir, "spillway"), ArgsFor: d.extraArgs(o), Agents: o.Tunnel,
 		InCluster: o.InCluster, Values: o.Values,
 	})
 	if err != nil {
@@ -188,14 +188,14 @@ func (d *Duo) start(ctx context.Context, o Options) error {
 }
 
 // connect creates the clients and waits until Spillway is running in both clusters.
-func (d *Duo) connect(ctx context.Context) (err error) {
-	for cluster, client := range map[string]*kubernetes.Interface{East: &d.Home, West: &d.Away} {
+func (d *ClusterPair) connect(ctx context.Context) (err error) {
+	for cluster, client := range map[string]*kubernetes.Interface{East: &d.Home, West: &d.Provider} {
 		config := rest.CopyConfig(d.Lab.Cluster(cluster).Config())
 		config.QPS, config.Burst, config.ContentType = 500, 500, runtime.ContentTypeProtobuf
 		if *client, err = kubernetes.NewForConfig(config); err != nil {
 			return err
 		}
-		if err := Controls(ctx, *client); err != nil {
+		if err := WaitForLeader(ctx, *client); err != nil {
 			return err
 		}
 	}
@@ -211,13 +211,13 @@ func (d *Duo) connect(ctx context.Context) (err error) {
 }
 
 // waitForTunnel waits until both Peerings report that the tunnel is up.
-func (d *Duo) waitForTunnel(ctx context.Context) error {
+func (d *ClusterPair) waitForTunnel(ctx context.Context) error {
 	for cluster, peer := range map[string]string{East: West, West: East} {
 		peerings, err := peeringclient.New(d.Lab.Cluster(cluster).Config())
 		if err != nil {
 			return err
 		}
-		if err := Until(ctx, Soon, func(ctx context.Context) error {
+		if err := PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error {
 			p, err := peerings.Get(ctx, peer, metav1.GetOptions{})
 			if err != nil {
 				return err
@@ -235,28 +235,28 @@ func (d *Duo) waitForTunnel(ctx context.Context) error {
 
 // Peer peers east with west, passing flags to `spillway peer`, and waits until no node has the not-ready taint. The
 // node controller removes the taint shortly after a node becomes Ready, and until then the scheduler emits warnings.
-func (d *Duo) Peer(ctx context.Context, flags ...string) error {
-	if out, err := d.Spillway(ctx, append([]string{"peer", "--context", East, "--remote-context", West, "--timeout", Soon.String()}, flags...)...); err != nil {
+func (d *ClusterPair) Peer(ctx context.Context, flags ...string) error {
+	if out, err := d.Spillway(ctx, append([]string{"peer", "--context", East, "--remote-context", West, "--timeout", DefaultTimeout.String()}, flags...)...); err != nil {
 		return fmt.Errorf("peer: %w\n%s", err, out)
 	}
-	for _, kube := range []kubernetes.Interface{d.Home, d.Away} {
-		if err := Until(ctx, Soon, func(ctx context.Context) error { return checkNodesReady(ctx, kube) }); err != nil {
+	for _, kube := range []kubernetes.Interface{d.Home, d.Provider} {
+		if err := PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error { return checkNodesReady(ctx, kube) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Controls waits until spillwayd has created its leader election Lease in the cluster.
-func Controls(ctx context.Context, kube kubernetes.Interface) error {
-	return Until(ctx, Soon, func(ctx context.Context) error {
+// WaitForLeader waits until spillwayd has created its leader election Lease in the cluster.
+func WaitForLeader(ctx context.Context, kube kubernetes.Interface) error {
+	return PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error {
 		_, err := kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(ctx, lab.Spillwayd, metav1.GetOptions{})
 		return err
 	})
 }
 
 // Spillway runs the spillway CLI with the lab's kubeconfig and returns its combined output.
-func (d *Duo) Spillway(ctx context.Context, args ...string) (string, error) {
+func (d *ClusterPair) Spillway(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(d.binDir, "spillway"), args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+d.Lab.Kubeconfig())
 	out, err := cmd.CombinedOutput()
@@ -278,9 +278,9 @@ func checkNodesReady(ctx context.Context, kube kubernetes.Interface) error {
 	return nil
 }
 
-// Namespace creates a namespace in east with offloading enabled, and waits for its default ServiceAccount so that pods
+// CreateNamespace creates a namespace in east with offloading enabled, and waits for its default ServiceAccount so that pods
 // can be created.
-func (d *Duo) Namespace(ctx context.Context, name string) error {
+func (d *ClusterPair) CreateNamespace(ctx context.Context, name string) error {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	if _, err := d.Home.CoreV1().Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil {
 		return err
@@ -288,17 +288,17 @@ func (d *Duo) Namespace(ctx context.Context, name string) error {
 	d.mu.Lock()
 	d.namespaces = append(d.namespaces, name)
 	d.mu.Unlock()
-	return Until(ctx, Soon, func(ctx context.Context) error {
+	return PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error {
 		_, err := d.Home.CoreV1().ServiceAccounts(name).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	})
 }
 
-// Remote waits for the tenant namespace that corresponds to the consumer namespace local, and returns its name.
-func (d *Duo) Remote(ctx context.Context, local string) (string, error) {
+// TenantNamespace waits for the tenant namespace that corresponds to the consumer namespace local, and returns its name.
+func (d *ClusterPair) TenantNamespace(ctx context.Context, local string) (string, error) {
 	remote := ""
-	err := Until(ctx, Soon, func(ctx context.Context) error {
-		list, err := d.Away.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
+	err := PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error {
+		list, err := d.Provider.CoreV1().Namespaces().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 		if err != nil {
 			return err
 		}

@@ -26,9 +26,9 @@ type Pool[T any] struct {
 	free []T // guarded by mu
 }
 
-// Take reserves a fixture for a test or benchmark until its cleanups have run. If the test fails, the fixture is torn
+// Acquire reserves a fixture for a test or benchmark until its cleanups have run. If the test fails, the fixture is torn
 // down because its state is unknown. Acquire marks the test as parallel, see Main.
-func (p *Pool[T]) Take(t testing.TB) T {
+func (p *Pool[T]) Acquire(t testing.TB) T {
 	t.Helper()
 	if test, ok := t.(*testing.T); ok {
 		test.Parallel()

@@ -30,16 +30,16 @@ const (
 	apiServicesPath = "/apis/apiregistration.k8s.io/v1/apiservices"
 )
 
-// Queue serves a queue length as an external metric, like KEDA does. Autoscalers read it through the API server.
-type Queue struct {
+// QueueMetricServer serves a queue length as an external metric, like KEDA does. Autoscalers read it through the API server.
+type QueueMetricServer struct {
 	length atomic.Int64
 	kube   kubernetes.Interface
 	server *httptest.Server
 }
 
-// NewQueue serves an empty queue until Close is called. A cluster can have only one at a time.
-func NewQueue(ctx context.Context, kube kubernetes.Interface) (*Queue, error) {
-	q := &Queue{kube: kube}
+// NewQueueMetricServer serves an empty queue until Close is called. A cluster can have only one at a time.
+func NewQueueMetricServer(ctx context.Context, kube kubernetes.Interface) (*QueueMetricServer, error) {
+	q := &QueueMetricServer{kube: kube}
 	q.server = httptest.NewTLSServer(q)
 	address := q.server.Listener.Addr().(*net.TCPAddr)
 	_, err := kube.CoreV1().Services(metav1.NamespaceSystem).Create(ctx, &corev1.Service{
@@ -63,16 +63,16 @@ func NewQueue(ctx context.Context, kube kubernetes.Interface) (*Queue, error) {
 	if err != nil {
 		return nil, errors.Join(err, q.Close(ctx))
 	}
-	return q, Until(ctx, Soon, func(ctx context.Context) error {
+	return q, PollUntil(ctx, DefaultTimeout, func(ctx context.Context) error {
 		return kube.Discovery().RESTClient().Get().AbsPath("/apis/" + queueAPI).Do(ctx).Error()
 	})
 }
 
 // Set sets the queue length.
-func (q *Queue) Set(length int64) { q.length.Store(length) }
+func (q *QueueMetricServer) Set(length int64) { q.length.Store(length) }
 
 // Close unregisters the metric. It does not delete the autoscalers that use it.
-func (q *Queue) Close(ctx context.Context) error {
+func (q *QueueMetricServer) Close(ctx context.Context) error {
 	group, version, _ := strings.Cut(queueAPI, "/")
 	unregisterErr := q.kube.Discovery().RESTClient().Delete().AbsPath(apiServicesPath, version+"."+group).Do(ctx).Error()
 	if apierrors.IsNotFound(unregisterErr) {
@@ -87,7 +87,7 @@ func (q *Queue) Close(ctx context.Context) error {
 }
 
 // ServeHTTP serves API discovery and the metric's value.
-func (q *Queue) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (q *QueueMetricServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", runtime.ContentTypeJSON)
 	var response any = metav1.APIResourceList{
 		TypeMeta: metav1.TypeMeta{Kind: "APIResourceList", APIVersion: "v1"}, GroupVersion: queueAPI,

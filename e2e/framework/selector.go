@@ -10,9 +10,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// On returns a node selector for the named node. A virtual node has no hostname label, so it is selected by its peer
+// NodeSelector returns a node selector for the named node. A virtual node has no hostname label, so it is selected by its peer
 // label.
-func On(node string) map[string]string {
+func NodeSelector(node string) map[string]string {
 	if peer, virtual := strings.CutPrefix(node, "spillway-"); virtual {
 		return map[string]string{v1alpha1.LabelPeer: peer}
 	}

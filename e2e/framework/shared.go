@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// Shared is an expensive fixture that all tests of a package share. The first call to Get starts it, and Main tears it
+// SharedFixture is an expensive fixture that all tests of a package share. The first call to Get starts it, and Main tears it
 // down. It is safe for concurrent use.
-type Shared[T any] struct {
+type SharedFixture[T any] struct {
 	// Start creates the fixture and Down tears it down.
 	Start func(context.Context) (T, error)
 	Down  func(context.Context, T) error
@@ -26,7 +26,7 @@ type Shared[T any] struct {
 }
 
 // Get returns the fixture, and fails the test if it cannot be started.
-func (s *Shared[T]) Get(t testing.TB) T {
+func (s *SharedFixture[T]) Get(t testing.TB) T {
 	t.Helper()
 	s.once.Do(func() {
 		s.fixture, s.err = s.Start(context.Background())
@@ -39,7 +39,7 @@ func (s *Shared[T]) Get(t testing.TB) T {
 }
 
 // Main runs the tests and tears down the fixture: `func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }`.
-func (s *Shared[T]) Main(m *testing.M) int {
+func (s *SharedFixture[T]) Main(m *testing.M) int {
 	code := m.Run()
 	if !s.started {
 		return code

@@ -16,9 +16,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// HandedPair is the environment variable that names the lab of the pair shared between test packages. If it is set,
+// SharedPairEnv is the environment variable that names the lab of the pair shared between test packages. If it is set,
 // Start returns that pair where the options allow it. Tests must leave the pair as they found it.
-const HandedPair = "SPILLWAY_PAIR"
+const SharedPairEnv = "SPILLWAY_PAIR"
 
 // features describes how a pair was started. It is stored in the lab's directory for other processes.
 type features struct {
@@ -26,9 +26,9 @@ type features struct {
 	Debug           map[string]string
 }
 
-func (d *Duo) featuresFile() string { return filepath.Join(d.Lab.Dir(), "duo.json") }
+func (d *ClusterPair) featuresFile() string { return filepath.Join(d.Lab.Dir(), "duo.json") }
 
-func (d *Duo) writeFeatures() error {
+func (d *ClusterPair) writeFeatures() error {
 	text, err := json.Marshal(d.features)
 	if err != nil {
 		return err
@@ -38,14 +38,14 @@ func (d *Duo) writeFeatures() error {
 
 // attachShared attaches to the shared pair. It returns nil if there is none, or if the options require a dedicated
 // pair.
-func attachShared(ctx context.Context, o Options) (*Duo, error) {
-	name := os.Getenv(HandedPair)
-	if name == "" || o.InCluster || o.Storage || o.ArgsOf != nil {
+func attachShared(ctx context.Context, o Options) (*ClusterPair, error) {
+	name := os.Getenv(SharedPairEnv)
+	if name == "" || o.InCluster || o.Storage || o.ArgsFor != nil {
 		return nil, nil
 	}
-	d := &Duo{shared: true}
+	d := &ClusterPair{shared: true}
 	var err error
-	if d.binDir, err = lab.Programs(ctx, o.Progress); err != nil {
+	if d.binDir, err = lab.BuildSpillway(ctx, o.Progress); err != nil {
 		return nil, err
 	}
 	if d.Lab, err = lab.Attach(name); err != nil {
@@ -64,8 +64,8 @@ func attachShared(ctx context.Context, o Options) (*Duo, error) {
 	return d, d.connect(ctx)
 }
 
-// Join adds the tunnel to a pair without one.
-func (d *Duo) Join(ctx context.Context) error {
+// EnableTunnel adds the tunnel to a pair without one.
+func (d *ClusterPair) EnableTunnel(ctx context.Context) error {
 	if err := d.Lab.StartAgents(ctx, filepath.Join(d.binDir, lab.Spillwayd)); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (d *Duo) Join(ctx context.Context) error {
 
 // releaseShared deletes the namespaces created by CreateNamespace and detaches from the lab. Tests clean up all other objects
 // themselves.
-func (d *Duo) releaseShared(ctx context.Context) error {
+func (d *ClusterPair) releaseShared(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var errs []error

@@ -29,10 +29,10 @@ const (
 
 // backoffDivisor returns the divisor that turns the time waited so far into the poll interval, which limits the load on
 // API servers. The long form polls more often because measurements are taken from it.
-func backoffDivisor() time.Duration { return Times[time.Duration](8, 40) }
+func backoffDivisor() time.Duration { return ShortOrLong[time.Duration](8, 40) }
 
 // PollUntil polls condition until it returns nil. On timeout, it returns the last error from before the context expired.
-func Until(ctx context.Context, timeout time.Duration, condition func(context.Context) error) error {
+func PollUntil(ctx context.Context, timeout time.Duration, condition func(context.Context) error) error {
 	return until(ctx, timeout, maxPollInterval, condition)
 }
 
@@ -67,7 +67,7 @@ func until(ctx context.Context, timeout, maxInterval time.Duration, condition fu
 // Eventually polls condition until it returns nil, and returns how long that took. It fails the test on timeout.
 func Eventually(t testing.TB, timeout time.Duration, description string, condition func(context.Context) error) time.Duration {
 	t.Helper()
-	elapsed, err := recordWait(t, func() error { return Until(context.WithoutCancel(t.Context()), timeout, condition) })
+	elapsed, err := recordWait(t, func() error { return PollUntil(context.WithoutCancel(t.Context()), timeout, condition) })
 	if err != nil {
 		t.Fatalf("%s: %v", description, err)
 	}
@@ -77,12 +77,12 @@ func Eventually(t testing.TB, timeout time.Duration, description string, conditi
 	return elapsed
 }
 
-// Always polls condition for the given duration, and fails the test if it returns an error.
-func Always(t testing.TB, duration time.Duration, description string, condition func(context.Context) error) {
+// Consistently polls condition for the given duration, and fails the test if it returns an error.
+func Consistently(t testing.TB, duration time.Duration, description string, condition func(context.Context) error) {
 	t.Helper()
 	var violation error
 	_, _ = recordWait(t, func() error {
-		return until(context.WithoutCancel(t.Context()), duration, Times(maxConsistentlyInterval, minPollInterval), func(ctx context.Context) error {
+		return until(context.WithoutCancel(t.Context()), duration, ShortOrLong(maxConsistentlyInterval, minPollInterval), func(ctx context.Context) error {
 			if violation = condition(ctx); violation != nil && ctx.Err() == nil {
 				return nil
 			}
@@ -95,10 +95,10 @@ func Always(t testing.TB, duration time.Duration, description string, condition 
 	}
 }
 
-// Pass waits for d. Use it to vary the moment at which the next step happens.
-func Pass(t testing.TB, d time.Duration) {
+// Sleep waits for d. Use it to vary the moment at which the next step happens.
+func Sleep(t testing.TB, d time.Duration) {
 	t.Helper()
-	Always(t, d, "time passes", func(context.Context) error { return nil })
+	Consistently(t, d, "time passes", func(context.Context) error { return nil })
 }
 
 // recordWait times do and records the duration as a test attribute, for the report of slow tests.

@@ -24,7 +24,7 @@ type options struct {
 
 func TestMain(m *testing.M) {
 	seed := flag.Uint64("seed", rand.Uint64N(1_000_000), "seed of the pod generator; random by default")
-	flag.Uint64("pods", framework.Times[uint64](1500, 10_000), "number of pods to generate")
+	flag.Uint64("pods", framework.ShortOrLong[uint64](1500, 10_000), "number of pods to generate")
 	pod := flag.Int64("pod", -1, "print the pod with this number and its twin, and run no tests")
 	flag.Parse()
 	if *pod < 0 {

@@ -54,7 +54,7 @@ func (env *testEnv) reportUsage(b *testing.B) {
 		return usage, time.Now()
 	}
 	before, began := sample()
-	framework.Pass(b, framework.Times(30*time.Second, time.Minute))
+	framework.Sleep(b, framework.ShortOrLong(30*time.Second, time.Minute))
 	after, ended := sample()
 	b.ReportMetric(0, "ns/op")
 	for role, usage := range after {

@@ -225,7 +225,7 @@ func (env *chartEnv) agentsAreAdmitted(t *testing.T) {
 // TestChart_FlagsExist checks that spillwayd accepts every flag that the chart passes. A renamed flag would keep pods
 // from starting.
 func TestChart_FlagsExist(t *testing.T) {
-	dir, err := lab.Programs(t.Context(), os.Stderr)
+	dir, err := lab.BuildSpillway(t.Context(), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}

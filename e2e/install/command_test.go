@@ -47,7 +47,7 @@ func newCLIFixture(t *testing.T) *cliFixture {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
-	dir, err := lab.Programs(t.Context(), os.Stderr)
+	dir, err := lab.BuildSpillway(t.Context(), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func (b *cliFixture) mustRun(args ...string) commandResult {
 
 func (b *cliFixture) objects() footprint.Footprint {
 	b.t.Helper()
-	f, err := footprint.OfCluster(b.t.Context(), b.cluster.Config())
+	f, err := footprint.SnapshotCluster(b.t.Context(), b.cluster.Config())
 	if err != nil {
 		b.t.Fatal(err)
 	}

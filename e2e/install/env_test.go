@@ -37,7 +37,7 @@ const (
 	appImage = "spillway.dev/lab/app:v1" // preloaded on every real node
 )
 
-var shared = framework.Shared[*testEnv]{
+var shared = framework.SharedFixture[*testEnv]{
 	Start: startEnv, Down: func(ctx context.Context, env *testEnv) error { return env.down(ctx) },
 }
 
@@ -62,14 +62,14 @@ type testEnv struct {
 
 // testCluster is a cluster with an administrator's clients.
 type testCluster struct {
-	*framework.Side
+	*framework.ClusterClients
 }
 
 // sharedEnv returns the shared lab in the state that the previous test left it in. Initially nothing is installed.
 // Tests that need a peering call ensurePeered.
 func sharedEnv(t testing.TB) *testEnv {
 	t.Helper()
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	env := shared.Get(t)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -95,7 +95,7 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 	if env.workDir, err = os.MkdirTemp("", "spillway-install-"); err != nil {
 		return env, err
 	}
-	if env.bin, err = lab.Programs(ctx, os.Stderr); err != nil {
+	if env.bin, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		return env, err
 	}
 	if err := env.buildRelease(ctx); err != nil {
@@ -124,7 +124,7 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 }
 
 func newTestCluster(ctx context.Context, c *lab.Cluster) (*testCluster, error) {
-	s, err := framework.NewSide(ctx, c, "install-test")
+	s, err := framework.NewClusterClients(ctx, c, "install-test")
 	return &testCluster{s}, err
 }
 
@@ -232,7 +232,7 @@ func (env *testEnv) createNamespace(t testing.TB, name string, labels map[string
 func (env *testEnv) deleteNamespace(name string) {
 	ctx := context.Background()
 	_ = env.home.Kube.CoreV1().Namespaces().Delete(ctx, name, metav1.DeleteOptions{})
-	_ = framework.Until(ctx, waitTimeout, func(ctx context.Context) error {
+	_ = framework.PollUntil(ctx, waitTimeout, func(ctx context.Context) error {
 		if _, err := env.home.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
 			return fmt.Errorf("namespace %s still exists", name)
 		}
@@ -261,7 +261,7 @@ func appPod(name string, nodeSelector map[string]string) *corev1.Pod {
 
 // offloadedPod returns an appPod that is scheduled to the virtual node.
 func offloadedPod(name string) *corev1.Pod {
-	pod := appPod(name, framework.On(virtualNode))
+	pod := appPod(name, framework.NodeSelector(virtualNode))
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	return pod
 }

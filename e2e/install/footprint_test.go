@@ -30,13 +30,13 @@ func (t footprints) size() (n int) {
 // snapshot records the footprints of a cluster and its nodes.
 func (env *testEnv) snapshot(ctx context.Context, s *testCluster) (footprints, error) {
 	out := footprints{}
-	f, err := footprint.OfCluster(ctx, s.Config())
+	f, err := footprint.SnapshotCluster(ctx, s.Config())
 	if err != nil {
 		return nil, err
 	}
 	out["cluster"] = f
 	for _, node := range s.Nodes {
-		f, err := footprint.OfNode(ctx, func(ctx context.Context, args ...string) (*exec.Cmd, error) {
+		f, err := footprint.SnapshotNode(ctx, func(ctx context.Context, args ...string) (*exec.Cmd, error) {
 			return env.lab.RealNodes().Command(ctx, node, args...)
 		})
 		if err != nil {

@@ -85,10 +85,10 @@ func (s *testCluster) realPods(t testing.TB) []corev1.Pod {
 // twins run on simulated nodes. Home's first real node is its only gateway.
 func newDedicatedEnv(t testing.TB, home lab.ClusterOptions) *testEnv {
 	t.Helper()
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	env := &testEnv{}
 	var err error
-	if env.bin, err = lab.Programs(t.Context(), os.Stderr); err != nil {
+	if env.bin, err = lab.BuildSpillway(t.Context(), os.Stderr); err != nil {
 		t.Fatal(err)
 	}
 	env.releaseDir = env.bin

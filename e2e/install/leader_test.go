@@ -266,7 +266,7 @@ func (env *testEnv) startPodCreator(t *testing.T, ns string) *podCreator {
 			name := "made-" + rand.String(5)
 			c.create(t.Context(), name, true)
 			// stopAndVerify reports a pod that does not start
-			_ = framework.Until(ctx, waitTimeout, func(ctx context.Context) error {
+			_ = framework.PollUntil(ctx, waitTimeout, func(ctx context.Context) error {
 				_, err := readyPod(ctx, env.home.Kube, ns, name)
 				return err
 			})

@@ -21,7 +21,7 @@ import (
 const requestTimeout = 30 * time.Second
 
 // loadClient tallies the results of a pod at home that requests a URL at a steady rate.
-type loadClient struct{ load.Tally }
+type loadClient struct{ load.Collector }
 
 // createOffloadedService creates a Service at home whose pods (web-0, web-1, ...) are all offloaded, and returns its
 // URL. The URL has the cluster IP, so that requests do not depend on DNS.

@@ -31,7 +31,7 @@ func TestManyPods(t *testing.T) {
 // runManyPods returns a dedicated lab in which many pods run at home, their nodes are published, and the tunnel is up.
 func runManyPods(t testing.TB) *testEnv {
 	t.Helper()
-	manyNodes, manyPods := framework.Times(10, 500), framework.Times(200, 20_000)
+	manyNodes, manyPods := framework.ShortOrLong(10, 500), framework.ShortOrLong(200, 20_000)
 	env := newDedicatedEnv(t, lab.ClusterOptions{Name: homeName, Real: 2, Network: realnode.Flat, PodCIDR: "10.128.0.0/14", Simulated: []lab.NodeGroup{{
 		Count: manyNodes, Taints: []corev1.Taint{{Key: "many", Effect: corev1.TaintEffectNoSchedule}},
 	}}})
@@ -61,7 +61,7 @@ func runManyPods(t testing.TB) *testEnv {
 		})
 	}
 	wg.Wait()
-	framework.Eventually(t, framework.Times(waitTimeout, 30*time.Minute), "all pods run", func(ctx context.Context) error {
+	framework.Eventually(t, framework.ShortOrLong(waitTimeout, 30*time.Minute), "all pods run", func(ctx context.Context) error {
 		waiting, err := env.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending", Limit: 1})
 		if err == nil && len(waiting.Items) > 0 {
 			err = fmt.Errorf("%s is not running yet", waiting.Items[0].Name)

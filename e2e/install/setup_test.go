@@ -100,7 +100,7 @@ func readinessProbe() *corev1.Probe {
 // remoteNamespace returns the name of away's tenant namespace for a namespace at home.
 func (env *testEnv) remoteNamespace(t *testing.T, local string) string {
 	t.Helper()
-	name, err := (&framework.Duo{Home: env.home.Kube, Away: env.away.Kube}).Remote(t.Context(), local)
+	name, err := (&framework.ClusterPair{Home: env.home.Kube, Provider: env.away.Kube}).TenantNamespace(t.Context(), local)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ import (
 // long form also checks that no request fails meanwhile.
 func TestUpgradeFromFirstRelease(t *testing.T) {
 	env := sharedEnv(t)
-	if framework.Long() {
+	if framework.IsLong() {
 		t.Run("PreviousRelease", env.upgradeAndRollBackAgents)
 	}
 	env.installRelease(t, lab.FirstRelease())
@@ -73,11 +73,11 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 // may have failed since the step began. In the short form, one request must succeed afterwards.
 func (env *testEnv) startClient(t *testing.T, namespace, url string) func(step string, began time.Time) {
 	t.Helper()
-	if framework.Long() {
+	if framework.IsLong() {
 		client := env.startLoad(t, namespace, url)
 		return func(step string, began time.Time) { client.expectNoFailures(t, step, began) }
 	}
-	env.startPod(t, namespace, appPod("asks", framework.On(env.home.Nodes[0])))
+	env.startPod(t, namespace, appPod("asks", framework.NodeSelector(env.home.Nodes[0])))
 	env.awaitReachable(t, namespace, url, "a pod reaches the peer")
 	return func(step string, _ time.Time) {
 		env.awaitReachable(t, namespace, url, "a pod reaches the peer after "+step)
@@ -171,7 +171,7 @@ func (env *testEnv) installRelease(t *testing.T, r lab.Release) {
 func (env *testEnv) loadRelease(t *testing.T, r lab.Release) string {
 	t.Helper()
 	programs, err := r.Build(t.Context())
-	if errors.Is(err, lab.ErrNoHistory) && !framework.Long() {
+	if errors.Is(err, lab.ErrNoHistory) && !framework.IsLong() {
 		t.Skip(err)
 	}
 	if err != nil {

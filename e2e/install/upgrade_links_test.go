@@ -36,7 +36,7 @@ func (env *testEnv) upgradeAndRollBackAgents(t *testing.T) {
 	env.installRelease(t, lab.PreviousRelease())
 	ns := env.testNamespace(t, offloadLabels())
 	url := env.createOffloadedService(t, ns, 1)
-	client := env.startPod(t, ns, appPod("asks", framework.On(env.home.Nodes[0])))
+	client := env.startPod(t, ns, appPod("asks", framework.NodeSelector(env.home.Nodes[0])))
 	env.awaitReachable(t, ns, url, "a pod reaches the peer")
 	expectStillOpen := env.holdConnection(t, client, url)
 	env.spillway(t, "upgrade", "--chart", env.chart, "--context", homeName)

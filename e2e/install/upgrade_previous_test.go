@@ -48,17 +48,17 @@ type upgradeLab struct {
 	t           *testing.T
 	lab         *lab.Lab
 	current     string // directory with the binaries built from this checkout
-	clusters    map[string]*framework.Side
+	clusters    map[string]*framework.ClusterClients
 	controllers map[string]*lab.Proc
 }
 
 // newUpgradeLab installs a release in all clusters, and peers the consumer with each provider.
 func newUpgradeLab(t *testing.T, from lab.Release, providers ...string) *upgradeLab {
 	t.Helper()
-	u := &upgradeLab{t: t, clusters: map[string]*framework.Side{}, controllers: map[string]*lab.Proc{}}
+	u := &upgradeLab{t: t, clusters: map[string]*framework.ClusterClients{}, controllers: map[string]*lab.Proc{}}
 	released, err := from.Build(t.Context())
 	u.check(err)
-	u.current, err = lab.Programs(t.Context(), os.Stderr)
+	u.current, err = lab.BuildSpillway(t.Context(), os.Stderr)
 	u.check(err)
 	var clusters []lab.ClusterOptions
 	for _, name := range append([]string{homeName}, providers...) {
@@ -68,7 +68,7 @@ func newUpgradeLab(t *testing.T, from lab.Release, providers ...string) *upgrade
 	u.check(err)
 	t.Cleanup(u.down)
 	for _, c := range u.lab.Clusters() {
-		u.clusters[c.Name()], err = framework.NewSide(t.Context(), c, "upgrade-test")
+		u.clusters[c.Name()], err = framework.NewClusterClients(t.Context(), c, "upgrade-test")
 		u.check(err)
 		u.spillway(released, "install", "--context", c.Name(), "--no-wait", "--no-tunnel", "--set", "controller.enabled=false")
 		u.startController(c.Name(), released)

@@ -49,7 +49,7 @@ func TestUpgrade(t *testing.T) {
 		{env.away, env.version, []string{"rollback"}},
 		{env.home, env.version, []string{"rollback"}},
 	} {
-		if step.cluster == env.away && !framework.Long() {
+		if step.cluster == env.away && !framework.IsLong() {
 			continue
 		}
 		what := fmt.Sprintf("%s of %s to %s", step.args[0], step.cluster.Name(), step.to)
@@ -84,7 +84,7 @@ func (env *testEnv) buildNextRelease(t *testing.T) release {
 		t.Fatal(err)
 	}
 	next := now.WithMinor(now.Minor() + 1).WithPatch(0).String()
-	dir, err := lab.ProgramsAs(t.Context(), next)
+	dir, err := lab.BuildSpillwayVersion(t.Context(), next)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,7 @@ func BenchmarkLostPeerEndpoints(b *testing.B) {
 // to the imported EndpointSlice, among 20 exports (1,000 in the long form).
 func BenchmarkExchange(b *testing.B) {
 	x := newExchange(b, sharedEnv(b))
-	took := make([]time.Duration, framework.Times(5, 49))
+	took := make([]time.Duration, framework.ShortOrLong(5, 49))
 	for i := range took {
 		took[i] = x.exportNew(b, fmt.Sprintf("new-%d", i))
 	}

@@ -41,7 +41,7 @@ const (
 	labImage = "spillway.dev/lab/app:v1"
 )
 
-var shared = framework.Shared[*testEnv]{
+var shared = framework.SharedFixture[*testEnv]{
 	Start: startEnv, Down: func(ctx context.Context, env *testEnv) error { return env.down(ctx) },
 }
 
@@ -63,14 +63,14 @@ type testEnv struct {
 }
 
 type testCluster struct {
-	*framework.Side
+	*framework.ClusterClients
 }
 
 // sharedEnv returns the shared lab, starting it on first use. Each cluster has one gateway slot. With the default pod
 // network, every node is a gateway.
 func sharedEnv(t testing.TB) *testEnv {
 	t.Helper()
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	env := shared.Get(t)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -88,7 +88,7 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 			env = nil
 		}
 	}()
-	if env.bin, err = lab.Programs(ctx, os.Stderr); err != nil {
+	if env.bin, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		return env, err
 	}
 	clusters := []lab.ClusterOptions{
@@ -143,7 +143,7 @@ func (env *testEnv) peer(ctx context.Context, provider string) (string, error) {
 
 // addCluster labels the first nodes of a cluster as gateways and starts an agent on every node.
 func (env *testEnv) addCluster(ctx context.Context, c *lab.Cluster, gateways int) error {
-	found, err := framework.NewSide(ctx, c, "joined")
+	found, err := framework.NewClusterClients(ctx, c, "joined")
 	if err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (env *testEnv) addCluster(ctx context.Context, c *lab.Cluster, gateways int
 	return nil
 }
 
-// neverFails calls request repeatedly for a duration. Unlike framework.Always, it also counts a request that fails after the duration is over.
+// neverFails calls request repeatedly for a duration. Unlike framework.Consistently, it also counts a request that fails after the duration is over.
 func neverFails(t testing.TB, during time.Duration, what string, request func(context.Context) error) {
 	t.Helper()
 	tick := time.NewTicker(50 * time.Millisecond)
@@ -265,7 +265,7 @@ func (env *testEnv) createPods(t testing.TB, namespace, name, provider string, c
 		if provider == "" {
 			pod.Spec.NodeName = home.Nodes[i]
 		} else {
-			pod.Spec.NodeSelector = framework.On("spillway-" + provider)
+			pod.Spec.NodeSelector = framework.NodeSelector("spillway-" + provider)
 			pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 		}
 		for _, change := range changes {

@@ -88,7 +88,7 @@ func (x *exchange) testPublicName(t *testing.T) {
 		}
 		return nil
 	})
-	if framework.Long() { // this subtest compiles ExternalDNS
+	if framework.IsLong() { // this subtest compiles ExternalDNS
 		t.Run("ExternalDNS", func(t *testing.T) { x.expectExternalDNSRecord(t, east, name, address, clusterset.Name(id)) })
 	}
 	if err := exports.Delete(t.Context(), "public", metav1.DeleteOptions{}); err != nil {

@@ -30,7 +30,7 @@ func TestManyExports(t *testing.T) {
 // changeOneOfMany exports many Services from west and changes the endpoints of one. It returns how long the change took to reach east.
 func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
 	t.Helper()
-	exports, endpointsPerExport := framework.Times(20, 1000), 20
+	exports, endpointsPerExport := framework.ShortOrLong(20, 1000), 20
 	imported, arrived := x.watchImported(t, func(slice *discoveryv1.EndpointSlice) bool {
 		return slice.Labels[mcs.LabelServiceName] == "many-7" && len(slice.Endpoints) == 3
 	})
@@ -44,7 +44,7 @@ func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, framework.Times(waitTimeout, 15*time.Minute), "all exports are imported", func(context.Context) error {
+	framework.Eventually(t, framework.ShortOrLong(waitTimeout, 15*time.Minute), "all exports are imported", func(context.Context) error {
 		if n := len(imported.ListKeys()); n < exports {
 			return fmt.Errorf("%d of %d", n, exports)
 		}

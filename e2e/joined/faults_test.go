@@ -76,7 +76,7 @@ func (env *testEnv) dropRules(a, b, match string) []string {
 func (env *testEnv) nodeCIDR(cluster string) netip.Prefix {
 	for _, c := range env.lab.RealNodes().Plan().Clusters {
 		if c.Name == cluster {
-			return c.NodeRange
+			return c.NodeCIDR
 		}
 	}
 	return netip.Prefix{}
@@ -92,7 +92,7 @@ func (env *testEnv) clearFaults(t testing.TB) {
 // TestTunnelDown checks that both clusters report TunnelUp=False during a network partition, and True after it.
 func TestTunnelDown(t *testing.T) {
 	env := sharedEnv(t)
-	for range framework.Times(1, 3) {
+	for range framework.ShortOrLong(1, 3) {
 		env.partitionAndHeal(t)
 	}
 }
@@ -120,7 +120,7 @@ func (env *testEnv) partitionAndHeal(t testing.TB) (down, up time.Duration) {
 func TestFailover(t *testing.T) {
 	env := sharedEnv(t)
 	home, away := env.connectedPods(t)
-	for range framework.Times(2, 4) {
+	for range framework.ShortOrLong(2, 4) {
 		env.killGatewayAgent(t, home, away)
 	}
 }
@@ -232,7 +232,7 @@ func TestAPIServersDown(t *testing.T) {
 	for _, h := range home {
 		h.startStream(t, away[0])
 	}
-	framework.Pass(t, 4*time.Second) // the agents lose their watches meanwhile
+	framework.Sleep(t, 4*time.Second) // the agents lose their watches meanwhile
 	for _, h := range home {
 		h.endStream(t)
 	}

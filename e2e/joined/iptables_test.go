@@ -61,7 +61,7 @@ func TestIPTables(t *testing.T) {
 // a gateway.
 func newEnvWithWorkers(t *testing.T) *testEnv {
 	t.Helper()
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	env := &testEnv{clusters: map[string]*testCluster{}, agents: map[string]*nodeAgent{}}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -72,7 +72,7 @@ func newEnvWithWorkers(t *testing.T) *testEnv {
 		}
 	})
 	var err error
-	if env.bin, err = lab.Programs(t.Context(), os.Stderr); err != nil {
+	if env.bin, err = lab.BuildSpillway(t.Context(), os.Stderr); err != nil {
 		t.Fatal(err)
 	}
 	clusters := []lab.ClusterOptions{{Name: east, Real: 3, PodCIDR: "10.1.0.0/16"}, {Name: west, Real: 2, PodCIDR: "10.1.0.0/16"}}

@@ -24,7 +24,7 @@ func TestPathMTU(t *testing.T) {
 	env := sharedEnv(t)
 	home, away := env.limitedPath(t)
 	for _, icmp := range []bool{false, true} {
-		for _, mtu := range framework.Times([]int{9000, 1280}, []int{9000, defaultMTU, 1400, 1280}) {
+		for _, mtu := range framework.ShortOrLong([]int{9000, 1280}, []int{9000, defaultMTU, 1400, 1280}) {
 			env.changePathMTU(t, mtu, icmp, home, away)
 		}
 	}
@@ -79,7 +79,7 @@ func (env *testEnv) setPathMTU(t testing.TB, mtu int, icmp bool) {
 		script += fmt.Sprintf("ip rule del priority %d 2>/dev/null || true\n", table)
 		if mtu < defaultMTU {
 			script += fmt.Sprintf("ip route replace %s dev %s table %d mtu lock %d\nip rule add priority %d from %s lookup %d\n",
-				to.NodeRange, to.Bridge, table, mtu, table, from.NodeRange, table)
+				to.NodeCIDR, to.Bridge, table, mtu, table, from.NodeCIDR, table)
 		}
 	}
 	linkMTU := max(mtu, defaultMTU)

@@ -89,7 +89,7 @@ func (env *testEnv) createHeadlessService(t *testing.T, ns string) {
 	}
 	pod := appPod("db-0", "db")
 	pod.Spec.Hostname, pod.Spec.Subdomain = "db-0", "db"
-	pod.Spec.NodeSelector = framework.On("spillway-" + west)
+	pod.Spec.NodeSelector = framework.NodeSelector("spillway-" + west)
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	if _, err := kube.CoreV1().Pods(ns).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)

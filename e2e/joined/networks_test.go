@@ -36,10 +36,10 @@ func podNetwork(cluster int) realnode.Network {
 // TestNetworks reruns tests on common pod networks where Node.spec.podCIDRs does not say where pods are. Each set of
 // networks runs in a subprocess with its own lab. The first set runs kube-proxy in nftables mode.
 func TestNetworks(t *testing.T) {
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	tests := "TestMatrix|TestHomeAPI|TestPolicies"
 	sets := [][]string{{"blocks", "flat", "pools"}}
-	if framework.Long() {
+	if framework.IsLong() {
 		tests += "|TestServices|TestIsolation|TestOpenByPolicy|TestHomeDNS|TestFromOutside|TestHomeAddresses"
 		sets = append(sets, []string{"blocks", "blocks", "blocks"}, []string{"pools", "pools", "pools"}, []string{"flat", "flat", "flat"})
 	}

@@ -29,7 +29,7 @@ func TestRebootEveryNode(t *testing.T) {
 	for _, name := range []string{east, west} {
 		for _, node := range env.clusters[name].Nodes {
 			active := env.slotHolder(t, name) == node
-			if active != (name == east) && !framework.Long() {
+			if active != (name == east) && !framework.IsLong() {
 				continue
 			}
 			env.reboot(t, name, node)
@@ -49,7 +49,7 @@ func TestRebootEveryNode(t *testing.T) {
 					env.awaitBidirectional(t, h, a)
 				}
 			}
-			if !framework.Long() {
+			if !framework.IsLong() {
 				break
 			}
 		}

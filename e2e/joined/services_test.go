@@ -122,7 +122,7 @@ func TestOpenByPolicy(t *testing.T) {
 		if err := policies(ns).Delete(t.Context(), policy.Name, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		framework.Always(t, 3*time.Second, "the running pod keeps its access", reaches(away[0], west, home[0], true))
+		framework.Consistently(t, 3*time.Second, "the running pod keeps its access", reaches(away[0], west, home[0], true))
 		if err := env.clusters[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away[0].pod, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,7 @@ func TestSlowAgents(t *testing.T) {
 	for _, node := range env.clusters[east].Nodes {
 		pids[node] = env.agents[node].pid()
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(framework.Times(20, 180))*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(framework.ShortOrLong(20, 180))*time.Second)
 	defer cancel()
 	for _, pid := range pids {
 		go throttle(ctx, pid)

@@ -163,7 +163,7 @@ func expectStatus(t *testing.T, client *http.Client, url string, want []int) {
 // testTenantRBAC checks the consumer's permissions in the provider.
 func (f *fixture) testTenantRBAC(t *testing.T) {
 	user := ""
-	accounts, err := f.Away.CoreV1().ServiceAccounts("").List(t.Context(), metav1.ListOptions{})
+	accounts, err := f.Provider.CoreV1().ServiceAccounts("").List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +200,7 @@ func (f *fixture) testTenantRBAC(t *testing.T) {
 		review := &authorizationv1.SubjectAccessReview{Spec: authorizationv1.SubjectAccessReviewSpec{
 			User: user, Groups: []string{"system:authenticated", "system:serviceaccounts"}, ResourceAttributes: &row.operation,
 		}}
-		got, err := f.Away.AuthorizationV1().SubjectAccessReviews().Create(t.Context(), review, metav1.CreateOptions{})
+		got, err := f.Provider.AuthorizationV1().SubjectAccessReviews().Create(t.Context(), review, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -210,8 +210,8 @@ func (f *fixture) testTenantRBAC(t *testing.T) {
 	}
 	config := rest.CopyConfig(f.provider.config)
 	config.Impersonate = rest.ImpersonationConfig{UserName: user}
-	tenant := endpoint{name: "tenant", config: config, kube: f.Away, namespace: metav1.NamespaceSystem}
-	pods, err := f.Away.CoreV1().Pods(metav1.NamespaceSystem).List(t.Context(), metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"})
+	tenant := endpoint{name: "tenant", config: config, kube: f.Provider, namespace: metav1.NamespaceSystem}
+	pods, err := f.Provider.CoreV1().Pods(metav1.NamespaceSystem).List(t.Context(), metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"})
 	if err != nil || len(pods.Items) == 0 {
 		t.Fatalf("no DNS pods: %v", err)
 	}

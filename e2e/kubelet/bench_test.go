@@ -11,7 +11,7 @@ import (
 
 // BenchmarkStreams measures streams to offloaded pods on real nodes. Run it with -benchtime 1x.
 func BenchmarkStreams(b *testing.B) {
-	framework.NeedsRealNodes(b)
+	framework.SkipUnlessRealNodes(b)
 	f := newFixture(b)
 	// The median time from a container writing a line to `logs -f` receiving it, through home and directly from the provider.
 	b.Run("FollowLogs", func(b *testing.B) {

@@ -29,7 +29,7 @@ const (
 
 // fixture is two peered clusters, with pods of east that run in west.
 type fixture struct {
-	*framework.Duo
+	*framework.ClusterPair
 	home, provider endpoint
 }
 
@@ -46,7 +46,7 @@ func (f *fixture) endpoints() []endpoint { return []endpoint{f.home, f.provider}
 
 // TestKubelet runs the independent subtests in parallel, and the disruptive ones last.
 func TestKubelet(t *testing.T) {
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	f := newFixture(t)
 	scaled := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -78,7 +78,7 @@ func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	f := &fixture{}
 	var err error
-	if f.Duo, err = framework.Start(t.Context(), framework.Options{Metrics: true, Debug: true, Progress: os.Stderr}); err != nil {
+	if f.ClusterPair, err = framework.Start(t.Context(), framework.Options{Metrics: true, Debug: true, Progress: os.Stderr}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -94,7 +94,7 @@ func newFixture(t testing.TB) *fixture {
 
 // createPods creates the test pods and waits until they are running.
 func (f *fixture) createPods(ctx context.Context) error {
-	if err := f.Namespace(ctx, namespace); err != nil {
+	if err := f.CreateNamespace(ctx, namespace); err != nil {
 		return err
 	}
 	pods := f.Home.CoreV1().Pods(namespace)
@@ -103,7 +103,7 @@ func (f *fixture) createPods(ctx context.Context) error {
 			return err
 		}
 	}
-	remote, err := f.Remote(ctx, namespace)
+	remote, err := f.TenantNamespace(ctx, namespace)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (f *fixture) createPods(ctx context.Context) error {
 			return err
 		}
 	}
-	return framework.Until(ctx, waitTimeout, func(ctx context.Context) error { // wait for the first restart
+	return framework.PollUntil(ctx, waitTimeout, func(ctx context.Context) error { // wait for the first restart
 		p, err := pods.Get(ctx, restartingPod().Name, metav1.GetOptions{})
 		if err == nil && (len(p.Status.ContainerStatuses) == 0 || p.Status.ContainerStatuses[0].RestartCount == 0) {
 			err = fmt.Errorf("pod %s has not restarted", p.Name)
@@ -126,7 +126,7 @@ func (f *fixture) createPods(ctx context.Context) error {
 
 // waitForRunning waits until a pod at home is Running.
 func (f *fixture) waitForRunning(ctx context.Context, name string) error {
-	return framework.Until(ctx, waitTimeout, func(ctx context.Context) error {
+	return framework.PollUntil(ctx, waitTimeout, func(ctx context.Context) error {
 		p, err := f.Home.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 		if err == nil && p.Status.Phase != corev1.PodRunning {
 			err = fmt.Errorf("pod %s is %s: %+v", name, p.Status.Phase, p.Status)
@@ -148,7 +148,7 @@ func podSpec(containers ...corev1.Container) corev1.PodSpec {
 	grace := int64(1)
 	return corev1.PodSpec{
 		Containers: containers, TerminationGracePeriodSeconds: &grace,
-		NodeSelector: framework.On(framework.VirtualNode),
+		NodeSelector: framework.NodeSelector(framework.VirtualNode),
 		Tolerations:  []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 	}
 }

@@ -72,7 +72,7 @@ func (f *fixture) testLogs(t *testing.T) {
 func (f *fixture) waitForLogs(t *testing.T) (lines []string) {
 	t.Helper()
 	const ticks = 60 // written at 20 per second
-	err := framework.Until(t.Context(), waitTimeout, func(ctx context.Context) error {
+	err := framework.PollUntil(t.Context(), waitTimeout, func(ctx context.Context) error {
 		all, err := f.provider.log(ctx, "talker", &corev1.PodLogOptions{Container: "lines"})
 		if err != nil || !strings.Contains(all, "00001999") {
 			return fmt.Errorf("the log is incomplete: %v", err)
@@ -130,7 +130,7 @@ func timestampOf(line string) (time.Time, error) {
 // testAllContainers compares the output of kubectl logs --all-containers. It sorts and retries, because kubectl prints
 // containers in any order and other subtests are writing to them.
 func (f *fixture) testAllContainers(t *testing.T) {
-	err := framework.Until(t.Context(), waitTimeout, func(context.Context) error {
+	err := framework.PollUntil(t.Context(), waitTimeout, func(context.Context) error {
 		var outputs [][]string
 		for _, e := range f.endpoints() {
 			out, err := f.kubectl(t, e, "logs", "tool", "--all-containers", "--prefix", "--tail=5").CombinedOutput()

@@ -37,7 +37,7 @@ func (f *fixture) testLogStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	programs, err := lab.Programs(t.Context(), os.Stderr)
+	programs, err := lab.BuildSpillway(t.Context(), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}

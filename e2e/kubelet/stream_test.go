@@ -121,7 +121,7 @@ func (b *syncBuffer) String() string {
 
 // waitFor waits until the buffer contains want.
 func (b *syncBuffer) waitFor(ctx context.Context, want string) error {
-	return framework.Until(ctx, waitTimeout, func(context.Context) error {
+	return framework.PollUntil(ctx, waitTimeout, func(context.Context) error {
 		if got := b.String(); !strings.Contains(got, want) {
 			return fmt.Errorf("no %q in %q", want, got)
 		}

@@ -111,7 +111,7 @@ func resourceMetrics(ctx context.Context, kube kubernetes.Interface, node string
 // label order, and that each has a value and timestamp that the provider exposed too. Other subtests start and stop
 // containers meanwhile, so one side may briefly have extra series.
 func (f *fixture) testResourceMetrics(t *testing.T) {
-	nodes, err := f.Away.CoreV1().Nodes().List(t.Context(), metav1.ListOptions{})
+	nodes, err := f.Provider.CoreV1().Nodes().List(t.Context(), metav1.ListOptions{})
 	if err != nil || len(nodes.Items) != 1 {
 		t.Fatalf("%d nodes: %v", len(nodes.Items), err)
 	}
@@ -121,7 +121,7 @@ func (f *fixture) testResourceMetrics(t *testing.T) {
 	var stable []string // series present in every scrape of the provider
 	everSeen := map[string]bool{}
 	framework.Eventually(t, metricsTimeout, "the metrics match", func(ctx context.Context) error {
-		providerText, err := resourceMetrics(ctx, f.Away, realNode)
+		providerText, err := resourceMetrics(ctx, f.Provider, realNode)
 		if err != nil {
 			return err
 		}
@@ -218,7 +218,7 @@ func (f *fixture) autoscale(ctx context.Context) error {
 
 // waitForReplicas waits until the worker Deployment has exactly want pods, all of them ready.
 func (f *fixture) waitForReplicas(ctx context.Context, want int32) error {
-	return framework.Until(ctx, 2*metricsTimeout, func(ctx context.Context) error {
+	return framework.PollUntil(ctx, 2*metricsTimeout, func(ctx context.Context) error {
 		d, err := f.Home.AppsV1().Deployments(namespace).Get(ctx, "worker", metav1.GetOptions{})
 		if err != nil {
 			return err

@@ -27,7 +27,7 @@ func Attach(name string) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !state.Ready || !Alive(name) {
+	if !state.Ready || !IsAlive(name) {
 		return nil, fmt.Errorf("use lab %s: it is starting or stopping, or its owner has exited; see `lab status`", name)
 	}
 	l := &Lab{opts: Options{Name: name, Serve: true}, dir: Dir(name), startedAt: time.Now(), out: io.Discard, state: state, attached: true}

@@ -14,9 +14,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
-// ClockAhead is the environment variable that sets the clock offset, in seconds, of a spillwayd built by
-// BuildWithClock.
-const ClockAhead = "SPILLWAY_LAB_CLOCK_AHEAD"
+// ClockOffsetEnv is the environment variable that sets the clock offset, in seconds, of a spillwayd built by
+// BuildWithClockOffset.
+const ClockOffsetEnv = "SPILLWAY_LAB_CLOCK_AHEAD"
 
 // clockSkewSource is the extra source file of that build.
 const clockSkewSource = `package main
@@ -29,13 +29,13 @@ import (
 )
 
 func init() {
-	ahead, _ := time.ParseDuration(os.Getenv("` + ClockAhead + `") + "s")
+	ahead, _ := time.ParseDuration(os.Getenv("` + ClockOffsetEnv + `") + "s")
 	wrongclock.Set(ahead)
 }
 `
 
-// BuildWithClock builds the checkout's spillwayd with a clock that can be skewed from the machine's clock.
-func BuildWithClock(ctx context.Context) (program string, err error) {
+// BuildWithClockOffset builds the checkout's spillwayd with a clock that can be skewed from the machine's clock.
+func BuildWithClockOffset(ctx context.Context) (program string, err error) {
 	folder, err := programFolder("clock")
 	if err != nil {
 		return "", err
@@ -54,7 +54,7 @@ func BuildWithClock(ctx context.Context) (program string, err error) {
 		return "", err
 	}
 	program = filepath.Join(folder, Spillwayd)
-	cmd := exec.CommandContext(ctx, "go", "build", gobuild.QuickLink, "-overlay", list, "-o", program, "./cmd/"+Spillwayd)
+	cmd := exec.CommandContext(ctx, "go", "build", gobuild.StripFlag, "-overlay", list, "-o", program, "./cmd/"+Spillwayd)
 	cmd.Dir, cmd.Env = root, gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build spillwayd with a clock offset: %w\n%s", err, out)

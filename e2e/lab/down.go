@@ -121,7 +121,7 @@ func DownNamed(ctx context.Context, name string, force bool) error {
 		}
 		return removeLab(ctx, name)
 	}
-	if Alive(name) {
+	if IsAlive(name) {
 		if err := terminateOwner(ctx, name, force); err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func terminateOwner(ctx context.Context, name string, force bool) error {
 	}
 	wait, cancel := context.WithTimeout(ctx, ownerShutdownTimeout)
 	defer cancel()
-	err = poll(wait, 50*time.Millisecond, func(context.Context) (bool, error) { return !Alive(name), nil })
+	err = poll(wait, 50*time.Millisecond, func(context.Context) (bool, error) { return !IsAlive(name), nil })
 	if err == nil {
 		return nil
 	}
@@ -162,7 +162,7 @@ func terminateOwner(ctx context.Context, name string, force bool) error {
 	if err := s.Owner.kill(); err != nil {
 		return err
 	}
-	return poll(ctx, 50*time.Millisecond, func(context.Context) (bool, error) { return !Alive(name), nil })
+	return poll(ctx, 50*time.Millisecond, func(context.Context) (bool, error) { return !IsAlive(name), nil })
 }
 
 // removeLab removes a lab whose owner has exited or is the caller: first its processes, then the kernel state of real

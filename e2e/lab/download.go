@@ -90,7 +90,7 @@ func openDownloads(source *release.Source, files []release.File, progress io.Wri
 	}
 	h := sha256.New()
 	for _, f := range files {
-		fmt.Fprintln(h, source.Address(f))
+		fmt.Fprintln(h, source.URL(f))
 	}
 	c := &cache{dir: filepath.Join(base, "release-"+hex.EncodeToString(h.Sum(nil))[:16]), progress: progress}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
@@ -109,7 +109,7 @@ func (c *cache) fetch(ctx context.Context, source *release.Source, files []relea
 		return fmt.Errorf("lock the cache of programs: %w", err)
 	}
 	defer lock.Close()
-	left, err := filepath.Glob(filepath.Join(c.dir, release.Unfinished+"*"))
+	left, err := filepath.Glob(filepath.Join(c.dir, release.TempDirPrefix+"*"))
 	if err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func TestDownload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	left := filepath.Join(filepath.Dir(first), release.Unfinished+"1")
+	left := filepath.Join(filepath.Dir(first), release.TempDirPrefix+"1")
 	if err := os.Mkdir(left, 0o700); err != nil {
 		t.Fatal(err)
 	}

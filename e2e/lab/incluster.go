@@ -53,7 +53,7 @@ func (l *Lab) LoadSpillway(ctx context.Context, o SpillwayOptions) error {
 // not compress the image, which saves seconds.
 func (l *Lab) LoadSpillwayd(ctx context.Context, binary, version string) error {
 	spec := image.Spillwayd(binary, runtime.GOARCH)
-	spec.Stored = true
+	spec.Uncompressed = true
 	built, err := spec.Build()
 	if err != nil {
 		return err

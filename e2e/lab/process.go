@@ -155,9 +155,9 @@ func (p Process) start(cmd *exec.Cmd) error {
 		return cmd.Start()
 	}
 	cmd.Env = slices.Concat(cmd.Env, tuning.Env())
-	err := tuning.WithLateTimers(cmd.Start)
+	err := tuning.WithTimerSlack(cmd.Start)
 	if err == nil && p.prioritized {
-		tuning.Favour(cmd.Process.Pid)
+		tuning.RaisePriority(cmd.Process.Pid)
 	}
 	return err
 }

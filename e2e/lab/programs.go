@@ -22,7 +22,7 @@ const builtEnv = "SPILLWAY_LAB_BUILT"
 // Build builds all binaries of the checkout that labs run. It returns environment variables that let child processes
 // skip the build.
 func Build(ctx context.Context, progress io.Writer) (environment []string, err error) {
-	if _, err := Programs(ctx, progress); err != nil {
+	if _, err := BuildSpillway(ctx, progress); err != nil {
 		return nil, err
 	}
 	cache, err := cacheBase()
@@ -30,13 +30,13 @@ func Build(ctx context.Context, progress io.Writer) (environment []string, err e
 		return nil, err
 	}
 	tools := realnode.Tools{Cache: filepath.Join(cache, "real"), Storage: true}
-	return []string{builtEnv + "=1"}, tools.BuildOwn(ctx)
+	return []string{builtEnv + "=1"}, tools.BuildHelpers(ctx)
 }
 
-// Programs builds the checkout's spillway and spillwayd with the chart's appVersion and returns their directory. There
+// BuildSpillway builds the checkout's spillway and spillwayd with the chart's appVersion and returns their directory. There
 // is one directory per checkout, so sequential and concurrent tests and benchmarks share one build. Progress is
 // reported periodically to progress, which may be nil.
-func Programs(ctx context.Context, progress io.Writer) (folder string, err error) {
+func BuildSpillway(ctx context.Context, progress io.Writer) (folder string, err error) {
 	version, err := chartVersion()
 	if err != nil {
 		return "", err
@@ -47,8 +47,8 @@ func Programs(ctx context.Context, progress io.Writer) (folder string, err error
 	return folder, buildWithLock(ctx, version, folder, progress)
 }
 
-// ProgramsAs is BuildSpillway with another version, for upgrades.
-func ProgramsAs(ctx context.Context, version string) (folder string, err error) {
+// BuildSpillwayVersion is BuildSpillway with another version, for upgrades.
+func BuildSpillwayVersion(ctx context.Context, version string) (folder string, err error) {
 	if folder, err = programFolder("programs-" + version); err != nil {
 		return "", err
 	}
@@ -94,7 +94,7 @@ func buildPrograms(ctx context.Context, version, folder string) error {
 	if folder, err = filepath.Abs(folder); err != nil {
 		return fmt.Errorf("build spillway: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", gobuild.QuickLink+" "+VersionFlag(version), "-o", folder+"/", "./cmd/spillway", "./cmd/"+Spillwayd)
+	cmd := exec.CommandContext(ctx, "go", "build", gobuild.StripFlag+" "+VersionFlag(version), "-o", folder+"/", "./cmd/spillway", "./cmd/"+Spillwayd)
 	cmd.Dir = root
 	cmd.Env = gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {

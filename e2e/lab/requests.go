@@ -36,8 +36,8 @@ type RequestCount struct {
 	Count int64 `json:"count"`
 }
 
-// Write reports whether the request is a write.
-func (k RequestKey) Write() bool {
+// IsWrite reports whether the request is a write.
+func (k RequestKey) IsWrite() bool {
 	switch k.Verb {
 	case "create", "update", "patch", "apply", "delete", "deletecollection":
 		return true

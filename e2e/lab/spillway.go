@@ -36,7 +36,7 @@ type SpillwayOptions struct {
 	// Env is added to the environment.
 	Env []string
 	// ArgsFor, if set, returns per-cluster arguments that follow Args, such as an address.
-	ArgsOf func(cluster string) []string
+	ArgsFor func(cluster string) []string
 	// Services enables the exchange of exported Services between clusters whose Peerings allow it.
 	Services bool
 	// Agents makes every real node a gateway of the tunnel, with an agent
@@ -57,7 +57,7 @@ func (o SpillwayOptions) withDefaults(ctx context.Context, l *Lab) (SpillwayOpti
 		return o, nil
 	}
 	l.progress("building spillway and spillwayd")
-	folder, err := Programs(ctx, l.opts.Progress)
+	folder, err := BuildSpillway(ctx, l.opts.Progress)
 	if err != nil {
 		return o, err
 	}
@@ -107,8 +107,8 @@ func (l *Lab) StartSpillway(ctx context.Context, o SpillwayOptions) error {
 }
 
 func (c *Cluster) startSpillway(ctx context.Context, o SpillwayOptions) error {
-	if o.ArgsOf != nil {
-		o.Args = append(slices.Clone(o.Args), o.ArgsOf(c.Name())...)
+	if o.ArgsFor != nil {
+		o.Args = append(slices.Clone(o.Args), o.ArgsFor(c.Name())...)
 	}
 	values := map[string]any{}
 	if o.Services {

@@ -223,8 +223,8 @@ func Names() ([]string, error) {
 	return names, nil
 }
 
-// Alive reports whether the process that owns the lab is running.
-func Alive(name string) bool {
+// IsAlive reports whether the process that owns the lab is running.
+func IsAlive(name string) bool {
 	lock, err := tryLock(filepath.Join(Dir(name), lockFile))
 	if err == nil {
 		_ = lock.Close()

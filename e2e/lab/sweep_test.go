@@ -85,11 +85,11 @@ func TestSweep_OwnerKilled(t *testing.T) {
 	for _, message := range []string{"API server ready", ": ready after"} {
 		name := randomName()
 		owner := startOwner(t, name, message)
-		if !Alive(name) {
+		if !IsAlive(name) {
 			t.Errorf("lab %s is not alive while its owner runs", name)
 		}
-		if err := Sweep(t.Context()); err != nil || !Alive(name) {
-			t.Errorf("sweep with a living owner: %v, alive %v", err, Alive(name))
+		if err := Sweep(t.Context()); err != nil || !IsAlive(name) {
+			t.Errorf("sweep with a living owner: %v, alive %v", err, IsAlive(name))
 		}
 		owner.kill()
 		if left, _ := markedProcesses(name); len(left) < 2 {
@@ -150,11 +150,11 @@ func TestCreateStateDir(t *testing.T) {
 	if _, err := createStateDir(State{Name: "claimed"}); !errors.Is(err, ErrExists) {
 		t.Errorf("second createStateDir: %v", err)
 	}
-	if !Alive("claimed") {
+	if !IsAlive("claimed") {
 		t.Error("not alive while the lock is held")
 	}
 	_ = lock.Close()
-	if Alive("claimed") {
+	if IsAlive("claimed") {
 		t.Error("alive although the lock is not held")
 	}
 	names, err := Names()
@@ -177,7 +177,7 @@ func TestRemoveDir_WithConcurrentReaders(t *testing.T) {
 	t.Cleanup(looking.Wait)
 	looking.Go(func() {
 		for t.Context().Err() == nil {
-			Alive(name)
+			IsAlive(name)
 		}
 	})
 	for range 200 {

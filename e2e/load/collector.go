@@ -13,17 +13,17 @@ import (
 
 // Collector is an io.Writer that aggregates the output of Run. The zero value is ready to use. It is safe for concurrent
 // use.
-type Tally struct {
-	// Each is called for each line, in order. It is optional, must be set before the first write, and must not block.
-	Each func(Second)
+type Collector struct {
+	// OnSample is called for each line, in order. It is optional, must be set before the first write, and must not block.
+	OnSample func(Sample)
 
 	mu      sync.Mutex // guards the fields below
 	buf     []byte
-	seconds []Second
+	seconds []Sample
 }
 
 // Write parses the complete lines in p and buffers the remainder.
-func (t *Tally) Write(p []byte) (int, error) {
+func (t *Collector) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.buf = append(t.buf, p...)
@@ -32,23 +32,23 @@ func (t *Tally) Write(p []byte) (int, error) {
 		if !ok {
 			return len(p), nil
 		}
-		var s Second
+		var s Sample
 		if err := json.Unmarshal(line, &s); err != nil {
 			return 0, fmt.Errorf("parse load output %q: %w", line, err)
 		}
 		t.buf = bytes.Clone(rest)
 		t.seconds = append(t.seconds, s)
-		if t.Each != nil {
-			t.Each(s)
+		if t.OnSample != nil {
+			t.OnSample(s)
 		}
 	}
 }
 
 // Since sums all seconds that ended after the given time.
-func (t *Tally) Since(when time.Time) Sum {
+func (t *Collector) Since(when time.Time) Summary {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	sum := Sum{Nodes: map[string]int{}, Pods: map[string]int{}}
+	sum := Summary{Nodes: map[string]int{}, Pods: map[string]int{}}
 	for _, s := range t.seconds {
 		if !s.At.After(when) {
 			continue
@@ -68,7 +68,7 @@ func (t *Tally) Since(when time.Time) Sum {
 }
 
 // Last returns the end of the latest recorded second, or zero if there is none.
-func (t *Tally) Last() time.Time {
+func (t *Collector) Last() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.seconds) == 0 {
@@ -79,7 +79,7 @@ func (t *Tally) Last() time.Time {
 
 // Settled returns the latest Sample.Settled, or zero before the first line. Waiting for it is faster than waiting for
 // the request timeout.
-func (t *Tally) Settled() time.Time {
+func (t *Collector) Settled() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.seconds) == 0 {
@@ -88,8 +88,8 @@ func (t *Tally) Settled() time.Time {
 	return t.seconds[len(t.seconds)-1].Settled
 }
 
-// Sum aggregates several Samples.
-type Sum struct {
+// Summary aggregates several Samples.
+type Summary struct {
 	Seconds, OK, Failed int
 	Nodes, Pods         map[string]int // successful responses by backend
 	Slowest             time.Duration
@@ -97,9 +97,9 @@ type Sum struct {
 }
 
 // Rate returns the completed requests per second, including failures.
-func (s Sum) Rate() float64 { return float64(s.OK+s.Failed) / max(1, float64(s.Seconds)) }
+func (s Summary) Rate() float64 { return float64(s.OK+s.Failed) / max(1, float64(s.Seconds)) }
 
-func (s Sum) String() string {
+func (s Summary) String() string {
 	var by []string
 	for _, node := range slices.Sorted(maps.Keys(s.Nodes)) {
 		by = append(by, fmt.Sprintf("%d from %s", s.Nodes[node], node))

@@ -26,8 +26,8 @@ type Options struct {
 	Timeout time.Duration
 }
 
-// Second summarizes the requests that completed within one second. Run writes it as a line of JSON.
-type Second struct {
+// Sample summarizes the requests that completed within one second. Run writes it as a line of JSON.
+type Sample struct {
 	At     time.Time `json:"at"`
 	OK     int       `json:"ok"`
 	Failed int       `json:"failed"`
@@ -123,7 +123,7 @@ func report(results <-chan result, pending *inFlight, out io.Writer) error {
 	encoder := json.NewEncoder(out)
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
-	var current Second
+	var current Sample
 	for {
 		select {
 		case res, more := <-results:
@@ -139,12 +139,12 @@ func report(results <-chan result, pending *inFlight, out io.Writer) error {
 			if err := encoder.Encode(current); err != nil {
 				return err
 			}
-			current = Second{}
+			current = Sample{}
 		}
 	}
 }
 
-func (s *Second) add(res result) {
+func (s *Sample) add(res result) {
 	s.Slowest = max(s.Slowest, res.latency.Milliseconds())
 	if res.err != nil {
 		s.Failed++

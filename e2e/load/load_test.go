@@ -24,8 +24,8 @@ func TestRun(t *testing.T) {
 	defer server.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	tally, lines := &Tally{}, 0
-	tally.Each = func(Second) {
+	tally, lines := &Collector{}, 0
+	tally.OnSample = func(Sample) {
 		lines++
 		if requests.Load() >= 10 {
 			cancel()
@@ -61,7 +61,7 @@ func TestRun_Settled(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	tally := &Tally{Each: func(s Second) {
+	tally := &Collector{OnSample: func(s Sample) {
 		if at := held.Load(); at != nil && s.At.After(*at) && ctx.Err() == nil {
 			if s.Settled.After(*at) {
 				t.Errorf("settled until %s, but a request of %s is in flight", s.Settled, at)
@@ -78,7 +78,7 @@ func TestRun_Settled(t *testing.T) {
 }
 
 func TestCollector_RejectsInvalidLines(t *testing.T) {
-	var tally Tally
+	var tally Collector
 	if _, err := tally.Write([]byte("{\"ok\":1}\napp: cannot\n")); err == nil || !strings.Contains(err.Error(), "app: cannot") {
 		t.Errorf("got %v", err)
 	}

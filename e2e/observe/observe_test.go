@@ -69,7 +69,7 @@ func (f *fixture) must(err error) {
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{T: t, metricsURLs: map[string]string{}, traces: startReceiver(t)}
-	bin, err := lab.Programs(t.Context(), os.Stderr)
+	bin, err := lab.BuildSpillway(t.Context(), os.Stderr)
 	f.must(err)
 	f.lab, err = lab.Up(t.Context(), lab.Options{Clusters: lab.DefaultClusters(2), Audit: true})
 	f.must(err)
@@ -86,14 +86,14 @@ func newFixture(t *testing.T) *fixture {
 			"--otlp-insecure", "--otlp-sample-ratio", "1"}
 	}
 	f.must(f.lab.StartSpillway(t.Context(), lab.SpillwayOptions{
-		Binary: filepath.Join(bin, "spillwayd"), ArgsOf: func(cluster string) []string { return arguments[cluster] },
+		Binary: filepath.Join(bin, "spillwayd"), ArgsFor: func(cluster string) []string { return arguments[cluster] },
 	}))
 	f.home, err = kubernetes.NewForConfig(f.lab.Cluster(framework.East).Config())
 	f.must(err)
 	provider, err := kubernetes.NewForConfig(f.lab.Cluster(framework.West).Config())
 	f.must(err)
 	for _, kube := range []kubernetes.Interface{f.home, provider} {
-		f.must(framework.Controls(t.Context(), kube))
+		f.must(framework.WaitForLeader(t.Context(), kube))
 	}
 	peer := exec.CommandContext(t.Context(), filepath.Join(bin, "spillway"), "peer", "--context", framework.East, "--remote-context", framework.West, "--timeout", timeout.String())
 	peer.Env = append(os.Environ(), "KUBECONFIG="+f.lab.Kubeconfig())
@@ -118,7 +118,7 @@ func (f *fixture) offload() {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	_, err := f.home.CoreV1().Namespaces().Create(f.Context(), ns, metav1.CreateOptions{})
 	f.must(err)
-	f.must(framework.Until(f.Context(), timeout, func(ctx context.Context) error {
+	f.must(framework.PollUntil(f.Context(), timeout, func(ctx context.Context) error {
 		_, err := f.home.CoreV1().ServiceAccounts(namespace).Get(ctx, "default", metav1.GetOptions{})
 		return err
 	}))
@@ -133,7 +133,7 @@ func (f *fixture) offload() {
 		}, metav1.CreateOptions{})
 		f.must(err)
 	}
-	f.must(framework.Until(f.Context(), timeout, func(ctx context.Context) error {
+	f.must(framework.PollUntil(f.Context(), timeout, func(ctx context.Context) error {
 		list, err := f.home.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
@@ -202,7 +202,7 @@ func (f *fixture) checkMetrics() {
 		return labels
 	}
 	const unbounded = 1e12
-	f.must(framework.Until(f.Context(), timeout, func(ctx context.Context) error {
+	f.must(framework.PollUntil(f.Context(), timeout, func(ctx context.Context) error {
 		got, err := f.scrape(ctx, framework.East)
 		if err != nil {
 			return err
@@ -277,7 +277,7 @@ func (f *fixture) checkTraces() {
 	list, err := f.home.CoreV1().Pods(namespace).List(f.Context(), metav1.ListOptions{})
 	f.must(err)
 	want := []string{"offload pod", "create twin", "create pods", "schedule at peer", "start containers", "report", "patch pods/status"}
-	f.must(framework.Until(f.Context(), timeout, func(context.Context) error {
+	f.must(framework.PollUntil(f.Context(), timeout, func(context.Context) error {
 		for _, pod := range list.Items {
 			have := f.traces.spanNames(string(pod.UID))
 			for _, name := range want {

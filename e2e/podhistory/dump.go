@@ -20,7 +20,7 @@ import (
 
 // DumpNamespace dumps the state of a namespace to help debug a failed test: nodes, pods, PodDisruptionBudgets, non-routine
 // Events, policies and Migrations. Read errors are included in the output.
-func Explain(ctx context.Context, config *rest.Config, namespace string) string {
+func DumpNamespace(ctx context.Context, config *rest.Config, namespace string) string {
 	config = rest.CopyConfig(config)
 	config.ContentType, config.AcceptContentTypes = "", ""
 	kube, err := kubernetes.NewForConfig(config)

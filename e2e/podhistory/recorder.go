@@ -26,34 +26,34 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Life is the history of one pod. Each time is when the state was first observed, or zero if it never was.
-type Life struct {
+// Record is the history of one pod. Each time is when the state was first observed, or zero if it never was.
+type Record struct {
 	UID       types.UID
 	Name, App string // App is the value of the app label
 	Node      string
 
-	Seen, Stuck, Bound, Ready, Released, Ending, Gone time.Time
+	FirstSeen, Unschedulable, Bound, Ready, Released, Terminating, Deleted time.Time
 	// Failed is true if the pod was ever in phase Failed.
 	Failed bool
 
 	ready bool // currently Ready and not terminating
 }
 
-// Away reports whether the pod is, or was, bound to a virtual node.
-func (l Life) Away() bool { return strings.HasPrefix(l.Node, "spillway-") }
+// IsOffloaded reports whether the pod is, or was, bound to a virtual node.
+func (l Record) IsOffloaded() bool { return strings.HasPrefix(l.Node, "spillway-") }
 
 // Recorder records the history of all pods in a namespace. It is safe for concurrent use.
-type Trail struct {
+type Recorder struct {
 	pods *informer.Cache[*corev1.Pod]
 
 	mu       sync.Mutex // guards the fields below
-	lives    map[types.UID]*Life
+	lives    map[types.UID]*Record
 	minReady map[string]int // minimum number of Ready pods since TrackMinReady, by app
 }
 
 // New returns a Recorder. It records nothing until Run is called.
-func New(kube kubernetes.Interface, namespace string) *Trail {
-	t := &Trail{lives: map[types.UID]*Life{}, minReady: map[string]int{}}
+func New(kube kubernetes.Interface, namespace string) *Recorder {
+	t := &Recorder{lives: map[types.UID]*Record{}, minReady: map[string]int{}}
 	t.pods = informer.New(informer.Options[*corev1.Pod]{
 		Name: "pods of " + namespace, ListWatch: informer.ListWatch(kube, kube.CoreV1().Pods(namespace), nil), Changed: t.record,
 	})
@@ -61,18 +61,18 @@ func New(kube kubernetes.Interface, namespace string) *Trail {
 }
 
 // Run watches pods until ctx is done. Call it once.
-func (t *Trail) Run(ctx context.Context) { t.pods.Run(ctx) }
+func (t *Recorder) Run(ctx context.Context) { t.pods.Run(ctx) }
 
 // Synced returns a channel that is closed once all existing pods have been recorded.
-func (t *Trail) Synced() <-chan struct{} { return t.pods.Synced() }
+func (t *Recorder) Synced() <-chan struct{} { return t.pods.Synced() }
 
-func (t *Trail) record(oldPod, newPod *corev1.Pod) {
+func (t *Recorder) record(oldPod, newPod *corev1.Pod) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at := time.Now()
 	if oldPod != nil && (newPod == nil || newPod.UID != oldPod.UID) {
 		l := t.lives[oldPod.UID]
-		l.Gone, l.ready = at, false
+		l.Deleted, l.ready = at, false
 		t.updateMinReadyLocked(l.App)
 	}
 	if newPod == nil {
@@ -80,18 +80,18 @@ func (t *Trail) record(oldPod, newPod *corev1.Pod) {
 	}
 	l := t.lives[newPod.UID]
 	if l == nil {
-		l = &Life{UID: newPod.UID, Name: newPod.Name, App: newPod.Labels["app"], Seen: at}
+		l = &Record{UID: newPod.UID, Name: newPod.Name, App: newPod.Labels["app"], FirstSeen: at}
 		t.lives[newPod.UID] = l
 	}
 	l.Node = newPod.Spec.NodeName
 	l.Failed = l.Failed || newPod.Status.Phase == corev1.PodFailed
 	l.ready = newPod.DeletionTimestamp == nil && hasCondition(newPod, corev1.PodReady, corev1.ConditionTrue)
 	_, released := newPod.Labels[v1alpha1.LabelMoving]
-	setOnce(&l.Stuck, at, l.Node == "" && hasCondition(newPod, corev1.PodScheduled, corev1.ConditionFalse))
+	setOnce(&l.Unschedulable, at, l.Node == "" && hasCondition(newPod, corev1.PodScheduled, corev1.ConditionFalse))
 	setOnce(&l.Bound, at, l.Node != "")
 	setOnce(&l.Ready, at, l.ready)
 	setOnce(&l.Released, at, released)
-	setOnce(&l.Ending, at, newPod.DeletionTimestamp != nil)
+	setOnce(&l.Terminating, at, newPod.DeletionTimestamp != nil)
 	t.updateMinReadyLocked(l.App)
 }
 
@@ -106,14 +106,14 @@ func hasCondition(pod *corev1.Pod, kind corev1.PodConditionType, status corev1.C
 }
 
 // updateMinReadyLocked updates the minimum number of Ready pods of a marked app. The caller must hold t.mu.
-func (t *Trail) updateMinReadyLocked(app string) {
+func (t *Recorder) updateMinReadyLocked(app string) {
 	least, marked := t.minReady[app]
 	if marked {
 		t.minReady[app] = min(least, t.readyLocked(app))
 	}
 }
 
-func (t *Trail) readyLocked(app string) int {
+func (t *Recorder) readyLocked(app string) int {
 	n := 0
 	for _, l := range t.lives {
 		if l.App == app && l.ready {
@@ -124,40 +124,40 @@ func (t *Trail) readyLocked(app string) int {
 }
 
 // TrackMinReady starts tracking the minimum number of Ready pods of an app, see MinReady.
-func (t *Trail) Mark(app string) {
+func (t *Recorder) TrackMinReady(app string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.minReady[app] = t.readyLocked(app)
 }
 
 // MinReady returns the minimum number of an app's pods that were Ready and not terminating at any time since TrackMinReady.
-func (t *Trail) Least(app string) int {
+func (t *Recorder) MinReady(app string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.minReady[app]
 }
 
-// Of returns the histories of an app's pods, in the order in which they were first observed.
-func (t *Trail) Of(app string) []Life {
+// Records returns the histories of an app's pods, in the order in which they were first observed.
+func (t *Recorder) Records(app string) []Record {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var out []Life
+	var out []Record
 	for _, l := range t.lives {
 		if l.App == app {
 			out = append(out, *l)
 		}
 	}
-	slices.SortFunc(out, func(a, b Life) int { return cmp.Or(a.Seen.Compare(b.Seen), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(out, func(a, b Record) int { return cmp.Or(a.FirstSeen.Compare(b.FirstSeen), cmp.Compare(a.Name, b.Name)) })
 	return out
 }
 
 // Count returns how many pods of an app were ever created, and how many of them were bound at home and in a peer. Pods
 // that were never scheduled count only toward created.
-func (t *Trail) Count(app string) (created, home, away int) {
-	for _, l := range t.Of(app) {
+func (t *Recorder) Count(app string) (created, home, away int) {
+	for _, l := range t.Records(app) {
 		created++
 		switch {
-		case l.Away():
+		case l.IsOffloaded():
 			away++
 		case l.Node != "":
 			home++
@@ -166,15 +166,15 @@ func (t *Trail) Count(app string) (created, home, away int) {
 	return created, home, away
 }
 
-// Now returns how many pods of an app are Ready at home and in a peer, and how many others exist: pending, starting,
+// CurrentCounts returns how many pods of an app are Ready at home and in a peer, and how many others exist: pending, starting,
 // released or terminating.
-func (t *Trail) Now(app string) (home, away, others int) {
-	for _, l := range t.Of(app) {
+func (t *Recorder) CurrentCounts(app string) (home, away, others int) {
+	for _, l := range t.Records(app) {
 		switch {
-		case !l.Gone.IsZero():
+		case !l.Deleted.IsZero():
 		case !l.ready || !l.Released.IsZero():
 			others++
-		case l.Away():
+		case l.IsOffloaded():
 			away++
 		default:
 			home++
@@ -184,32 +184,32 @@ func (t *Trail) Now(app string) (home, away, others int) {
 }
 
 // String formats the history with one line per pod. Times are in seconds since the first pod was observed.
-func (t *Trail) String() string {
+func (t *Recorder) String() string {
 	t.mu.Lock()
 	apps := map[string]bool{}
 	for _, l := range t.lives {
 		apps[l.App] = true
 	}
 	t.mu.Unlock()
-	var all []Life
+	var all []Record
 	for app := range apps {
-		all = append(all, t.Of(app)...)
+		all = append(all, t.Records(app)...)
 	}
 	if len(all) == 0 {
 		return "no pod was seen"
 	}
-	slices.SortFunc(all, func(a, b Life) int {
-		return cmp.Or(cmp.Compare(a.App, b.App), a.Seen.Compare(b.Seen), cmp.Compare(a.Name, b.Name))
+	slices.SortFunc(all, func(a, b Record) int {
+		return cmp.Or(cmp.Compare(a.App, b.App), a.FirstSeen.Compare(b.FirstSeen), cmp.Compare(a.Name, b.Name))
 	})
-	start := slices.MinFunc(all, func(a, b Life) int { return a.Seen.Compare(b.Seen) }).Seen
+	start := slices.MinFunc(all, func(a, b Record) int { return a.FirstSeen.Compare(b.FirstSeen) }).FirstSeen
 	var text strings.Builder
 	fmt.Fprintf(&text, "pod history, in seconds since %s:\n", start.UTC().Format(time.TimeOnly))
 	for _, l := range all {
-		fmt.Fprintf(&text, "  %-32s %-16s seen %5.1f", l.Name, cmp.Or(l.Node, "(no node)"), l.Seen.Sub(start).Seconds())
+		fmt.Fprintf(&text, "  %-32s %-16s seen %5.1f", l.Name, cmp.Or(l.Node, "(no node)"), l.FirstSeen.Sub(start).Seconds())
 		for _, step := range []struct {
 			what string
 			at   time.Time
-		}{{"unschedulable", l.Stuck}, {"bound", l.Bound}, {"Ready", l.Ready}, {"released", l.Released}, {"ending", l.Ending}, {"gone", l.Gone}} {
+		}{{"unschedulable", l.Unschedulable}, {"bound", l.Bound}, {"Ready", l.Ready}, {"released", l.Released}, {"ending", l.Terminating}, {"gone", l.Deleted}} {
 			if !step.at.IsZero() {
 				fmt.Fprintf(&text, ", %s %.1f", step.what, step.at.Sub(start).Seconds())
 			}

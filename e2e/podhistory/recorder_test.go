@@ -37,9 +37,9 @@ func TestRecorder(t *testing.T) {
 	a, b := makePod("a", "east-1", true), makePod("b", "spillway-west", true)
 	tr.record(nil, a)
 	tr.record(nil, b)
-	tr.Mark("web")
+	tr.TrackMinReady("web")
 	tr.record(b, makePod("b", "spillway-west", true, released))
-	if home, away, others := tr.Now("web"); home != 1 || away != 0 || others != 1 {
+	if home, away, others := tr.CurrentCounts("web"); home != 1 || away != 0 || others != 1 {
 		t.Errorf("released: %d %d %d", home, away, others)
 	}
 	tr.record(nil, makePod("c", "", false))
@@ -48,10 +48,10 @@ func TestRecorder(t *testing.T) {
 	if created, home, away := tr.Count("web"); created != 3 || home != 2 || away != 1 {
 		t.Errorf("ever: %d %d %d", created, home, away)
 	}
-	if home, away, others := tr.Now("web"); home != 2 || away != 0 || others != 0 {
+	if home, away, others := tr.CurrentCounts("web"); home != 2 || away != 0 || others != 0 {
 		t.Errorf("now: %d %d %d", home, away, others)
 	}
-	if least := tr.Least("web"); least != 1 {
+	if least := tr.MinReady("web"); least != 1 {
 		t.Errorf("least %d, want 1", least)
 	}
 	if text := tr.String(); strings.Count(text, "\n") != 4 || !strings.Contains(text, "released") || !strings.Contains(text, "gone") {
@@ -82,7 +82,7 @@ func TestRecorder_Watches(t *testing.T) {
 	case <-ctx.Done():
 		t.Fatal("the watch does not start")
 	}
-	if got := fmt.Sprint(tr.Now("web")); got != "1 0 0" {
+	if got := fmt.Sprint(tr.CurrentCounts("web")); got != "1 0 0" {
 		t.Errorf("now %s", got)
 	}
 }

@@ -27,7 +27,7 @@ func TestQuickstart(t *testing.T) { runPage(t, "docs/quickstart.md", "quickstart
 // runPage runs the commands of a page in order, and checks that they print the output shown.
 func runPage(t *testing.T, page, labName string) {
 	t.Helper()
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	text, err := os.ReadFile(filepath.Join(moduleRoot, page))
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func runPage(t *testing.T, page, labName string) {
 	if err != nil || len(all) == 0 {
 		t.Fatalf("%s has %d blocks of commands for the lab: %v", page, len(all), err)
 	}
-	if lab.Alive(labName) { // it may have been started by hand
+	if lab.IsAlive(labName) { // it may have been started by hand
 		t.Fatalf("lab %[1]s is already running, and %[2]s starts one with that name: stop it with `bin/lab down %[1]s`", labName, page)
 	}
 	shell := newShell(t)

@@ -72,7 +72,7 @@ func (s *scenario) cordon(node string, unschedulable bool) {
 func (s *scenario) testTenantPods() {
 	s.createPod(s.remotePod("own", withCPURequest("3")))
 	s.awaitRunning("own")
-	framework.Always(s, 4*time.Second, "the node's allocatable includes what this consumer uses", func(ctx context.Context) error {
+	framework.Consistently(s, 4*time.Second, "the node's allocatable includes what this consumer uses", func(ctx context.Context) error {
 		node, err := s.getVirtualNode(ctx)
 		if err != nil {
 			return err

@@ -17,7 +17,7 @@ import (
 // behind.
 func TestClockSkew(t *testing.T) {
 	s := newScenario(t)
-	binary, err := lab.BuildWithClock(s.ctx)
+	binary, err := lab.BuildWithClockOffset(s.ctx)
 	s.must(err)
 	for _, ahead := range []time.Duration{10 * time.Minute, -10 * time.Minute} {
 		t.Run(fmt.Sprintf("Ahead%s", ahead), func(t *testing.T) {
@@ -27,7 +27,7 @@ func TestClockSkew(t *testing.T) {
 			kubeconfig, err := s.consumer.InstallSpillway(s.ctx)
 			s.must(err)
 			skewed, err := s.lab.Start(s.ctx, lab.Process{
-				Name: fmt.Sprintf("clock%d", int(ahead.Seconds())), Path: binary, Env: []string{fmt.Sprintf("%s=%d", lab.ClockAhead, int(ahead.Seconds()))},
+				Name: fmt.Sprintf("clock%d", int(ahead.Seconds())), Path: binary, Env: []string{fmt.Sprintf("%s=%d", lab.ClockOffsetEnv, int(ahead.Seconds()))},
 				Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", east, "--log-level", "debug", "--webhook-address", "127.0.0.1:0"},
 			})
 			s.must(err)

@@ -79,7 +79,7 @@ func (s *scenario) testFinalizerOnTwin() {
 		}
 		return err
 	})
-	framework.Always(s, 5*time.Second, "the local pod remains", func(ctx context.Context) error {
+	framework.Consistently(s, 5*time.Second, "the local pod remains", func(ctx context.Context) error {
 		_, err := s.getPod(ctx, "held")
 		return err
 	})
@@ -118,7 +118,7 @@ func (s *scenario) testForceDeleteDuringOutage() {
 	s.must(s.provider.Link().Cut(lab.Refuse))
 	s.deletePod("cut-off", forceDeleteOptions())
 	s.must(s.checkPodGone(s.ctx, "cut-off"))
-	framework.Always(s, 2*time.Second, "the twin keeps running", func(ctx context.Context) error { return s.checkTwinUntouched(ctx, twin) })
+	framework.Consistently(s, 2*time.Second, "the twin keeps running", func(ctx context.Context) error { return s.checkTwinUntouched(ctx, twin) })
 	s.must(s.provider.Link().Restore())
 	s.eventually(shortTimeout, "the twin is deleted once the provider is reachable", func(ctx context.Context) error { return s.checkTwinGone(ctx, twin) })
 }

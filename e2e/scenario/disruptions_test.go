@@ -26,7 +26,7 @@ import (
 const statefulSetReplicas = 3
 
 // deploymentReplicas is the number of pods on the virtual node in addition to those of the StatefulSet.
-func deploymentReplicas() int32 { return framework.Times[int32](17, 97) }
+func deploymentReplicas() int32 { return framework.ShortOrLong[int32](17, 97) }
 
 // TestDisruptions runs a series of operational failures. After each, all expected pods run, no pod has two twins, and
 // Events report what happened.

@@ -49,7 +49,7 @@ type fixture struct {
 
 // testCluster is one cluster of a fixture.
 type testCluster struct {
-	*framework.Side
+	*framework.ClusterClients
 	id        string
 	spillwayd *lab.Proc
 }
@@ -65,7 +65,7 @@ func newFixture(ctx context.Context, clusters []lab.ClusterOptions) (w *fixture,
 			w = nil
 		}
 	}()
-	if w.binDir, err = lab.Programs(ctx, os.Stderr); err != nil {
+	if w.binDir, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		return w, err
 	}
 	if w.lab, err = lab.Up(ctx, lab.Options{Clusters: clusters, Audit: true, Progress: os.Stderr}); err != nil {
@@ -84,11 +84,11 @@ func newFixture(ctx context.Context, clusters []lab.ClusterOptions) (w *fixture,
 }
 
 func startCluster(ctx context.Context, w *fixture, c *lab.Cluster) (*testCluster, error) {
-	base, err := framework.NewSide(ctx, c, userAgent)
+	base, err := framework.NewClusterClients(ctx, c, userAgent)
 	if err != nil {
 		return nil, err
 	}
-	s := &testCluster{Side: base}
+	s := &testCluster{ClusterClients: base}
 	if s.id, err = peeringclient.OwnID(ctx, s.Kube); err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func startCluster(ctx context.Context, w *fixture, c *lab.Cluster) (*testCluster
 // awaitLeaders waits until spillwayd is the leader in every cluster, which peering requires.
 func (w *fixture) awaitLeaders(ctx context.Context) error {
 	for _, s := range append([]*testCluster{w.consumer, w.provider}, w.extraProviders...) {
-		if err := framework.Until(ctx, shortTimeout, s.checkLeader); err != nil {
+		if err := framework.PollUntil(ctx, shortTimeout, s.checkLeader); err != nil {
 			return fmt.Errorf("wait for spillwayd in cluster %s: %w\n%s", s.Name(), err, logTail(s.spillwayd, 20))
 		}
 	}

@@ -46,7 +46,7 @@ func TestForeignPod(t *testing.T) {
 	if local.Status.Phase != corev1.PodPending {
 		t.Errorf("the local pod is %s, want Pending", local.Status.Phase)
 	}
-	framework.Always(s, 2*time.Second, "the foreign pod is left alone", func(ctx context.Context) error {
+	framework.Consistently(s, 2*time.Second, "the foreign pod is left alone", func(ctx context.Context) error {
 		current, err := pods.Get(ctx, "web", getOptions())
 		if err == nil && current.ResourceVersion != foreign.ResourceVersion {
 			return fmt.Errorf("it was modified: resourceVersion %s, was %s", current.ResourceVersion, foreign.ResourceVersion)

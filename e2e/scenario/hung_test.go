@@ -54,7 +54,7 @@ func TestHungPeer(t *testing.T) {
 
 	// If the peers shared their workers, a pod for the healthy one could start only after a request to the hung one has timed out.
 	overtook := false
-	for i := range framework.Times(10, 50) {
+	for i := range framework.ShortOrLong(10, 50) {
 		name, atHung := fmt.Sprintf("west-%d", i), s.countWrites(hung, "spillwayd")
 		s.createPod(s.remotePod(name))
 		s.awaitRunning(name)

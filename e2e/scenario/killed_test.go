@@ -34,7 +34,7 @@ const (
 )
 
 // killCount is how often a test kills spillwayd.
-func killCount() int { return framework.Times(6, 20) }
+func killCount() int { return framework.ShortOrLong(6, 20) }
 
 // newRand returns a generator with a new seed, which it logs so that the run can be reproduced. Each test uses its own
 // stream.
@@ -68,7 +68,7 @@ func TestKilledController(t *testing.T) {
 	deletedByTest := map[string]bool{}
 	start := time.Now()
 	for i := range killCount() {
-		framework.Pass(s, time.Duration(random.IntN(4000))*time.Millisecond)
+		framework.Sleep(s, time.Duration(random.IntN(4000))*time.Millisecond)
 		s.must(s.consumer.spillwayd.Restart()) // sends SIGKILL and starts a new process
 		switch i % 4 {
 		case 0:

@@ -48,11 +48,11 @@ func (s *scenario) testSingleReplicaWithBudget() {
 	}, metav1.CreateOptions{})
 	s.must(err)
 	s.awaitPlacement(history, "one", 1, 0)
-	history.Mark("one")
+	history.TrackMinReady("one")
 	s.migrateWorkloads("one", selectDeployment("one"), v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}})
 	s.awaitMigrationResult("one", v1alpha1.MigrationCompleted)
 	s.awaitPlacement(history, "one", 0, 1)
-	if history.Least("one") < 1 {
+	if history.MinReady("one") < 1 {
 		s.Error("no pod was Ready at some point during the Migration")
 	}
 }
@@ -79,7 +79,7 @@ func (s *scenario) testScaledToZero() {
 	s.must(s.scale("night", 0))
 	s.awaitMigrationMessage("night", "no pods now")
 	s.setSoak("night", time.Second)
-	framework.Always(s, 3*time.Second, "the Migration waits", func(ctx context.Context) error {
+	framework.Consistently(s, 3*time.Second, "the Migration waits", func(ctx context.Context) error {
 		m, err := s.migrations().Get(ctx, "night", getOptions())
 		if err == nil && m.Status.Phase == v1alpha1.MigrationCompleted {
 			err = errors.New("it has completed without a pod")
@@ -131,12 +131,12 @@ func (s *scenario) testRollbackOfBrokenRollout() {
 	s.awaitMigrationResult("shop", v1alpha1.MigrationCompleted)
 	s.awaitPlacement(history, "shop", 0, replicas)
 	s.rejectPods("shop")
-	history.Mark("shop")
+	history.TrackMinReady("shop")
 	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Patch(s.ctx, "shop", types.StrategicMergePatchType,
 		[]byte(`{"spec":{"template":{"metadata":{"annotations":{"version":"2"}}}}}`), metav1.PatchOptions{})
 	s.must(err)
 	s.eventually(shortTimeout, "the new version does not start", func(ctx context.Context) error {
-		if _, remote, others := history.Now("shop"); others == 0 || remote > replicas {
+		if _, remote, others := history.CurrentCounts("shop"); others == 0 || remote > replicas {
 			return fmt.Errorf("%d pods are Ready in the peer, %d are not Ready", remote, others)
 		}
 		return nil
@@ -146,7 +146,7 @@ func (s *scenario) testRollbackOfBrokenRollout() {
 	}
 	s.awaitMigrationPhase("shop", v1alpha1.MigrationRolledBack)
 	s.awaitPlacement(history, "shop", replicas, 0)
-	if minReady := history.Least("shop"); minReady < replicas-1 { // the rollout strategy allows one unavailable pod
+	if minReady := history.MinReady("shop"); minReady < replicas-1 { // the rollout strategy allows one unavailable pod
 		s.Errorf("only %d of %d pods were Ready at one point", minReady, replicas)
 	}
 }

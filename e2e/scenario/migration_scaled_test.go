@@ -27,7 +27,7 @@ import (
 // tool keeps reapplying. The replicas must follow the queue and be split as the step specifies, without a rollout.
 func TestMigrationWithHPAAndGitOps(t *testing.T) {
 	s := newScenario(t)
-	queue, err := framework.NewQueue(s.ctx, s.consumer.Kube)
+	queue, err := framework.NewQueueMetricServer(s.ctx, s.consumer.Kube)
 	s.must(err)
 	s.Cleanup(func() { s.must(queue.Close(s.ctx)) })
 	history := s.trackPods()

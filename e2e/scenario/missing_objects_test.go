@@ -22,7 +22,7 @@ import (
 )
 
 // stabilityWindow is how long twins must remain unchanged after a disruption.
-func stabilityWindow() time.Duration { return framework.Times(8*time.Second, 25*time.Second) }
+func stabilityWindow() time.Duration { return framework.ShortOrLong(8*time.Second, 25*time.Second) }
 
 // TestMissingObjects verifies that an object missing in either cluster causes no deletion in the provider.
 func TestMissingObjects(t *testing.T) {
@@ -51,7 +51,7 @@ func (s *scenario) expectTwinsUnchanged(description string, action func()) {
 	before, err := uids(s.ctx)
 	s.must(err)
 	action()
-	framework.Always(s, stabilityWindow(), description, func(ctx context.Context) error {
+	framework.Consistently(s, stabilityWindow(), description, func(ctx context.Context) error {
 		if current, err := uids(ctx); err == nil && !slices.Equal(before, current) {
 			return fmt.Errorf("twins changed from %v to %v", before, current)
 		}

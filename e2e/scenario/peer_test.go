@@ -17,7 +17,7 @@ func TestPeer(t *testing.T) { peerAndUnpeer(t) }
 
 // peerAndUnpeer peers two clusters, offloads four pods and un-peers. It returns how long the two commands took.
 func peerAndUnpeer(t testing.TB) (peer, unpeer time.Duration) {
-	s := newBareScenario(t, fixtures.Take(t))
+	s := newBareScenario(t, fixtures.Acquire(t))
 	s.ensurePeered()
 	s.eventually(longTimeout, "the namespaces of earlier tests are gone", s.checkNoStaleNamespaces)
 	s.ensureUnpeered()

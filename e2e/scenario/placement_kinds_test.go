@@ -106,7 +106,7 @@ func (s *scenario) expectAutoscalerFirst() {
 		return names, err
 	}
 	s.eventually(shortTimeout, "two pods wait", list)
-	framework.Always(s, 3*time.Second, "they wait for the autoscaler", func(ctx context.Context) error {
+	framework.Consistently(s, 3*time.Second, "they wait for the autoscaler", func(ctx context.Context) error {
 		names, err := sent(ctx)
 		if err == nil && len(names) > 0 {
 			err = fmt.Errorf("%v were sent to a peer", names)

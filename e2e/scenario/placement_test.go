@@ -57,7 +57,7 @@ func TestKilledDuringBurstAndMigration(t *testing.T) {
 	s.awaitMigrationResult("back", v1alpha1.MigrationCompleted)
 	s.awaitPlacement(history, "site", migratedPods, 0)
 	s.awaitPlacement(history, "peak", burstPods, 0)
-	framework.Always(s, 3*time.Second, "the pods stay at home", func(context.Context) error {
+	framework.Consistently(s, 3*time.Second, "the pods stay at home", func(context.Context) error {
 		return errors.Join(checkPlacement(history, "site", migratedPods, 0), checkPlacement(history, "peak", burstPods, 0))
 	})
 	s.expectTotalPods(history, "site", 2*migratedPods, migratedPods)
@@ -75,20 +75,20 @@ func TestKilledDuringBurstAndMigration(t *testing.T) {
 func (s *scenario) killRandomly(random *rand.Rand, times int) {
 	s.Helper()
 	for range times {
-		framework.Pass(s, time.Duration(random.IntN(3000))*time.Millisecond)
+		framework.Sleep(s, time.Duration(random.IntN(3000))*time.Millisecond)
 		s.must(s.consumer.spillwayd.Restart())
 	}
 	s.ensureSpillwaydRunning(s.consumer)
 }
 
 // trackPods records the history of the namespace's pods, and logs it with diagnostics if the test fails.
-func (s *scenario) trackPods() *podhistory.Trail {
+func (s *scenario) trackPods() *podhistory.Recorder {
 	s.Helper()
 	history := podhistory.New(s.consumer.Kube, s.ns)
 	s.startWatch(history.Run, history.Synced())
 	s.Cleanup(func() {
 		if s.Failed() {
-			s.Log(history.String() + podhistory.Explain(s.ctx, s.consumer.Config(), s.ns))
+			s.Log(history.String() + podhistory.DumpNamespace(s.ctx, s.consumer.Config(), s.ns))
 		}
 	})
 	return history
@@ -205,15 +205,15 @@ func (s *scenario) awaitMigrationResult(name string, want v1alpha1.MigrationPhas
 	return m
 }
 
-func checkPlacement(history *podhistory.Trail, app string, home, remote int) error {
-	if h, a, others := history.Now(app); h != home || a != remote || others > 0 {
+func checkPlacement(history *podhistory.Recorder, app string, home, remote int) error {
+	if h, a, others := history.CurrentCounts(app); h != home || a != remote || others > 0 {
 		return fmt.Errorf("%s has %d Ready pods at home and %d in the peer, want %d and %d; %d others are pending, starting or terminating", app, h, a, home, remote, others)
 	}
 	return nil
 }
 
 // awaitPlacement waits until an app has the given numbers of Ready pods at home and in the peer, and no other pods.
-func (s *scenario) awaitPlacement(history *podhistory.Trail, app string, home, remote int) {
+func (s *scenario) awaitPlacement(history *podhistory.Recorder, app string, home, remote int) {
 	s.Helper()
 	s.eventually(longTimeout, fmt.Sprintf("%d pods of %s at home, %d in the peer", home, app, remote), func(context.Context) error {
 		return checkPlacement(history, app, home, remote)
@@ -222,7 +222,7 @@ func (s *scenario) awaitPlacement(history *podhistory.Trail, app string, home, r
 
 // expectTotalPods fails the test unless the given numbers of pods were ever created at home and in the peer. Each move
 // creates one pod.
-func (s *scenario) expectTotalPods(history *podhistory.Trail, app string, home, remote int) {
+func (s *scenario) expectTotalPods(history *podhistory.Recorder, app string, home, remote int) {
 	s.Helper()
 	if created, h, a := history.Count(app); created != home+remote || h != home || a != remote {
 		s.Errorf("%s had %d pods in total, %d at home and %d in the peer; want %d: %d and %d", app, created, h, a, home+remote, home, remote)

@@ -309,7 +309,7 @@ func TestRecreateAfter(t *testing.T) {
 	s.Cleanup(func() { s.must(link.Restore()) })
 	cut := time.Now()
 	s.must(link.Cut(lab.Blackhole))
-	framework.Always(s, timeout-probeInterval-time.Since(cut), "no pod is recreated before the timeout", func(ctx context.Context) error {
+	framework.Consistently(s, timeout-probeInterval-time.Since(cut), "no pod is recreated before the timeout", func(ctx context.Context) error {
 		current, err := s.getPod(ctx, "db-0")
 		if err == nil && current.UID != before.UID {
 			err = fmt.Errorf("db-0 was recreated %s after the link was cut", time.Since(cut).Round(time.Second))

@@ -34,7 +34,7 @@ type rejectionCase struct {
 }
 
 // observationWindow is the minimum time for which the test counts attempts.
-func observationWindow() time.Duration { return framework.Times(10*time.Second, 35*time.Second) }
+func observationWindow() time.Duration { return framework.ShortOrLong(10*time.Second, 35*time.Second) }
 
 // retryInterval is the time between two attempts to create an object that the provider refuses.
 const retryInterval = 30 * time.Second
@@ -164,7 +164,7 @@ func TestRefusals(t *testing.T) {
 		s.eventually(shortTimeout, r.name+": the rejection is reported", func(ctx context.Context) error { return s.checkRejectionReported(ctx, r) })
 	}
 	s.createConflictingService(remote)
-	framework.Pass(s, observationWindow())
+	framework.Sleep(s, observationWindow())
 	writes, err := providerWrites.read(s.ctx)
 	s.must(err)
 	elapsed := time.Since(start)

@@ -38,7 +38,7 @@ const (
 const realNode, usNode = "home-node-1", "home-node-2"
 
 // admissionCluster is a cluster with the chart's admission policies and without spillwayd.
-type admissionCluster struct{ *framework.Side }
+type admissionCluster struct{ *framework.ClusterClients }
 
 // TestResidencyAdmission verifies that the API server enforces data residency rules without spillwayd, parses selectors
 // like package residency, and rejects no other pod.
@@ -47,7 +47,7 @@ func TestResidencyAdmission(t *testing.T) {
 	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "home", Simulated: []lab.NodeGroup{{Count: 2}}}}, Progress: os.Stderr})
 	noError(t, err)
 	t.Cleanup(func() { noError(t, l.Down(context.WithoutCancel(t.Context()))) })
-	cluster, err := framework.NewSide(t.Context(), l.Clusters()[0], userAgent)
+	cluster, err := framework.NewClusterClients(t.Context(), l.Clusters()[0], userAgent)
 	noError(t, err)
 	c := admissionCluster{cluster}
 

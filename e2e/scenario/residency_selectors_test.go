@@ -64,7 +64,7 @@ func generatedNamespaces() []*corev1.Namespace {
 		"region notin (" + strings.Repeat("a,", 500) + "eu)",
 	}
 	g := selectorGenerator{rand.New(rand.NewPCG(1, 1))}
-	for range framework.Times(200, 1000) {
+	for range framework.ShortOrLong(200, 1000) {
 		selectors = append(selectors, g.selector())
 	}
 	namespaces := make([]*corev1.Namespace, len(selectors))

@@ -96,7 +96,7 @@ func TestFullQuotaBlocksReturn(t *testing.T) {
 		}
 		return err
 	})
-	history.Mark("peak")
+	history.TrackMinReady("peak")
 	s.must(s.scale("ballast", 0))
 	s.eventually(shortTimeout, "the policy names the quota", func(ctx context.Context) error {
 		p, err := s.policies().Get(ctx, "peak", getOptions())
@@ -113,7 +113,7 @@ func TestFullQuotaBlocksReturn(t *testing.T) {
 	_, err = quotas.Patch(s.ctx, quota.Name, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"hard":{"pods":"%d"}}}`, homeCapacity+remote+1), metav1.PatchOptions{})
 	s.must(err)
 	s.awaitPlacement(history, "peak", homeCapacity+remote, 0)
-	if minReady := history.Least("peak"); minReady < homeCapacity+remote {
+	if minReady := history.MinReady("peak"); minReady < homeCapacity+remote {
 		s.Errorf("only %d pods were Ready at one point, want at least %d", minReady, homeCapacity+remote)
 	}
 }

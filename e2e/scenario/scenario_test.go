@@ -44,7 +44,7 @@ type scenario struct {
 // newScenario takes a fixture from the pool, peers its clusters and creates a namespace with offloading enabled.
 func newScenario(t *testing.T) *scenario {
 	t.Helper()
-	return newScenarioOn(t, fixtures.Take(t))
+	return newScenarioOn(t, fixtures.Acquire(t))
 }
 
 func newScenarioOn(t *testing.T, w *fixture) *scenario {
@@ -139,7 +139,7 @@ func (s *scenario) deleteNamespace(name string) {
 	}
 	scoped := *s
 	scoped.ns = name
-	if err := framework.Until(s.ctx, longTimeout, scoped.checkEmpty); err != nil {
+	if err := framework.PollUntil(s.ctx, longTimeout, scoped.checkEmpty); err != nil {
 		s.Errorf("namespace %s is not empty after deletion: %v", name, err)
 	}
 }

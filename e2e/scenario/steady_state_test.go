@@ -34,7 +34,7 @@ func TestReflectedObjectsAtRest(t *testing.T) {
 	}
 	s.eventually(shortTimeout, "all objects are reflected", func(ctx context.Context) error { return s.checkReflected(ctx, remote, perKind) })
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
-	framework.Pass(s, framework.Times(10*time.Second, 10*time.Minute))
+	framework.Sleep(s, framework.ShortOrLong(10*time.Second, 10*time.Minute))
 	s.expectNoReflectionWrites("at rest", atProvider, atConsumer)
 	for _, cluster := range []*testCluster{s.consumer, s.provider} {
 		s.must(cluster.spillwayd.Restart())
@@ -42,7 +42,7 @@ func TestReflectedObjectsAtRest(t *testing.T) {
 	}
 	s.createPod(s.remotePod("canary")) // once it runs, the new process has synced the namespace
 	s.awaitRunning("canary")
-	framework.Pass(s, 5*time.Second)
+	framework.Sleep(s, 5*time.Second)
 	s.expectNoReflectionWrites("across restarts", atProvider, atConsumer)
 }
 

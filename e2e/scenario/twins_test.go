@@ -149,7 +149,7 @@ func TestOrphans(t *testing.T) {
 
 	// An outage of the consumer's API server does not mean that its pods are gone.
 	s.must(s.consumer.Kill(s.ctx, lab.APIServer))
-	framework.Always(s, 4*time.Second, "the twin remains while the consumer's API server is down", func(ctx context.Context) error {
+	framework.Consistently(s, 4*time.Second, "the twin remains while the consumer's API server is down", func(ctx context.Context) error {
 		return s.checkTwinUntouched(ctx, kept)
 	})
 	s.must(s.consumer.Restart(s.ctx, lab.APIServer))

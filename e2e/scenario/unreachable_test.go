@@ -23,10 +23,10 @@ import (
 func TestProviderUnreachable(t *testing.T) {
 	s := newScenario(t)
 	t.Run("Lost", func(t *testing.T) {
-		s.withT(t).testOutage("lost", lab.Blackhole, framework.Times(15*time.Second, 20*time.Second), nil)
+		s.withT(t).testOutage("lost", lab.Blackhole, framework.ShortOrLong(15*time.Second, 20*time.Second), nil)
 	})
 	t.Run("RefusedAndRestarted", func(t *testing.T) {
-		s.withT(t).testOutage("refused", lab.Refuse, framework.Times(15*time.Second, time.Minute), func() { s.must(s.consumer.spillwayd.Restart()) })
+		s.withT(t).testOutage("refused", lab.Refuse, framework.ShortOrLong(15*time.Second, time.Minute), func() { s.must(s.consumer.spillwayd.Restart()) })
 	})
 }
 
@@ -80,7 +80,7 @@ func (s *scenario) testOutage(prefix string, mode lab.CutMode, duration time.Dur
 		s.expectNoTaintEviction(prefix + "-impatient")
 	}
 	s.createPod(s.remotePod(prefix + "-late"))
-	framework.Always(s, max(duration-time.Since(start), 2*time.Second), "no pod changes", func(ctx context.Context) error {
+	framework.Consistently(s, max(duration-time.Since(start), 2*time.Second), "no pod changes", func(ctx context.Context) error {
 		if err := s.checkNodeReady(ctx, corev1.ConditionTrue); err == nil {
 			return errors.New("the node is Ready while the provider is unreachable")
 		}
@@ -122,7 +122,7 @@ func (s *scenario) expectNoTaintEviction(name string) {
 		pod.Spec.NodeName = nodeName
 		withShortTolerations(&pod.Spec)
 	}))
-	framework.Always(s, 7*time.Second, "a pod that tolerates the taint for 5 s is not evicted", func(ctx context.Context) error {
+	framework.Consistently(s, 7*time.Second, "a pod that tolerates the taint for 5 s is not evicted", func(ctx context.Context) error {
 		pod, err := s.getPod(ctx, name)
 		if err == nil && pod.DeletionTimestamp != nil {
 			err = errors.New("it was deleted")

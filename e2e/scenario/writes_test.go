@@ -51,7 +51,7 @@ func (w *writeCounter) read(ctx context.Context) (map[string]int64, error) {
 	}
 	out := map[string]int64{}
 	for _, r := range lab.DiffRequests(w.since, current) {
-		if !r.Write() || r.Client != w.client || r.Group == "authorization.k8s.io" || r.Subresource == "token" {
+		if !r.IsWrite() || r.Client != w.client || r.Group == "authorization.k8s.io" || r.Subresource == "token" {
 			continue
 		}
 		name := r.Verb + " " + r.Resource
@@ -67,9 +67,9 @@ func (w *writeCounter) read(ctx context.Context) (map[string]int64, error) {
 // spillwayd, and for idle time.
 func TestWriteBudget(t *testing.T) {
 	s := newScenario(t)
-	s.expectPodLifecycleWrites(framework.Times[int64](30, 100))
+	s.expectPodLifecycleWrites(framework.ShortOrLong[int64](30, 100))
 	s.expectNoWritesOnRestart(20)
-	s.expectIdleWrites(framework.Times(20*time.Second, time.Minute))
+	s.expectIdleWrites(framework.ShortOrLong(20*time.Second, time.Minute))
 }
 
 // createRemoteDeployment creates a Deployment whose pods run on the virtual node.
@@ -261,7 +261,7 @@ func (s *scenario) expectIdleWrites(duration time.Duration) {
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
 	renewals.reset()
 	start := time.Now()
-	framework.Pass(s, duration)
+	framework.Sleep(s, duration)
 	renewed := renewals.read()
 	duration = time.Since(start).Round(time.Second)
 	remote, err := atProvider.read(s.ctx)

@@ -87,7 +87,7 @@ func listPackages(ctx context.Context, patterns []string) ([]testPackage, error)
 func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
 	p := parts[0]
 	binary := filepath.Join(r.work, strings.ReplaceAll(p.path, "/", "-")+".test")
-	args := []string{"test", "-c", "-vet=off", privilegedTag, gobuild.QuickLink, "-o", binary}
+	args := []string{"test", "-c", "-vet=off", privilegedTag, gobuild.StripFlag, "-o", binary}
 	if r.long {
 		args = append(args, "-race")
 	}
@@ -116,7 +116,7 @@ func (r *runner) test2jsonPath() string { return filepath.Join(r.work, "test2jso
 
 // buildTest2JSON builds test2json with our build flags. `go tool` would recompile all of its dependencies.
 func (r *runner) buildTest2JSON(ctx context.Context) error {
-	cmd := exec.CommandContext(ctx, "go", "build", gobuild.QuickLink, "-o", r.test2jsonPath(), "cmd/test2json")
+	cmd := exec.CommandContext(ctx, "go", "build", gobuild.StripFlag, "-o", r.test2jsonPath(), "cmd/test2json")
 	cmd.Env = gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build test2json: %w\n%s", err, out)

@@ -118,7 +118,7 @@ func runCommand(ctx context.Context, args []string, out io.Writer) error {
 			r.reporter.logf("failed to remove the shared clusters: %v", err)
 		}
 	}()
-	if err := os.Setenv(tuning.Variable, "1"); err != nil {
+	if err := os.Setenv(tuning.EnableEnv, "1"); err != nil {
 		return err
 	}
 	return r.buildAndRun(ctx, out)

@@ -28,7 +28,7 @@ type sharedPair struct {
 
 	mu       sync.Mutex
 	users    int                            // guarded by mu; packages that have yet to release the pair
-	clusters *framework.Duo                 // guarded by mu; nil until started
+	clusters *framework.ClusterPair         // guarded by mu; nil until started
 	stop     func()                         // guarded by mu; stops serving the lab to other processes
 	before   map[string]footprint.Footprint // guarded by mu; by cluster, taken when the current package acquired the pair
 }
@@ -48,7 +48,7 @@ func (p *sharedPair) addUsers(n requirements, delta int) {
 
 // acquire prepares the pair and returns the environment variables that point a package to it.
 func (p *sharedPair) acquire(ctx context.Context, n requirements) (environment []string, err error) {
-	if !n.pair || len(framework.Missing()) > 0 { // the tests report missing prerequisites themselves
+	if !n.pair || len(framework.MissingPrerequisites()) > 0 { // the tests report missing prerequisites themselves
 		return nil, nil
 	}
 	p.mu.Lock()
@@ -62,7 +62,7 @@ func (p *sharedPair) acquire(ctx context.Context, n requirements) (environment [
 	case p.clusters == nil:
 		err = p.startLocked(ctx, n.tunnel)
 	case n.tunnel && !p.clusters.Tunnel:
-		err = p.clusters.Join(ctx)
+		err = p.clusters.EnableTunnel(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("start the shared clusters: %w", err)
@@ -70,7 +70,7 @@ func (p *sharedPair) acquire(ctx context.Context, n requirements) (environment [
 	if p.before, err = p.snapshotLocked(ctx); err != nil {
 		return nil, err
 	}
-	return []string{framework.HandedPair + "=" + p.clusters.Lab.Name()}, nil
+	return []string{framework.SharedPairEnv + "=" + p.clusters.Lab.Name()}, nil
 }
 
 func (p *sharedPair) startLocked(ctx context.Context, tunnel bool) error {
@@ -100,7 +100,7 @@ func (p *sharedPair) startLocked(ctx context.Context, tunnel bool) error {
 func (p *sharedPair) snapshotLocked(ctx context.Context) (map[string]footprint.Footprint, error) {
 	out := map[string]footprint.Footprint{}
 	for _, c := range p.clusters.Lab.Clusters() {
-		found, err := footprint.OfCluster(ctx, c.Config())
+		found, err := footprint.SnapshotCluster(ctx, c.Config())
 		if err != nil {
 			return nil, fmt.Errorf("snapshot cluster %s: %w", c.Name(), err)
 		}
@@ -120,7 +120,7 @@ func (p *sharedPair) release(ctx context.Context, n requirements) error {
 	}
 	var leftoverErr error
 	if ctx.Err() == nil {
-		leftoverErr = framework.Until(ctx, cleanupTimeout, p.checkUnchangedLocked)
+		leftoverErr = framework.PollUntil(ctx, cleanupTimeout, p.checkUnchangedLocked)
 	}
 	if leftoverErr == nil && p.users > 0 && ctx.Err() == nil {
 		return nil

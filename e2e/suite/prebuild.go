@@ -25,7 +25,7 @@ func (r *runner) prebuild(ctx context.Context, packages []testPackage) error {
 		{"TestExchange", "ExternalDNS", r.long, lab.BuildExternalDNS},
 	} {
 		runs := slices.ContainsFunc(packages, func(p testPackage) bool { return slices.Contains(p.tests, program.test) })
-		if !runs || !program.wanted || len(framework.Missing()) > 0 {
+		if !runs || !program.wanted || len(framework.MissingPrerequisites()) > 0 {
 			continue
 		}
 		r.reporter.logf("building %s for %s, which takes minutes the first time", program.what, program.test)

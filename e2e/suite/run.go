@@ -100,7 +100,7 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 	cmd := exec.CommandContext(ctx, p.binary, "-test.v=test2json", "-test.count=1", "-test.run="+p.pattern(r.run), "-test.timeout="+r.timeout.String())
 	cmd.Dir = p.dir
 	if cmd.Env = slices.Concat(os.Environ(), r.environment, environment); r.long {
-		cmd.Env = append(cmd.Env, framework.LongForm+"=1")
+		cmd.Env = append(cmd.Env, framework.LongEnv+"=1")
 	}
 	// Linux shares CPU fairly between sessions, so a CPU-heavy package cannot starve the others
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -121,7 +121,7 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 		res.err = errors.Join(res.err, err)
 	}
 	if ctx.Err() != nil { // wait for the killed processes to exit: until then their labs count as in use
-		_ = framework.Until(context.WithoutCancel(ctx), 10*time.Second, func(context.Context) error {
+		_ = framework.PollUntil(context.WithoutCancel(ctx), 10*time.Second, func(context.Context) error {
 			if err := syscall.Kill(-cmd.Process.Pid, 0); err == nil {
 				return errors.New("still running")
 			}

@@ -41,8 +41,8 @@ volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Retain
 `
 
-var clusters = framework.Shared[*framework.Duo]{
-	Start: func(ctx context.Context) (*framework.Duo, error) {
+var clusters = framework.SharedFixture[*framework.ClusterPair]{
+	Start: func(ctx context.Context) (*framework.ClusterPair, error) {
 		d, err := framework.Start(ctx, framework.Options{Storage: true, Progress: os.Stderr})
 		if err != nil {
 			return nil, err
@@ -52,7 +52,7 @@ var clusters = framework.Shared[*framework.Duo]{
 		}
 		return d, nil
 	},
-	Down: func(ctx context.Context, d *framework.Duo) error { return d.Down(ctx) },
+	Down: func(ctx context.Context, d *framework.ClusterPair) error { return d.Down(ctx) },
 }
 
 func TestMain(m *testing.M) {
@@ -66,7 +66,7 @@ func TestMain(m *testing.M) {
 // fixture is the namespace of one test.
 type fixture struct {
 	*testing.T
-	*framework.Duo
+	*framework.ClusterPair
 	namespace, remote string
 	pods              typedcorev1.PodInterface
 	pvcs, twins       typedcorev1.PersistentVolumeClaimInterface
@@ -74,16 +74,16 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	framework.NeedsRealNodes(t)
+	framework.SkipUnlessRealNodes(t)
 	t.Parallel()
 	name := strings.ToLower(strings.NewReplacer("Test", "", "/", "-", "_", "-").Replace(t.Name()))
-	f := &fixture{T: t, Duo: clusters.Get(t), namespace: name}
-	f.check(f.Namespace(t.Context(), name))
+	f := &fixture{T: t, ClusterPair: clusters.Get(t), namespace: name}
+	f.check(f.CreateNamespace(t.Context(), name))
 	var err error
-	f.remote, err = f.Remote(t.Context(), name)
+	f.remote, err = f.TenantNamespace(t.Context(), name)
 	f.check(err)
 	f.pods, f.pvcs = f.Home.CoreV1().Pods(name), f.Home.CoreV1().PersistentVolumeClaims(name)
-	f.twins = f.Away.CoreV1().PersistentVolumeClaims(f.remote)
+	f.twins = f.Provider.CoreV1().PersistentVolumeClaims(f.remote)
 	t.Cleanup(func() {
 		if events, err := f.Home.CoreV1().Events(name).List(context.Background(), metav1.ListOptions{}); t.Failed() && err == nil {
 			for _, e := range events.Items {
@@ -138,7 +138,7 @@ func (f *fixture) patchPV(name, patch string) {
 func (f *fixture) newPod(name, where, pvc string, args ...string) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(1)),
-		NodeSelector: map[string]map[string]string{home: framework.On(f.Node), peer: framework.On(framework.VirtualNode)}[where],
+		NodeSelector: map[string]map[string]string{home: framework.NodeSelector(f.Node), peer: framework.NodeSelector(framework.VirtualNode)}[where],
 		Tolerations:  []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 		Containers: []corev1.Container{{
 			Name: "app", Image: "spillway.dev/lab/app:v1", ImagePullPolicy: corev1.PullNever, Args: args,
@@ -229,7 +229,7 @@ func awaitGone[T any](f *fixture, get func(context.Context, string, metav1.GetOp
 // expectNoTwin fails the test if the peer has a pod with the given name.
 func (f *fixture) expectNoTwin(pod string) {
 	f.Helper()
-	if _, err := f.Away.CoreV1().Pods(f.remote).Get(f.Context(), pod, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+	if _, err := f.Provider.CoreV1().Pods(f.remote).Get(f.Context(), pod, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 		f.Errorf("pod %s has a twin (%v)", pod, err)
 	}
 }

@@ -200,7 +200,7 @@ func (f *fixture) awaitDetached(pvc string) {
 	f.Helper()
 	kube, volume := f.Home, f.pvc(pvc).Spec.VolumeName
 	if twin, err := f.twins.Get(f.Context(), pvc, metav1.GetOptions{}); err == nil {
-		kube, volume = f.Away, twin.Spec.VolumeName
+		kube, volume = f.Provider, twin.Spec.VolumeName
 	}
 	framework.Eventually(f, timeout, "volume "+volume+" is detached", func(ctx context.Context) error {
 		attachments, err := kube.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})

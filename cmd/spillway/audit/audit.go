@@ -62,7 +62,7 @@ peer. The exit status is 1 if there is a violation, or if an inventory is missin
 				return console.Usagef("Use the name of a namespace of this cluster.", "--namespace %q is not a valid name", opts.namespace)
 			}
 			if len(args) == 1 {
-				opts.peer = peerings.NamedLike(args[0])
+				opts.peer = peerings.ParseName(args[0])
 			}
 			return console.AsFailure(run(cmd.Context(), term, opts))
 		},

@@ -221,8 +221,8 @@ func checkTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering) error {
 	case peerings.ModeOf(p) == v1alpha1.TunnelModeOff:
 		return console.Problemf("Enable the tunnel: spillway peer --tunnel Tunnel with both contexts.",
 			"the tunnel of Peering %q is Off, so pods in the peer are unreachable", p.Name)
-	case peerings.ModeOf(p) == v1alpha1.TunnelModeTunnel && !peerings.Holds(p, v1alpha1.ConditionTunnelUp):
-		what, do := peerings.WhyNot(ref, p, []string{v1alpha1.ConditionTunnelUp})
+	case peerings.ModeOf(p) == v1alpha1.TunnelModeTunnel && !peerings.IsConditionTrue(p, v1alpha1.ConditionTunnelUp):
+		what, do := peerings.ExplainNotReady(ref, p, []string{v1alpha1.ConditionTunnelUp})
 		return console.Problemf(do, "the tunnel of Peering %q is not up: %s", p.Name, what)
 	}
 	return nil

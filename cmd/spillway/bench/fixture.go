@@ -274,7 +274,7 @@ func podIP(pod *corev1.Pod) (netip.Addr, error) {
 
 // aliasInPeer translates the IP of a local pod to the alias under which the peer reaches it.
 func aliasInPeer(p *v1alpha1.Peering, local netip.Addr) netip.Addr {
-	remote := peerings.RemoteOf(p)
+	remote := peerings.RemoteNetwork(p)
 	if remote == nil {
 		return local
 	}

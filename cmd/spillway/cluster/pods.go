@@ -7,7 +7,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -48,9 +47,4 @@ func VirtualNodes(ctx context.Context, c *Cluster, peering string) ([]corev1.Nod
 func IsDaemonSetPod(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOfNoCopy(pod)
 	return owner != nil && owner.Kind == "DaemonSet"
-}
-
-// Ended reports whether pod is in a terminal phase.
-func Ended(pod *corev1.Pod) bool {
-	return podstatus.IsTerminal(pod)
 }

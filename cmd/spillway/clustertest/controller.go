@@ -25,7 +25,7 @@ import (
 type Controller struct {
 	C           *cluster.Cluster
 	authFailure string // if set, Authenticated stays False with this reason
-	Deaf        bool   // TunnelUp stays False with reason NoHandshake
+	NoHandshake bool   // TunnelUp stays False with reason NoHandshake
 }
 
 // RunController runs a Controller in c until the test ends. A non-empty authFailure is the reason with which
@@ -221,7 +221,7 @@ func (k *Controller) syncTunnel(p *v1alpha1.Peering, status *v1alpha1.PeeringSta
 			status.Tunnel.Paths = []v1alpha1.TunnelPath{{Node: "gate", Up: true, Transport: "UDP", MTU: 1420, RTT: &rtt}}
 		}
 	}
-	if k.Deaf {
+	if k.NoHandshake {
 		reason = v1alpha1.ReasonNoHandshake
 	}
 	k.setCondition(p, status, v1alpha1.ConditionTunnelUp, reason)

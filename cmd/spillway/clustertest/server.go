@@ -39,9 +39,9 @@ type Server struct {
 	NoMCS  bool // do not serve the Multi-Cluster Services API
 	// ReportToken is the token that agents require for their reports, and that the TokenRequest API issues. If it is
 	// empty, reports are unauthenticated.
-	Reports string
+	ReportToken string
 	// reports whether to reject an eviction, given the number so far; nil allows all
-	Budget func(pod string, evictions int) bool
+	BlockEviction func(pod string, evictions int) bool
 
 	mu      sync.Mutex
 	objects map[string]map[string]any // keyed by path without /status
@@ -123,7 +123,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	resource := collection[strings.LastIndex(collection, "/")+1:]
 	switch {
 	case r.URL.Path == "/apis/spillway.dev/v1alpha1" && !s.NoCRDs:
-		Answer(w, metav1.APIResourceList{APIResources: []metav1.APIResource{{Name: "peerings"}}})
+		WriteJSON(w, metav1.APIResourceList{APIResources: []metav1.APIResource{{Name: "peerings"}}})
 	case r.URL.Path == "/apis/spillway.dev/v1alpha1", r.URL.Path == "/apis/about.k8s.io", s.NoMCS && strings.HasPrefix(r.URL.Path, "/apis/multicluster.x-k8s.io/"):
 		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, "the server could not find the requested resource")
 	case r.URL.Path == "/apis/cilium.io/v2": // discovery, if a test has stored it
@@ -175,7 +175,7 @@ func (s *Server) reviewAccess(w http.ResponseWriter, r *http.Request) {
 	}
 	attributes := body["spec"].(map[string]any)["resourceAttributes"].(map[string]any)
 	denied := s.isDenied(fmt.Sprintf("%s %s", attributes["verb"], attributes["resource"]))
-	Answer(w, map[string]any{"status": map[string]any{"allowed": !denied}})
+	WriteJSON(w, map[string]any{"status": map[string]any{"allowed": !denied}})
 }
 
 // issueToken serves the TokenRequest for agent reports.
@@ -183,10 +183,10 @@ func (s *Server) issueToken(w http.ResponseWriter) {
 	switch {
 	case s.isDenied("create token"):
 		writeError(w, http.StatusForbidden, metav1.StatusReasonForbidden, "user may not create token")
-	case s.Reports == "":
+	case s.ReportToken == "":
 		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, "serviceaccounts "+report.Reader+" not found")
 	default:
-		Answer(w, map[string]any{"status": map[string]any{"token": s.Reports}})
+		WriteJSON(w, map[string]any{"status": map[string]any{"token": s.ReportToken}})
 	}
 }
 
@@ -194,9 +194,9 @@ func (s *Server) issueToken(w http.ResponseWriter) {
 func (s *Server) proxyReport(w http.ResponseWriter, r *http.Request) {
 	path := strings.Replace(r.URL.Path, "/nodes/https:", "/nodes/", 1)
 	switch secure := path != r.URL.Path; {
-	case s.Reports == "" && secure:
+	case s.ReportToken == "" && secure:
 		http.Error(w, "server gave HTTP response to HTTPS client", http.StatusBadGateway)
-	case s.Reports != "" && (!secure || r.Header.Get(report.TokenHeader) != "Bearer "+s.Reports):
+	case s.ReportToken != "" && (!secure || r.Header.Get(report.TokenHeader) != "Bearer "+s.ReportToken):
 		http.Error(w, "Unauthorized", http.StatusUnauthorized)
 	default:
 		s.get(w, path)
@@ -226,7 +226,7 @@ func (s *Server) get(w http.ResponseWriter, path string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if object, ok := s.objects[path]; ok {
-		Answer(w, object)
+		WriteJSON(w, object)
 		return
 	}
 	writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
@@ -271,7 +271,7 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request, collection, resour
 	if wantsMetadata(r) {
 		list["apiVersion"], list["kind"] = "meta.k8s.io/v1", "PartialObjectMetadataList"
 	}
-	Answer(w, list)
+	WriteJSON(w, list)
 }
 
 // deleteCollection deletes the objects of a collection that match the request's selectors.
@@ -284,7 +284,7 @@ func (s *Server) deleteCollection(w http.ResponseWriter, r *http.Request, collec
 			s.remove(path, s.objects[path])
 		}
 	}
-	Answer(w, map[string]any{})
+	WriteJSON(w, map[string]any{})
 }
 
 func (s *Server) watch(w http.ResponseWriter, r *http.Request, collection, resource string) {
@@ -319,7 +319,7 @@ func (s *Server) evict(w http.ResponseWriter, path string) {
 	switch {
 	case !exists:
 		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
-	case s.Budget != nil && s.Budget(path[strings.LastIndex(path, "/")+1:], s.evicted):
+	case s.BlockEviction != nil && s.BlockEviction(path[strings.LastIndex(path, "/")+1:], s.evicted):
 		writeError(w, http.StatusTooManyRequests, metav1.StatusReasonTooManyRequests, "Cannot evict pod as it would violate the pod's disruption budget.")
 	default:
 		s.evicted++
@@ -352,7 +352,7 @@ func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isSt
 	}
 	s.writes = append(s.writes, r.Method+" "+r.URL.Path)
 	if r.Method == http.MethodDelete {
-		Answer(w, s.remove(path, old))
+		WriteJSON(w, s.remove(path, old))
 		return
 	}
 	object := copyObject(old)
@@ -364,7 +364,7 @@ func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isSt
 	default:
 		object = body
 	}
-	Answer(w, s.store(path, object))
+	WriteJSON(w, s.store(path, object))
 }
 
 // remove deletes the object at path, or sets its deletionTimestamp if it has finalizers.
@@ -441,7 +441,7 @@ func copyObject(object map[string]any) map[string]any {
 	return clone
 }
 
-func Answer(w http.ResponseWriter, value any) {
+func WriteJSON(w http.ResponseWriter, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(value)
 }

@@ -65,7 +65,7 @@ func checks() []check {
 type hop struct {
 	Name    string `json:"name"`
 	Outcome string `json:"outcome"` // ok, failed or skipped
-	What    string `json:"what,omitempty"`
+	Message string `json:"what,omitempty"`
 	Fix     string `json:"fix,omitempty"`
 }
 
@@ -136,18 +136,18 @@ func checkNetworks(snap snapshot) finding {
 	const peerAgain = "Run spillway peer again with the same contexts: it copies each cluster's network to the other."
 	for _, s := range snap.clusters {
 		up := meta.FindStatusCondition(s.peering.Status.Conditions, v1alpha1.ConditionTunnelUp)
-		if peerings.LocalOf(s.peering) == nil {
+		if peerings.LocalNetwork(s.peering) == nil {
 			reason := "its controller has reported no reason"
 			if up != nil {
 				reason = fmt.Sprintf("%s: %s", up.Reason, up.Message)
 			}
 			return failed("Solve the problem in the message.", "%s has not published its network (%s)", s.context, reason)
 		}
-		if peerings.RemoteOf(s.peering) == nil {
+		if peerings.RemoteNetwork(s.peering) == nil {
 			return failed(peerAgain, "%s does not know the peer's network", s.context)
 		}
 		if up != nil && up.Reason == v1alpha1.ReasonKeyTaken {
-			return failed(peerings.NewKeys(s.flags), "%s rejects the peer's keys: %s", s.context, up.Message)
+			return failed(peerings.NewKeysAdvice(s.flags), "%s rejects the peer's keys: %s", s.context, up.Message)
 		}
 		if up != nil && up.Reason == v1alpha1.ReasonRangesRefused {
 			return failed("Correct the peer's CIDRs, then run spillway peer again.", "%s rejects the peer's CIDRs: %s", s.context, up.Message)
@@ -158,7 +158,7 @@ func checkNetworks(snap snapshot) finding {
 		return passed("%s knows the peer's network", snap.clusters[0].context)
 	}
 	for _, pair := range [][2]clusterState{{a, b}, {b, a}} {
-		if !peerings.Knows(pair[0].peering, pair[1].peering) {
+		if !peerings.HasNetworkOf(pair[0].peering, pair[1].peering) {
 			return failed(peerAgain, "%s has an outdated copy of %s's network", pair[0].context, pair[1].context)
 		}
 	}
@@ -250,14 +250,14 @@ func agentAdvice(ref cluster.KubeconfigRef, n nodeState) string {
 func checkPodNetwork(snap snapshot) finding {
 	var details []string
 	for _, s := range snap.clusters {
-		if s.obstacle.What != "" {
-			return failed(s.obstacle.Fix, "%s: %s", s.context, s.obstacle.What)
+		if s.obstacle.Message != "" {
+			return failed(s.obstacle.Fix, "%s: %s", s.context, s.obstacle.Message)
 		}
 		source := podnet.PodCIDRs
 		if s.peering != nil && s.peering.Status.Tunnel != nil {
 			source = podnet.Source(s.peering.Status.Tunnel.PodSource)
 		}
-		details = append(details, fmt.Sprintf("%s: %s, %s", s.context, cmp.Or(s.cni, "unknown"), podnetwork.How(source))+describeUpstreamDNS(s.peering))
+		details = append(details, fmt.Sprintf("%s: %s, %s", s.context, cmp.Or(s.cni, "unknown"), podnetwork.DescribeSource(source))+describeUpstreamDNS(s.peering))
 	}
 	return passed("%s", strings.Join(details, "; "))
 }

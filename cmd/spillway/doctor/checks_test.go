@@ -169,7 +169,9 @@ func checkCases() map[string]func(*snapshot) {
 		"probes lost":         func(snap *snapshot) { snap.clusters[home].nodes[0].report.Paths[0].Up = false },
 		"lossy":               func(snap *snapshot) { snap.clusters[cloud].nodes[0].report.Paths[0].LossPercent = 20 },
 		"condition disagrees": func(snap *snapshot) { snap.clusters[cloud].peering.Status.Conditions = nil },
-		"pod network":         func(snap *snapshot) { snap.clusters[cloud].obstacle.What = "Cilium bypasses the host's routing tables" },
+		"pod network": func(snap *snapshot) {
+			snap.clusters[cloud].obstacle.Message = "Cilium bypasses the host's routing tables"
+		},
 		"node cut off": func(snap *snapshot) {
 			s := snap.clusters[home].nodes[1].report.Samples
 			s[0].Up, s[1].Up = false, false

@@ -143,14 +143,14 @@ func (d Diagnosis) err() error {
 	if d.Failed == nil {
 		return nil
 	}
-	return console.Problemf(d.Failed.Fix, "the path fails at %q: %s", d.Failed.Name, d.Failed.What)
+	return console.Problemf(d.Failed.Fix, "the path fails at %q: %s", d.Failed.Name, d.Failed.Message)
 }
 
 func (d *Diagnosis) print(w io.Writer) error {
 	style := console.StyleFor(w)
 	marks := map[string]string{hopOK: style.Good("✓"), hopFailed: style.Bad("✗"), hopSkipped: style.Dim("–")}
 	for _, h := range d.Hops {
-		if _, err := fmt.Fprintf(w, "%s %-22s %s\n", marks[h.Outcome], h.Name, h.What); err != nil {
+		if _, err := fmt.Fprintf(w, "%s %-22s %s\n", marks[h.Outcome], h.Name, h.Message); err != nil {
 			return err
 		}
 	}

@@ -129,7 +129,7 @@ func detectCNI(ctx context.Context, c *cluster.Cluster) (string, podnetwork.Obst
 // resolveEndpoints resolves the DNS names among the peer's endpoints. It uses this machine's resolver, whose results
 // may differ from those on the gateways.
 func resolveEndpoints(ctx context.Context, p *v1alpha1.Peering) []dnsLookup {
-	remote := peerings.RemoteOf(p)
+	remote := peerings.RemoteNetwork(p)
 	if remote == nil {
 		return nil
 	}

@@ -28,7 +28,7 @@ func checkKeys(snap snapshot) finding {
 	seen := 0
 	for _, s := range snap.clusters {
 		for slot := range snap.slotCount() {
-			want := peerings.RemoteOf(s.peering).Gateways[slot].PublicKey
+			want := peerings.RemoteNetwork(s.peering).Gateways[slot].PublicKey
 			for _, holder := range s.holders(slot) {
 				seen++
 				peers := holder.report.Tunnel.Peers
@@ -53,7 +53,7 @@ func checkKeys(snap snapshot) finding {
 func checkEndpoints(snap snapshot) finding {
 	var details []string
 	for slot := range snap.slotCount() {
-		if !hasEndpoint(peerings.LocalOf(snap.clusters[0].peering), slot) && !hasEndpoint(peerings.RemoteOf(snap.clusters[0].peering), slot) {
+		if !hasEndpoint(peerings.LocalNetwork(snap.clusters[0].peering), slot) && !hasEndpoint(peerings.RemoteNetwork(snap.clusters[0].peering), slot) {
 			return failed("Give one of them an endpoint: spillway peer --endpoint or --remote-endpoint HOST:PORT.",
 				"slot %d: neither cluster can be reached by the other", slot)
 		}
@@ -167,7 +167,7 @@ func checkHandshakes(snap snapshot) finding {
 func checkAddresses(snap snapshot) finding {
 	var details []string
 	for _, s := range snap.clusters {
-		local, remote := peerings.LocalOf(s.peering), peerings.RemoteOf(s.peering)
+		local, remote := peerings.LocalNetwork(s.peering), peerings.RemoteNetwork(s.peering)
 		if local == nil || remote == nil {
 			return skipped("the CIDRs are not known yet")
 		}

@@ -67,7 +67,7 @@ func (snap snapshot) pair() (a, b clusterState, ok bool) {
 func (snap snapshot) slotCount() int {
 	slots := v1alpha1.MaxSlots
 	for _, s := range snap.clusters {
-		for _, network := range []*v1alpha1.ClusterNetwork{peerings.LocalOf(s.peering), peerings.RemoteOf(s.peering)} {
+		for _, network := range []*v1alpha1.ClusterNetwork{peerings.LocalNetwork(s.peering), peerings.RemoteNetwork(s.peering)} {
 			if network == nil {
 				return 0
 			}

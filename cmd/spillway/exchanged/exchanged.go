@@ -19,9 +19,9 @@ const Here = "here"
 
 // Clusters identifies the local cluster and its peers.
 type Clusters struct {
-	Own      string // local cluster ID; empty if the user may not read it
-	Peerings []v1alpha1.Peering
-	Unread   bool // the user may not list Peerings
+	LocalID           string // local cluster ID; empty if the user may not read it
+	Peerings          []v1alpha1.Peering
+	PeeringsForbidden bool // the user may not list Peerings
 }
 
 // Read returns the Clusters of c, omitting what the user may not read.
@@ -34,15 +34,15 @@ func Read(ctx context.Context, c *cluster.Cluster) (Clusters, error) {
 		return Clusters{}, cluster.WrapError(c, "list Peerings", err)
 	}
 	if list == nil {
-		return Clusters{Own: c.ID, Unread: true}, nil
+		return Clusters{LocalID: c.ID, PeeringsForbidden: true}, nil
 	}
-	return Clusters{Own: c.ID, Peerings: list.Items}, nil
+	return Clusters{LocalID: c.ID, Peerings: list.Items}, nil
 }
 
 // NameOf returns the display name of a cluster listed in a ServiceImport: Here, the name of its Peering, or else
 // cluster unchanged.
 func (c Clusters) NameOf(cluster string) string {
-	if c.Own != "" && clusterset.Name(c.Own) == cluster {
+	if c.LocalID != "" && clusterset.Name(c.LocalID) == cluster {
 		return Here
 	}
 	for i := range c.Peerings {

@@ -55,10 +55,10 @@ func offloadedPodFacts() podFacts {
 		namespace:    &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}},
 		dependencies: podDependencies(&pod.Spec), twin: twinFacts{inspected: true, context: "cloud", namespace: "shop-1f2e3d4c", pod: twin}}
 	for i := range f.dependencies {
-		f.dependencies[i].Home, f.dependencies[i].Provider = PresenceThere, PresenceThere
+		f.dependencies[i].Home, f.dependencies[i].Provider = PresenceFound, PresenceFound
 	}
-	f.related = []Need{{Kind: kindService, Name: "web", Home: PresenceThere, Provider: PresenceThere},
-		{Kind: KindSecret, Name: "spillway-token-uid-web-0", Home: presenceMissing, Provider: PresenceThere}}
+	f.related = []Dependency{{Kind: kindService, Name: "web", Home: PresenceFound, Provider: PresenceFound},
+		{Kind: KindSecret, Name: "spillway-token-uid-web-0", Home: presenceMissing, Provider: PresenceFound}}
 	f.twin.events = []corev1.Event{{Reason: "Started", Message: "Started container web", LastTimestamp: clustertest.Ago(time.Hour), Count: 1}}
 	return f
 }
@@ -165,7 +165,7 @@ func podCases() map[string]func(*podFacts) {
 		"offloaded, PVC not copied": func(f *podFacts) {
 			f.setNotStarted("", "")
 			f.twin.pod = nil
-			f.dependencies = append(f.dependencies, Need{Kind: kindPVC, Name: "data", Home: PresenceThere, Provider: presenceMissing})
+			f.dependencies = append(f.dependencies, Dependency{Kind: kindPVC, Name: "data", Home: PresenceFound, Provider: presenceMissing})
 		},
 		"local, by policy": func(f *podFacts) {
 			f.bindToRealNode()

@@ -45,8 +45,8 @@ type podFacts struct {
 	peeringsListed bool // false if listing Peerings is forbidden
 	virtualNodes   []corev1.Node
 	controllerDown string // why no controller is running at home; empty if one is, or if unknown
-	dependencies   []Need
-	related        []Need                 // objects copied for the pod that its spec does not reference
+	dependencies   []Dependency
+	related        []Dependency           // objects copied for the pod that its spec does not reference
 	hiddenServices []translate.ServiceRef // referenced Services that pods in peers cannot resolve
 	hidden         *peerings.Hidden       // why those Services are hidden; nil if unknown
 	events         []corev1.Event         // Events of the pod
@@ -74,13 +74,13 @@ type presence string
 
 const (
 	presenceUnknown presence = "unknown" // not checked, or forbidden
-	PresenceThere   presence = "there"
+	PresenceFound   presence = "there"
 	presenceMissing presence = "missing"
 	PresenceForeign presence = "foreign" // an object of that name exists but was not copied from this cluster
 )
 
 // Dependency is an object that a pod uses, with its presence in both clusters.
-type Need struct {
+type Dependency struct {
 	Kind     string   `json:"kind"`
 	Name     string   `json:"name"`
 	Optional bool     `json:"optional,omitempty"` // the pod starts without it
@@ -97,10 +97,10 @@ const (
 
 // podDependencies returns the ConfigMaps, Secrets and PVCs that spec references, deduplicated and sorted by kind and
 // name. These objects follow a pod to a peer.
-func podDependencies(spec *corev1.PodSpec) []Need {
-	var list []Need
+func podDependencies(spec *corev1.PodSpec) []Dependency {
+	var list []Dependency
 	add := func(kind, name string, optional bool) {
-		list = append(list, Need{Kind: kind, Name: name, Optional: optional, Home: presenceUnknown, Provider: presenceUnknown})
+		list = append(list, Dependency{Kind: kind, Name: name, Optional: optional, Home: presenceUnknown, Provider: presenceUnknown})
 	}
 	for _, r := range translate.ListReferences(spec) {
 		kind := KindConfigMap
@@ -114,8 +114,8 @@ func podDependencies(spec *corev1.PodSpec) []Need {
 			add(kindPVC, pvc.ClaimName, false)
 		}
 	}
-	slices.SortFunc(list, func(a, b Need) int { return strings.Compare(a.Kind+"/"+a.Name, b.Kind+"/"+b.Name) })
-	return slices.CompactFunc(list, func(a, b Need) bool { return a.Kind == b.Kind && a.Name == b.Name })
+	slices.SortFunc(list, func(a, b Dependency) int { return strings.Compare(a.Kind+"/"+a.Name, b.Kind+"/"+b.Name) })
+	return slices.CompactFunc(list, func(a, b Dependency) bool { return a.Kind == b.Kind && a.Name == b.Name })
 }
 
 // peerName returns the name of the Peering of the pod's virtual node, or "" if the pod is unscheduled or on a real

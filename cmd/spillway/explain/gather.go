@@ -151,7 +151,7 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 		return err
 	}
 	f.dependencies = podDependencies(&f.pod.Spec)
-	forEachParallel(f.dependencies, func(n *Need) { n.Home = getPresence(ctx, c, f.pod.Namespace, *n, "") })
+	forEachParallel(f.dependencies, func(n *Dependency) { n.Home = getPresence(ctx, c, f.pod.Namespace, *n, "") })
 	if err := f.gatherHiddenServices(ctx, c); err != nil {
 		return err
 	}
@@ -224,7 +224,7 @@ func listPodEvents(ctx context.Context, c *cluster.Cluster, pod *corev1.Pod) ([]
 }
 
 // forEachParallel calls fn concurrently for each element of list and waits for all calls.
-func forEachParallel(list []Need, fn func(*Need)) {
+func forEachParallel(list []Dependency, fn func(*Dependency)) {
 	var group sync.WaitGroup
 	for i := range list {
 		group.Go(func() { fn(&list[i]) })
@@ -234,7 +234,7 @@ func forEachParallel(list []Need, fn func(*Need)) {
 
 // getPresence checks whether the object n exists in a namespace of c. If origin is set, an object without that origin
 // label is foreign. Only metadata is read.
-func getPresence(ctx context.Context, c *cluster.Cluster, namespace string, n Need, origin string) presence {
+func getPresence(ctx context.Context, c *cluster.Cluster, namespace string, n Dependency, origin string) presence {
 	path := fmt.Sprintf("/api/v1/namespaces/%s/%ss/%s", namespace, strings.ToLower(n.Kind), n.Name)
 	data, err := c.Kube.Discovery().RESTClient().Get().AbsPath(path).SetHeader("Accept", metadataOnly).Do(ctx).Raw()
 	var object metav1.PartialObjectMetadata
@@ -246,7 +246,7 @@ func getPresence(ctx context.Context, c *cluster.Cluster, namespace string, n Ne
 	case origin != "" && object.Labels[v1alpha1.LabelOrigin] != origin:
 		return PresenceForeign
 	}
-	return PresenceThere
+	return PresenceFound
 }
 
 // gatherTwin reads the facts from the provider. An error is recorded in the facts, because the rest of the report is
@@ -291,8 +291,8 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 	if f.twin.namespace = tenantNamespace(&list.Items[i], f.pod.Namespace); f.twin.namespace == "" {
 		return nil
 	}
-	for _, list := range [][]Need{f.dependencies, f.related} {
-		forEachParallel(list, func(n *Need) { n.Provider = getPresence(ctx, c, f.twin.namespace, *n, home.ID) })
+	for _, list := range [][]Dependency{f.dependencies, f.related} {
+		forEachParallel(list, func(n *Dependency) { n.Provider = getPresence(ctx, c, f.twin.namespace, *n, home.ID) })
 	}
 	return f.gatherTwinPod(ctx, c, home.ID)
 }

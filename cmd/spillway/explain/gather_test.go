@@ -19,15 +19,15 @@ func TestGetPresence_RequestsOnlyMetadata(t *testing.T) {
 	requests := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		requests <- r.URL.Path + " " + strings.Join(r.Header.Values("Accept"), " and ")
-		clustertest.Answer(w, clustertest.Stored("shop", "tls", nil, nil))
+		clustertest.WriteJSON(w, clustertest.Stored("shop", "tls", nil, nil))
 	}))
 	defer server.Close()
 	c := &cluster.Cluster{Clock: &cluster.Clock{}}
 	if err := c.Connect(&rest.Config{Host: server.URL}); err != nil {
 		t.Fatal(err)
 	}
-	if got := getPresence(t.Context(), c, "shop", Need{Kind: KindSecret, Name: "tls"}, ""); got != PresenceThere {
-		t.Errorf("presence = %s, want %s", got, PresenceThere)
+	if got := getPresence(t.Context(), c, "shop", Dependency{Kind: KindSecret, Name: "tls"}, ""); got != PresenceFound {
+		t.Errorf("presence = %s, want %s", got, PresenceFound)
 	}
 	if got, want := <-requests, "/api/v1/namespaces/shop/secrets/tls application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"; got != want {
 		t.Errorf("request = %q, want %q", got, want)

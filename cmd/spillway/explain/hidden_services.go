@@ -57,16 +57,16 @@ func (f podFacts) isCandidatePeer(node policy.VirtualNode) bool {
 func (f podFacts) newHiddenService(ref translate.ServiceRef) hiddenService {
 	m := hiddenService{Service: ref.Service, Namespace: ref.Namespace, Where: ref.Where}
 	if f.hidden != nil {
-		m.Why = f.hidden.Why(ref.Namespace)
+		m.Why = f.hidden.Reason(ref.Namespace)
 	}
 	return m
 }
 
-func (s Story) printHiddenServices(text *strings.Builder) {
-	if len(s.Misses) > 0 {
+func (s PodReport) printHiddenServices(text *strings.Builder) {
+	if len(s.HiddenServices) > 0 {
 		fmt.Fprint(text, "\nNot resolvable in peers\n")
 	}
-	for _, m := range s.Misses {
+	for _, m := range s.HiddenServices {
 		fmt.Fprintf(text, "  %-14s %-24s %s\n", "Service", m.Service+"."+m.Namespace, "referenced by "+m.Where)
 		if m.Why != "" {
 			writeField(text, "", "%s", m.Why)

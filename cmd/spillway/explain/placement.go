@@ -26,10 +26,10 @@ const (
 
 // placementStatus describes Spillway's placement decisions for a pod.
 type placementStatus struct {
-	Sent     []burstAttempt `json:"sent,omitempty"`     // peers that the pod overflowed to, oldest first
-	Waits    string         `json:"waits,omitempty"`    // what must happen before the pod overflows
-	Moving   string         `json:"moving,omitempty"`   // why the pod was released from its controller
-	Decision *timelineEntry `json:"decision,omitempty"` // latest placement Event
+	Attempts   []burstAttempt `json:"sent,omitempty"`     // peers that the pod overflowed to, oldest first
+	WaitingFor string         `json:"waits,omitempty"`    // what must happen before the pod overflows
+	Moving     string         `json:"moving,omitempty"`   // why the pod was released from its controller
+	Decision   *timelineEntry `json:"decision,omitempty"` // latest placement Event
 }
 
 // burstAttempt records when a pod was admitted to a peer.
@@ -42,8 +42,8 @@ type burstAttempt struct {
 
 // newPlacementStatus returns nil if Spillway has made no placement decision for the pod.
 func newPlacementStatus(f podFacts) *placementStatus {
-	p := placementStatus{Sent: burstAttempts(f.pod, f.now), Moving: moveMessage(f.pod)}
-	p.Waits = f.burstWaitMessage(p.Sent)
+	p := placementStatus{Attempts: burstAttempts(f.pod, f.now), Moving: moveMessage(f.pod)}
+	p.WaitingFor = f.burstWaitMessage(p.Attempts)
 	var events []corev1.Event
 	for _, e := range f.events {
 		if (e.Source.Component == spillwayComponent || e.ReportingController == spillwayComponent) && !f.isProviderEvent(&e) {
@@ -58,7 +58,7 @@ func newPlacementStatus(f podFacts) *placementStatus {
 			p.Decision = &s
 		}
 	}
-	if len(p.Sent) == 0 && p.Waits == "" && p.Moving == "" && p.Decision == nil {
+	if len(p.Attempts) == 0 && p.WaitingFor == "" && p.Moving == "" && p.Decision == nil {
 		return nil
 	}
 	return &p
@@ -131,10 +131,10 @@ func (p *placementStatus) print(text *strings.Builder) {
 	if p == nil {
 		return
 	}
-	if p.Waits != "" {
-		writeField(text, "overflow", "%s", p.Waits)
+	if p.WaitingFor != "" {
+		writeField(text, "overflow", "%s", p.WaitingFor)
 	}
-	for _, s := range p.Sent {
+	for _, s := range p.Attempts {
 		writeField(text, "sent", "to %s, %s ago, because there was no capacity at home", s.Peer, s.age)
 	}
 	if p.Moving != "" {

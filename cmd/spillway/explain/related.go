@@ -30,21 +30,21 @@ func (f *podFacts) gatherRelated(ctx context.Context, c *cluster.Cluster) error 
 		f.related = selectingServices(f.pod, services.Items)
 	}
 	if mountsToken(&f.pod.Spec) {
-		f.related = append(f.related, Need{Kind: KindSecret, Name: tokenSecretName(f.pod), Home: presenceMissing, Provider: presenceUnknown})
+		f.related = append(f.related, Dependency{Kind: KindSecret, Name: tokenSecretName(f.pod), Home: presenceMissing, Provider: presenceUnknown})
 	}
 	return nil
 }
 
 // selectingServices returns the Services that select pod, sorted by name.
-func selectingServices(pod *corev1.Pod, services []corev1.Service) []Need {
-	var list []Need
+func selectingServices(pod *corev1.Pod, services []corev1.Service) []Dependency {
+	var list []Dependency
 	for i := range services {
 		selector := services[i].Spec.Selector
 		if len(selector) > 0 && labels.SelectorFromSet(selector).Matches(labels.Set(pod.Labels)) {
-			list = append(list, Need{Kind: kindService, Name: services[i].Name, Home: PresenceThere, Provider: presenceUnknown})
+			list = append(list, Dependency{Kind: kindService, Name: services[i].Name, Home: PresenceFound, Provider: presenceUnknown})
 		}
 	}
-	slices.SortFunc(list, func(a, b Need) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(list, func(a, b Dependency) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 
@@ -61,15 +61,15 @@ func mountsToken(spec *corev1.PodSpec) bool {
 }
 
 // describeRelated describes where an entry of PodReport.Related exists.
-func (n Need) describeRelated() string {
+func (n Dependency) describeRelated() string {
 	what := "here"
 	if n.Kind == KindSecret {
 		what = "tokens of the pod's ServiceAccount"
 	}
 	switch {
-	case n.Provider == PresenceThere && n.Kind == KindSecret:
+	case n.Provider == PresenceFound && n.Kind == KindSecret:
 		return what + ", at the provider"
-	case n.Provider == PresenceThere:
+	case n.Provider == PresenceFound:
 		return what + ", at the provider too"
 	case n.Provider == PresenceForeign:
 		return what + ", the provider has a different object of that name"

@@ -17,7 +17,7 @@ func TestSelectingServices(t *testing.T) {
 		service("web", map[string]string{"app": "web"}), service("db", map[string]string{"app": "db"}), service("elsewhere", nil),
 		service("both", map[string]string{"app": "web", "tier": "front"}),
 	})
-	want := []Need{{kindService, "both", false, PresenceThere, presenceUnknown}, {kindService, "web", false, PresenceThere, presenceUnknown}}
+	want := []Dependency{{kindService, "both", false, PresenceFound, presenceUnknown}, {kindService, "web", false, PresenceFound, presenceUnknown}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

@@ -23,23 +23,23 @@ import (
 const maxTimelineEntries = 10
 
 // PodReport is the output of explain for a pod.
-type Story struct {
-	Command   string   `json:"command"`
-	OK        bool     `json:"ok"`
-	Context   string   `json:"context"`
-	Namespace string   `json:"namespace"`
-	Name      string   `json:"name"`
-	Verdict   string   `json:"verdict"`
-	Next      []string `json:"next,omitempty"` // suggested actions
-	Where     location `json:"where"`
-	Twin      *Twin    `json:"twin,omitempty"`  // set for a pod on a virtual node
-	Needs     []Need   `json:"needs,omitempty"` // objects that the pod references
+type PodReport struct {
+	Command      string       `json:"command"`
+	OK           bool         `json:"ok"`
+	Context      string       `json:"context"`
+	Namespace    string       `json:"namespace"`
+	Name         string       `json:"name"`
+	Verdict      string       `json:"verdict"`
+	Next         []string     `json:"next,omitempty"` // suggested actions
+	Where        location     `json:"where"`
+	Twin         *Twin        `json:"twin,omitempty"`  // set for a pod on a virtual node
+	Dependencies []Dependency `json:"needs,omitempty"` // objects that the pod references
 	// for a pod on a virtual node: Services that select it, and its token Secret
-	Follows []Need          `json:"follows,omitempty"`
-	Misses  []hiddenService `json:"misses,omitempty"` // referenced Services that cannot be resolved in a peer
+	Related        []Dependency    `json:"follows,omitempty"`
+	HiddenServices []hiddenService `json:"misses,omitempty"` // referenced Services that cannot be resolved in a peer
 	// the Peering of the pod's node, or all that borrow if it is unscheduled
 	Peerings []peeringStatus `json:"peerings,omitempty"`
-	Said     []timelineEntry `json:"said,omitempty"` // newest first
+	Timeline []timelineEntry `json:"said,omitempty"` // newest first
 
 	Traffic trafficReport `json:"trafficInPeer,omitzero"`
 
@@ -48,42 +48,42 @@ type Story struct {
 
 // location describes where a pod runs and where it may run.
 type location struct {
-	Node        string   `json:"node,omitempty"`
-	NodeKind    string   `json:"nodeKind,omitempty"` // real, virtual, gone or unknown
-	NodeReady   string   `json:"nodeReady,omitempty"`
-	Peering     string   `json:"peering,omitempty"`
-	Phase       string   `json:"phase"`
-	Ready       bool     `json:"ready"`
-	Deleting    bool     `json:"deleting,omitempty"`
-	Scheduler   string   `json:"scheduler,omitempty"`        // the scheduler's message, while the pod is unscheduled
-	MayLeave    *bool    `json:"namespaceAllows,omitempty"`  // nil if the namespace cannot be read
-	Closed      string   `json:"namespaceRefusal,omitempty"` // why the namespace does not allow offloading
-	Policy      string   `json:"policy,omitempty"`           // the OffloadPolicy that governs the pod
-	PolicyWhen  string   `json:"policyWhen,omitempty"`
-	Unreadable  []string `json:"unreadablePolicies,omitempty"` // invalid policies that select the pod, or might
-	Migration   string   `json:"migration,omitempty"`          // the Migration that places new pods of the workload
-	MigrationAt string   `json:"migrationPhase,omitempty"`
+	Node             string   `json:"node,omitempty"`
+	NodeKind         string   `json:"nodeKind,omitempty"` // real, virtual, gone or unknown
+	NodeReady        string   `json:"nodeReady,omitempty"`
+	Peering          string   `json:"peering,omitempty"`
+	Phase            string   `json:"phase"`
+	Ready            bool     `json:"ready"`
+	Deleting         bool     `json:"deleting,omitempty"`
+	Scheduler        string   `json:"scheduler,omitempty"`        // the scheduler's message, while the pod is unscheduled
+	NamespaceAllows  *bool    `json:"namespaceAllows,omitempty"`  // nil if the namespace cannot be read
+	NamespaceRefusal string   `json:"namespaceRefusal,omitempty"` // why the namespace does not allow offloading
+	Policy           string   `json:"policy,omitempty"`           // the OffloadPolicy that governs the pod
+	PolicyWhen       string   `json:"policyWhen,omitempty"`
+	Unreadable       []string `json:"unreadablePolicies,omitempty"` // invalid policies that select the pod, or might
+	Migration        string   `json:"migration,omitempty"`          // the Migration that places new pods of the workload
+	MigrationPhase   string   `json:"migrationPhase,omitempty"`
 	// percentage of the workload's pods that belongs at the destination
-	Share        int32            `json:"migrationShare,omitempty"`
-	Placed       string           `json:"placed,omitempty"` // the pod's placement annotation
-	Misfit       string           `json:"misfit,omitempty"` // why the policies no longer allow the pod on its node
-	Tolerates    bool             `json:"toleratesVirtualNodes"`
-	VirtualNodes []string         `json:"virtualNodes,omitempty"`
-	Placement    *placementStatus `json:"placement,omitempty"`
+	Share           int32            `json:"migrationShare,omitempty"`
+	PlacementReason string           `json:"placed,omitempty"` // the pod's placement annotation
+	PolicyViolation string           `json:"misfit,omitempty"` // why the policies no longer allow the pod on its node
+	Tolerates       bool             `json:"toleratesVirtualNodes"`
+	VirtualNodes    []string         `json:"virtualNodes,omitempty"`
+	Placement       *placementStatus `json:"placement,omitempty"`
 }
 
 // Twin describes the pod that runs in the provider.
 type Twin struct {
-	Context   string `json:"context,omitempty"`   // kubeconfig context; empty if the user specified none
-	Namespace string `json:"namespace,omitempty"` // empty if unknown
-	Name      string `json:"name"`
-	State     string `json:"state"` // a presence value: there, missing, foreign or unknown
-	Why       string `json:"why,omitempty"`
-	Node      string `json:"node,omitempty"`
-	Phase     string `json:"phase,omitempty"`
-	Ready     bool   `json:"ready,omitempty"`
-	PodIP     string `json:"podIP,omitempty"`
-	SeenAs    string `json:"podIPAtHome,omitempty"` // set if it differs from PodIP
+	Context     string `json:"context,omitempty"`   // kubeconfig context; empty if the user specified none
+	Namespace   string `json:"namespace,omitempty"` // empty if unknown
+	Name        string `json:"name"`
+	State       string `json:"state"` // a presence value: there, missing, foreign or unknown
+	Why         string `json:"why,omitempty"`
+	Node        string `json:"node,omitempty"`
+	Phase       string `json:"phase,omitempty"`
+	Ready       bool   `json:"ready,omitempty"`
+	PodIP       string `json:"podIP,omitempty"`
+	PodIPAtHome string `json:"podIPAtHome,omitempty"` // set if it differs from PodIP
 
 	Warning *timelineEntry `json:"warning,omitempty"` // the provider's latest Warning Event
 }
@@ -112,15 +112,15 @@ type timelineEntry struct {
 	age string
 }
 
-func newPodReport(f podFacts) Story {
+func newPodReport(f podFacts) PodReport {
 	v := diagnosePod(f)
-	s := Story{Command: "explain", OK: v.ok, Context: f.context, flags: f.flags, Namespace: f.pod.Namespace, Name: f.pod.Name,
-		Verdict: console.Sentence(fmt.Sprintf("Pod %s/%s %s", f.pod.Namespace, f.pod.Name, v.text)), Where: newLocation(f), Needs: f.dependencies, Follows: f.related}
+	s := PodReport{Command: "explain", OK: v.ok, Context: f.context, flags: f.flags, Namespace: f.pod.Namespace, Name: f.pod.Name,
+		Verdict: console.Sentence(fmt.Sprintf("Pod %s/%s %s", f.pod.Namespace, f.pod.Name, v.text)), Where: newLocation(f), Dependencies: f.dependencies, Related: f.related}
 	for _, next := range append(v.advice, f.pvcAdvice()...) {
 		s.Next = append(s.Next, strings.TrimSpace(next))
 	}
 	for _, ref := range f.hiddenServices {
-		s.Misses = append(s.Misses, f.newHiddenService(ref))
+		s.HiddenServices = append(s.HiddenServices, f.newHiddenService(ref))
 	}
 	switch {
 	case f.peerName() != "":
@@ -133,14 +133,14 @@ func newPodReport(f podFacts) Story {
 			s.Peerings = append(s.Peerings, newPeeringStatus(&f.providers[i]))
 		}
 	}
-	s.Said = timeline(f)
+	s.Timeline = timeline(f)
 	s.Traffic = f.traffic
 	return s
 }
 
 func newLocation(f podFacts) location {
 	w := location{Node: f.pod.Spec.NodeName, Peering: f.peerName(), Phase: string(f.pod.Status.Phase), Ready: isPodReady(f.pod),
-		Deleting: f.pod.DeletionTimestamp != nil, Tolerates: f.toleratesVirtualNode(), Misfit: f.policyVerdict().Refusal}
+		Deleting: f.pod.DeletionTimestamp != nil, Tolerates: f.toleratesVirtualNode(), PolicyViolation: f.policyVerdict().Refusal}
 	w.Placement = newPlacementStatus(f)
 	for i := range f.virtualNodes {
 		w.VirtualNodes = append(w.VirtualNodes, f.virtualNodes[i].Name)
@@ -150,14 +150,14 @@ func newLocation(f podFacts) location {
 	}
 	w.Unreadable = f.policies.UnreadablePolicies(f.pod.Labels)
 	if c, ok := f.migrationPlacement(); ok {
-		w.Migration, w.MigrationAt, w.Share = c.Migration.Name, string(c.Migration.Status.Phase), c.Migration.Status.Share
+		w.Migration, w.MigrationPhase, w.Share = c.Migration.Name, string(c.Migration.Status.Phase), c.Migration.Status.Share
 	}
-	w.Placed = f.pod.Annotations[v1alpha1.AnnotationPlacement]
+	w.PlacementReason = f.pod.Annotations[v1alpha1.AnnotationPlacement]
 	if f.namespace != nil {
-		w.Closed = f.namespaceClosedReason()
+		w.NamespaceRefusal = f.namespaceClosedReason()
 	}
 	if allowed, known := f.namespaceAllowsOffload(); known {
-		w.MayLeave = &allowed
+		w.NamespaceAllows = &allowed
 	}
 	switch {
 	case w.Node == "":
@@ -192,11 +192,11 @@ func newTwin(f podFacts) *Twin {
 	case f.twin.pod == nil:
 		t.State = string(presenceMissing)
 	default:
-		t.State = string(PresenceThere)
+		t.State = string(PresenceFound)
 		t.Node, t.Phase, t.Ready, t.PodIP = f.twin.pod.Spec.NodeName, string(f.twin.pod.Status.Phase), isPodReady(f.twin.pod), f.twin.pod.Status.PodIP
 	}
 	if f.pod.Status.PodIP != t.PodIP {
-		t.SeenAs = f.pod.Status.PodIP
+		t.PodIPAtHome = f.pod.Status.PodIP
 	}
 	if t.Warning = f.lastWarning(); t.Warning != nil && t.Warning.At != nil {
 		t.Warning.age = duration.HumanDuration(f.now.Sub(*t.Warning.At))
@@ -312,7 +312,7 @@ func eventEntries(events []corev1.Event, source string) []timelineEntry {
 }
 
 // print writes the report as text.
-func (s Story) print(w io.Writer) error {
+func (s PodReport) print(w io.Writer) error {
 	style := console.StyleFor(w)
 	var text strings.Builder
 	fmt.Fprintln(&text, s.Verdict)
@@ -328,10 +328,10 @@ func (s Story) print(w io.Writer) error {
 	for _, p := range s.Peerings {
 		p.print(&text, style)
 	}
-	if len(s.Said) > 0 {
+	if len(s.Timeline) > 0 {
 		fmt.Fprint(&text, "\nRecent events and conditions\n")
 	}
-	for _, entry := range s.Said {
+	for _, entry := range s.Timeline {
 		entry.print(&text)
 	}
 	_, err := io.WriteString(w, text.String())

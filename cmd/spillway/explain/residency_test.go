@@ -53,7 +53,7 @@ func TestDeliveries_ExcludedPeer(t *testing.T) {
 	f := exportedServiceFacts()
 	f.namespaceObject = offloadedPodFacts().namespace
 	f.namespaceObject.Annotations = map[string]string{residency.Annotation: "region=eu"}
-	if s := f.deliveries()[0]; s.Has || s.expected || !strings.Contains(s.Says, "may not use peer cloud") {
+	if s := f.deliveries()[0]; s.Has || s.expected || !strings.Contains(s.Message, "may not use peer cloud") {
 		t.Errorf("delivery = %+v, want peer cloud to be excluded", s)
 	}
 }

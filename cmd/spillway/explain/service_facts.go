@@ -43,9 +43,9 @@ type serviceFacts struct {
 
 // peerDelivery reports whether a peer has received an exported Service.
 type peerDelivery struct {
-	Peer string `json:"peer"`
-	Has  bool   `json:"has"`
-	Says string `json:"says"`
+	Peer    string `json:"peer"`
+	Has     bool   `json:"has"`
+	Message string `json:"says"`
 
 	expected bool // the export is addressed to the peer
 	advice   string
@@ -63,12 +63,12 @@ func (f serviceFacts) deliveries() []peerDelivery {
 		to := f.export.Annotations[v1alpha1.AnnotationExportTo]
 		switch excluded := f.exclusionMessage(p); {
 		case excluded != "":
-			s.Says = "does not get it: " + excluded
+			s.Message = "does not get it: " + excluded
 		case !f.isExchangedWith(p):
-			s.Says = "does not get it: its Peering does not list the namespace " + f.namespace + " in spec.services"
+			s.Message = "does not get it: its Peering does not list the namespace " + f.namespace + " in spec.services"
 			s.advice = f.exchangeAdvice(p)
 		case !clusterset.IsExportedTo(to, p.Name):
-			s.Says = "does not get it: the annotation " + v1alpha1.AnnotationExportTo + " of the ServiceExport names only " + to
+			s.Message = "does not get it: the annotation " + v1alpha1.AnnotationExportTo + " of the ServiceExport names only " + to
 			known := slices.DeleteFunc(strings.Split(strings.ReplaceAll(to, " ", ""), ","), func(name string) bool { return peerings.Find(f.clusters.Peerings, name) == nil })
 			s.advice = "To export it to " + p.Name + ", too: " + f.exportCommand() + " --to " + strings.Join(append(known, p.Name), ",")
 		default:
@@ -98,20 +98,20 @@ func (f serviceFacts) deliveryTo(p *v1alpha1.Peering) peerDelivery {
 	delivery := meta.FindStatusCondition(f.export.Status.Conditions, v1alpha1.ConditionExportPeerPrefix+p.Name)
 	switch {
 	case ready == nil:
-		s.Says = "does not have it yet: the controller has not processed the ServiceExport"
+		s.Message = "does not have it yet: the controller has not processed the ServiceExport"
 	case delivery != nil && delivery.Status == metav1.ConditionTrue:
-		s.Has, s.Says = true, "has it"
+		s.Has, s.Message = true, "has it"
 	case delivery != nil && delivery.Reason == v1alpha1.ReasonExportNamespaceMissing:
-		s.Says = "does not have it: the namespace is missing there"
+		s.Message = "does not have it: the namespace is missing there"
 		s.advice = "To import it in " + p.Name + ", create the namespace: " + f.peerRef(p).Kubectl("create namespace", f.namespace)
 	case delivery != nil:
-		s.Says = "does not have it yet: " + cmp.Or(delivery.Message, delivery.Reason)
+		s.Message = "does not have it yet: " + cmp.Or(delivery.Message, delivery.Reason)
 	case slices.ContainsFunc(f.export.Status.Conditions, exchanged.IsPeerCondition):
-		s.Says = "does not have it yet" // the controller has not seen this Peering yet
+		s.Message = "does not have it yet" // the controller has not seen this Peering yet
 	case ready.Status == metav1.ConditionTrue: // an older controller reports only for all peers together
-		s.Has, s.Says = true, "has been sent the export"
+		s.Has, s.Message = true, "has been sent the export"
 	default:
-		s.Says = "may not have it: " + ready.Message
+		s.Message = "may not have it: " + ready.Message
 	}
 	return s
 }
@@ -147,7 +147,7 @@ func (f serviceFacts) warnings() []clusterset.Warning {
 		return nil
 	}
 	var out []clusterset.Warning
-	if f.export != nil && !f.clusters.Unread {
+	if f.export != nil && !f.clusters.PeeringsForbidden {
 		var peers []string
 		for i := range f.clusters.Peerings {
 			if p := &f.clusters.Peerings[i]; f.isExchangedWith(p) {
@@ -159,7 +159,7 @@ func (f serviceFacts) warnings() []clusterset.Warning {
 		return []clusterset.Warning{{Reason: c.Reason, Message: c.Message}}
 	}
 	out = append(out, clusterset.ServiceWarnings(f.service)...)
-	if f.serviceImport == nil || f.clusters.Own == "" {
+	if f.serviceImport == nil || f.clusters.LocalID == "" {
 		return out
 	}
 	imported := clusterset.Import{Spec: f.serviceImport.Spec}
@@ -168,7 +168,7 @@ func (f serviceFacts) warnings() []clusterset.Warning {
 			Cluster: s.Labels[mcs.LabelSourceCluster], Slice: clusterset.Slice{Ports: s.Ports, Endpoints: s.Endpoints},
 		})
 	}
-	return append(out, imported.JoinWarnings(f.service, clusterset.Name(f.clusters.Own))...)
+	return append(out, imported.JoinWarnings(f.service, clusterset.Name(f.clusters.LocalID))...)
 }
 
 // clusterName formats a cluster's name for use in a sentence.
@@ -194,7 +194,7 @@ type exporter struct {
 	Cluster string `json:"cluster"` // name of its Peering, "here", or its cluster id
 	ID      string `json:"id"`      // its name in the cluster set
 	Ready   int    `json:"readyEndpoints"`
-	Why     string `json:"why,omitempty"` // why no endpoint is ready
+	Reason  string `json:"why,omitempty"` // why no endpoint is ready
 
 	advice string
 }
@@ -228,9 +228,9 @@ func (f serviceFacts) exporters() []exporter {
 		switch {
 		case a.Ready > 0:
 		case dropped:
-			a.Why, a.advice = "it exports no port of the import", "Use the same protocol and port number in all clusters."
+			a.Reason, a.advice = "it exports no port of the import", "Use the same protocol and port number in all clusters."
 		default:
-			a.Why, a.advice = f.noEndpointsReason(a.Cluster)
+			a.Reason, a.advice = f.noEndpointsReason(a.Cluster)
 		}
 		list = append(list, a)
 	}

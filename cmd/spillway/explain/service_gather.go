@@ -145,7 +145,7 @@ func (f *serviceFacts) readImportError(ctx context.Context, c *cluster.Cluster) 
 	failing := export != nil && export.Reason == string(mcs.ServiceExportReasonFailed) || slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool {
 		return meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionServicesExchanged)
 	})
-	if f.exchangeDisabled || f.serviceImport != nil || !failing && !f.clusters.Unread {
+	if f.exchangeDisabled || f.serviceImport != nil || !failing && !f.clusters.PeeringsForbidden {
 		return nil
 	}
 	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(f.namespace).List(ctx, metav1.ListOptions{

@@ -14,10 +14,10 @@ import (
 
 // localName describes the Service's ordinary DNS name, NAME.NAMESPACE, as opposed to its clusterset name.
 type localName struct {
-	Name  string `json:"name"`
-	Join  string `json:"join,omitempty"`  // when it routes to other clusters: Fallback, Always or Share
-	Share int    `json:"share,omitempty"` // percentage of requests
-	Leads string `json:"leads"`           // human-readable description of where it routes
+	Name   string `json:"name"`
+	Join   string `json:"join,omitempty"`  // when it routes to other clusters: Fallback, Always or Share
+	Share  int    `json:"share,omitempty"` // percentage of requests
+	Target string `json:"leads"`           // human-readable description of where it routes
 
 	advice string
 }
@@ -28,32 +28,32 @@ func (f serviceFacts) describeLocalName() localName {
 	hasRemoteExporters := slices.ContainsFunc(f.exporters(), func(a exporter) bool { return a.Cluster != exchanged.Here })
 	switch {
 	case f.service == nil:
-		u.Leads = "nowhere: this cluster has no Service " + f.name
+		u.Target = "nowhere: this cluster has no Service " + f.name
 		return u
 	case f.service.Spec.Type == corev1.ServiceTypeExternalName:
-		u.Join, u.Share, u.Leads = "", 0, "to "+f.service.Spec.ExternalName
+		u.Join, u.Share, u.Target = "", 0, "to "+f.service.Spec.ExternalName
 		return u
 	case u.Join == "":
-		u.Leads = "to the pods of this cluster only"
+		u.Target = "to the pods of this cluster only"
 	case clusterset.JoinsNodeLocal(f.service):
-		u.Leads = "to the pods on the client's node only"
+		u.Target = "to the pods on the client's node only"
 		return u
 	case u.Join == v1alpha1.JoinAlways:
-		u.Leads = "to the ready pods of all clusters"
+		u.Target = "to the ready pods of all clusters"
 	case f.readyEndpoints == 0 && hasRemoteExporters:
-		u.Leads = "to the other clusters, because no pod of this cluster is Ready"
+		u.Target = "to the other clusters, because no pod of this cluster is Ready"
 	case u.Join == clusterset.JoinShare:
-		u.Leads = fmt.Sprintf("to the pods of this cluster, and with about %d%% of the requests to other clusters", u.Share)
+		u.Target = fmt.Sprintf("to the pods of this cluster, and with about %d%% of the requests to other clusters", u.Share)
 	default:
-		u.Leads = "to the pods of this cluster, and to other clusters while none of them is Ready"
+		u.Target = "to the pods of this cluster, and to other clusters while none of them is Ready"
 	}
 	join := f.service.Annotations[v1alpha1.AnnotationJoin]
 	invalid := join != "" && !isValidJoin(join)
 	if u.Join != "" && (join == "" || invalid) {
-		u.Leads += ", as requested by another tool's labels or annotations"
+		u.Target += ", as requested by another tool's labels or annotations"
 	}
 	if u.Join != "" && !hasRemoteExporters {
-		u.Leads += ". No other cluster exports the Service now"
+		u.Target += ". No other cluster exports the Service now"
 	}
 	if u.Join == "" && (hasRemoteExporters || invalid) {
 		u.advice = "To let " + u.Name + " route to other clusters while no local pod is Ready: " +

@@ -16,7 +16,7 @@ import (
 )
 
 // ServiceReport is the output of explain for a Service.
-type ServiceStory struct {
+type ServiceReport struct {
 	Command   string       `json:"command"`
 	OK        bool         `json:"ok"`
 	Context   string       `json:"context"`
@@ -25,7 +25,7 @@ type ServiceStory struct {
 	Verdict   string       `json:"verdict"`
 	Export    exportState  `json:"export"`
 	Import    *importState `json:"import,omitempty"` // nil if no cluster exports the Service to this one
-	Usual     localName    `json:"usualName"`
+	LocalName localName    `json:"usualName"`
 	Next      []string     `json:"next,omitempty"` // suggested actions
 
 	Warnings []clusterset.Warning `json:"warnings,omitempty"` // settings that have no effect
@@ -37,7 +37,7 @@ type ServiceStory struct {
 type exportState struct {
 	Exists   bool           `json:"exists"`            // there is a ServiceExport
 	Implied  bool           `json:"implied,omitempty"` // requested by labels or annotations of the Service
-	Says     string         `json:"says,omitempty"`    // message of the Ready condition, if the user may not read Peerings
+	Message  string         `json:"says,omitempty"`    // message of the Ready condition, if the user may not read Peerings
 	Refusal  string         `json:"refusal,omitempty"` // why it cannot be exported
 	Conflict string         `json:"conflict,omitempty"`
 	Peers    []peerDelivery `json:"peers,omitempty"`
@@ -51,10 +51,10 @@ type importState struct {
 	Clusters []exporter `json:"clusters,omitempty"`
 }
 
-func newServiceReport(f serviceFacts) ServiceStory {
+func newServiceReport(f serviceFacts) ServiceReport {
 	v := diagnoseService(f)
-	s := ServiceStory{Command: "explain", OK: v.ok, Context: f.context, Namespace: f.namespace, Name: f.name,
-		Verdict: console.Sentence(fmt.Sprintf("Service %s/%s %s", f.namespace, f.name, v.text)), Export: f.exportState(), Usual: f.describeLocalName()}
+	s := ServiceReport{Command: "explain", OK: v.ok, Context: f.context, Namespace: f.namespace, Name: f.name,
+		Verdict: console.Sentence(fmt.Sprintf("Service %s/%s %s", f.namespace, f.name, v.text)), Export: f.exportState(), LocalName: f.describeLocalName()}
 	if f.serviceImport != nil {
 		s.Import = &importState{Domain: exchanged.Domain(f.namespace, f.name), IPs: f.serviceImport.Spec.IPs, Headless: f.serviceImport.Spec.Type == mcs.Headless, Clusters: f.exporters()}
 	}
@@ -91,20 +91,20 @@ func (f serviceFacts) exportState() exportState {
 		return exportState{}
 	}
 	e := exportState{Exists: true, Implied: f.isImplied(), Refusal: f.invalidExportMessage(), Conflict: f.conflictMessage(), Peers: f.deliveries()}
-	if ready := f.exportCondition(mcs.ServiceExportConditionReady); ready != nil && f.clusters.Unread {
-		e.Says = ready.Message
+	if ready := f.exportCondition(mcs.ServiceExportConditionReady); ready != nil && f.clusters.PeeringsForbidden {
+		e.Message = ready.Message
 	}
 	return e
 }
 
 // print writes the report as text.
-func (s ServiceStory) print(w io.Writer) error {
+func (s ServiceReport) print(w io.Writer) error {
 	var text strings.Builder
 	fmt.Fprintln(&text, s.Verdict)
 	s.printExport(&text)
 	s.printImport(&text)
 	fmt.Fprint(&text, "\nLocal name\n")
-	writeField(&text, s.Usual.Name, "routes %s", s.Usual.Leads)
+	writeField(&text, s.LocalName.Name, "routes %s", s.LocalName.Target)
 	if len(s.Warnings) > 0 {
 		fmt.Fprint(&text, "\nWarnings\n")
 	}
@@ -122,7 +122,7 @@ func (s ServiceStory) print(w io.Writer) error {
 	return err
 }
 
-func (s ServiceStory) printExport(text *strings.Builder) {
+func (s ServiceReport) printExport(text *strings.Builder) {
 	e := s.Export
 	fmt.Fprint(text, "\nExport\n")
 	switch {
@@ -133,17 +133,17 @@ func (s ServiceStory) printExport(text *strings.Builder) {
 	default:
 		writeField(text, "ServiceExport", "%s", s.Name)
 	}
-	for _, fact := range [][2]string{{"not valid", e.Refusal}, {"conflict", e.Conflict}, {"controller", e.Says}} {
+	for _, fact := range [][2]string{{"not valid", e.Refusal}, {"conflict", e.Conflict}, {"controller", e.Message}} {
 		if fact[1] != "" {
 			writeField(text, fact[0], "%s", fact[1])
 		}
 	}
 	for _, peer := range e.Peers {
-		writeField(text, peer.Peer, "%s", peer.Says)
+		writeField(text, peer.Peer, "%s", peer.Message)
 	}
 }
 
-func (s ServiceStory) printImport(text *strings.Builder) {
+func (s ServiceReport) printImport(text *strings.Builder) {
 	i := s.Import
 	fmt.Fprint(text, "\nImport\n")
 	if i == nil {
@@ -158,8 +158,8 @@ func (s ServiceStory) printImport(text *strings.Builder) {
 	writeField(text, "address", "%s", cmp.Or(address, "none yet"))
 	for _, a := range i.Clusters {
 		summary := console.Plural(a.Ready, "ready endpoint")
-		if a.Why != "" {
-			summary += ": " + a.Why
+		if a.Reason != "" {
+			summary += ": " + a.Reason
 		}
 		if i.Headless {
 			summary += fmt.Sprintf(". Its pods are HOSTNAME.%s.%s", a.ID, i.Domain)

@@ -30,7 +30,7 @@ func exportedServiceFacts() serviceFacts {
 	f.setDelivery("cloud", v1alpha1.ReasonExportDelivered, "")
 	f.serviceImport = &mcs.ServiceImport{ObjectMeta: objectMeta, Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}}}
 	f.serviceImport.Labels = map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
-	f.clusters = exchanged.Clusters{Own: "id-home", Peerings: []v1alpha1.Peering{newPeering("cloud", "shop"), newPeering("west", "db")}}
+	f.clusters = exchanged.Clusters{LocalID: "id-home", Peerings: []v1alpha1.Peering{newPeering("cloud", "shop"), newPeering("west", "db")}}
 	f.addExporter("id-home", 2)
 	f.addExporter("id-cloud", 1)
 	return f
@@ -214,7 +214,7 @@ func serviceCases() map[string]func(*serviceFacts) {
 		"managed by another controller": func(f *serviceFacts) {
 			f.serviceImport.Labels = nil
 		},
-		"few permissions":  func(f *serviceFacts) { f.clusters = exchanged.Clusters{Unread: true} },
+		"few permissions":  func(f *serviceFacts) { f.clusters = exchanged.Clusters{PeeringsForbidden: true} },
 		"joined, fallback": func(f *serviceFacts) { annotate(f, v1alpha1.AnnotationJoin, "fallback") },
 		"joined, a share":  func(f *serviceFacts) { annotate(f, v1alpha1.AnnotationJoin, "20%") },
 		"joined by Cilium, misspelt": func(f *serviceFacts) {

@@ -93,7 +93,7 @@ func (f serviceFacts) unexportableReason() string {
 // isExchangedWithAnyPeer reports whether any Peering exchanges the Services of the namespace. It assumes so if the user
 // may not read Peerings.
 func (f serviceFacts) isExchangedWithAnyPeer() bool {
-	return f.clusters.Unread || slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool { return f.isExchangedWith(&p) })
+	return f.clusters.PeeringsForbidden || slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool { return f.isExchangedWith(&p) })
 }
 
 // diagnoseImportNotReady applies if the ServiceImport has no address that this cluster can use.
@@ -176,14 +176,14 @@ func (f serviceFacts) firstProblem() (problem string, next []string) {
 		return "changes have no effect, because no spillwayd controller is running here: " + f.controllerDown, []string{f.logsCommand()}
 	case f.invalidExportMessage() != "":
 		return "not by this cluster: " + f.invalidExportMessage(), []string{f.unexportAdvice()}
-	case f.export != nil && !f.isForeignImport() && !f.clusters.Unread && !slices.ContainsFunc(deliveries, func(s peerDelivery) bool { return s.expected }):
+	case f.export != nil && !f.isForeignImport() && !f.clusters.PeeringsForbidden && !slices.ContainsFunc(deliveries, func(s peerDelivery) bool { return s.expected }):
 		return "no peer gets it from this cluster", f.setupAdvice()
 	case undelivered >= 0:
-		return deliveries[undelivered].Peer + " " + deliveries[undelivered].Says, nil
+		return deliveries[undelivered].Peer + " " + deliveries[undelivered].Message, nil
 	case f.conflictMessage() != "":
 		return "the clusters that export it disagree", []string{"Change the Service in one of the clusters, so that they agree.", f.unexportAdvice()}
 	case notReady >= 0:
-		return "not by " + clusterName(exporters[notReady].Cluster) + ": " + exporters[notReady].Why, nil
+		return "not by " + clusterName(exporters[notReady].Cluster) + ": " + exporters[notReady].Reason, nil
 	}
 	return "", nil
 }

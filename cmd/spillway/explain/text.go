@@ -14,7 +14,7 @@ func writeField(text *strings.Builder, name, format string, args ...any) {
 	fmt.Fprintf(text, "  %-14s %s\n", name, fmt.Sprintf(format, args...))
 }
 
-func (s Story) printLocation(text *strings.Builder) {
+func (s PodReport) printLocation(text *strings.Builder) {
 	w := s.Where
 	fmt.Fprint(text, "\nWhere\n")
 	switch w.NodeKind {
@@ -41,12 +41,12 @@ func (s Story) printLocation(text *strings.Builder) {
 		writeField(text, "scheduler", "%s", w.Scheduler)
 	}
 	switch {
-	case w.MayLeave == nil:
+	case w.NamespaceAllows == nil:
 		writeField(text, "namespace", "%s (no permission to read it)", s.Namespace)
-	case *w.MayLeave:
+	case *w.NamespaceAllows:
 		writeField(text, "namespace", "%s allows offloading", s.Namespace)
 	default:
-		writeField(text, "not allowed", "%s", w.Closed)
+		writeField(text, "not allowed", "%s", w.NamespaceRefusal)
 	}
 	if w.Policy != "" {
 		writeField(text, "policy", "OffloadPolicy %s governs the pod: %s", w.Policy, w.PolicyWhen)
@@ -55,13 +55,13 @@ func (s Story) printLocation(text *strings.Builder) {
 		writeField(text, "unreadable", "OffloadPolicy %s, which may apply to this pod: see %s", strings.Join(w.Unreadable, ", "), s.flags.Spillway("status"))
 	}
 	if w.Migration != "" {
-		writeField(text, "migration", "Migration %s places new pods of its workload: %s, with a share of %d %%", w.Migration, w.MigrationAt, w.Share)
+		writeField(text, "migration", "Migration %s places new pods of its workload: %s, with a share of %d %%", w.Migration, w.MigrationPhase, w.Share)
 	}
-	if w.Placed != "" {
-		writeField(text, "placed", "%s", w.Placed)
+	if w.PlacementReason != "" {
+		writeField(text, "placed", "%s", w.PlacementReason)
 	}
-	if w.Misfit != "" && w.Closed == "" {
-		writeField(text, "", "it is no longer allowed there: %s", w.Misfit)
+	if w.PolicyViolation != "" && w.NamespaceRefusal == "" {
+		writeField(text, "", "it is no longer allowed there: %s", w.PolicyViolation)
 	}
 	if w.Tolerates {
 		writeField(text, "toleration", "the pod tolerates the taint spillway.dev/virtual-node")
@@ -81,14 +81,14 @@ func (w location) readinessSuffix() string {
 	return ", not Ready"
 }
 
-func (s Story) printTwin(text *strings.Builder) {
+func (s PodReport) printTwin(text *strings.Builder) {
 	t := s.Twin
 	if t == nil {
 		return
 	}
 	fmt.Fprint(text, "\nTwin\n")
 	switch {
-	case t.State == string(PresenceThere):
+	case t.State == string(PresenceFound):
 		writeField(text, "pod", "%s/%s (context %s)", t.Namespace, t.Name, t.Context)
 		writeField(text, "node", "%s", console.OrDash(t.Node))
 		phase := console.OrDash(t.Phase)
@@ -108,10 +108,10 @@ func (s Story) printTwin(text *strings.Builder) {
 	}
 	address := t.PodIP
 	switch {
-	case t.SeenAs != "" && t.PodIP != "":
-		address += ", seen here as " + t.SeenAs
-	case t.SeenAs != "":
-		address = t.SeenAs + ", as seen here"
+	case t.PodIPAtHome != "" && t.PodIP != "":
+		address += ", seen here as " + t.PodIPAtHome
+	case t.PodIPAtHome != "":
+		address = t.PodIPAtHome + ", as seen here"
 	}
 	if address != "" {
 		writeField(text, "address", "%s", address)
@@ -121,28 +121,28 @@ func (s Story) printTwin(text *strings.Builder) {
 	}
 }
 
-func (s Story) printDependencies(text *strings.Builder) {
-	if len(s.Needs) == 0 {
+func (s PodReport) printDependencies(text *strings.Builder) {
+	if len(s.Dependencies) == 0 {
 		return
 	}
 	fmt.Fprint(text, "\nDependencies\n")
-	for _, n := range s.Needs {
+	for _, n := range s.Dependencies {
 		fmt.Fprintf(text, "  %-14s %-24s %s\n", n.Kind, n.Name, n.describe(s.Twin != nil))
 	}
 }
 
-func (s Story) printRelated(text *strings.Builder) {
-	if len(s.Follows) > 0 {
+func (s PodReport) printRelated(text *strings.Builder) {
+	if len(s.Related) > 0 {
 		fmt.Fprint(text, "\nRelated objects\n")
 	}
-	for _, n := range s.Follows {
+	for _, n := range s.Related {
 		fmt.Fprintf(text, "  %-14s %-24s %s\n", n.Kind, n.Name, n.describeRelated())
 	}
 }
 
 // describe describes where the object exists. The provider is included only if the pod is offloaded.
-func (n Need) describe(offloaded bool) string {
-	text := map[presence]string{PresenceThere: "here", presenceMissing: "missing here", presenceUnknown: "could not be read"}[n.Home]
+func (n Dependency) describe(offloaded bool) string {
+	text := map[presence]string{PresenceFound: "here", presenceMissing: "missing here", presenceUnknown: "could not be read"}[n.Home]
 	if n.Optional {
 		text += ", optional"
 	}
@@ -150,7 +150,7 @@ func (n Need) describe(offloaded bool) string {
 		return text
 	}
 	switch n.Provider {
-	case PresenceThere:
+	case PresenceFound:
 		return text + ", at the provider too"
 	case presenceMissing:
 		return text + ", not at the provider"

@@ -141,8 +141,8 @@ func (f podFacts) schedulingAdvice() []string {
 			"{key: %s, operator: Exists, effect: NoSchedule}", v1alpha1.TaintVirtualNode))
 	}
 	for i := range f.providers {
-		if p := &f.providers[i]; !peerings.Holds(p, v1alpha1.ConditionNodeReady) {
-			problem, advice := peerings.WhyNot(f.flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+		if p := &f.providers[i]; !peerings.IsConditionTrue(p, v1alpha1.ConditionNodeReady) {
+			problem, advice := peerings.ExplainNotReady(f.flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 			next = append(next, fmt.Sprintf("The peer %s accepts no pods: %s %s", p.Name, console.Sentence(problem), advice))
 		}
 	}

@@ -59,7 +59,7 @@ func diagnosePeerLost(f podFacts) *verdict {
 		if ready != nil && !ready.LastTransitionTime.IsZero() {
 			since = fmt.Sprintf(" (node %s has not been Ready for %s)", f.node.Name, duration.HumanDuration(f.now.Sub(ready.LastTransitionTime.Time)))
 		}
-	} else if f.peering != nil && peerings.Holds(f.peering, v1alpha1.ConditionNodeReady) {
+	} else if f.peering != nil && peerings.IsConditionTrue(f.peering, v1alpha1.ConditionNodeReady) {
 		return nil
 	}
 	v := &verdict{text: prefix + "the peer is unreachable" + since + "; the pod keeps its last known status and may still be running"}
@@ -71,7 +71,7 @@ func diagnosePeerLost(f podFacts) *verdict {
 	if after := f.policyVerdict().RecreateAfter; after > 0 {
 		v.text += fmt.Sprintf("; OffloadPolicy %s recreates it elsewhere once the peer has been unreachable for %s", f.policyVerdict().Policy, after)
 	}
-	why, advice := peerings.WhyNot(f.flags, f.peering, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+	why, advice := peerings.ExplainNotReady(f.flags, f.peering, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 	v.advice = []string{console.Sentence(why) + " " + advice}
 	if f.pod.DeletionTimestamp != nil {
 		v.advice = append(v.advice, "The pod is being deleted; it is removed once the peer is back and its twin has terminated.")
@@ -160,11 +160,11 @@ func diagnoseDependencies(f podFacts) *verdict {
 		case n.Provider == PresenceForeign:
 			return &verdict{text: fmt.Sprintf("needs %s, but the namespace %s of the provider has a different object of that name", object, f.twin.namespace),
 				advice: []string{"Ask the provider to delete it, or rename yours."}}
-		case n.Home == PresenceThere && n.Provider == presenceMissing && f.twin.pod == nil && n.Kind == kindPVC:
+		case n.Home == PresenceFound && n.Provider == presenceMissing && f.twin.pod == nil && n.Kind == kindPVC:
 			return &verdict{text: fmt.Sprintf("waits for %s to reach the peer %s", object, f.peerName()),
 				advice: []string{"Only PVCs of a Spillway StorageClass follow a pod, and only to the peer of their first pod. Check the PVC's Events: " +
 					f.kubectl("describe pvc", n.Name)}}
-		case n.Home == PresenceThere && n.Provider == presenceMissing && f.twin.pod == nil:
+		case n.Home == PresenceFound && n.Provider == presenceMissing && f.twin.pod == nil:
 			return &verdict{text: fmt.Sprintf("waits for %s to reach the peer %s", object, f.peerName()),
 				advice: []string{"Wait a few seconds. Tokens of ServiceAccounts (type kubernetes.io/service-account-token) never leave the cluster: do not mount them."}}
 		}

@@ -156,7 +156,7 @@ func (h *Helm) install(ctx context.Context, ch *chart.Chart, values map[string]a
 		i.DryRunOption = "server"
 	}
 	r, err := i.RunWithContext(ctx, ch, values)
-	return r, h.Explain("install the chart", err)
+	return r, h.WrapError("install the chart", err)
 }
 
 // Upgrade creates the next revision with exactly these values; those of the release are not reused.
@@ -172,11 +172,11 @@ func (h *Helm) Upgrade(ctx context.Context, ch *chart.Chart, values map[string]a
 		u.DryRunOption = "server"
 	}
 	r, err := u.RunWithContext(ctx, ReleaseName, ch, values)
-	return r, h.Explain("upgrade the release", err)
+	return r, h.WrapError("upgrade the release", err)
 }
 
 // WrapError converts an error from Helm to a console.Problem.
-func (h *Helm) Explain(operation string, err error) error {
+func (h *Helm) WrapError(operation string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -198,7 +198,7 @@ func HelmTimeout(ctx context.Context) time.Duration {
 // Objects parses a manifest and maps its objects to API resources.
 func (h *Helm) Objects(manifest string) (kube.ResourceList, error) {
 	found, err := h.Config.KubeClient.Build(bytes.NewBufferString(manifest), false)
-	return found, h.Explain("read the chart's objects", err)
+	return found, h.WrapError("read the chart's objects", err)
 }
 
 // missingObjects returns the ObjectName of each object of manifest that does not exist in the cluster.
@@ -214,9 +214,9 @@ func (h *Helm) missingObjects(manifest string) ([]string, error) {
 		}
 		switch err := info.Get(); {
 		case apierrors.IsNotFound(err):
-			names = append(names, InfoName(info))
+			names = append(names, ObjectName(info))
 		case err != nil:
-			return cluster.WrapError(h.cluster, "read "+InfoName(info), err)
+			return cluster.WrapError(h.cluster, "read "+ObjectName(info), err)
 		}
 		return nil
 	})
@@ -224,7 +224,7 @@ func (h *Helm) missingObjects(manifest string) ([]string, error) {
 }
 
 // ObjectName formats an object as "kind namespace/name".
-func InfoName(info *resource.Info) string {
+func ObjectName(info *resource.Info) string {
 	kind := info.Mapping.GroupVersionKind.Kind
 	if info.Namespace == "" {
 		return kind + " " + info.Name

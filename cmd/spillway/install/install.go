@@ -182,7 +182,7 @@ func (i *installRun) run(ctx context.Context) (err error) {
 	if err := i.open(); err != nil {
 		return err
 	}
-	if err := i.steps.Run("the API server answers", func() (string, error) { return i.home.Server, Answers(ctx, i.home) }); err != nil {
+	if err := i.steps.Run("the API server answers", func() (string, error) { return i.home.Server, ProbeAPIServer(ctx, i.home) }); err != nil {
 		return err
 	}
 	if i.current, err = i.helm.Last(); err != nil {

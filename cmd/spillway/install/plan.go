@@ -20,7 +20,7 @@ import (
 // plannedObject is the planned action for one object.
 type plannedObject struct {
 	Object string `json:"object"` // kind namespace/name
-	Deed   string `json:"deed"`   // create, change, keep or delete
+	Action string `json:"deed"`   // create, change, keep or delete
 }
 
 // Values of plannedObject.Action.
@@ -107,7 +107,7 @@ func (i *installRun) printPlan(ctx context.Context) error {
 		i.steps.Note("gateways of the tunnel: %s", strings.Join(i.gateways, ", "))
 	}
 	for _, object := range i.planned {
-		i.steps.Note("%-6s %s", object.Deed, object.Object)
+		i.steps.Note("%-6s %s", object.Action, object.Object)
 	}
 	i.reportObsoleteCopies(ctx)
 	i.steps.Headline("This was a dry run: nothing was changed.")
@@ -178,7 +178,7 @@ func (i *installRun) withRollbackHint(err error) error {
 
 // ProbeAPIServer returns an error unless c's API server responds and accepts the credential. Unlike cluster.Probe, it
 // does not require Spillway's CRDs.
-func Answers(ctx context.Context, c *cluster.Cluster) error {
+func ProbeAPIServer(ctx context.Context, c *cluster.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	_, err := c.Get(ctx, "/api/v1")

@@ -83,10 +83,10 @@ func numericPrefix(text string) string {
 // checkPodNetwork reports the CNI plugin and how Spillway detects the pod CIDRs.
 func checkPodNetwork(f clusterState) console.Finding {
 	const check = "pod network"
-	how := podnetwork.How(f.podNetwork.Source)
+	how := podnetwork.DescribeSource(f.podNetwork.Source)
 	switch name := podnetwork.Name(f.cniDaemonSets); {
-	case f.obstacle.What != "":
-		return console.Warn(check, f.obstacle.Fix, "%s", f.obstacle.What)
+	case f.obstacle.Message != "":
+		return console.Warn(check, f.obstacle.Fix, "%s", f.obstacle.Message)
 	case name == "":
 		return console.Warn(check, "After you have peered, "+f.flags.Spillway("doctor")+" checks the path hop by hop.", "no known network plug-in was recognised; %s", how)
 	default:

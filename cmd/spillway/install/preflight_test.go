@@ -99,7 +99,7 @@ func TestRunChecks(t *testing.T) {
 		"Calico": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"calico-node"}, podnet.Calico }, "pod network", console.LevelOK,
 			[]string{"Calico (DaemonSet calico-node)", "BlockAffinities"}},
 		"Cilium with BPF host routing": {func(f *clusterState) {
-			f.cniDaemonSets, f.obstacle = []string{"cilium", "cilium-envoy"}, podnetwork.Obstacle{What: "Cilium leads packets past", Fix: "Set it."}
+			f.cniDaemonSets, f.obstacle = []string{"cilium", "cilium-envoy"}, podnetwork.Obstacle{Message: "Cilium leads packets past", Fix: "Set it."}
 		}, "pod network", console.LevelWarning, []string{"past", "Set it."}},
 		"GKE Dataplane V2": {func(f *clusterState) { f.cniDaemonSets = []string{"anetd", "netd"} }, "pod network", console.LevelOK, []string{"GKE Dataplane V2"}},
 		"EKS": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"aws-node"}, podnet.Pods }, "pod network", console.LevelOK,

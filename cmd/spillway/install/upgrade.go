@@ -106,7 +106,7 @@ func (i *installRun) runRollback(ctx context.Context, revision int) (err error) 
 	if i.helm, err = NewHelm(i.home); err != nil {
 		return err
 	}
-	if err := i.steps.Run("the API server answers", func() (string, error) { return i.home.Server, Answers(ctx, i.home) }); err != nil {
+	if err := i.steps.Run("the API server answers", func() (string, error) { return i.home.Server, ProbeAPIServer(ctx, i.home) }); err != nil {
 		return err
 	}
 	if i.current, err = i.helm.Last(); err != nil {
@@ -146,7 +146,7 @@ func (i *installRun) rollBackTo(ctx context.Context, target *release.Release) er
 		r := action.NewRollback(i.helm.Config)
 		r.Version, r.MaxHistory, r.Timeout = target.Version, maxHistory, HelmTimeout(ctx)
 		i.revision = i.current.Version + 1
-		return fmt.Sprintf("revision %d, version %s", target.Version, target.Chart.Metadata.Version), i.helm.Explain("roll the release back", r.Run(ReleaseName))
+		return fmt.Sprintf("revision %d, version %s", target.Version, target.Chart.Metadata.Version), i.helm.WrapError("roll the release back", r.Run(ReleaseName))
 	})
 	if err != nil || i.options.noWait {
 		return err

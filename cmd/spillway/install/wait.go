@@ -46,10 +46,10 @@ func (r Rollout) String() string {
 
 // waitForReady waits until all of Spillway's pods are ready and a controller is the leader.
 func (i *installRun) waitForReady(ctx context.Context) error {
-	if err := AwaitRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return controllerRollout(ctx, i.home) }); err != nil {
+	if err := WaitForRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return controllerRollout(ctx, i.home) }); err != nil {
 		return err
 	}
-	if err := AwaitRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return Agents(ctx, i.home) }); err != nil {
+	if err := WaitForRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return AgentRollout(ctx, i.home) }); err != nil {
 		return err
 	}
 	if rollout, err := controllerRollout(ctx, i.home); err != nil || rollout == nil {
@@ -75,7 +75,7 @@ func controllerRollout(ctx context.Context, c *cluster.Cluster) (*Rollout, error
 }
 
 // AgentRollout returns the status of the agents' DaemonSet, or nil if it does not exist.
-func Agents(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
+func AgentRollout(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
 	d, err := c.Kube.AppsV1().DaemonSets(cluster.NodeNamespace).Get(ctx, cluster.AgentName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, nil
@@ -108,7 +108,7 @@ func daemonSetRollout(d *appsv1.DaemonSet, pods []corev1.Pod) Rollout {
 
 // WaitForRollout polls getStatus and prints the progress until the rollout is complete. Polling avoids watching three
 // kinds.
-func AwaitRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, getStatus func(context.Context) (*Rollout, error)) error {
+func WaitForRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, getStatus func(context.Context) (*Rollout, error)) error {
 	var last *Rollout
 	var lastErr error
 	s.Current("waiting for the pods")

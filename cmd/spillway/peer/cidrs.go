@@ -28,7 +28,7 @@ type routedCIDR struct {
 
 // routedCIDRs returns the CIDRs that p's cluster routes to its peer.
 func routedCIDRs(role string, p *v1alpha1.Peering) []routedCIDR {
-	remote := peerings.RemoteOf(p)
+	remote := peerings.RemoteNetwork(p)
 	if remote == nil {
 		return nil
 	}
@@ -86,7 +86,7 @@ const routesTimeout = 15 * time.Second
 
 // markNetworkPending annotates want if its cluster has yet to learn the peer's network.
 func markNetworkPending(want, existing *v1alpha1.Peering) {
-	if peerings.ModeOf(want) == v1alpha1.TunnelModeTunnel && peerings.RemoteOf(existing) == nil {
+	if peerings.ModeOf(want) == v1alpha1.TunnelModeTunnel && peerings.RemoteNetwork(existing) == nil {
 		metav1.SetMetaDataAnnotation(&want.ObjectMeta, v1alpha1.AnnotationNetworkPending, "true")
 	}
 }
@@ -114,7 +114,7 @@ func (p *peerRun) waitForRoutes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(routesTimeout, p.options.timeout/2))
 	defer cancel()
 	for _, e := range p.ends() {
-		if peerings.RemoteOf(*e.peering) != nil {
+		if peerings.RemoteNetwork(*e.peering) != nil {
 			continue
 		}
 		p.steps.Progress("%s: waiting for the agents to report the routes of their nodes", e.cluster.Role)
@@ -139,11 +139,11 @@ func (e *tunnelEnd) acceptableCIDRs(ctx context.Context, remote *v1alpha1.Cluste
 // acceptFreeCIDRs returns p's accepted CIDRs plus the peer's pod CIDRs that overlap neither a local CIDR nor a node
 // route. It returns nil if none is added. The controller repeats this check with more information.
 func acceptFreeCIDRs(p *v1alpha1.Peering, remote *v1alpha1.ClusterNetwork, routes []netip.Prefix) []string {
-	if peerings.LocalOf(p) == nil || p.Spec.Tunnel == nil {
+	if peerings.LocalNetwork(p) == nil || p.Spec.Tunnel == nil {
 		return nil
 	}
 	inUse := slices.Clone(routes)
-	for _, r := range peerings.LocalOf(p).Ranges {
+	for _, r := range peerings.LocalNetwork(p).Ranges {
 		if own, err := netip.ParsePrefix(r.CIDR); err == nil {
 			inUse = append(inUse, own)
 		}

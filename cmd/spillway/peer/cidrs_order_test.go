@@ -113,7 +113,7 @@ func firstWithRemote(ctx context.Context, t *testing.T, c *cluster.Cluster, afte
 	}
 	defer watch.Stop()
 	for event := range watch.ResultChan() {
-		if p, ok := event.Object.(*v1alpha1.Peering); ok && peerings.RemoteOf(p) != nil {
+		if p, ok := event.Object.(*v1alpha1.Peering); ok && peerings.RemoteNetwork(p) != nil {
 			return p
 		}
 	}

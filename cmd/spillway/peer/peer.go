@@ -44,7 +44,7 @@ func runPeer(ctx context.Context, term console.Terminal, options peerOptions) er
 	defer cancel()
 	p := &peerRun{options: options, steps: console.NewSteps(term, options.format)}
 	err := p.run(ctx)
-	result := Outcome{Command: "peer", Consumer: cluster.SideOf(p.consumer, p.name), Provider: cluster.SideOf(p.provider, p.consumerName),
+	result := Result{Command: "peer", Consumer: cluster.SideOf(p.consumer, p.name), Provider: cluster.SideOf(p.provider, p.consumerName),
 		Tunnel: p.tunnelResult(), Services: p.exchangeResult(), Findings: p.findings}
 	if p.consumerPeering != nil {
 		for _, node := range p.consumerPeering.Status.Nodes {
@@ -112,10 +112,10 @@ func (p *peerRun) open() (err error) {
 	}
 	p.name, p.consumerName = p.options.name, p.options.consumerName
 	if p.name == "" {
-		p.name = peerings.Sanitise(p.provider.Context)
+		p.name = peerings.NameFromContext(p.provider.Context)
 	}
 	if p.consumerName == "" {
-		p.consumerName = peerings.Sanitise(p.consumer.Context)
+		p.consumerName = peerings.NameFromContext(p.consumer.Context)
 	}
 	if err := peerings.CheckName("--name", p.name); err != nil {
 		return err
@@ -293,7 +293,7 @@ func (p *peerRun) conditionWaiter(types ...string) func(context.Context) error {
 func (p *peerRun) waitForConditions(ctx context.Context, types []string) error {
 	shown := 0
 	err := p.waitForPeering(ctx, p.consumer, &p.consumerPeering, types, func() bool {
-		for shown < len(types) && peerings.Holds(p.consumerPeering, types[shown]) {
+		for shown < len(types) && peerings.IsConditionTrue(p.consumerPeering, types[shown]) {
 			p.steps.OK("consumer: "+types[shown], p.conditionDetail(types[shown]))
 			shown++
 		}
@@ -328,7 +328,7 @@ func (p *peerRun) waitForPeering(ctx context.Context, c *cluster.Cluster, peerin
 		if done() {
 			return true
 		}
-		reason, _ := peerings.WhyNot(c.Flags, latest, types)
+		reason, _ := peerings.ExplainNotReady(c.Flags, latest, types)
 		p.steps.Progress("%s", reason)
 		return false
 	})
@@ -338,7 +338,7 @@ func (p *peerRun) waitForPeering(ctx context.Context, c *cluster.Cluster, peerin
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		reason, action := peerings.WhyNot(c.Flags, *peering, types)
+		reason, action := peerings.ExplainNotReady(c.Flags, *peering, types)
 		return console.Problemf(action, "the peering is not ready after %s; in %s %s", p.options.timeout.Round(time.Second), c.Title(), reason)
 	}
 	return cluster.WrapError(c, "watch Peering "+name, err)

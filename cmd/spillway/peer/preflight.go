@@ -62,7 +62,7 @@ func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
 func (p *peerRun) proxyURLFindings() []console.Finding {
 	if !p.provider.HasProxyURL || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server ||
 		desiredVia(p.consumerPeering, p.tunnel, p.options.via) == v1alpha1.APIViaTunnel ||
-		p.consumerPeering != nil && peerings.Holds(p.consumerPeering, v1alpha1.ConditionAuthenticated) {
+		p.consumerPeering != nil && peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionAuthenticated) {
 		return nil
 	}
 	return []console.Finding{console.Warn("proxy-url", "If its pods cannot reach that address, use --remote-server or --api-via tunnel.",

@@ -7,13 +7,13 @@ import (
 )
 
 // Result is what peer prints with -o json or yaml.
-type Outcome struct {
+type Result struct {
 	Command  string        `json:"command"` // peer
 	OK       bool          `json:"ok"`
 	Changed  bool          `json:"changed"` // something was written to a cluster
 	Consumer *cluster.Side `json:"consumer,omitempty"`
 	Provider *cluster.Side `json:"provider,omitempty"`
-	Tunnel   *Joined       `json:"tunnel,omitempty"` // how the pod networks were joined
+	Tunnel   *TunnelResult `json:"tunnel,omitempty"` // how the pod networks were joined
 	// Services is absent if the clusters exchange none. Exchanged is true if both Peerings report it.
 	Services *services.Exchange `json:"services,omitempty"`
 	// Findings are warnings about the peering's side effects.
@@ -25,6 +25,6 @@ type Outcome struct {
 }
 
 // Ended records the steps and the error of the command.
-func (o *Outcome) Ended(s *console.Steps, failure *console.JSONError) {
+func (o *Result) Ended(s *console.Steps, failure *console.JSONError) {
 	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }

@@ -101,8 +101,8 @@ func (p *peerRun) reportExchange(ctx context.Context) error {
 func (p *peerRun) exchangeFindings() []console.Finding {
 	var findings []console.Finding
 	for _, e := range p.ends() {
-		if peering := *e.peering; !peerings.Holds(peering, v1alpha1.ConditionServicesExchanged) {
-			reason, action := peerings.WhyNot(e.cluster.Flags, peering, []string{v1alpha1.ConditionServicesExchanged})
+		if peering := *e.peering; !peerings.IsConditionTrue(peering, v1alpha1.ConditionServicesExchanged) {
+			reason, action := peerings.ExplainNotReady(e.cluster.Flags, peering, []string{v1alpha1.ConditionServicesExchanged})
 			if peering.Spec.Services == nil {
 				reason, action = "the Peering has no spec.services", "Run this command again with --services."
 			}
@@ -116,7 +116,7 @@ func (p *peerRun) exchangeFindings() []console.Finding {
 func (p *peerRun) exchangeResult() *services.Exchange {
 	exchange := services.Summarize(p.consumerPeering, nil)
 	if exchange != nil {
-		exchange.Exchanged = exchange.Exchanged && p.providerPeering != nil && peerings.Holds(p.providerPeering, v1alpha1.ConditionServicesExchanged)
+		exchange.Exchanged = exchange.Exchanged && p.providerPeering != nil && peerings.IsConditionTrue(p.providerPeering, v1alpha1.ConditionServicesExchanged)
 	}
 	return exchange
 }

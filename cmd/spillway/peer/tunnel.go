@@ -21,7 +21,7 @@ import (
 )
 
 // TunnelResult is the part of Result that describes the tunnel.
-type Joined struct {
+type TunnelResult struct {
 	Mode string `json:"mode"`
 	Why  string `json:"why"` // why this mode was chosen
 	Via  string `json:"apiVia,omitempty"`
@@ -89,7 +89,7 @@ func (p *peerRun) printTunnelHint() {
 func (p *peerRun) waitForNetworks(ctx context.Context) error {
 	p.waitForRoutes(ctx)
 	err := p.syncNetworksUntil(ctx, func() bool {
-		return peerings.Knows(p.consumerPeering, p.providerPeering) && peerings.Knows(p.providerPeering, p.consumerPeering)
+		return peerings.HasNetworkOf(p.consumerPeering, p.providerPeering) && peerings.HasNetworkOf(p.providerPeering, p.consumerPeering)
 	})
 	if err == nil {
 		err = p.clearNetworkPending(ctx)
@@ -101,9 +101,9 @@ func (p *peerRun) waitForNetworks(ctx context.Context) error {
 // and aliases takes several rounds.
 func (p *peerRun) waitForTunnelUp(ctx context.Context) error {
 	err := p.syncNetworksUntil(ctx, func() bool {
-		return peerings.Holds(p.consumerPeering, v1alpha1.ConditionTunnelUp) && peerings.Holds(p.providerPeering, v1alpha1.ConditionTunnelUp)
+		return peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionTunnelUp) && peerings.IsConditionTrue(p.providerPeering, v1alpha1.ConditionTunnelUp)
 	})
-	if err := p.recordStep("tunnel: "+v1alpha1.ConditionTunnelUp, peerings.PathsInShort(p.consumerPeering), err); err != nil {
+	if err := p.recordStep("tunnel: "+v1alpha1.ConditionTunnelUp, peerings.SummarizePaths(p.consumerPeering), err); err != nil {
 		return err
 	}
 	p.printRoutedCIDRs()
@@ -150,11 +150,11 @@ func (p *peerRun) syncNetworksUntil(ctx context.Context, done func() bool) error
 // tunnelProblem returns the cluster whose tunnel is not up, with the reason and a suggested action.
 func (p *peerRun) tunnelProblem() (c *cluster.Cluster, reason, action string) {
 	types := []string{v1alpha1.ConditionTunnelUp}
-	if peerings.Holds(p.consumerPeering, v1alpha1.ConditionTunnelUp) {
-		reason, action = peerings.WhyNot(p.provider.Flags, p.providerPeering, types)
+	if peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionTunnelUp) {
+		reason, action = peerings.ExplainNotReady(p.provider.Flags, p.providerPeering, types)
 		return p.provider, reason, action
 	}
-	reason, action = peerings.WhyNot(p.consumer.Flags, p.consumerPeering, types)
+	reason, action = peerings.ExplainNotReady(p.consumer.Flags, p.consumerPeering, types)
 	return p.consumer, reason, action
 }
 
@@ -222,15 +222,15 @@ func wrapWatchError(c *cluster.Cluster, p *v1alpha1.Peering, err error) error {
 // It never overwrites a newer revision or repeats a write, so it cannot fight with the controllers. settled is false
 // after a concurrent write.
 func (p *peerRun) syncNetwork(ctx context.Context, target, source *tunnelEnd) (settled bool, err error) {
-	local := peerings.LocalOf(*source.peering)
-	if local == nil || peerings.LocalOf(*target.peering) == nil { // which CIDRs are free depends on both networks
+	local := peerings.LocalNetwork(*source.peering)
+	if local == nil || peerings.LocalNetwork(*target.peering) == nil { // which CIDRs are free depends on both networks
 		return true, nil
 	}
 	accepted := target.acceptableCIDRs(ctx, local)
 	if slices.Equal(accepted, target.sentAccepted) {
 		accepted = nil
 	}
-	if peerings.Knows(*target.peering, *source.peering) || equality.Semantic.DeepEqual(target.sentNetwork, local) {
+	if peerings.HasNetworkOf(*target.peering, *source.peering) || equality.Semantic.DeepEqual(target.sentNetwork, local) {
 		if accepted == nil {
 			return true, nil
 		}
@@ -262,16 +262,16 @@ func (p *peerRun) syncNetwork(ctx context.Context, target, source *tunnelEnd) (s
 }
 
 // tunnelResult returns nil if the command failed before it chose a mode.
-func (p *peerRun) tunnelResult() *Joined {
+func (p *peerRun) tunnelResult() *TunnelResult {
 	if p.tunnel.reason == "" {
 		return nil
 	}
-	j := &Joined{Mode: string(p.tunnel.mode), Why: p.tunnel.reason}
+	j := &TunnelResult{Mode: string(p.tunnel.mode), Why: p.tunnel.reason}
 	if j.Mode == "" {
 		j.Mode = string(v1alpha1.TunnelModeOff)
 	}
 	if p.consumerPeering != nil {
-		j.Up = p.tunnel.usesTunnel() && peerings.Holds(p.consumerPeering, v1alpha1.ConditionTunnelUp)
+		j.Up = p.tunnel.usesTunnel() && peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionTunnelUp)
 		if j.Up {
 			j.Ranges = append(routedCIDRs("consumer", p.consumerPeering), routedCIDRs("provider", p.providerPeering)...)
 		}

@@ -59,7 +59,7 @@ func adviseUnreachable(ref cluster.KubeconfigRef, server string) string {
 
 // NewKeysAdvice returns the suggested action for two clusters that have the same WireGuard keys, as a cluster and its
 // clone do.
-func NewKeys(ref cluster.KubeconfigRef) string {
+func NewKeysAdvice(ref cluster.KubeconfigRef) string {
 	return "If one of the two clusters is a copy of the other, regenerate its keys: " +
 		ref.Kubectl("-n", v1alpha1.SystemNamespace, "delete secret --ignore-not-found", v1alpha1.TunnelSecret, v1alpha1.GatewaySecret) +
 		"; then run `spillway peer` again."
@@ -75,7 +75,7 @@ func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 		return "Check that the peer's Peering has a tunnel too (spillway status there), and run `spillway peer` again with the same contexts to exchange" +
 			"the clusters' network information."
 	case v1alpha1.ReasonKeyTaken:
-		return NewKeys(ref)
+		return NewKeysAdvice(ref)
 	case v1alpha1.ReasonRangesRefused:
 		return "Correct the peer's CIDR or alias that the message names, then run `spillway peer` again."
 	case v1alpha1.ReasonAliasPending:
@@ -90,12 +90,12 @@ func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 
 // ExplainNotReady describes the first condition among types that is not True for p, and returns the suggested action. p
 // is nil if the Peering was never observed.
-func WhyNot(ref cluster.KubeconfigRef, p *v1alpha1.Peering, types []string) (message, action string) {
+func ExplainNotReady(ref cluster.KubeconfigRef, p *v1alpha1.Peering, types []string) (message, action string) {
 	if p == nil {
 		return "its Peering was not found", "Run the same command again."
 	}
 	for _, conditionType := range types {
-		if Holds(p, conditionType) {
+		if IsConditionTrue(p, conditionType) {
 			continue
 		}
 		c := Condition(p, conditionType)

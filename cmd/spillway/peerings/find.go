@@ -43,7 +43,7 @@ func Condition(p *v1alpha1.Peering, conditionType string) *metav1.Condition {
 }
 
 // IsConditionTrue reports whether p's condition of the given type is True for the current generation.
-func Holds(p *v1alpha1.Peering, conditionType string) bool {
+func IsConditionTrue(p *v1alpha1.Peering, conditionType string) bool {
 	c := Condition(p, conditionType)
 	return c != nil && c.Status == metav1.ConditionTrue
 }
@@ -51,7 +51,7 @@ func Holds(p *v1alpha1.Peering, conditionType string) bool {
 // TenantOf returns the tenant of a provider's Peering, and whether its namespace and renewal Secret are ready. p may be
 // nil.
 func TenantOf(p *v1alpha1.Peering) (tenant v1alpha1.Tenant, ready bool) {
-	if p == nil || p.Status.Tenant == nil || !Holds(p, v1alpha1.ConditionTenantReady) {
+	if p == nil || p.Status.Tenant == nil || !IsConditionTrue(p, v1alpha1.ConditionTenantReady) {
 		return v1alpha1.Tenant{}, false
 	}
 	tenant = *p.Status.Tenant
@@ -91,7 +91,7 @@ func ModeOf(p *v1alpha1.Peering) v1alpha1.TunnelMode {
 }
 
 // LocalNetwork returns the network that p's cluster reports for itself, or nil if it has not reported one yet.
-func LocalOf(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
+func LocalNetwork(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
 	if p == nil || p.Status.Tunnel == nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func LocalOf(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
 }
 
 // RemoteNetwork returns the peer's network as recorded in p, or nil if it is not recorded yet.
-func RemoteOf(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
+func RemoteNetwork(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
 	if p == nil || p.Spec.Tunnel == nil {
 		return nil
 	}
@@ -107,8 +107,8 @@ func RemoteOf(p *v1alpha1.Peering) *v1alpha1.ClusterNetwork {
 }
 
 // HasNetworkOf reports whether local records the network that remote currently reports.
-func Knows(local, remote *v1alpha1.Peering) bool {
-	return LocalOf(remote) != nil && equality.Semantic.DeepEqual(RemoteOf(local), LocalOf(remote))
+func HasNetworkOf(local, remote *v1alpha1.Peering) bool {
+	return LocalNetwork(remote) != nil && equality.Semantic.DeepEqual(RemoteNetwork(local), LocalNetwork(remote))
 }
 
 // RoleOf returns the role of p's cluster in the peering.

@@ -27,7 +27,7 @@ func (h *Hidden) Has(service, namespace string) bool {
 }
 
 // Reason returns why the Services of a namespace are hidden. It is empty if labelling the namespace would expose them.
-func (h *Hidden) Why(namespace string) string { return h.reasons[namespace] }
+func (h *Hidden) Reason(namespace string) string { return h.reasons[namespace] }
 
 // Target is a peer that runs pods of this cluster, or is about to.
 type Target struct {

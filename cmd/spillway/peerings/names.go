@@ -32,7 +32,7 @@ const (
 )
 
 // MaxNameLength is the maximum length of a Peering's name. The API server enforces it too.
-const MaxLength = 40
+const MaxNameLength = 40
 
 // invalidLabelChars matches runs of non-alphanumeric characters. It is compiled per call, which happens twice per
 // command.
@@ -41,19 +41,19 @@ const invalidLabelChars = `[^a-z0-9]+`
 // NameFromContext derives a DNS label of at most MaxNameLength characters from the name of a kubeconfig context. A
 // longer name keeps its end, where cloud providers put the cluster name, and gets a hash of the whole. The result is
 // empty if context has no usable characters.
-func Sanitise(context string) string {
+func NameFromContext(context string) string {
 	label := strings.Trim(regexp.MustCompile(invalidLabelChars).ReplaceAllString(strings.ToLower(context), "-"), "-")
-	if len(label) <= MaxLength {
+	if len(label) <= MaxNameLength {
 		return label
 	}
 	sum := sha256.Sum256([]byte(context))
 	hash := hex.EncodeToString(sum[:4])
-	tail := label[len(label)-(MaxLength-len(hash)-1):]
+	tail := label[len(label)-(MaxNameLength-len(hash)-1):]
 	return strings.Trim(tail, "-") + "-" + hash
 }
 
 // ParseName returns the Peering name in an argument of the form NAME, peering/NAME or peerings/NAME.
-func NamedLike(arg string) string {
+func ParseName(arg string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(arg, "peerings/"), "peering/")
 }
 
@@ -62,8 +62,8 @@ func CheckName(flag, name string) error {
 	if name == "" {
 		return console.Usagef(fmt.Sprintf("Set one with %s.", flag), "cannot derive a valid name from the context's name")
 	}
-	if len(name) > MaxLength || len(validation.IsDNS1123Label(name)) > 0 {
-		return console.Usagef(fmt.Sprintf("Use at most %d lower-case letters, digits and hyphens, with a letter or digit at both ends.", MaxLength),
+	if len(name) > MaxNameLength || len(validation.IsDNS1123Label(name)) > 0 {
+		return console.Usagef(fmt.Sprintf("Use at most %d lower-case letters, digits and hyphens, with a letter or digit at both ends.", MaxNameLength),
 			"%s %q is not a valid Peering name", flag, name)
 	}
 	return nil

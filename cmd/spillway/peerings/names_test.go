@@ -14,8 +14,8 @@ func TestNameFromContext(t *testing.T) {
 		"___":                                             "",
 		"":                                                "",
 	} {
-		got := Sanitise(context)
-		if len(got) > MaxLength || !strings.Contains(got, strings.Trim(want, "-")) || len(context) < 40 && got != want {
+		got := NameFromContext(context)
+		if len(got) > MaxNameLength || !strings.Contains(got, strings.Trim(want, "-")) || len(context) < 40 && got != want {
 			t.Errorf("NameFromContext(%q) = %q, want %q", context, got, want)
 		}
 		if got != "" && CheckName("--name", got) != nil {
@@ -23,7 +23,7 @@ func TestNameFromContext(t *testing.T) {
 		}
 	}
 	long := strings.Repeat("x", 50)
-	if Sanitise(long+"a") == Sanitise(long+"b") || Sanitise("a"+long) == Sanitise("b"+long) {
+	if NameFromContext(long+"a") == NameFromContext(long+"b") || NameFromContext("a"+long) == NameFromContext("b"+long) {
 		t.Error("two long contexts got the same name")
 	}
 }

@@ -55,8 +55,8 @@ func TestHiddenServices_ByPeer(t *testing.T) {
 			t.Fatal(err)
 		}
 		for namespace, reason := range want {
-			if hidden.Has("db", namespace) != (reason != "") || !strings.Contains(hidden.Why(namespace), reason) {
-				t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace), hidden.Why(namespace), reason)
+			if hidden.Has("db", namespace) != (reason != "") || !strings.Contains(hidden.Reason(namespace), reason) {
+				t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace), hidden.Reason(namespace), reason)
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // SummarizePaths describes the first path of p that is up, for example "0.4 ms, MTU 1420, over UDP", and adds the count
 // if several are up.
-func PathsInShort(p *v1alpha1.Peering) string {
+func SummarizePaths(p *v1alpha1.Peering) string {
 	if p == nil || p.Status.Tunnel == nil {
 		return ""
 	}
@@ -46,7 +46,7 @@ func PathsInShort(p *v1alpha1.Peering) string {
 // default port.
 func gatewayPort(p *v1alpha1.Peering) string {
 	var slots []v1alpha1.GatewaySlot
-	if local := LocalOf(p); local != nil {
+	if local := LocalNetwork(p); local != nil {
 		slots = append(slots, local.Gateways...)
 	}
 	if p.Spec.Tunnel != nil && p.Spec.Tunnel.Remote != nil {

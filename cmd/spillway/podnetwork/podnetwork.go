@@ -25,7 +25,7 @@ type plugin struct {
 }
 
 // Obstacle is a plugin setting that makes packets bypass the tunnel. The zero value means that there is none.
-type Obstacle struct{ What, Fix string }
+type Obstacle struct{ Message, Fix string }
 
 // plugins returns the known plugins, most specific first: GKE Dataplane V2 is based on Cilium, Cilium can run on top of
 // a cloud's plugin, and Canal combines Calico and Flannel.
@@ -82,7 +82,7 @@ func Name(daemonSets []string) string {
 }
 
 // DescribeSource describes where Spillway reads the mapping of pod IPs to nodes.
-func How(source podnet.Source) string {
+func DescribeSource(source podnet.Source) string {
 	return map[podnet.Source]string{
 		"":              "pod IPs from the nodes' podCIDRs",
 		podnet.PodCIDRs: "pod IPs from the nodes' podCIDRs",
@@ -102,7 +102,7 @@ func Find(ctx context.Context, c *cluster.Cluster, daemonSets []string) (Obstacl
 			continue
 		}
 		found, err := p.obstacle(ctx, c)
-		if found.What != "" {
+		if found.Message != "" {
 			return found, nil
 		}
 		if !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {

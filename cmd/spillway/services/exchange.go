@@ -68,7 +68,7 @@ func Summarize(p *v1alpha1.Peering, objects *Objects) *Exchange {
 	if p == nil || p.Spec.Services == nil {
 		return nil
 	}
-	e := &Exchange{Namespaces: p.Spec.Services.Namespaces, Exchanged: peerings.Holds(p, v1alpha1.ConditionServicesExchanged)}
+	e := &Exchange{Namespaces: p.Spec.Services.Namespaces, Exchanged: peerings.IsConditionTrue(p, v1alpha1.ConditionServicesExchanged)}
 	if objects == nil {
 		return e
 	}

@@ -36,14 +36,14 @@ type exportOptions struct {
 }
 
 // Result is the JSON and YAML output of export and unexport.
-type Outcome struct {
+type Result struct {
 	Command   string             `json:"command"`
 	OK        bool               `json:"ok"`
 	Changed   bool               `json:"changed"` // the command wrote to the cluster
 	Namespace string             `json:"namespace,omitempty"`
 	Service   string             `json:"service,omitempty"`
 	Name      string             `json:"name,omitempty"` // clusterset DNS name
-	Says      string             `json:"says,omitempty"` // message of the export's Ready condition
+	Message   string             `json:"says,omitempty"` // message of the export's Ready condition
 	Warnings  []string           `json:"warnings,omitempty"`
 	Steps     []console.Step     `json:"steps"`
 	Error     *console.JSONError `json:"error,omitempty"`
@@ -51,7 +51,7 @@ type Outcome struct {
 }
 
 // Ended records the steps and the error of the command.
-func (o *Outcome) Ended(s *console.Steps, failure *console.JSONError) {
+func (o *Result) Ended(s *console.Steps, failure *console.JSONError) {
 	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 	if o.Steps == nil {
 		o.Steps = []console.Step{}
@@ -101,7 +101,7 @@ func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Com
 		if err := console.CheckFormat(opts.format, console.FormatJSON, console.FormatYAML); err != nil {
 			return err
 		}
-		s, out := console.NewSteps(term, opts.format), &Outcome{Command: cmd.Name()}
+		s, out := console.NewSteps(term, opts.format), &Result{Command: cmd.Name()}
 		return console.FinishChange(term, s, opts.format, out, runExport(cmd.Context(), s, *opts, out))
 	}
 	flags := cmd.Flags()
@@ -112,7 +112,7 @@ func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Com
 	return cmd
 }
 
-func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *Outcome) error {
+func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *Result) error {
 	ctx, cancel := context.WithTimeout(ctx, opts.timeout+4*cluster.RequestTimeout)
 	defer cancel()
 	c, namespace, err := cluster.OpenWithNamespace(opts.local, opts.namespace)
@@ -155,8 +155,8 @@ func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *O
 		if conditions, err = waitForExport(ctx, exports, opts, updated); err != nil {
 			return "", err
 		}
-		out.Says = meta.FindStatusCondition(conditions, string(mcs.ServiceExportConditionReady)).Message
-		return out.Says, nil
+		out.Message = meta.FindStatusCondition(conditions, string(mcs.ServiceExportConditionReady)).Message
+		return out.Message, nil
 	})
 	for _, fault := range faults(withoutReady(conditions)) {
 		out.warn(s, fault.Message)
@@ -167,13 +167,13 @@ func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *O
 	return err
 }
 
-func (o *Outcome) warn(s *console.Steps, message string) {
+func (o *Result) warn(s *console.Steps, message string) {
 	o.Warnings = append(o.Warnings, message)
 	s.Note("Warning: %s", console.Sentence(message))
 }
 
 // checkPeers returns an error if a name matches no Peering. A typo would withdraw the Service from the intended peer.
-func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names []string, out *Outcome) error {
+func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names []string, out *Result) error {
 	if len(names) == 0 {
 		return nil
 	}

@@ -43,7 +43,7 @@ type row struct {
 	IPs       []string       `json:"ips,omitempty"`
 	Ready     map[string]int `json:"readyEndpoints,omitempty"` // keyed by exchanged.Clusters.NameOf
 	Exported  string         `json:"exported,omitempty"`       // message of the local ServiceExport's Ready condition
-	Troubles  []string       `json:"troubles,omitempty"`
+	Problems  []string       `json:"troubles,omitempty"`
 }
 
 // shadowedPeeringHint explains how to show a Peering whose name this subcommand shadows. It returns "" if there is
@@ -174,8 +174,8 @@ func buildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoin
 
 func (r *row) addProblems(conditions []metav1.Condition) {
 	for _, c := range faults(conditions) {
-		if !slices.Contains(r.Troubles, c.Message) {
-			r.Troubles = append(r.Troubles, c.Message)
+		if !slices.Contains(r.Problems, c.Message) {
+			r.Problems = append(r.Problems, c.Message)
 		}
 	}
 }
@@ -215,7 +215,7 @@ func (o Overview) printServices(w io.Writer) error {
 		return err
 	}
 	for _, r := range o.Services {
-		for _, t := range r.Troubles {
+		for _, t := range r.Problems {
 			if _, err := fmt.Fprintf(w, "\n%s/%s: %s\n", r.Namespace, r.Name, console.Sentence(t)); err != nil {
 				return err
 			}

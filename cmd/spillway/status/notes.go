@@ -21,8 +21,8 @@ const accessFlag = "--http-access="
 
 // note is a warning that does not affect readiness, with an optional suggested action.
 type note struct {
-	What   string `json:"what"`
-	Action string `json:"action,omitempty"`
+	Message string `json:"what"`
+	Action  string `json:"action,omitempty"`
 }
 
 // peeringNotes returns spillwayd's warnings about a ready tenant, such as retained or denied namespaces, and the
@@ -31,7 +31,7 @@ func peeringNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	var out []note
 	if p.Status.Tenant != nil && meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionTenantReady) {
 		for _, warning := range p.Status.Tenant.Warnings {
-			out = append(out, note{What: warning.Message})
+			out = append(out, note{Message: warning.Message})
 		}
 	}
 	return slices.Concat(out, volumesNotes(ref, p), ingressNotes(ref, p), tenantNotes(ref, p), portsNotes(ref, p))
@@ -44,7 +44,7 @@ func clusterNotes(ref cluster.KubeconfigRef, agents *corev1.Namespace) []note {
 		return nil
 	}
 	return []note{{
-		What: "every node of this cluster can still read the gateway keys, so root on any node can impersonate a gateway",
+		Message: "every node of this cluster can still read the gateway keys, so root on any node can impersonate a gateway",
 		Action: fmt.Sprintf("To generate keys that only gateways can read: %s; this interrupts the tunnels for a few seconds. "+
 			"If you reach a peer's API server only through the tunnel, then run `spillway peer` again", ref.Kubectl("-n", v1alpha1.SystemNamespace, "delete secret", v1alpha1.TunnelSecret)),
 	}}
@@ -63,8 +63,8 @@ func portsNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		return nil
 	}
 	return []note{{
-		What:   "pods in this peer can still reach every port of the pods behind your Services, not only the Service ports",
-		Action: "To close the other ports, as for new Peerings: " + patchHint(ref, p, "borrow.openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
+		Message: "pods in this peer can still reach every port of the pods behind your Services, not only the Service ports",
+		Action:  "To close the other ports, as for new Peerings: " + patchHint(ref, p, "borrow.openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
 	}}
 }
 
@@ -74,8 +74,8 @@ func volumesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		return nil
 	}
 	return []note{{
-		What:   "pods of this tenant may still mount volumes from any server, such as NFS, with the access that your nodes have",
-		Action: "To forbid it, as for new tenants: " + patchHint(ref, p, "share.volumes", string(v1alpha1.TenantVolumesPortable), string(v1alpha1.TenantVolumesAny)),
+		Message: "pods of this tenant may still mount volumes from any server, such as NFS, with the access that your nodes have",
+		Action:  "To forbid it, as for new tenants: " + patchHint(ref, p, "share.volumes", string(v1alpha1.TenantVolumesPortable), string(v1alpha1.TenantVolumesAny)),
 	}}
 }
 
@@ -85,7 +85,7 @@ func ingressNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		return nil
 	}
 	return []note{{
-		What: "Ingresses of this tenant may still route to ExternalName Services, through which your ingress controller may expose your own Services",
+		Message: "Ingresses of this tenant may still route to ExternalName Services, through which your ingress controller may expose your own Services",
 		Action: "To forbid it, as for new tenants: " +
 			patchHint(ref, p, "share.ingressExternalNames", string(v1alpha1.ExternalNamesRefused), string(v1alpha1.ExternalNamesAllowed)),
 	}}
@@ -103,7 +103,7 @@ func installationNotes(ref cluster.KubeconfigRef, controller *appsv1.Deployment)
 		}
 	}
 	return []note{{
-		What: "any client that can reach your nodes or spillwayd can read /metrics and /report, which list pod and gateway names",
+		Message: "any client that can reach your nodes or spillwayd can read /metrics and /report, which list pod and gateway names",
 		Action: "To require credentials, as new installations do: " + ref.Spillway("upgrade") +
 			" --set metrics.access=Authorized. To keep the current behavior, set it to Everybody",
 	}}
@@ -111,7 +111,7 @@ func installationNotes(ref cluster.KubeconfigRef, controller *appsv1.Deployment)
 
 func printNotes(w io.Writer, subject string, notes []note) {
 	for _, n := range notes {
-		fmt.Fprintf(w, "\n%s: %s\n", subject, console.Sentence(n.What))
+		fmt.Fprintf(w, "\n%s: %s\n", subject, console.Sentence(n.Message))
 		if n.Action != "" {
 			fmt.Fprintf(w, "  → %s\n", console.Sentence(n.Action))
 		}

@@ -14,14 +14,14 @@ func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	var out []note
 	if share.TokenRenewal == "" && tenant.TokenRenewal == v1alpha1.TokenRenewalAny {
 		out = append(out, note{
-			What: "a stolen token of this tenant can still be used to request new tokens",
+			Message: "a stolen token of this tenant can still be used to request new tokens",
 			Action: "Upgrading the consumer fixes this. To forbid it now, which slows down the consumer for 12 minutes of each hour: " +
 				patchHint(ref, p, "share.tokenRenewal", string(v1alpha1.TokenRenewalCredential), string(v1alpha1.TokenRenewalAny)),
 		})
 	}
 	if share.IngressEndpoints == "" && share.IngressClassName != "" && tenant.IngressEndpoints == v1alpha1.IngressEndpointsAny {
 		out = append(out, note{
-			What: "EndpointSlices of this tenant may still point your ingress controller at DNS names and, without a tunnel, at any address",
+			Message: "EndpointSlices of this tenant may still point your ingress controller at DNS names and, without a tunnel, at any address",
 			Action: "To forbid it, as for new tenants (with tunnel mode External, first set share.endpointCIDRs): " +
 				patchHint(ref, p, "share.ingressEndpoints", string(v1alpha1.IngressEndpointsRestricted), string(v1alpha1.IngressEndpointsAny)),
 		})

@@ -50,7 +50,7 @@ func servicesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering, all []v1alpha
 		return nil
 	}
 	return []note{{
-		What: "pods in this peer may still use the Services of namespaces that may run pods only in other peers",
+		Message: "pods in this peer may still use the Services of namespaces that may run pods only in other peers",
 		Action: "To forbid it, as for new Peerings: " +
 			patchHint(ref, p, "borrow.openServices", string(v1alpha1.OpenServicesAllowed), string(v1alpha1.OpenServicesAll)),
 	}}

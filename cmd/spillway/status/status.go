@@ -64,7 +64,7 @@ Exchanged Services, active Migrations, bursting policies, and problems with sugg
 				return err
 			}
 			if len(args) == 1 {
-				opts.name = peerings.NamedLike(args[0])
+				opts.name = peerings.ParseName(args[0])
 			}
 			if opts.timeout <= 0 {
 				return console.Usagef("Use a duration like 60s or 5m.", "--timeout %s must be positive", opts.timeout)
@@ -125,7 +125,7 @@ func gather(ctx context.Context, opts options) (Overview, *cluster.Cluster, erro
 	overview := Overview{Context: c.Context, Peerings: []peeringRow{}, flags: c.Flags}
 	alive, reason, err := cluster.ControllerAlive(ctx, c, false)
 	if overview.ControllerAlive = alive; !alive && err == nil {
-		overview.ControllerWhy = reason
+		overview.ControllerReason = reason
 	}
 	for i := range selected {
 		r, err := readPeering(ctx, c, &selected[i])

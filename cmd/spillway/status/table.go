@@ -25,13 +25,13 @@ import (
 
 // Overview is the output of `spillway status`.
 type Overview struct {
-	Context         string        `json:"context"`
-	Version         string        `json:"version,omitempty"` // installed Spillway version
-	ControllerAlive bool          `json:"controllerAlive"`
-	ControllerWhy   string        `json:"controllerWhy,omitempty"` // why the controller is considered down
-	Peerings        []peeringRow  `json:"peerings"`
-	Migrations      []migrate.Row `json:"migrations,omitempty"` // active ones only
-	Bursts          []burstRow    `json:"bursts,omitempty"`
+	Context          string        `json:"context"`
+	Version          string        `json:"version,omitempty"` // installed Spillway version
+	ControllerAlive  bool          `json:"controllerAlive"`
+	ControllerReason string        `json:"controllerWhy,omitempty"` // why the controller is considered down
+	Peerings         []peeringRow  `json:"peerings"`
+	Migrations       []migrate.Row `json:"migrations,omitempty"` // active ones only
+	Bursts           []burstRow    `json:"bursts,omitempty"`
 	// Policies are the OffloadPolicies that are not ready, for example because they name an unknown peer.
 	Policies []policyRow `json:"policies,omitempty"`
 	// ServiceProblems are conditions of ServiceExports and ServiceImports that report a fault.
@@ -179,8 +179,8 @@ func addResources(sum, list corev1.ResourceList) {
 
 // print writes o as a table, followed by details and problems.
 func (o Overview) print(w io.Writer, wide bool) error {
-	if !o.ControllerAlive && o.ControllerWhy != "" {
-		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): the status below may be stale.\n\n", o.Context, o.ControllerWhy)
+	if !o.ControllerAlive && o.ControllerReason != "" {
+		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): the status below may be stale.\n\n", o.Context, o.ControllerReason)
 	}
 	if warning := cluster.SkewWarning(o.Version, o.ref()); warning != "" {
 		fmt.Fprintf(w, "%s\n\n", warning)

@@ -133,7 +133,7 @@ func TestNotes_TenantWarnings(t *testing.T) {
 		Reason:  v1alpha1.ReasonNamespaceLimitExceeded,
 		Message: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)",
 	}}}
-	want := []note{{What: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)"}}
+	want := []note{{Message: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)"}}
 	if diff := cmp.Diff(want, peeringNotes(cluster.KubeconfigRef{}, p)); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

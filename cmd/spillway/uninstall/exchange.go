@@ -56,7 +56,7 @@ func (u *uninstallRun) exchangedNames(ctx context.Context) (names []string, err 
 
 func (u *uninstallRun) findExchangedObjects(ctx context.Context, t *inventory) error {
 	names, err := u.exchangedNames(ctx)
-	t.Made = append(t.Made, names...)
+	t.Created = append(t.Created, names...)
 	return err
 }
 

@@ -64,8 +64,8 @@ func TestDeleteExchangedObjects(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if len(u.found.Made) != created || !slices.Contains(u.found.Made, "EndpointSlice store/joined-3") {
-				t.Errorf("found %q, want %d objects", u.found.Made, created)
+			if len(u.found.Created) != created || !slices.Contains(u.found.Created, "EndpointSlice store/joined-3") {
+				t.Errorf("found %q, want %d objects", u.found.Created, created)
 			}
 			if _, err := u.deleteExchangedObjects(t.Context()); err != nil {
 				t.Fatal(err)

@@ -41,11 +41,11 @@ type inventory struct {
 	Peerings  []string `json:"peerings,omitempty"`  // names
 	Offloaded []string `json:"offloaded,omitempty"` // namespace/name of this cluster's pods that run in peers
 	// subset of Offloaded whose own node selector requires a peer, so replacements would stay Pending
-	Stranded []string `json:"stranded,omitempty"`
-	Guests   []string `json:"guests,omitempty"`  // pods and PVCs of other clusters
-	Claims   []string `json:"claims,omitempty"`  // namespace/name of PVCs in Spillway's StorageClasses or namespace
-	Objects  []string `json:"objects,omitempty"` // objects of the chart, as "kind namespace/name"
-	Made     []string `json:"made,omitempty"`    // objects outside the chart's manifest, and CRDs
+	Stranded      []string `json:"stranded,omitempty"`
+	TenantObjects []string `json:"guests,omitempty"`  // pods and PVCs of other clusters
+	PVCs          []string `json:"claims,omitempty"`  // namespace/name of PVCs in Spillway's StorageClasses or namespace
+	Objects       []string `json:"objects,omitempty"` // objects of the chart, as "kind namespace/name"
+	Created       []string `json:"made,omitempty"`    // objects outside the chart's manifest, and CRDs
 
 	offloadPeers []string // peers in which the Offloaded pods run
 	peerings     []v1alpha1.Peering
@@ -60,7 +60,7 @@ type inventory struct {
 }
 
 func (t inventory) isEmpty() bool {
-	return t.Release == "" && len(t.Peerings) == 0 && len(t.Offloaded) == 0 && len(t.Guests) == 0 && len(t.Objects) == 0 && len(t.Made) == 0
+	return t.Release == "" && len(t.Peerings) == 0 && len(t.Offloaded) == 0 && len(t.TenantObjects) == 0 && len(t.Objects) == 0 && len(t.Created) == 0
 }
 
 // lines returns the inventory as text.
@@ -74,9 +74,9 @@ func (t inventory) lines() []string {
 	add(len(t.Release), "release %s", t.Release)
 	add(len(t.Peerings), "%s to remove: %s", console.Plural(len(t.Peerings), "Peering"), strings.Join(t.Peerings, ", "))
 	add(len(t.Offloaded), "%s in peers, to be recreated at home or lost", console.Plural(len(t.Offloaded), "pod"))
-	add(len(t.Guests), "%s of other clusters (pods and PVCs)", console.Plural(len(t.Guests), "object"))
+	add(len(t.TenantObjects), "%s of other clusters (pods and PVCs)", console.Plural(len(t.TenantObjects), "object"))
 	add(len(t.Objects), "%s of the chart", console.Plural(len(t.Objects), "object"))
-	add(len(t.Made), "other objects: %s", console.JoinMessages(t.Made))
+	add(len(t.Created), "other objects: %s", console.JoinMessages(t.Created))
 	return lines
 }
 
@@ -94,10 +94,10 @@ func (u *uninstallRun) discover(ctx context.Context) (inventory, error) {
 			return t, err
 		}
 	}
-	slices.Sort(t.Made)
+	slices.Sort(t.Created)
 	slices.Sort(t.Offloaded)
 	slices.Sort(t.Stranded)
-	slices.Sort(t.Guests)
+	slices.Sort(t.TenantObjects)
 	return t, nil
 }
 
@@ -110,7 +110,7 @@ func (u *uninstallRun) findCRDs(ctx context.Context, t *inventory) error {
 	for _, item := range list {
 		if strings.HasSuffix(item.Name, "."+v1alpha1.GroupName) {
 			t.crds = append(t.crds, item.Name)
-			t.Made = append(t.Made, "CustomResourceDefinition "+item.Name)
+			t.Created = append(t.Created, "CustomResourceDefinition "+item.Name)
 		}
 		if strings.HasSuffix(item.Name, "."+mcs.GroupName) && item.Labels["app.kubernetes.io/name"] == install.ReleaseName {
 			t.mcsCRDs = append(t.mcsCRDs, item.Name)
@@ -145,13 +145,13 @@ func (u *uninstallRun) findNodes(ctx context.Context, t *inventory) error {
 		node := &nodes.Items[i]
 		if node.Labels[v1alpha1.LabelGateway] == install.GatewayInstalled {
 			t.gateways = append(t.gateways, node.Name)
-			t.Made = append(t.Made, fmt.Sprintf("label %s of Node %s", v1alpha1.LabelGateway, node.Name))
+			t.Created = append(t.Created, fmt.Sprintf("label %s of Node %s", v1alpha1.LabelGateway, node.Name))
 		}
 		if node.Labels[v1alpha1.LabelPeer] == "" {
 			continue
 		}
 		t.nodes = append(t.nodes, *node)
-		t.Made = append(t.Made, "Node "+node.Name)
+		t.Created = append(t.Created, "Node "+node.Name)
 		pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OffloadedTo(node.Name))
 		if err != nil {
 			return cluster.WrapError(u.home, "list the pods on node "+node.Name, err)
@@ -179,7 +179,7 @@ func (u *uninstallRun) findTenantWorkloads(ctx context.Context, t *inventory) er
 	}
 	for i := range pods.Items {
 		if pod := &pods.Items[i]; !podstatus.IsTerminal(pod) {
-			t.Guests = append(t.Guests, fmt.Sprintf("%s/%s (of %s)", pod.Namespace, pod.Name, pod.Labels[v1alpha1.LabelOrigin]))
+			t.TenantObjects = append(t.TenantObjects, fmt.Sprintf("%s/%s (of %s)", pod.Namespace, pod.Name, pod.Labels[v1alpha1.LabelOrigin]))
 		}
 	}
 	pvcs, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
@@ -188,7 +188,7 @@ func (u *uninstallRun) findTenantWorkloads(ctx context.Context, t *inventory) er
 	}
 	for i := range pvcs.Items {
 		pvc := &pvcs.Items[i]
-		t.Guests = append(t.Guests, fmt.Sprintf("PersistentVolumeClaim %s/%s (of %s)", pvc.Namespace, pvc.Name, pvc.Labels[v1alpha1.LabelOrigin]))
+		t.TenantObjects = append(t.TenantObjects, fmt.Sprintf("PersistentVolumeClaim %s/%s (of %s)", pvc.Namespace, pvc.Name, pvc.Labels[v1alpha1.LabelOrigin]))
 	}
 	return nil
 }
@@ -210,10 +210,10 @@ func (u *uninstallRun) findPVCs(ctx context.Context, t *inventory) error {
 	for i := range pvcs.Items {
 		pvc := &pvcs.Items[i]
 		if pvc.Namespace == v1alpha1.SystemNamespace || pvc.Spec.StorageClassName != nil && ours[*pvc.Spec.StorageClassName] {
-			t.Claims = append(t.Claims, pvc.Namespace+"/"+pvc.Name)
+			t.PVCs = append(t.PVCs, pvc.Namespace+"/"+pvc.Name)
 		}
 	}
-	slices.Sort(t.Claims)
+	slices.Sort(t.PVCs)
 	return nil
 }
 
@@ -229,7 +229,7 @@ func (u *uninstallRun) findTenants(ctx context.Context, t *inventory) error {
 			return cluster.WrapError(u.home, "list the objects created for tenants", err)
 		}
 		for _, item := range found {
-			t.Made = append(t.Made, kind+" "+item.Name)
+			t.Created = append(t.Created, kind+" "+item.Name)
 			if id := item.Labels[v1alpha1.LabelTenant]; !slices.Contains(t.tenants, id) {
 				t.tenants = append(t.tenants, id)
 			}
@@ -251,7 +251,7 @@ func (u *uninstallRun) findCSRs(ctx context.Context, t *inventory) error {
 	for i := range list.Items {
 		if list.Items[i].Spec.Username == controllerUser {
 			t.csrs = append(t.csrs, list.Items[i].Name)
-			t.Made = append(t.Made, "CertificateSigningRequest "+list.Items[i].Name)
+			t.Created = append(t.Created, "CertificateSigningRequest "+list.Items[i].Name)
 		}
 	}
 	return nil
@@ -267,7 +267,7 @@ func (u *uninstallRun) findNamespaces(ctx context.Context, t *inventory) error {
 			return cluster.WrapError(u.home, "read namespace "+name, err)
 		}
 		t.namespaces = append(t.namespaces, *namespace)
-		t.Made = append(t.Made, "Namespace "+name)
+		t.Created = append(t.Created, "Namespace "+name)
 	}
 	return nil
 }
@@ -290,7 +290,7 @@ func (u *uninstallRun) findChartObjects(ctx context.Context, t *inventory) error
 			continue // a third-party CRD is gone, and its objects with it
 		}
 		for _, info := range objects {
-			name := install.InfoName(info)
+			name := install.ObjectName(info)
 			if kind := info.Mapping.GroupVersionKind.Kind; seen[name] || kind == "CustomResourceDefinition" || kind == "Namespace" {
 				continue
 			}

@@ -79,18 +79,18 @@ func (u *uninstallRun) unpeerAll(ctx context.Context) error {
 	}
 	for i := range u.found.peerings {
 		home := *u.home
-		p := &unpeer.Run{Within: true, Steps: u.steps, Home: &home, Peering: &u.found.peerings[i],
-			Wish: unpeer.Wish{Local: u.options.local, Remote: u.options.local, Name: u.found.peerings[i].Name, Force: !alive, Timeout: u.options.timeout}}
+		p := &unpeer.Run{Embedded: true, Steps: u.steps, Home: &home, Peering: &u.found.peerings[i],
+			Options: unpeer.Options{Local: u.options.local, Remote: u.options.local, Name: u.found.peerings[i].Name, Force: !alive, Timeout: u.options.timeout}}
 		home.Role = "provider"
 		if p.Peering.Spec.Borrow != nil {
 			home.Role = "consumer"
 		}
-		lookup := make(chan unpeer.Located, 1)
+		lookup := make(chan unpeer.RemoteLookup, 1)
 		go func() { lookup <- p.Locate(ctx) }()
 		if err := p.Remove(ctx, lookup); err != nil {
 			return err
 		}
-		u.leftovers = append(u.leftovers, p.Remains...)
+		u.leftovers = append(u.leftovers, p.Leftovers...)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (u *uninstallRun) cleanNodes(ctx context.Context) error {
 	if u.release == nil || u.release.Chart == nil {
 		return u.recordUncleanedNodes(ctx)
 	}
-	rollout, err := install.Agents(ctx, u.home)
+	rollout, err := install.AgentRollout(ctx, u.home)
 	if err != nil || rollout == nil {
 		return cluster.WrapError(u.home, "read the DaemonSet "+cluster.AgentName, err)
 	}
@@ -122,7 +122,7 @@ func (u *uninstallRun) cleanNodes(ctx context.Context) error {
 	}
 	cleanupCtx, cancel := context.WithTimeout(ctx, nodeCleanupTimeout)
 	defer cancel()
-	err = install.AwaitRollout(cleanupCtx, u.home, u.steps, func(ctx context.Context) (*install.Rollout, error) { return install.Agents(ctx, u.home) })
+	err = install.WaitForRollout(cleanupCtx, u.home, u.steps, func(ctx context.Context) (*install.Rollout, error) { return install.AgentRollout(ctx, u.home) })
 	if err == nil || ctx.Err() != nil || !errors.Is(cleanupCtx.Err(), context.DeadlineExceeded) {
 		return err
 	}
@@ -136,7 +136,7 @@ const manualCleanupHint = "On such a node: spillwayd node clean; or restart it a
 // recordUncleanedNodes records a leftover if agents exist without a release, so that they cannot be switched to cleanup
 // mode.
 func (u *uninstallRun) recordUncleanedNodes(ctx context.Context) error {
-	rollout, err := install.Agents(ctx, u.home)
+	rollout, err := install.AgentRollout(ctx, u.home)
 	if err == nil && rollout != nil {
 		u.leftovers = append(u.leftovers, "The release was gone, so the agents could not be asked to clean their nodes. "+manualCleanupHint)
 	}
@@ -180,7 +180,7 @@ func (u *uninstallRun) uninstallRelease(ctx context.Context) (string, error) {
 	if err != nil && errors.Is(err, driver.ErrReleaseNotFound) {
 		err = nil
 	}
-	return "", u.helm.Explain("uninstall the release", err)
+	return "", u.helm.WrapError("uninstall the release", err)
 }
 
 // deleteChartObjects deletes the chart's objects that the release did not cover.
@@ -188,7 +188,7 @@ func (u *uninstallRun) deleteChartObjects(ctx context.Context) (string, error) {
 	background := metav1.DeletePropagationBackground
 	for _, info := range u.found.chart {
 		_, err := resource.NewHelper(info.Client, info.Mapping).DeleteWithOptions(info.Namespace, info.Name, &metav1.DeleteOptions{PropagationPolicy: &background})
-		if err := u.checkDelete(install.InfoName(info), err); err != nil {
+		if err := u.checkDelete(install.ObjectName(info), err); err != nil {
 			return "", err
 		}
 	}
@@ -237,7 +237,7 @@ func (u *uninstallRun) waitUntilGone(ctx context.Context, message string, list f
 func (u *uninstallRun) deleteTenants(ctx context.Context) (string, error) {
 	for _, id := range u.found.tenants {
 		u.steps.Changed = true
-		if err := unpeer.ForceTenantAway(ctx, u.home, id); err != nil {
+		if err := unpeer.ForceDeleteTenant(ctx, u.home, id); err != nil {
 			return "", err
 		}
 	}
@@ -263,7 +263,7 @@ func listObjectNames(ctx context.Context, c *cluster.Cluster, path, label string
 // CertificateSigningRequests.
 func (u *uninstallRun) deleteNodesAndCSRs(ctx context.Context) (string, error) {
 	for i := range u.found.nodes {
-		if err := unpeer.ForceNodeAway(ctx, u.home, &u.found.nodes[i]); err != nil {
+		if err := unpeer.ForceDeleteNode(ctx, u.home, &u.found.nodes[i]); err != nil {
 			return "", err
 		}
 	}

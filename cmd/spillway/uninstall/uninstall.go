@@ -53,17 +53,17 @@ type uninstallRun struct {
 
 // uninstallResult is what uninstall prints with -o json or yaml.
 type uninstallResult struct {
-	Command string             `json:"command"`
-	OK      bool               `json:"ok"`
-	Changed bool               `json:"changed"` // something was written to the cluster
-	DryRun  bool               `json:"dryRun,omitempty"`
-	Cluster *cluster.Side      `json:"cluster,omitempty"`
-	Version string             `json:"version,omitempty"` // chart version that was installed
-	Traces  *inventory         `json:"traces,omitempty"`
-	Remains []string           `json:"remains,omitempty"` // what could not be removed, and how to remove it later
-	Steps   []console.Step     `json:"steps"`
-	Error   *console.JSONError `json:"error,omitempty"`
-	Seconds float64            `json:"seconds"`
+	Command   string             `json:"command"`
+	OK        bool               `json:"ok"`
+	Changed   bool               `json:"changed"` // something was written to the cluster
+	DryRun    bool               `json:"dryRun,omitempty"`
+	Cluster   *cluster.Side      `json:"cluster,omitempty"`
+	Version   string             `json:"version,omitempty"` // chart version that was installed
+	Inventory *inventory         `json:"traces,omitempty"`
+	Remains   []string           `json:"remains,omitempty"` // what could not be removed, and how to remove it later
+	Steps     []console.Step     `json:"steps"`
+	Error     *console.JSONError `json:"error,omitempty"`
+	Seconds   float64            `json:"seconds"`
 }
 
 // Ended records the steps and the error of the command.
@@ -127,7 +127,7 @@ func runUninstall(ctx context.Context, term console.Terminal, options uninstallO
 	defer cancel()
 	u := &uninstallRun{options: options, term: term, steps: console.NewSteps(term, options.format)}
 	err := u.run(ctx)
-	result := uninstallResult{Command: "uninstall", DryRun: options.dryRun, Cluster: cluster.SideOf(u.home, ""), Traces: &u.found, Remains: u.leftovers}
+	result := uninstallResult{Command: "uninstall", DryRun: options.dryRun, Cluster: cluster.SideOf(u.home, ""), Inventory: &u.found, Remains: u.leftovers}
 	if u.release != nil {
 		result.Version = u.release.Chart.Metadata.Version
 	}
@@ -141,7 +141,7 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 	if u.helm, err = install.NewHelm(u.home); err != nil {
 		return err
 	}
-	if err := u.steps.Run("the API server answers", func() (string, error) { return u.home.Server, install.Answers(ctx, u.home) }); err != nil {
+	if err := u.steps.Run("the API server answers", func() (string, error) { return u.home.Server, install.ProbeAPIServer(ctx, u.home) }); err != nil {
 		return err
 	}
 	if u.release, err = u.helm.Last(); err != nil {
@@ -176,9 +176,9 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 
 // checkSafe returns an error if uninstalling would disrupt pods or data and no flag allows it.
 func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster) error {
-	if len(found.Claims) > 0 {
+	if len(found.PVCs) > 0 {
 		return console.Problemf("Copy the data if you need it, then delete these PersistentVolumeClaims.",
-			"volumes of Spillway are in use in %s; their data would become inaccessible:%s", home.Title(), bulletList(found.Claims))
+			"volumes of Spillway are in use in %s; their data would become inaccessible:%s", home.Title(), bulletList(found.PVCs))
 	}
 	if len(found.Offloaded) > 0 && options.pods != podsHome {
 		var drains []string
@@ -193,10 +193,10 @@ func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster)
 		return console.Problemf("Remove the selector "+v1alpha1.LabelPeer+" from their controllers, or repeat the command with --force.",
 			"the node selectors of these pods require a peer, so their replacements would stay Pending:%s", bulletList(found.Stranded))
 	}
-	if len(found.Guests) > 0 && !options.evictTenants {
+	if len(found.TenantObjects) > 0 && !options.evictTenants {
 		return console.Problemf("Ask the owners of these clusters to unpeer, or repeat the command with --evict-tenants, which terminates these pods and deletes "+
 			"these PVCs.",
-			"pods or data of other clusters are in %s:%s", home.Title(), bulletList(found.Guests))
+			"pods or data of other clusters are in %s:%s", home.Title(), bulletList(found.TenantObjects))
 	}
 	return nil
 }

@@ -25,13 +25,13 @@ func (u *Run) forceRemove(ctx context.Context, r removal) error {
 			return err
 		}
 		for i := range nodes {
-			if err := ForceNodeAway(ctx, r.cluster, &nodes[i]); err != nil {
+			if err := ForceDeleteNode(ctx, r.cluster, &nodes[i]); err != nil {
 				return err
 			}
 		}
 	}
 	if r.share {
-		if err := ForceTenantAway(ctx, r.cluster, r.peering.Spec.ClusterID); err != nil {
+		if err := ForceDeleteTenant(ctx, r.cluster, r.peering.Spec.ClusterID); err != nil {
 			return err
 		}
 	}
@@ -48,7 +48,7 @@ func (u *Run) forceRemove(ctx context.Context, r removal) error {
 }
 
 // ForceDeleteNode cordons node, deletes its pods without a grace period, and then deletes the node and its Lease.
-func ForceNodeAway(ctx context.Context, c *cluster.Cluster, node *corev1.Node) error {
+func ForceDeleteNode(ctx context.Context, c *cluster.Cluster, node *corev1.Node) error {
 	nodes := c.Kube.CoreV1().Nodes()
 	_, err := nodes.Patch(ctx, node.Name, types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`),
 		metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
@@ -80,7 +80,7 @@ func ForceNodeAway(ctx context.Context, c *cluster.Cluster, node *corev1.Node) e
 
 // ForceDeleteTenant deletes the namespaces and RBAC objects that are labelled with the tenant's cluster ID,
 // cluster-wide and in Spillway's namespace.
-func ForceTenantAway(ctx context.Context, c *cluster.Cluster, id string) error {
+func ForceDeleteTenant(ctx context.Context, c *cluster.Cluster, id string) error {
 	ofTenant := metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant + "=" + id}
 	namespaces, err := c.Kube.CoreV1().Namespaces().List(ctx, ofTenant)
 	if err != nil {

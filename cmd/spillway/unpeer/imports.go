@@ -25,7 +25,7 @@ func (r removal) endsExchange() bool { return r.peering.Spec.Services != nil && 
 
 // previewImports reports the imports that depend on the Peering, in both clusters. Imports that cannot be read do not stop
 // the command.
-func (u *Run) previewImports(ctx context.Context, other Located) {
+func (u *Run) previewImports(ctx context.Context, other RemoteLookup) {
 	u.imports = []importImpact{readImpact(ctx, u.Home, u.Peering)}
 	switch {
 	case other.cluster == nil:

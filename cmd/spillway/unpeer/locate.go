@@ -14,7 +14,7 @@ import (
 )
 
 // RemoteLookup is the result of looking for the other cluster of a Peering.
-type Located struct {
+type RemoteLookup struct {
 	cluster    *cluster.Cluster  // nil if not found or not usable
 	peering    *v1alpha1.Peering // its Peering for the home cluster; nil if it has none
 	discovered bool              // found in the kubeconfig rather than named by the user
@@ -24,37 +24,37 @@ type Located struct {
 
 // Locate finds the other cluster: the one that the user named, or else the kubeconfig context that matches the server
 // or CA of spec.api and has the Peering's cluster ID.
-func (u *Run) Locate(ctx context.Context) Located {
-	if u.Wish.remoteGiven {
+func (u *Run) Locate(ctx context.Context) RemoteLookup {
+	if u.Options.remoteGiven {
 		if u.remote == nil {
-			return Located{reason: u.remoteError}
+			return RemoteLookup{reason: u.remoteError}
 		}
 		return u.findRemotePeering(ctx, u.remote)
 	}
 	api := u.Peering.Spec.API
 	if api == nil {
-		return Located{reason: "its address is not known here"}
+		return RemoteLookup{reason: "its address is not known here"}
 	}
-	raw, err := cluster.Load(u.Wish.Remote.Kubeconfig)
+	raw, err := cluster.Load(u.Options.Remote.Kubeconfig)
 	if err != nil {
-		return Located{reason: err.Error()}
+		return RemoteLookup{reason: err.Error()}
 	}
 	return u.search(ctx, raw, api)
 }
 
 // search tries the contexts that may lead to api. One that fails does not end the search: it may belong to another cluster
 // with the same CA, or with the same address behind another proxy.
-func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha1.APIEndpoint) Located {
+func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha1.APIEndpoint) RemoteLookup {
 	type route struct{ server, proxy string }
 	var unreachable []route
-	var result Located
+	var result RemoteLookup
 	for _, name := range slices.Concat(cluster.MatchContexts(raw, api.Server, api.CABundle)) {
 		entry := raw.Clusters[raw.Contexts[name].Cluster]
 		at := route{entry.Server, entry.ProxyURL}
 		if slices.Contains(unreachable, at) {
 			continue
 		}
-		c, err := connect(ctx, raw, u.Wish.Remote.WithContext(name))
+		c, err := connect(ctx, raw, u.Options.Remote.WithContext(name))
 		switch {
 		case err == nil && c.ID == u.Peering.Spec.ClusterID:
 			result = u.findRemotePeering(ctx, c)
@@ -91,7 +91,7 @@ func connect(ctx context.Context, raw *clientcmdapi.Config, ref cluster.Kubeconf
 }
 
 // findRemotePeering finds c's Peering for the home cluster.
-func (u *Run) findRemotePeering(ctx context.Context, c *cluster.Cluster) Located {
+func (u *Run) findRemotePeering(ctx context.Context, c *cluster.Cluster) RemoteLookup {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	c.Role = "provider"
@@ -99,18 +99,18 @@ func (u *Run) findRemotePeering(ctx context.Context, c *cluster.Cluster) Located
 		c.Role = "consumer"
 	}
 	if err := cluster.ReadID(ctx, u.Home); err != nil {
-		return Located{reason: err.Error()}
+		return RemoteLookup{reason: err.Error()}
 	}
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return Located{reason: cluster.WrapError(c, "list Peerings", err).Error()}
+		return RemoteLookup{reason: cluster.WrapError(c, "list Peerings", err).Error()}
 	}
 	for i := range list.Items {
 		if list.Items[i].Spec.ClusterID == u.Home.ID {
-			return Located{cluster: c, peering: &list.Items[i]}
+			return RemoteLookup{cluster: c, peering: &list.Items[i]}
 		}
 	}
-	return Located{cluster: c}
+	return RemoteLookup{cluster: c}
 }
 
 // printRemote prints which context was discovered for the other cluster, or why none is usable.
@@ -147,8 +147,8 @@ func (u *Run) remoteArgs() (ref cluster.KubeconfigRef, name string) {
 		context = u.other.cluster.Context
 	case u.other.context != "":
 		context = u.other.context
-	case u.Wish.remoteGiven && u.Wish.Remote.Context != "":
-		context = u.Wish.Remote.Context
+	case u.Options.remoteGiven && u.Options.Remote.Context != "":
+		context = u.Options.Remote.Context
 	}
 	switch {
 	case u.other.peering != nil:
@@ -156,5 +156,5 @@ func (u *Run) remoteArgs() (ref cluster.KubeconfigRef, name string) {
 	case u.Peering.Spec.API != nil:
 		name = " " + u.Peering.Spec.API.PeeringName
 	}
-	return u.Wish.Remote.WithContext(context), name
+	return u.Options.Remote.WithContext(context), name
 }

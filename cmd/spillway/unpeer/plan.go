@@ -20,7 +20,7 @@ import (
 // podImpact is the effect of unpeering on the pods of the virtual nodes.
 type podImpact struct {
 	Total     int              `json:"total"`
-	Elsewhere []controllerPods `json:"elsewhere"` // pods that their controllers recreate on other nodes
+	Recreated []controllerPods `json:"elsewhere"` // pods that their controllers recreate on other nodes
 	Lost      []string         `json:"lost"`      // namespace/name of pods without a controller
 	Finished  int              `json:"finished"`  // terminal pods; only their objects and logs are deleted
 
@@ -37,7 +37,7 @@ type controllerPods struct {
 
 // predictPodImpact classifies pods. The lists are sorted by name.
 func predictPodImpact(pods []corev1.Pod) podImpact {
-	f := podImpact{Total: len(pods), Elsewhere: []controllerPods{}, Lost: []string{}}
+	f := podImpact{Total: len(pods), Recreated: []controllerPods{}, Lost: []string{}}
 	counts := map[string]int{}
 	for i := range pods {
 		pod := &pods[i]
@@ -52,9 +52,9 @@ func predictPodImpact(pods []corev1.Pod) podImpact {
 		}
 	}
 	for controller, n := range counts {
-		f.Elsewhere = append(f.Elsewhere, controllerPods{controller, n})
+		f.Recreated = append(f.Recreated, controllerPods{controller, n})
 	}
-	slices.SortFunc(f.Elsewhere, func(a, b controllerPods) int { return strings.Compare(a.Controller, b.Controller) })
+	slices.SortFunc(f.Recreated, func(a, b controllerPods) int { return strings.Compare(a.Controller, b.Controller) })
 	sort.Strings(f.Lost)
 	return f
 }
@@ -74,10 +74,10 @@ func (f podImpact) lines() []string {
 		return []string{"No pods are on the virtual node."}
 	}
 	var lines []string
-	if len(f.Elsewhere) > 0 {
+	if len(f.Recreated) > 0 {
 		total := 0
-		parts := make([]string, len(f.Elsewhere))
-		for i, c := range f.Elsewhere {
+		parts := make([]string, len(f.Recreated))
+		for i, c := range f.Recreated {
 			total += c.Pods
 			parts[i] = fmt.Sprintf("%s (%d)", c.Controller, c.Pods)
 		}

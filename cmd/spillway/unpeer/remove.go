@@ -19,8 +19,8 @@ import (
 )
 
 // Remove removes the peering from both clusters, the consumer first. lookup must deliver the result of Locate.
-func (u *Run) Remove(ctx context.Context, lookup <-chan Located) error {
-	home := removalAtHome(u.Home, u.Peering, u.Wish.borrowOnly)
+func (u *Run) Remove(ctx context.Context, lookup <-chan RemoteLookup) error {
+	home := removalAtHome(u.Home, u.Peering, u.Options.borrowOnly)
 	alive, err := u.checkRemovable(ctx, home)
 	if err != nil {
 		<-lookup
@@ -32,9 +32,9 @@ func (u *Run) Remove(ctx context.Context, lookup <-chan Located) error {
 		if err := u.removeAtPeer(ctx); err != nil {
 			return err
 		}
-		consumerRemoved := u.other.peering != nil && len(u.Remains) == 0
-		if consumerRemoved && u.Wish.Force && u.hasDataInProvider(ctx, u.other.cluster, u.other.peering) {
-			u.Remains = append(u.Remains, formatProviderLeftover(u.Home.Ref(), " "+u.Peering.Name), removalDeletesData)
+		consumerRemoved := u.other.peering != nil && len(u.Leftovers) == 0
+		if consumerRemoved && u.Options.Force && u.hasDataInProvider(ctx, u.other.cluster, u.other.peering) {
+			u.Leftovers = append(u.Leftovers, formatProviderLeftover(u.Home.Ref(), " "+u.Peering.Name), removalDeletesData)
 			u.printLeftovers(u.other.cluster)
 			return nil
 		}
@@ -70,8 +70,8 @@ func (u *Run) checkRemovable(ctx context.Context, r removal) (alive bool, err er
 	if err := cluster.CheckPermissions(ctx, r.cluster, permissions); err != nil {
 		return false, err
 	}
-	alive, reason, err := cluster.ControllerAlive(ctx, r.cluster, !u.Wish.Force)
-	if err != nil || alive || u.Wish.Force {
+	alive, reason, err := cluster.ControllerAlive(ctx, r.cluster, !u.Options.Force)
+	if err != nil || alive || u.Options.Force {
 		return alive, err
 	}
 	p := cluster.NoControllerError(r.cluster, reason)
@@ -84,25 +84,25 @@ func (u *Run) checkRemovable(ctx context.Context, r removal) (alive bool, err er
 func (u *Run) removeAtPeer(ctx context.Context) error {
 	mayShare := u.other.cluster == nil && isBorrowing(u.Peering) || u.other.peering != nil && u.other.peering.Spec.Share != nil
 	if mayShare && u.hasDataInProvider(ctx, u.Home, u.Peering) {
-		u.Remains = append(u.Remains, u.providerLeftoverMessage(), removalDeletesData)
+		u.Leftovers = append(u.Leftovers, u.providerLeftoverMessage(), removalDeletesData)
 		return nil
 	}
 	if u.other.cluster == nil {
-		u.Remains = append(u.Remains, u.leftoverMessage())
+		u.Leftovers = append(u.Leftovers, u.leftoverMessage())
 		return nil
 	}
 	if u.other.peering == nil {
 		u.Steps.Note("The cluster of context %q has no Peering for this one: nothing to remove there.", u.other.cluster.Context)
 		return nil
 	}
-	r := removalAtPeer(u.other.cluster, u.other.peering, u.Wish.borrowOnly)
+	r := removalAtPeer(u.other.cluster, u.other.peering, u.Options.borrowOnly)
 	if !r.borrow && !r.share {
 		return nil
 	}
 	alive, err := u.checkRemovable(ctx, r)
 	if err != nil {
 		u.Steps.Note("%s", err)
-		u.Remains = append(u.Remains, u.leftoverMessage())
+		u.Leftovers = append(u.Leftovers, u.leftoverMessage())
 		return nil
 	}
 	return u.removeAt(ctx, r, alive)
@@ -227,7 +227,7 @@ func (u *Run) waitForPeering(ctx context.Context, r removal, pending func(latest
 			status = blocked.Message
 		}
 		u.Steps.Progress("%s", status)
-		if u.Wish.Force && needsAbandon(latest) {
+		if u.Options.Force && needsAbandon(latest) {
 			patchErr = u.abandonVolumes(ctx, r)
 		}
 		return patchErr != nil
@@ -249,7 +249,7 @@ func (u *Run) wrapWaitError(ctx context.Context, c *cluster.Cluster, err error, 
 		status += "; and spillwayd is no longer running there: " + reason
 		action = "Restart it, or repeat the command with --force."
 	}
-	return console.Problemf(action, "unpeering has not finished after %s: in %s %s", u.Wish.Timeout, c.Title(), status)
+	return console.Problemf(action, "unpeering has not finished after %s: in %s %s", u.Options.Timeout, c.Title(), status)
 }
 
 // removeSecret deletes the credential's Secret if the Peering owns it. The garbage collector would too, but only after
@@ -279,20 +279,20 @@ func removeSecret(ctx context.Context, r removal) error {
 
 func (u *Run) printLeftovers(clean *cluster.Cluster) {
 	u.Steps.Headline("Unpeered in %s; %s is clean.", console.ShortDuration(u.Steps.Elapsed()), clean.Context)
-	for _, line := range u.Remains {
+	for _, line := range u.Leftovers {
 		u.Steps.Headline("%s", line)
 	}
 }
 
 func (u *Run) printSummary() {
-	if u.Within {
+	if u.Embedded {
 		return
 	}
-	if len(u.Remains) > 0 {
+	if len(u.Leftovers) > 0 {
 		u.printLeftovers(u.Home)
 		return
 	}
-	if u.Wish.borrowOnly && u.Peering.Spec.Share != nil {
+	if u.Options.borrowOnly && u.Peering.Spec.Share != nil {
 		u.Steps.Headline("%s no longer borrows; it still shares with %s. (%s)", u.Home.Context, u.Peering.Name, console.ShortDuration(u.Steps.Elapsed()))
 		return
 	}

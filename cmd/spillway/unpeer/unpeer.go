@@ -24,7 +24,7 @@ import (
 )
 
 // Options holds the flags of unpeer.
-type Wish struct {
+type Options struct {
 	Local, Remote cluster.KubeconfigRef
 	remoteGiven   bool   // the user named the other cluster
 	Name          string // of the Peering; empty selects the one for Remote, or the only one
@@ -38,24 +38,24 @@ type Wish struct {
 // Run holds the state of one run of unpeer. Home is the cluster of --context, which may be the consumer or the
 // provider.
 type Run struct {
-	Wish        Wish
+	Options     Options
 	Steps       *console.Steps
 	Home        *cluster.Cluster
 	remote      *cluster.Cluster // the cluster that the user named; nil if none was named or it is unreachable
 	remoteError string           // why remote is nil although it was named
 	Peering     *v1alpha1.Peering
-	other       Located
+	other       RemoteLookup
 	nodes       []corev1.Node // virtual nodes of the Peering in Home
 	podImpact   podImpact
 	imports     []importImpact
 	abandoned   []*cluster.Cluster // consumers whose volumes this run has abandoned
-	Remains     []string
-	Within      bool // part of another command, which prints the summary
+	Leftovers   []string
+	Embedded    bool // part of another command, which prints the summary
 }
 
 // Command returns `spillway unpeer`.
 func Command(term console.Terminal) *cobra.Command {
-	var options Wish
+	var options Options
 	cmd := &cobra.Command{
 		Use:   "unpeer [NAME]",
 		Short: "Bring the pods home and remove a peering",
@@ -108,7 +108,7 @@ The command waits while PersistentVolumes have their data in the peer, and lists
 }
 
 // complete validates the flags and applies defaults.
-func (w *Wish) complete() error {
+func (w *Options) complete() error {
 	if w.Name != "" {
 		if err := peerings.CheckName("NAME", w.Name); err != nil {
 			return err
@@ -122,16 +122,16 @@ func (w *Wish) complete() error {
 	return console.CheckFormat(w.format, console.FormatJSON, console.FormatYAML)
 }
 
-func runUnpeer(ctx context.Context, term console.Terminal, options Wish) error {
+func runUnpeer(ctx context.Context, term console.Terminal, options Options) error {
 	ctx, cancel := context.WithTimeout(ctx, options.Timeout)
 	defer cancel()
-	u := &Run{Wish: options, Steps: console.NewSteps(term, options.format)}
+	u := &Run{Options: options, Steps: console.NewSteps(term, options.format)}
 	err := u.run(ctx)
 	return console.FinishChange(term, u.Steps, options.format, u.result(), err)
 }
 
 func (u *Run) result() *unpeerResult {
-	result := &unpeerResult{Command: "unpeer", DryRun: u.Wish.dryRun, Imports: u.imports, Remains: u.Remains}
+	result := &unpeerResult{Command: "unpeer", DryRun: u.Options.dryRun, Imports: u.imports, Remains: u.Leftovers}
 	if u.Peering == nil {
 		return result
 	}
@@ -161,27 +161,27 @@ func (u *Run) run(ctx context.Context) error {
 	if err := u.Steps.Run("the Peering exists", func() (string, error) { return u.findPeering(ctx) }); err != nil {
 		return err
 	}
-	if u.Wish.borrowOnly && !isBorrowing(u.Peering) {
+	if u.Options.borrowOnly && !isBorrowing(u.Peering) {
 		return console.Problemf("Omit --borrow-only to stop sharing.", "the Peering %q of %s borrows nothing", u.Peering.Name, u.Home.Title())
 	}
-	lookup := make(chan Located, 1)
+	lookup := make(chan RemoteLookup, 1)
 	go func() { lookup <- u.Locate(ctx) }() // can take seconds if the peer is down, which must not delay the pods
 	if err := u.preview(ctx); err != nil {
 		<-lookup
 		return err
 	}
-	if removalAtHome(u.Home, u.Peering, u.Wish.borrowOnly).endsExchange() {
+	if removalAtHome(u.Home, u.Peering, u.Options.borrowOnly).endsExchange() {
 		other := <-lookup // the peer's imports have to be read before the removal withdraws them
 		u.previewImports(ctx, other)
 		lookup <- other
 	}
-	if u.Wish.dryRun {
+	if u.Options.dryRun {
 		u.other = <-lookup
 		u.printRemote()
 		u.Steps.Headline("This was a dry run: nothing was changed.")
 		return nil
 	}
-	if err := u.podImpact.checkSafe(u.Peering.Name); err != nil && !u.Wish.Force {
+	if err := u.podImpact.checkSafe(u.Peering.Name); err != nil && !u.Options.Force {
 		<-lookup
 		return err
 	}
@@ -190,11 +190,11 @@ func (u *Run) run(ctx context.Context) error {
 
 // open creates the clients. It sends no request.
 func (u *Run) open() (err error) {
-	if u.Home, err = cluster.Open(u.Wish.Local, "cluster"); err != nil {
+	if u.Home, err = cluster.Open(u.Options.Local, "cluster"); err != nil {
 		return err
 	}
-	if u.Wish.remoteGiven {
-		u.remote, err = cluster.Open(u.Wish.Remote, "other cluster")
+	if u.Options.remoteGiven {
+		u.remote, err = cluster.Open(u.Options.Remote, "other cluster")
 	}
 	return err
 }
@@ -236,7 +236,7 @@ func (u *Run) findPeering(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", cluster.WrapError(u.Home, "list Peerings", err)
 	}
-	peering, err := peerings.Pick(u.Home, list.Items, u.Wish.Name, u.remote)
+	peering, err := peerings.Pick(u.Home, list.Items, u.Options.Name, u.remote)
 	if err != nil {
 		return "", err
 	}
@@ -255,10 +255,10 @@ func (u *Run) findPeering(ctx context.Context) (string, error) {
 func (u *Run) preview(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
 	defer cancel()
-	if line := tunnelImpact(u.Peering, u.Wish.borrowOnly); line != "" {
+	if line := tunnelImpact(u.Peering, u.Options.borrowOnly); line != "" {
 		u.Steps.Note("%s", line)
 	}
-	if u.Peering.Spec.Share != nil && !u.Wish.borrowOnly {
+	if u.Peering.Spec.Share != nil && !u.Options.borrowOnly {
 		u.previewPVCs(ctx)
 	}
 	if !isBorrowing(u.Peering) {
@@ -278,7 +278,7 @@ func (u *Run) preview(ctx context.Context) error {
 		bound = append(bound, slices.DeleteFunc(pods.Items, func(pod corev1.Pod) bool { return cluster.IsDaemonSetPod(&pod) })...)
 	}
 	u.podImpact = predictPodImpact(bound)
-	if len(u.podImpact.Elsewhere) > 0 {
+	if len(u.podImpact.Recreated) > 0 {
 		if u.podImpact.Pending, u.podImpact.Migrations, err = drain.PredictUnpeer(ctx, u.Home, u.Peering.Name, nodes); err != nil {
 			return err
 		}

@@ -46,10 +46,10 @@ func (u *Run) hasDataInProvider(ctx context.Context, consumer *cluster.Cluster, 
 	pvs, err := consumer.Kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + p.Name})
 	if err != nil {
 		// Without --force, the controller has waited for the volumes.
-		if u.Wish.Force {
+		if u.Options.Force {
 			u.Steps.Note("Volumes may be left in the provider: %s", cluster.WrapError(consumer, "list PersistentVolumes", err))
 		}
-		return u.Wish.Force
+		return u.Options.Force
 	}
 	return slices.ContainsFunc(pvs.Items, func(pv corev1.PersistentVolume) bool { return pv.DeletionTimestamp == nil })
 }

@@ -88,7 +88,7 @@ func (b *testbed) setUp(ctx context.Context, l *lab.Lab) (err error) {
 	if b.hung, err = kubernetes.NewForConfig(l.Cluster(hungPeer).Config()); err != nil {
 		return err
 	}
-	dir, err := lab.Programs(ctx, os.Stderr)
+	dir, err := lab.BuildSpillway(ctx, os.Stderr)
 	if err != nil {
 		return err
 	}

@@ -88,7 +88,7 @@ func newTestbed(ctx context.Context, l *lab.Lab) (*testbed, error) {
 	if err != nil {
 		return nil, err
 	}
-	dir, err := lab.Programs(ctx, os.Stderr)
+	dir, err := lab.BuildSpillway(ctx, os.Stderr)
 	if err != nil {
 		return nil, err
 	}

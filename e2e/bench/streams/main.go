@@ -73,7 +73,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 	if err != nil {
 		return err
 	}
-	if missing := framework.Missing(); len(missing) > 0 {
+	if missing := framework.MissingPrerequisites(); len(missing) > 0 {
 		fmt.Fprintln(out, "Streams are not measured: "+strings.Join(missing, "; "))
 		return nil
 	}

@@ -40,23 +40,23 @@ type testbed struct {
 const lineBytes = 100
 
 // newTestbed starts the pod and waits until its log is complete.
-func newTestbed(ctx context.Context, d *framework.Duo, lines int) (*testbed, error) {
-	if err := d.Namespace(ctx, namespace); err != nil {
+func newTestbed(ctx context.Context, d *framework.ClusterPair, lines int) (*testbed, error) {
+	if err := d.CreateNamespace(ctx, namespace); err != nil {
 		return nil, err
 	}
 	if _, err := d.Home.CoreV1().Pods(namespace).Create(ctx, newPod(lines), metav1.CreateOptions{}); err != nil {
 		return nil, err
 	}
-	remote, err := d.Remote(ctx, namespace)
+	remote, err := d.TenantNamespace(ctx, namespace)
 	if err != nil {
 		return nil, err
 	}
 	b := &testbed{
 		home:     apiServer{d.Lab.Cluster(framework.East).Config(), d.Home, namespace},
-		provider: apiServer{d.Lab.Cluster(framework.West).Config(), d.Away, remote},
+		provider: apiServer{d.Lab.Cluster(framework.West).Config(), d.Provider, remote},
 		logBytes: int64(lines) * lineBytes,
 	}
-	err = framework.Until(ctx, 4*framework.Soon, func(ctx context.Context) error {
+	err = framework.PollUntil(ctx, 4*framework.DefaultTimeout, func(ctx context.Context) error {
 		p, err := d.Home.CoreV1().Pods(namespace).Get(ctx, podName, metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -78,7 +78,7 @@ func newPod(lines int) *corev1.Pod {
 	}
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: podName}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: ptr.To(int64(1)),
-		NodeSelector: framework.On(framework.VirtualNode),
+		NodeSelector: framework.NodeSelector(framework.VirtualNode),
 		Tolerations:  []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 		Containers:   []corev1.Container{container("log", "fill", strconv.Itoa(lines)), container("main", "sleep")},
 	}}

@@ -27,8 +27,8 @@ const progressInterval = 10 * time.Second
 
 // Packages describes the packages of one `go build`.
 type Packages struct {
-	What string // display name, such as "Kubernetes"
-	Dir  string // a directory within the module
+	DisplayName string // display name, such as "Kubernetes"
+	Dir         string // a directory within the module
 	// Paths are the packages to build. Main packages are linked only if Output is set.
 	Paths  []string
 	Output string
@@ -38,21 +38,21 @@ type Packages struct {
 // compiled.
 func (p Packages) Run(ctx context.Context, report func(string)) error {
 	c := &progress{start: time.Now()}
-	defer Every(progressInterval, func() { report(p.What + ": " + c.status()) })()
+	defer Every(progressInterval, func() { report(p.DisplayName + ": " + c.status()) })()
 	stale, err := p.command(ctx, c, "list", "-deps", "-f", "{{if .Stale}}{{.ImportPath}}{{end}}").output()
 	if err != nil {
-		return c.wrapError("list the packages of "+p.What, err)
+		return c.wrapError("list the packages of "+p.DisplayName, err)
 	}
 	c.setTotal(len(strings.Fields(stale)))
 	args := []string{"build", "-v"}
 	if p.Output != "" {
-		args = append(args, gobuild.QuickLink, "-o", p.Output)
+		args = append(args, gobuild.StripFlag, "-o", p.Output)
 	}
 	if _, err := p.command(ctx, c, args...).output(); err != nil {
-		return c.wrapError("compile "+p.What, err)
+		return c.wrapError("compile "+p.DisplayName, err)
 	}
 	if done := c.summary(); done != "" {
-		report(p.What + ": " + done)
+		report(p.DisplayName + ": " + done)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (p Packages) command(ctx context.Context, c *progress, args ...string) *Pro
 
 // Environment returns the environment for fast builds. Disabling cgo lets all binaries share compiled packages.
 func Environment() []string {
-	return slices.Concat(os.Environ(), gobuild.Spacious(), []string{"CGO_ENABLED=0", "GOFLAGS=-buildvcs=false " + gobuild.Quick, "GOWORK=off"})
+	return slices.Concat(os.Environ(), gobuild.NoGCEnv(), []string{"CGO_ENABLED=0", "GOFLAGS=-buildvcs=false " + gobuild.NoDWARFFlag, "GOWORK=off"})
 }
 
 // progress tracks a build by parsing the go command's stderr. It is safe for concurrent use.
@@ -116,7 +116,7 @@ func (c *progress) setTotal(packages int) {
 func (c *progress) status() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	elapsed := Seconds(time.Since(c.start))
+	elapsed := FormatDuration(time.Since(c.start))
 	switch {
 	case c.total > 0:
 		return fmt.Sprintf("%d of %d packages, %s", c.compiled, c.total, elapsed)
@@ -134,7 +134,7 @@ func (c *progress) summary() string {
 	if c.compiled == 0 {
 		return ""
 	}
-	return fmt.Sprintf("compiled %d packages in %s", c.compiled, Seconds(time.Since(c.start)))
+	return fmt.Sprintf("compiled %d packages in %s", c.compiled, FormatDuration(time.Since(c.start)))
 }
 
 // wrapError adds the go command's diagnostics to err.
@@ -144,8 +144,8 @@ func (c *progress) wrapError(action string, err error) error {
 	return fmt.Errorf("%s: %w\n%s", action, err, strings.Join(append(c.diagnostics, string(c.partial)), "\n"))
 }
 
-// Seconds formats a duration for display.
-func Seconds(d time.Duration) string {
+// FormatDuration formats a duration for display.
+func FormatDuration(d time.Duration) string {
 	if d < time.Minute {
 		return fmt.Sprintf("%.1f s", d.Seconds())
 	}

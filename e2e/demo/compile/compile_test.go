@@ -54,7 +54,7 @@ func TestPackages_Run(t *testing.T) {
 	var reported []string
 	report := func(line string) { reported = append(reported, line) }
 	program := "package main\n\nfunc main() { println(\"" + t.TempDir() + "\") }\n" // unique, to miss the build cache
-	p := Packages{What: "It", Dir: writeModule(t, program), Paths: []string{"."}, Output: "x"}
+	p := Packages{DisplayName: "It", Dir: writeModule(t, program), Paths: []string{"."}, Output: "x"}
 	for range 2 {
 		if err := p.Run(t.Context(), report); err != nil {
 			t.Fatal(err)
@@ -69,7 +69,7 @@ func TestPackages_Run(t *testing.T) {
 }
 
 func TestPackages_Run_ExplainsErrors(t *testing.T) {
-	p := Packages{What: "It", Dir: writeModule(t, "package main\n\nfunc main() { undefinedThing() }\n"), Paths: []string{"."}}
+	p := Packages{DisplayName: "It", Dir: writeModule(t, "package main\n\nfunc main() { undefinedThing() }\n"), Paths: []string{"."}}
 	err := p.Run(t.Context(), func(string) {})
 	if err == nil || !strings.Contains(err.Error(), "undefinedThing") {
 		t.Errorf("got %v", err)
@@ -84,7 +84,7 @@ func TestProgram_Run_LeavesNothing(t *testing.T) {
 	defer stop()
 	p := Command(ctx, "sh", "-c", `trap "" INT; touch "$GOTMPDIR/rest"; sleep 60 & echo $! >"$0.new"; mv "$0.new" "$0"; wait`, ready)
 	p.WaitDelay = 10 * time.Millisecond
-	p.Yields = true
+	p.LowPriority = true
 	done := make(chan error, 1)
 	go func() { done <- p.Run() }()
 	var child string

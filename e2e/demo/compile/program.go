@@ -22,7 +22,7 @@ const gracePeriod = 5 * time.Second
 type Program struct {
 	*exec.Cmd
 	// LowPriority runs the program at the lowest CPU priority until RestorePriority is called.
-	Yields bool
+	LowPriority bool
 
 	mu      sync.Mutex // guards running and, once Run is called, LowPriority
 	running *os.Process
@@ -53,7 +53,7 @@ func (p *Program) Run() error {
 	}
 	p.mu.Lock()
 	p.running = p.Process
-	if p.Yields {
+	if p.LowPriority {
 		p.setNiceLocked(19)
 	}
 	p.mu.Unlock()
@@ -76,10 +76,10 @@ func (p *Program) output() (string, error) {
 }
 
 // RestorePriority restores normal CPU priority, which requires root. It may be called at any time.
-func (p *Program) Hurry() {
+func (p *Program) RestorePriority() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.Yields = false
+	p.LowPriority = false
 	if p.running != nil {
 		p.setNiceLocked(0)
 	}

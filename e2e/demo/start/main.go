@@ -87,11 +87,11 @@ func prefetchModules(ctx context.Context) {
 // build compiles all packages of this checkout that the demo needs, and links the demo and lab binaries.
 func build(ctx context.Context) error {
 	const demo, lab = "./e2e/demo", "./e2e/lab/cmd/lab"
-	everything := compile.Packages{What: "Spillway", Paths: []string{demo, lab, "./cmd/spillway", "./cmd/spillwayd"}}
+	everything := compile.Packages{DisplayName: "Spillway", Paths: []string{demo, lab, "./cmd/spillway", "./cmd/spillwayd"}}
 	if err := everything.Run(ctx, printLine); err != nil {
 		return err
 	}
-	return compile.Packages{What: "The demo", Paths: []string{demo, lab}, Output: "bin" + string(filepath.Separator)}.Run(ctx, func(string) {})
+	return compile.Packages{DisplayName: "The demo", Paths: []string{demo, lab}, Output: "bin" + string(filepath.Separator)}.Run(ctx, func(string) {})
 }
 
 // needsPackages reports whether the demo will try real nodes: the user is root and did not pass -simulated.

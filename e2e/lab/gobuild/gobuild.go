@@ -9,24 +9,24 @@ import (
 	"strings"
 )
 
-// Quick omits DWARF debug information, which saves a fifth of the compile time.
-const Quick = "-gcflags=all=-dwarf=false"
+// NoDWARFFlag omits DWARF debug information, which saves a fifth of the compile time.
+const NoDWARFFlag = "-gcflags=all=-dwarf=false"
 
-// QuickLink makes the linker omit debug information and the symbol table. Stack traces and profiles need neither.
-const QuickLink = "-ldflags=-s"
+// StripFlag makes the linker omit debug information and the symbol table. Stack traces and profiles need neither.
+const StripFlag = "-ldflags=-s"
 
-// Spacious returns environment variables that disable garbage collection, which takes at least a fifth of the
+// NoGCEnv returns environment variables that disable garbage collection, which takes at least a fifth of the
 // compiler's time, below a memory limit. The limit lets two compilers fit on a machine with 8 GiB.
-func Spacious() []string { return []string{"GOGC=off", "GOMEMLIMIT=2GiB"} }
+func NoGCEnv() []string { return []string{"GOGC=off", "GOMEMLIMIT=2GiB"} }
 
 // Env returns the environment for the go command, with cgo enabled or disabled.
-func Env(cgo bool) []string { return append(Inherited(cgo), Spacious()...) }
+func Env(cgo bool) []string { return append(EnvWithGC(cgo), NoGCEnv()...) }
 
-// Inherited is like Env but leaves garbage collection on. It is for programs that may run the go command themselves.
-func Inherited(cgo bool) []string {
+// EnvWithGC is like Env but leaves garbage collection on. It is for programs that may run the go command themselves.
+func EnvWithGC(cgo bool) []string {
 	flags := os.Getenv("GOFLAGS")
 	if !strings.Contains(flags, "-gcflags") {
-		flags = strings.TrimSpace(flags + " " + Quick)
+		flags = strings.TrimSpace(flags + " " + NoDWARFFlag)
 	}
 	value := "CGO_ENABLED=0"
 	if cgo {

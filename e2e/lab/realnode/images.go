@@ -24,7 +24,7 @@ type Image struct {
 
 // Pack writes the image as a docker-archive for "ctr images import". The output is reproducible.
 func (im Image) Pack(w io.Writer) error {
-	built, err := image.Spec{Arch: runtime.GOARCH, Program: im.Program, Args: im.Args, Links: im.Links, Stored: true}.Build()
+	built, err := image.Spec{Arch: runtime.GOARCH, Program: im.Program, Args: im.Args, Links: im.Links, Uncompressed: true}.Build()
 	if err != nil {
 		return fmt.Errorf("pack image %s: %w", im.Name, err)
 	}

@@ -102,10 +102,10 @@ func connectRouter(plan Plan, router int) error {
 		if err := h.LinkAdd(bridge); err != nil {
 			return fmt.Errorf("create bridge %s: %w", c.Bridge, err)
 		}
-		if err := configureLink(h, c.Bridge, c.NodeRange.Bits(), c.Gateway); err != nil {
+		if err := configureLink(h, c.Bridge, c.NodeCIDR.Bits(), c.Gateway); err != nil {
 			return err
 		}
-		if err := replaceRoute(host, plan.Uplink, c.NodeRange, plan.RouterAddr); err != nil {
+		if err := replaceRoute(host, plan.Uplink, c.NodeCIDR, plan.RouterAddr); err != nil {
 			return err
 		}
 	}
@@ -155,7 +155,7 @@ func connectNode(attachment nodeAttachment, pid int) error {
 		return err
 	}
 	defer h.Close()
-	if err := configureLink(h, nodeDevice, c.NodeRange.Bits(), n.Addr); err != nil {
+	if err := configureLink(h, nodeDevice, c.NodeCIDR.Bits(), n.Addr); err != nil {
 		return err
 	}
 	if err := replaceRoute(h, nodeDevice, netip.PrefixFrom(netip.IPv4Unspecified(), 0), c.Gateway); err != nil {

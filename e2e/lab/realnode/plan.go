@@ -74,9 +74,9 @@ type ClusterPlan struct {
 	// cluster's API server. It is the server's advertise and bind address, and is in its certificate.
 	APIServer netip.Addr
 	// Bridge is the device in the router, Gateway its address, and NodeCIDR the CIDR of the node addresses.
-	Bridge    string
-	Gateway   netip.Addr
-	NodeRange netip.Prefix
+	Bridge   string
+	Gateway  netip.Addr
+	NodeCIDR netip.Prefix
 
 	PodCIDR, ServiceCIDR netip.Prefix
 	Network              Network
@@ -158,7 +158,7 @@ func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 		Name:        c.Name,
 		Bridge:      fmt.Sprintf("br-%d", i),
 		Gateway:     nthAddr(nodes, 1),
-		NodeRange:   nodes,
+		NodeCIDR:    nodes,
 		PodCIDR:     c.PodCIDR,
 		ServiceCIDR: c.ServiceCIDR,
 		Network:     cmp.Or(c.Network, Bridge),

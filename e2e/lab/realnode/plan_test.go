@@ -33,7 +33,7 @@ func (p Plan) String() string {
 	fmt.Fprintf(&b, "machine: %s in %s, router %s = %s\n", p.Uplink, p.Transfer, p.UplinkPeer, p.RouterAddr)
 	for _, c := range p.Clusters {
 		fmt.Fprintf(&b, "%s: API server %s, nodes %s, router %s = %s, pods %s, services %s, DNS %s\n",
-			c.Name, c.APIServer, c.NodeRange, c.Bridge, c.Gateway, c.PodCIDR, c.ServiceCIDR, c.DNS)
+			c.Name, c.APIServer, c.NodeCIDR, c.Bridge, c.Gateway, c.PodCIDR, c.ServiceCIDR, c.DNS)
 		for _, n := range c.Nodes {
 			fmt.Fprintf(&b, "  %s: %s at %s, pods %s\n", n.Name, n.Addr, n.Port, n.PodCIDR)
 		}
@@ -106,13 +106,13 @@ func TestNewPlan_Unique(t *testing.T) {
 		}
 	}
 	for _, c := range plan.Clusters {
-		once(c.APIServer, c.Gateway, c.Bridge, c.NodeRange)
-		if !plan.Transfer.Contains(c.APIServer) || c.NodeRange.Overlaps(plan.Transfer) || !plan.Block.Overlaps(c.NodeRange) {
-			t.Errorf("%s: API server %s and nodes %s do not fit in", c.Name, c.APIServer, c.NodeRange)
+		once(c.APIServer, c.Gateway, c.Bridge, c.NodeCIDR)
+		if !plan.Transfer.Contains(c.APIServer) || c.NodeCIDR.Overlaps(plan.Transfer) || !plan.Block.Overlaps(c.NodeCIDR) {
+			t.Errorf("%s: API server %s and nodes %s do not fit in", c.Name, c.APIServer, c.NodeCIDR)
 		}
 		for _, n := range c.Nodes {
 			once(n.Addr, n.PodCIDR, n.Port, n.Name)
-			if !c.NodeRange.Contains(n.Addr) || !c.PodCIDR.Overlaps(n.PodCIDR) || len(n.Port) > 15 {
+			if !c.NodeCIDR.Contains(n.Addr) || !c.PodCIDR.Overlaps(n.PodCIDR) || len(n.Port) > 15 {
 				t.Errorf("%s: %+v does not fit in", c.Name, n)
 			}
 		}

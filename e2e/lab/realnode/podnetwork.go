@@ -82,7 +82,7 @@ func (c *ClusterPlan) allocatePodCIDRs() error {
 			return err
 		}
 	case Flat:
-		c.Pods = c.NodeRange
+		c.Pods = c.NodeCIDR
 	}
 	for j := range c.Nodes {
 		var err error
@@ -147,7 +147,7 @@ func (c *ClusterPlan) podPrefixes(j int) ([]netip.Prefix, error) {
 	}
 	var prefixes []netip.Prefix
 	for i := range perNode {
-		prefixes = append(prefixes, subnet(c.NodeRange, prefixBits, firstPodPrefix+i*len(c.Nodes)+j))
+		prefixes = append(prefixes, subnet(c.NodeCIDR, prefixBits, firstPodPrefix+i*len(c.Nodes)+j))
 	}
 	return prefixes, nil
 }

@@ -30,7 +30,7 @@ func TestNewPlan_Networks(t *testing.T) {
 	plan := mustPlan(t, networkConfig())
 	text := ""
 	for _, c := range plan.Clusters {
-		text += fmt.Sprintf("%s: nodes %s, podCIDRs in %s, pods in %s\n", c.Name, c.NodeRange, c.PodCIDR, c.Pods)
+		text += fmt.Sprintf("%s: nodes %s, podCIDRs in %s, pods in %s\n", c.Name, c.NodeCIDR, c.PodCIDR, c.Pods)
 		var taken []netip.Prefix
 		for _, n := range c.Nodes {
 			text += fmt.Sprintf("  %s %s: podCIDR %s, pods %s, at most %d\n", n.Name, n.Addr, n.PodCIDR, nftSet(n.Pods), c.maxPods(n))

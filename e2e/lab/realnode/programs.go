@@ -30,12 +30,12 @@ type Tools struct {
 	// Cache is the absolute path of an on-disk directory that outlives labs, ideally on the file system of Config.Dir.
 	// It is created if missing.
 	Cache string
-	// More lists additional programs to get from Binary, such as those that the clusters' networks need. See Programs.
-	More []string
+	// ExtraBinaries lists additional programs to get from Binary, such as those that the clusters' networks need. See Programs.
+	ExtraBinaries []string
 	// Storage also builds the CSI driver.
 	Storage bool
-	// Built means that BuildHelpers has run and nothing has changed since.
-	Built bool
+	// HelpersBuilt means that BuildHelpers has run and nothing has changed since.
+	HelpersBuilt bool
 	// Progress, if not nil, receives progress messages without a trailing newline. It is called concurrently.
 	Progress func(format string, args ...any)
 }
@@ -78,7 +78,7 @@ func (p programs) images() []Image {
 
 // resolvePrograms finds or builds every program.
 func (t Tools) resolvePrograms(ctx context.Context) (programs, error) {
-	names := append(Binaries(), t.More...)
+	names := append(Binaries(), t.ExtraBinaries...)
 	paths := make([]string, len(names))
 	p := programs{external: map[string]string{}}
 	g, gctx := errgroup.WithContext(ctx)
@@ -114,7 +114,7 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 	if crun, err := exec.LookPath(fastRuntime); err == nil {
 		p.external["runc"], runcWrapper = crun, crunWrapper
 	}
-	key, err := fingerprint(p.external, append(Binaries(), t.More...)...)
+	key, err := fingerprint(p.external, append(Binaries(), t.ExtraBinaries...)...)
 	if err != nil {
 		return "", err
 	}
@@ -135,7 +135,7 @@ func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, erro
 	work := dir + ".new"
 	defer os.RemoveAll(work)
 	files := map[string]string{}
-	for _, name := range append(nodeBinaries(), t.More...) {
+	for _, name := range append(nodeBinaries(), t.ExtraBinaries...) {
 		files[filepath.Join("bin", name)] = p.external[name]
 	}
 	for _, name := range cniPlugins() {
@@ -228,7 +228,7 @@ func fingerprint(paths map[string]string, names ...string) (string, error) {
 const helperImportPrefix = "github.com/spillway-dev/spillway/e2e/lab/realnode/"
 
 // BuildHelpers builds this package's helper programs ahead of time.
-func (t Tools) BuildOwn(ctx context.Context) error {
+func (t Tools) BuildHelpers(ctx context.Context) error {
 	_, err := t.buildHelpers(ctx)
 	return err
 }
@@ -246,7 +246,7 @@ func (t Tools) buildHelpers(ctx context.Context) (string, error) {
 		packages = append(packages, CSIDriver)
 	}
 	// BuildHelpers may have used a different cache
-	if _, err := os.Stat(filepath.Join(dir, filepath.Base(packages[len(packages)-1]))); t.Built && err == nil {
+	if _, err := os.Stat(filepath.Join(dir, filepath.Base(packages[len(packages)-1]))); t.HelpersBuilt && err == nil {
 		return dir, nil
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -257,14 +257,14 @@ func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (
 	}
 	spec := nodespec.Spec{
 		Lab: s.cfg.Lab, Role: nodespec.Node, Hostname: n.Name, Dir: dir,
-		Mounts:     s.programs.mounts(),
-		Etc:        map[string]string{"hosts": hostsFile(c), "hostname": n.Name + "\n", "resolv.conf": "", "machine-id": machineID(dir)},
-		Sysctls:    networkSysctls(),
-		Shadowed:   shadowedSysctls(),
-		Cgroups:    groups,
-		Components: components(c, n),
-		Rules:      nodePath("network.nft"),
-		Connected:  deviceSysctls(c.Network),
+		Mounts:          s.programs.mounts(),
+		Etc:             map[string]string{"hosts": hostsFile(c), "hostname": n.Name + "\n", "resolv.conf": "", "machine-id": machineID(dir)},
+		Sysctls:         networkSysctls(),
+		ShadowedSysctls: shadowedSysctls(),
+		Cgroups:         groups,
+		Components:      components(c, n),
+		Rules:           nodePath("network.nft"),
+		DeviceSysctls:   deviceSysctls(c.Network),
 	}
 	if c.Storage {
 		volumes := VolumesDir(s.cfg.Dir, c.Name)

@@ -59,7 +59,7 @@ func unpack(f File, file string, dst map[string]string) error {
 	for len(missing) > 0 {
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("%w: the archive does not contain %s", ErrRefused, strings.Join(slices.Sorted(maps.Values(missing)), ", "))
+			return fmt.Errorf("%w: the archive does not contain %s", ErrUnverified, strings.Join(slices.Sorted(maps.Values(missing)), ", "))
 		}
 		if err != nil {
 			return err
@@ -69,7 +69,7 @@ func unpack(f File, file string, dst map[string]string) error {
 				continue
 			}
 			if header.Typeflag != tar.TypeReg {
-				return fmt.Errorf("%w: %s in the archive is not a regular file", ErrRefused, member)
+				return fmt.Errorf("%w: %s in the archive is not a regular file", ErrUnverified, member)
 			}
 			if err := writeAndSync(dst[program], archive); err != nil {
 				return err

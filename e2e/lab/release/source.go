@@ -26,8 +26,8 @@ const (
 	maxAttempts = 4
 )
 
-// ErrRefused is returned for a file that cannot be verified as the one that its project published.
-var ErrRefused = errors.New("the file cannot be verified")
+// ErrUnverified is returned for a file that cannot be verified as the one that its project published.
+var ErrUnverified = errors.New("the file cannot be verified")
 
 // Source downloads release files. It is safe for concurrent use.
 type Source struct {
@@ -77,8 +77,8 @@ func (s *Source) resolveURL(f File, path string) (*url.URL, error) {
 	return url.Parse(f.Host + path)
 }
 
-// Address returns the URL that f is downloaded from, with any password redacted.
-func (s *Source) Address(f File) string {
+// URL returns the URL that f is downloaded from, with any password redacted.
+func (s *Source) URL(f File) string {
 	u, err := s.resolveURL(f, f.Path)
 	if err != nil {
 		return f.Host + f.Path
@@ -99,7 +99,7 @@ func (s *Source) Fetch(ctx context.Context, f File, dir string) error {
 	if err != nil {
 		return fmt.Errorf("get the checksum of %s: %w", f.name(), err)
 	}
-	tmpDir, err := os.MkdirTemp(dir, Unfinished)
+	tmpDir, err := os.MkdirTemp(dir, TempDirPrefix)
 	if err != nil {
 		return err
 	}
@@ -111,13 +111,13 @@ func (s *Source) Fetch(ctx context.Context, f File, dir string) error {
 	}
 	if got != want {
 		return fmt.Errorf("%w: %s has the SHA-256 %s, but its project published %s: it was corrupted or modified in transit; try again or use another source",
-			ErrRefused, s.Address(f), got, want)
+			ErrUnverified, s.URL(f), got, want)
 	}
 	return install(f, file, dir)
 }
 
 // TempDirPrefix is the name prefix of temporary download directories.
-const Unfinished = ".download-"
+const TempDirPrefix = ".download-"
 
 // fetchChecksum returns the SHA-256 that the project publishes for f.
 func (s *Source) fetchChecksum(ctx context.Context, f File) (string, error) {
@@ -135,7 +135,7 @@ func (s *Source) fetchChecksum(ctx context.Context, f File) (string, error) {
 	}
 	sum, ok := findSum(text.String(), f.name())
 	if !ok {
-		return "", fmt.Errorf("%w: %s has no SHA-256 of %s, which is required", ErrRefused, u.Redacted(), f.name())
+		return "", fmt.Errorf("%w: %s has no SHA-256 of %s, which is required", ErrUnverified, u.Redacted(), f.name())
 	}
 	return sum, nil
 }

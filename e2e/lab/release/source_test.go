@@ -311,7 +311,7 @@ func TestNewSource(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, f := range files {
-				if address := s.Address(f); !strings.Contains(address, "mirror.example") || strings.Contains(address, "secret") {
+				if address := s.URL(f); !strings.Contains(address, "mirror.example") || strings.Contains(address, "secret") {
 					t.Errorf("%s comes from %s", f.name(), address)
 				}
 			}

@@ -107,7 +107,7 @@ func checkResponse(resp *http.Response, t transfer) error {
 }
 
 func tooLargeError(t transfer) error {
-	return fmt.Errorf("%w: %s has more than %s, the limit for a release file", ErrRefused, t.from.Redacted(), formatMiB(t.limit))
+	return fmt.Errorf("%w: %s has more than %s, the limit for a release file", ErrUnverified, t.from.Redacted(), formatMiB(t.limit))
 }
 
 // classifyError wraps a network error. All errors are transient except an unknown host name and an invalid certificate.

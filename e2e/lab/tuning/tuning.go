@@ -20,13 +20,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Variable is the environment variable that enables tuning when it is not empty.
-const Variable = "SPILLWAY_LAB_THRIFT"
+// EnableEnv is the environment variable that enables tuning when it is not empty.
+const EnableEnv = "SPILLWAY_LAB_THRIFT"
 
 // timerSlack is how long the kernel may delay a timer, so that one wake-up serves several timers.
 const timerSlack = 2 * time.Millisecond
 
-func isEnabled() bool { return os.Getenv(Variable) != "" }
+func isEnabled() bool { return os.Getenv(EnableEnv) != "" }
 
 // Env returns the environment variables to add for a tuned process, or nil if tuning is disabled.
 func Env() []string {
@@ -37,7 +37,7 @@ func Env() []string {
 }
 
 // WithTimerSlack calls start. If tuning is enabled, the started process and its children get an increased timer slack.
-func WithLateTimers(start func() error) error {
+func WithTimerSlack(start func() error) error {
 	if !isEnabled() {
 		return start()
 	}
@@ -50,10 +50,10 @@ func WithLateTimers(start func() error) error {
 	return start()
 }
 
-// Favour triples the CPU share of a session leader if tuning is enabled. It is for API servers, which do a third of all
+// RaisePriority triples the CPU share of a session leader if tuning is enabled. It is for API servers, which do a third of all
 // work and which all other components wait for. With an equal share, an API server that gets 100 requests at once does
 // not respond for seconds and is considered unreachable.
-func Favour(pid int) {
+func RaisePriority(pid int) {
 	if isEnabled() {
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte("-5"), 0) // needs root; best effort
 	}

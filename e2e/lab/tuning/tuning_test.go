@@ -25,12 +25,12 @@ func TestWithTimerSlack(t *testing.T) {
 	}
 	untuned := func(start func() error) error { return start() }
 	defaultSlack := childSlack(untuned)
-	t.Setenv(Variable, "")
-	if got := childSlack(WithLateTimers); got != defaultSlack || Env() != nil {
+	t.Setenv(EnableEnv, "")
+	if got := childSlack(WithTimerSlack); got != defaultSlack || Env() != nil {
 		t.Errorf("tuning disabled: %s ns and %q, want %s ns and nothing", got, Env(), defaultSlack)
 	}
-	t.Setenv(Variable, "1")
-	if got := childSlack(WithLateTimers); got != "2000000" {
+	t.Setenv(EnableEnv, "1")
+	if got := childSlack(WithTimerSlack); got != "2000000" {
 		t.Errorf("tuning enabled: %s ns, want 2 ms", got)
 	}
 	if got := childSlack(untuned); got != defaultSlack {

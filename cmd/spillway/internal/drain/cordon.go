@@ -114,7 +114,7 @@ func peerNodes(ctx context.Context, c *cluster.Cluster, peer string) ([]corev1.N
 		return nil, console.Problemf("Run spillway cordon in the consumer, the cluster whose pods run here.",
 			"the Peering %q only shares: no pods of %s run there", peer, c.Title())
 	}
-	reason, action := peerings.WhyNot(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+	reason, action := peerings.ExplainNotReady(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 	return nil, console.Problemf(action, "the peer %s has no virtual node yet: %s", peer, reason)
 }
 

@@ -17,10 +17,10 @@ import (
 
 // dryRunResult predicts the effect of a Migration.
 type dryRunResult struct {
-	Moves  []plannedMove `json:"moves"`
-	Along  []string      `json:"along,omitempty"`  // objects that are copied along with the pods
-	Breaks []string      `json:"breaks,omitempty"` // reasons to refuse the Migration, one sentence each
-	Notes  []string      `json:"notes,omitempty"`  // warnings and hints, one sentence each
+	Moves        []plannedMove `json:"moves"`
+	Dependencies []string      `json:"along,omitempty"`  // objects that are copied along with the pods
+	Refusals     []string      `json:"breaks,omitempty"` // reasons to refuse the Migration, one sentence each
+	Notes        []string      `json:"notes,omitempty"`  // warnings and hints, one sentence each
 }
 
 // plannedMove is the plan for one workload.
@@ -39,7 +39,7 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 		return dryRunResult{Moves: []plannedMove{}, Notes: []string{"You may not read nodes, so only the controller can check this Migration"}}, nil
 	}
 	verdict := migration.Check(snap.input())
-	r := dryRunResult{Moves: []plannedMove{}, Breaks: verdict.Refusals, Notes: verdict.Warnings}
+	r := dryRunResult{Moves: []plannedMove{}, Refusals: verdict.Refusals, Notes: verdict.Warnings}
 	if rule := peerings.UncheckedRule(snap.namespace); rule != "" && !snap.peeringsRead && verdict.To != "" {
 		r.Notes = append(r.Notes, rule)
 	}
@@ -51,7 +51,7 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 			dependencies[name] = true
 		}
 	}
-	r.Along = slices.Sorted(maps.Keys(dependencies))
+	r.Dependencies = slices.Sorted(maps.Keys(dependencies))
 	return r, nil
 }
 
@@ -65,7 +65,7 @@ func (snap snapshot) input() migration.Input {
 		Volumes: snap.policies.Volumes,
 	}
 	if snap.hiddenServices != nil {
-		in.Hidden, in.WhyHidden = snap.hiddenServices.Has, snap.hiddenServices.Why
+		in.Hidden, in.WhyHidden = snap.hiddenServices.Has, snap.hiddenServices.Reason
 	}
 	return in
 }
@@ -95,11 +95,11 @@ func (r dryRunResult) lines() []string {
 		}
 		lines = append(lines, text)
 	}
-	if len(r.Along) > 0 {
-		lines = append(lines, "Dependencies: "+strings.Join(r.Along, ", "))
+	if len(r.Dependencies) > 0 {
+		lines = append(lines, "Dependencies: "+strings.Join(r.Dependencies, ", "))
 	}
 	lines = append(lines, r.Notes...)
-	for _, b := range r.Breaks {
+	for _, b := range r.Refusals {
 		lines = append(lines, "Blocked: "+b)
 	}
 	return lines

@@ -104,7 +104,7 @@ func parseDestination(text string) (destination, error) {
 		return destination{}, console.Usagef("Specify the name of a peer, or home, with --to.", "there is no destination")
 	case text == peerings.Home:
 		return destination{text: text}, nil
-	case len(validation.IsDNS1123Label(peer)) > 0 || len(peer) > peerings.MaxLength:
+	case len(validation.IsDNS1123Label(peer)) > 0 || len(peer) > peerings.MaxNameLength:
 		return destination{}, console.Usagef("Specify the name of a peer as spillway status shows it, or home.", "--to %q is not a valid peer name", text)
 	case isPeer:
 		return destination{peer: peer, text: text}, nil
@@ -301,9 +301,9 @@ func generateName(choice v1alpha1.WorkloadChoice, namespace string, to destinati
 	case len(choice.Names) > 1:
 		subject = fmt.Sprintf("%s-and-%d-more", choice.Names[0].Name, len(choice.Names)-1)
 	}
-	name := peerings.Sanitise(subject) + "-to-" + to.name()
+	name := peerings.NameFromContext(subject) + "-to-" + to.name()
 	for n := 2; taken(name); n++ {
-		name = fmt.Sprintf("%s-to-%s-%d", peerings.Sanitise(subject), to.name(), n)
+		name = fmt.Sprintf("%s-to-%s-%d", peerings.NameFromContext(subject), to.name(), n)
 	}
 	return name
 }

@@ -108,10 +108,10 @@ func (m *migrator) preflight(ctx context.Context) error {
 	for _, line := range r.lines() {
 		m.steps.Note("%s", line)
 	}
-	if len(r.Breaks) == 0 {
+	if len(r.Refusals) == 0 {
 		return nil
 	}
-	return console.Problemf("Nothing has moved. Fix the cause, or exclude the workloads that cannot move.", "this cannot be migrated: %s", strings.Join(r.Breaks, "; "))
+	return console.Problemf("Nothing has moved. Fix the cause, or exclude the workloads that cannot move.", "this cannot be migrated: %s", strings.Join(r.Refusals, "; "))
 }
 
 func (m *migrator) createAndWait(ctx context.Context) error {

@@ -89,8 +89,8 @@ func (s snapshot) validateDestination(c *cluster.Cluster) error {
 			"the Peering %q only shares: this cluster borrows nothing from that peer", to)
 	case p.DeletionTimestamp != nil:
 		return console.Problemf("Choose another destination.", "the Peering %q is being removed", to)
-	case !peerings.Holds(p, v1alpha1.ConditionNodeReady):
-		reason, action := peerings.WhyNot(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
+	case !peerings.IsConditionTrue(p, v1alpha1.ConditionNodeReady):
+		reason, action := peerings.ExplainNotReady(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 		return console.Problemf(action, "the peer %s accepts no pods: %s", to, reason)
 	}
 	peerNodes := slices.DeleteFunc(slices.Clone(s.nodes), func(n corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })

@@ -44,14 +44,14 @@ type summary struct {
 	At       time.Time     `json:"at"`       // pods created before this time are moved home
 	Pods     int           `json:"pods"`     // number of pods that were in peers
 	Home     int           `json:"home"`     // how many of them have left
-	Stay     []blockedPods `json:"stay,omitempty"`
+	Blocked  []blockedPods `json:"stay,omitempty"`
 }
 
 // blockedPods says why pods of one policy remain in peers.
 type blockedPods struct {
 	Policy string `json:"policy"`
 	Pods   int    `json:"pods"`
-	Why    string `json:"why"`
+	Reason string `json:"why"`
 }
 
 // runner holds the state of one run of repatriate.
@@ -292,20 +292,20 @@ func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) 
 	var lines []string
 	for _, name := range slices.Sorted(maps.Keys(offloaded)) {
 		namespace, policy, _ := strings.Cut(name, "/")
-		s := blockedPods{Policy: name, Pods: offloaded[name], Why: "its policy reports no reason"}
+		s := blockedPods{Policy: name, Pods: offloaded[name], Reason: "its policy reports no reason"}
 		p, err := r.home.Policies(namespace).Get(ctx, policy, metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):
-			s.Why = "its policy was deleted"
+			s.Reason = "its policy was deleted"
 		case err != nil:
-			s.Why = cluster.StatusMessage(err)
+			s.Reason = cluster.StatusMessage(err)
 		default:
 			if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionComingHome); c != nil && c.Message != "" {
-				s.Why = c.Message
+				s.Reason = c.Message
 			}
 		}
-		r.result.Stay = append(r.result.Stay, s)
-		lines = append(lines, fmt.Sprintf("%s of %s: %s", console.Plural(s.Pods, "pod"), name, s.Why))
+		r.result.Blocked = append(r.result.Blocked, s)
+		lines = append(lines, fmt.Sprintf("%s of %s: %s", console.Plural(s.Pods, "pod"), name, s.Reason))
 	}
 	return console.Problemf("They move home once there is capacity. To see where a pod is: "+r.home.Flags.Spillway("explain pod/NAME -n NAMESPACE"),
 		"%d of %s came home; remaining: %s", r.result.Home, console.Plural(r.result.Pods, "pod"), strings.Join(lines, "; "))

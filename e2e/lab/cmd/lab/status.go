@@ -83,7 +83,7 @@ func listStatuses(ctx context.Context, labName string) ([]labStatus, error) {
 		if err != nil {
 			return nil, err
 		}
-		s := labStatus{State: state, Alive: lab.Alive(name), Kubeconfig: filepath.Join(lab.Dir(name), "kubeconfig")}
+		s := labStatus{State: state, Alive: lab.IsAlive(name), Kubeconfig: filepath.Join(lab.Dir(name), "kubeconfig")}
 		if s.Alive && s.Serve && s.Ready {
 			s.Live, _ = lab.Statuses(ctx, name) // the lab may be shutting down
 		}

@@ -190,7 +190,7 @@ func up(ctx context.Context, out, progress io.Writer, o upOptions) error {
 		return err
 	}
 	fmt.Fprint(progress, warning)
-	if _, err := lab.ReadState(o.name); err == nil && lab.Alive(o.name) {
+	if _, err := lab.ReadState(o.name); err == nil && lab.IsAlive(o.name) {
 		return fmt.Errorf("lab %s is already running: stop it with `lab down %s`, or choose another --name", o.name, o.name)
 	}
 	start := time.Now()

@@ -103,7 +103,7 @@ func runInit(spec nodespec.Spec) error {
 	if err := writeSysctls(spec.Sysctls); err != nil {
 		return err
 	}
-	if err := shadowSysctls(spec.Shadowed); err != nil {
+	if err := shadowSysctls(spec.ShadowedSysctls); err != nil {
 		return err
 	}
 	if err := loopbackUp(); err != nil {

@@ -89,7 +89,7 @@ func (s *supervisor) run() error {
 
 func (s *supervisor) enterPhase(phase string) error {
 	if phase == nodespec.PhaseNetwork {
-		if err := writeSysctls(s.spec.Connected); err != nil {
+		if err := writeSysctls(s.spec.DeviceSysctls); err != nil {
 			return err
 		}
 	}
@@ -138,7 +138,7 @@ func (s *supervisor) start(c *component) error {
 	if c.StartsPods { // pods would inherit the timer slack, though not the environment
 		err = fork()
 	} else {
-		err = tuning.WithLateTimers(fork)
+		err = tuning.WithTimerSlack(fork)
 	}
 	if err != nil {
 		return fmt.Errorf("start %s: %w", c.Name, err)

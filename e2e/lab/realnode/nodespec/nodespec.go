@@ -82,13 +82,13 @@ type Spec struct {
 	Etc map[string]string `json:"etc,omitempty"`
 	// Sysctls are written once in the node's namespaces; the keys are paths below /proc/sys.
 	Sysctls map[string]string `json:"sysctls,omitempty"`
-	// Connected are sysctls for the node's primary device, written once the device exists.
-	Connected map[string]string `json:"connected,omitempty"`
-	// Shadowed are host-wide sysctls that components try to change. The node sees a regular file with the given content
+	// DeviceSysctls are sysctls for the node's primary device, written once the device exists.
+	DeviceSysctls map[string]string `json:"connected,omitempty"`
+	// ShadowedSysctls are host-wide sysctls that components try to change. The node sees a regular file with the given content
 	// instead, so the host's values are unaffected.
-	Shadowed   map[string]string `json:"shadowed,omitempty"`
-	Cgroups    []Cgroup          `json:"cgroups,omitempty"`
-	Components []Component       `json:"components,omitempty"`
+	ShadowedSysctls map[string]string `json:"shadowed,omitempty"`
+	Cgroups         []Cgroup          `json:"cgroups,omitempty"`
+	Components      []Component       `json:"components,omitempty"`
 	// Rules is the node path of an nftables script to load with the network, or empty.
 	Rules string `json:"rules,omitempty"`
 	// Run lists the commands for the role Images. They start once the Unix socket Await accepts connections.
