@@ -42,7 +42,7 @@ func TestGatewayKeys(t *testing.T) {
 	env.setGatewayLabel(t, other, "null")
 	t.Cleanup(func() { env.setGatewayLabel(t, other, `""`) })
 	framework.Eventually(t, waitTimeout, "a former gateway cannot read the keys", func(context.Context) error {
-		if err := env.readGatewayKeys(t, other); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "is no gateway") {
+		if err := env.readGatewayKeys(t, other); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "is not a gateway") {
 			return fmt.Errorf("got %w", errors.Join(err, errors.New("want a denial by the admission policy")))
 		}
 		return nil
@@ -86,7 +86,7 @@ func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 		if err := patch("example.com/rack", subresources...); err != nil {
 			t.Errorf("a kubelet cannot label its node %v: %v", subresources, err)
 		}
-		if err := patch(v1alpha1.LabelGateway, subresources...); err == nil || !strings.Contains(err.Error(), "a kubelet does not change the label") {
+		if err := patch(v1alpha1.LabelGateway, subresources...); err == nil || !strings.Contains(err.Error(), "a kubelet must not change the label") {
 			t.Errorf("a kubelet makes its node a gateway %v: %v", subresources, err)
 		}
 	}
@@ -100,7 +100,7 @@ func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 		`{"openNamespaces":["kube-system"]}`: false,
 	} {
 		_, err := peerings.Patch(t.Context(), awayName, types.MergePatchType, []byte(`{"status":`+status+`}`), metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}}, "status")
-		if (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "an agent changes nothing of a Peering but") {
+		if (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "an agent may only change status.tunnel.paths") {
 			t.Errorf("an agent writes the status %s: %v", status, err)
 		}
 	}

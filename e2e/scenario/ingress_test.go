@@ -41,7 +41,7 @@ func TestIngressFollows(t *testing.T) {
 	}
 	// RBAC takes a moment to propagate
 	s.eventually(shortTimeout, "a tenant without a class cannot create an Ingress", func(context.Context) error {
-		if err := createAsTenant("forged", "served"); err == nil || !strings.Contains(err.Error(), "no Ingress of a tenant is served here") {
+		if err := createAsTenant("forged", "served"); err == nil || !strings.Contains(err.Error(), "does not allow Ingresses for this tenant") {
 			return fmt.Errorf("not rejected with the expected message: %v", err)
 		}
 		return nil
@@ -65,7 +65,7 @@ func TestIngressFollows(t *testing.T) {
 		_, err = provider.CoreV1().Secrets(remote).Get(ctx, "web-tls", getOptions())
 		return err
 	})
-	if err := createAsTenant("forged", "internal"); err == nil || !strings.Contains(err.Error(), "the class of a tenant is served") {
+	if err := createAsTenant("forged", "internal"); err == nil || !strings.Contains(err.Error(), "must use the class served") {
 		t.Errorf("create a tenant Ingress with another class: %v", err)
 	}
 	if err := createAsTenant("second", "served"); err != nil {
@@ -103,7 +103,7 @@ func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 	// admission must observe the Service first
 	s.eventually(shortTimeout, "an Ingress to an ExternalName Service is rejected", func(ctx context.Context) error {
 		_, err := tenant.NetworkingV1().Ingresses(remote).Create(ctx, ingressTo("late", "db"), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
-		if err == nil || !strings.Contains(err.Error(), "leads to no Service of type ExternalName") {
+		if err == nil || !strings.Contains(err.Error(), "must not route to a Service of type ExternalName") {
 			return fmt.Errorf("not rejected with the expected message: %w", err)
 		}
 		return nil
@@ -113,7 +113,7 @@ func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 	s.must(err)
 	s.eventually(shortTimeout, "an ExternalName Service behind an Ingress is rejected", func(ctx context.Context) error {
 		_, err := tenant.CoreV1().Services(remote).Create(ctx, externalName("cache"), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
-		if err == nil || !strings.Contains(err.Error(), "that an Ingress leads to is not of type ExternalName") {
+		if err == nil || !strings.Contains(err.Error(), "that is an Ingress backend must not be of type ExternalName") {
 			return fmt.Errorf("not rejected with the expected message: %w", err)
 		}
 		return nil

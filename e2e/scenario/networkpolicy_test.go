@@ -128,7 +128,7 @@ func (s *scenario) expectProviderPoliciesProtected(remote string) {
 	}
 	own.Labels = map[string]string{v1alpha1.LabelTenant: s.consumer.id}
 	_, err = tenant.Update(s.ctx, own, metav1.UpdateOptions{})
-	s.expectDenied("label a policy as the provider's", "does not carry", err)
+	s.expectDenied("label a policy as the provider's", "must not have the label", err)
 	s.must(tenant.Delete(s.ctx, "own", metav1.DeleteOptions{}))
 }
 

@@ -59,7 +59,7 @@ func (s *scenario) testTokensExpire(remote string) {
 	s.eventuallyRefused("share.tokenRenewal", requestAs(v1alpha1.TenantAccount))
 
 	secrets := s.asTenant().CoreV1().Secrets(remote)
-	s.eventuallyRefused("is not of type kubernetes.io/service-account-token", func(ctx context.Context) error {
+	s.eventuallyRefused("must not be of type kubernetes.io/service-account-token", func(ctx context.Context) error {
 		_, err := secrets.Create(ctx, &corev1.Secret{
 			ObjectMeta: metav1.ObjectMeta{Name: "token", Annotations: map[string]string{corev1.ServiceAccountNameKey: "default"}},
 			Type:       corev1.SecretTypeServiceAccountToken,
@@ -107,7 +107,7 @@ func (s *scenario) testEndpointsAreRestricted(remote string) {
 	s.patchShare(`{"ingressClassName":"served"}`)
 	s.Cleanup(func() { s.patchShare(`{"ingressClassName":null,"endpointCIDRs":null}`) })
 	s.eventuallyRefused("share.endpointCIDRs", create(discoveryv1.AddressTypeIPv4, "10.1.2.3"))
-	s.eventuallyRefused("not of type FQDN", create(discoveryv1.AddressTypeFQDN, "db.example.com"))
+	s.eventuallyRefused("must not be of type FQDN", create(discoveryv1.AddressTypeFQDN, "db.example.com"))
 	s.patchShare(`{"endpointCIDRs":["10.1.0.0/16"]}`)
 	s.eventually(shortTimeout, "an address in a listed CIDR is admitted", create(discoveryv1.AddressTypeIPv4, "10.1.2.3"))
 }

@@ -116,11 +116,11 @@ func TestPolicies_Finalizers(t *testing.T) {
 		want        string
 	}{
 		"none":                        {userTenant, object(), nil, ""},
-		"one of its own":              {userTenant, object("example.com/stay"), nil, "has no finalizers"},
-		"one that is added":           {userTenant, object("example.com/stay"), object(), "has no finalizers"},
+		"one of its own":              {userTenant, object("example.com/stay"), nil, "must not add finalizers"},
+		"one that is added":           {userTenant, object("example.com/stay"), object(), "must not add finalizers"},
 		"one that another user added": {userTenant, object("example.com/stay"), object("example.com/stay"), ""},
 		"that of a PVC, which Kubernetes removes only from PVCs": {userTenant, object("kubernetes.io/pvc-protection"),
-			nil, "has no finalizers"},
+			nil, "must not add finalizers"},
 		"one of the provider": {"system:serviceaccount:tools:keeper", object("example.com/stay"), object(), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestPolicies_Finalizers(t *testing.T) {
 // name.
 func TestPolicies_IngressEndpoints(t *testing.T) {
 	policies := chartPolicies(t)
-	const address, fqdn = "share.endpointCIDRs", "not of type FQDN"
+	const address, fqdn = "share.endpointCIDRs", "must not be of type FQDN"
 	for name, row := range map[string]struct {
 		class     string
 		endpoints v1alpha1.IngressEndpoints
@@ -219,7 +219,7 @@ func TestPolicies_Data(t *testing.T) {
 	}{
 		"an opaque Secret": {policyRequest{username: userTenant,
 			object: &corev1.Secret{ObjectMeta: plain, Type: corev1.SecretTypeOpaque}}, ""},
-		"a token Secret":               {policyRequest{username: userTenant, object: token}, "is not of type"},
+		"a token Secret":               {policyRequest{username: userTenant, object: token}, "must not be of type"},
 		"the credential, by spillwayd": {policyRequest{username: userSpillwayd, object: token}, ""},
 		"a ConfigMap with the label":   {policyRequest{username: userTenant, object: configMap(labelled, 0)}, "the label"},
 		"the label is added": {policyRequest{username: userTenant, object: configMap(labelled, 0),

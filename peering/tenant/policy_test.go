@@ -255,19 +255,19 @@ func TestPolicies(t *testing.T) {
 		want   string // part of the denial message, or empty if allowed
 	}{
 		"an Ingress of the class":                  {ingress("served", "nginx", nil), ""},
-		"an Ingress of another class":              {ingress("served", "internal", nil), "the class of a tenant is nginx"},
-		"an Ingress of no class":                   {ingress("served", "", nil), "the class of a tenant is nginx"},
-		"an Ingress with the old annotation":       {ingress("served", "nginx", old), "has no annotation kubernetes.io/ingress.class"},
+		"an Ingress of another class":              {ingress("served", "internal", nil), "must use the class nginx"},
+		"an Ingress of no class":                   {ingress("served", "", nil), "must use the class nginx"},
+		"an Ingress with the old annotation":       {ingress("served", "nginx", old), "must not have the annotation kubernetes.io/ingress.class"},
 		"an Ingress with another annotation":       {ingress("served", "nginx", map[string]string{"a": "b"}), ""},
-		"an Ingress where none is served":          {ingress("unserved", "nginx", nil), "no Ingress of a tenant is served here"},
-		"a classless Ingress where none is served": {ingress("unserved", "", nil), "no Ingress of a tenant is served here"},
+		"an Ingress where none is served":          {ingress("unserved", "nginx", nil), "does not allow Ingresses for this tenant"},
+		"a classless Ingress where none is served": {ingress("unserved", "", nil), "does not allow Ingresses for this tenant"},
 		"an Ingress in a namespace of no tenant":   {ingress("bare", "nginx", nil), ""},
 		"a Service":                                {service("served", corev1.ServiceTypeClusterIP), ""},
 		"an ExternalName Service":                  {service("served", corev1.ServiceTypeExternalName), ""},
 		"a NodePort Service":                       {service("served", corev1.ServiceTypeNodePort), "of type ClusterIP or ExternalName"},
 		"a Service with a load balancer": {service("served", corev1.ServiceTypeLoadBalancer),
 			"of type ClusterIP or ExternalName"},
-		"a Service with an external address":          {service("served", corev1.ServiceTypeClusterIP, "192.0.2.1"), "has no externalIPs"},
+		"a Service with an external address":          {service("served", corev1.ServiceTypeClusterIP, "192.0.2.1"), "must not have externalIPs"},
 		"a load balancer in a namespace of no tenant": {service("bare", corev1.ServiceTypeLoadBalancer), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -299,16 +299,16 @@ func TestPolicies_PVCs(t *testing.T) {
 		want    string
 	}{
 		"a tenant's":               {policyRequest{username: userTenant, object: plain}, ""},
-		"a tenant's with a volume": {policyRequest{username: userTenant, object: bound}, "names no volume"},
+		"a tenant's with a volume": {policyRequest{username: userTenant, object: bound}, "must not set volumeName"},
 		"a pod's":                  {policyRequest{username: userEphemeral, object: plain}, ""},
-		"a pod's with a volume":    {policyRequest{username: userEphemeral, object: bound}, "names no volume"},
+		"a pod's with a volume":    {policyRequest{username: userEphemeral, object: bound}, "must not set volumeName"},
 		"a pod's that selects": {policyRequest{username: userEphemeral,
-			object: pvc(corev1.PersistentVolumeClaimSpec{Selector: &metav1.LabelSelector{}})}, "selects no volumes"},
+			object: pvc(corev1.PersistentVolumeClaimSpec{Selector: &metav1.LabelSelector{}})}, "must not have a selector"},
 		"a pod's without class": {policyRequest{username: userEphemeral,
 			object: pvc(corev1.PersistentVolumeClaimSpec{StorageClassName: &none})},
-			"has a storage class"},
+			"must not have an empty storageClassName"},
 		"one that Kubernetes binds":          {policyRequest{username: userBinder, object: bound, old: plain}, ""},
-		"one that its tenant binds":          {policyRequest{username: userTenant, object: bound, old: plain}, "names no volume"},
+		"one that its tenant binds":          {policyRequest{username: userTenant, object: bound, old: plain}, "must not set volumeName"},
 		"a bound one that its tenant writes": {policyRequest{username: userTenant, object: bound, old: bound}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -333,7 +333,7 @@ func TestPolicies_NetworkPolicies(t *testing.T) {
 	}{
 		"a tenant creates one":                     {policyRequest{username: userTenant, object: own}, ""},
 		"a tenant deletes its own":                 {policyRequest{username: userTenant, old: own}, ""},
-		"a tenant creates one like the provider's": {policyRequest{username: userTenant, object: provider}, "does not carry the label"},
+		"a tenant creates one like the provider's": {policyRequest{username: userTenant, object: provider}, "must not have the label"},
 		"a tenant deletes the provider's":          {policyRequest{username: userTenant, old: provider}, "is the provider's"},
 		"a tenant takes over the provider's":       {policyRequest{username: userTenant, object: own, old: provider}, "is the provider's"},
 		"spillwayd creates one":                    {policyRequest{username: userSpillwayd, object: provider}, ""},
@@ -362,13 +362,13 @@ func TestPolicies_Tokens(t *testing.T) {
 		want      string
 		audiences []string
 	}{
-		"for another audience":    {userTenant, 0, "is for this cluster's API server", []string{"vault"}},
+		"for another audience":    {userTenant, 0, "must be for this cluster's API server", []string{"vault"}},
 		"for this cluster":        {userTenant, 0, "", []string{"https://kubernetes.default.svc", "other"}},
 		"an hour":                 {userTenant, 3600, "", nil},
 		"the default":             {userTenant, 0, "", nil},
-		"two hours":               {userTenant, 7200, "ends within an hour", nil},
+		"two hours":               {userTenant, 7200, "must expire within an hour", nil},
 		"a kubelet, for a pod":    {"system:node:worker-1", 3607, "", nil},
-		"with the long-lived one": {"system:serviceaccount:spillway-tenant-home:renewal", 1 << 31, "ends within an hour", nil},
+		"with the long-lived one": {"system:serviceaccount:spillway-tenant-home:renewal", 1 << 31, "must expire within an hour", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			request := &authenticationv1.TokenRequest{ObjectMeta: metav1.ObjectMeta{Name: "consumer", Namespace: namespace.Name}}
@@ -412,7 +412,7 @@ func TestPolicies_IngressHosts(t *testing.T) {
 				ingress.Spec.DefaultBackend = &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web"}}
 			}
 			got := validate(t, policies, policyRequest{username: userTenant, object: ingress, namespace: namespace})
-			if (got == "") != row.want || got != "" && !strings.Contains(got, "name hosts among *.shop.example.com, shop.example.com") {
+			if (got == "") != row.want || got != "" && !strings.Contains(got, "only use the hosts *.shop.example.com, shop.example.com") {
 				t.Errorf("got %q", got)
 			}
 		})

@@ -56,9 +56,9 @@ func withToken(audience string) func(*corev1.PodSpec) {
 func TestPolicies_Pods(t *testing.T) {
 	const (
 		wrongClass, wrongNodes = "have the PriorityClass spillway-tenant", "have the node selector pool=lend,zone="
-		wrongNode, wrongTaint  = "names no node", "tolerates no taints but those that the provider allows"
-		wrongVolume            = "mounts nothing from a server that it names"
-		wrongGrace, wrongToken = "end within 60 seconds", "no token for this cluster's API server"
+		wrongNode, wrongTaint  = "must not set nodeName", "may only tolerate taints that the provider allows"
+		wrongVolume            = "must not mount inline network volumes"
+		wrongGrace, wrongToken = "terminate within 60 seconds", "no token for this cluster's API server"
 	)
 	anyValue := func(key string) corev1.Toleration {
 		return corev1.Toleration{Key: key, Operator: corev1.TolerationOpExists}
@@ -140,7 +140,7 @@ func TestPolicies_PodUpdates(t *testing.T) {
 	}{
 		"a label changes":               {old(all), labelled, ""},
 		"it tolerates an unready node":  {old(all), old(all, unready), ""},
-		"it tolerates a dedicated node": {old(), old(database), "tolerates no taints but"},
+		"it tolerates a dedicated node": {old(), old(database), "may only tolerate taints that the provider allows"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := validate(t, policies, policyRequest{username: userTenant, object: row.after, old: row.before, namespace: namespace})

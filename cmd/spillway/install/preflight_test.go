@@ -103,7 +103,7 @@ func TestRunChecks(t *testing.T) {
 		}, "pod network", console.LevelWarning, []string{"past", "Set it."}},
 		"GKE Dataplane V2": {func(f *clusterState) { f.cniDaemonSets = []string{"anetd", "netd"} }, "pod network", console.LevelOK, []string{"GKE Dataplane V2"}},
 		"EKS": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"aws-node"}, podnet.Pods }, "pod network", console.LevelOK,
-			[]string{"VPC", "only the pods themselves"}},
+			[]string{"VPC", "pod IPs from the pods' status"}},
 		"an unknown CNI":   {func(f *clusterState) { f.cniDaemonSets = []string{"my-net"} }, "pod network", console.LevelWarning, []string{"no known network plug-in", "podCIDRs"}},
 		"valid CIDRs":      {func(*clusterState) {}, "ranges", console.LevelOK, []string{"pods 10.244.0.0/24; Services 10.96.0.0/12"}},
 		"no pod CIDRs":     {func(f *clusterState) { f.podCIDRs = nil }, "ranges", console.LevelWarning, []string{"network.podRanges"}},
