@@ -7,7 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// renderPods returns the pod of each workload by name, with the log collector enabled and the same toleration for all components.
+// renderPods returns the pod of each workload by name, with the log collector enabled and the same toleration for all
+// components.
 func renderPods(t *testing.T, values, toleration map[string]any) map[string]*corev1.PodSpec {
 	t.Helper()
 	for _, name := range []string{"controller", "node", "logs"} {
@@ -73,7 +74,8 @@ func TestAffinity_KeepsPodsOffVirtualNodes(t *testing.T) {
 
 // GKE Autopilot admits a fixed list of keys in affinities.
 func TestAffinity_Autopilot(t *testing.T) {
-	for _, toleration := range []map[string]any{{"key": "cloud.google.com/gke-spot", "operator": "Exists"}, {"operator": "Exists", "effect": "NoExecute"}} {
+	for _, toleration := range []map[string]any{{"key": "cloud.google.com/gke-spot", "operator": "Exists"},
+		{"operator": "Exists", "effect": "NoExecute"}} {
 		pods := renderPods(t, readValues(t, "examples/gke-autopilot.yaml"), toleration)
 		if len(pods) != 3 {
 			t.Errorf("%d workloads, want 3", len(pods))

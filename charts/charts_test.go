@@ -93,7 +93,8 @@ func TestRender_InstallOrder(t *testing.T) {
 		position[m.Kind+"/"+m.Name] = i + 1
 	}
 	order := []string{"Namespace/spillway-node", "ServiceAccount/spillway-node", "CustomResourceDefinition/peerings.spillway.dev",
-		"ClusterRole/spillwayd", "ClusterRoleBinding/spillwayd", "Deployment/spillway-controller", "MutatingWebhookConfiguration/spillway-webhook"}
+		"ClusterRole/spillwayd", "ClusterRoleBinding/spillwayd", "Deployment/spillway-controller",
+		"MutatingWebhookConfiguration/spillway-webhook"}
 	for i, name := range order {
 		if position[name] == 0 || i > 0 && position[name] < position[order[i-1]] {
 			t.Errorf("%s is object %d of %d, after %v", name, position[name], len(all), order[:i])
@@ -108,7 +109,8 @@ func TestRender_LabelsAndResourcePolicy(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		for _, m := range all {
-			if !strings.Contains(m.Text, "app.kubernetes.io/part-of: spillway") || !strings.Contains(m.Text, "app.kubernetes.io/managed-by: Helm") {
+			if !strings.Contains(m.Text, "app.kubernetes.io/part-of: spillway") ||
+				!strings.Contains(m.Text, "app.kubernetes.io/managed-by: Helm") {
 				t.Errorf("%s: %s %s lacks the chart's labels", name, m.Kind, m.Name)
 			}
 			if keep := strings.Contains(m.Text, "helm.sh/resource-policy: keep"); keep != (m.Kind == "CustomResourceDefinition") {
@@ -166,10 +168,11 @@ func TestRender_Autopilot(t *testing.T) {
 // Values that are common in other charts have their conventional effect.
 func TestRender_Values(t *testing.T) {
 	all, err := Render(map[string]any{
-		"global":     map[string]any{"imageRegistry": "mirror.example:5000", "imagePullSecrets": []any{"one"}},
-		"roles":      map[string]any{"aggregateToEdit": true},
-		"node":       map[string]any{"createNamespace": false},
-		"controller": map[string]any{"hostNetwork": true, "webhook": map[string]any{"port": 10250}, "podSecurityContext": map[string]any{"runAsUser": nil}},
+		"global": map[string]any{"imageRegistry": "mirror.example:5000", "imagePullSecrets": []any{"one"}},
+		"roles":  map[string]any{"aggregateToEdit": true},
+		"node":   map[string]any{"createNamespace": false},
+		"controller": map[string]any{"hostNetwork": true, "webhook": map[string]any{"port": 10250},
+			"podSecurityContext": map[string]any{"runAsUser": nil}},
 	}, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -202,7 +205,8 @@ func TestRender_ReusedValues(t *testing.T) {
 		if m.Kind != "Deployment" {
 			continue
 		}
-		for _, setting := range []string{"runAsNonRoot: true", "type: RuntimeDefault", "allowPrivilegeEscalation: false", "readOnlyRootFilesystem: true"} {
+		for _, setting := range []string{"runAsNonRoot: true", "type: RuntimeDefault", "allowPrivilegeEscalation: false",
+			"readOnlyRootFilesystem: true"} {
 			if !strings.Contains(m.Text, setting) {
 				t.Errorf("%s is missing in %s", setting, m.Name)
 			}

@@ -11,9 +11,10 @@ import (
 // Only a new installation uses the standard kubelet port for its first virtual node, and only if that port is free.
 func TestKubeletPort_PreservedOnUpgrade(t *testing.T) {
 	controller := func(args ...any) []runtime.Object {
-		return []runtime.Object{newObject("apps/v1", "Deployment", ReleaseNamespace, "spillway-controller", map[string]any{"spec": map[string]any{"template": map[string]any{
-			"spec": map[string]any{"containers": []any{map[string]any{"args": args}}},
-		}}})}
+		return []runtime.Object{newObject("apps/v1", "Deployment", ReleaseNamespace, "spillway-controller",
+			map[string]any{"spec": map[string]any{"template": map[string]any{
+				"spec": map[string]any{"containers": []any{map[string]any{"args": args}}},
+			}}})}
 	}
 	for name, row := range map[string]struct {
 		live   []runtime.Object
@@ -33,7 +34,8 @@ func TestKubeletPort_PreservedOnUpgrade(t *testing.T) {
 			if got := flagValue(texts["spillway/templates/controller.yaml"], "--kubelet-port="); got != row.want {
 				t.Errorf("the port is %s, want %s", got, row.want)
 			}
-			if rule := "{port: " + row.want + ", endPort: 20349, protocol: TCP}"; !strings.Contains(texts["spillway/templates/networkpolicy.yaml"], rule) {
+			if rule := "{port: " + row.want +
+				", endPort: 20349, protocol: TCP}"; !strings.Contains(texts["spillway/templates/networkpolicy.yaml"], rule) {
 				t.Errorf("the NetworkPolicy has no %s", rule)
 			}
 		})

@@ -26,7 +26,8 @@ func TestLogs(t *testing.T) {
 	if all := renderCollector(nil); len(all) > 0 {
 		t.Errorf("%d objects without logs.enabled", len(all))
 	}
-	all := renderCollector(map[string]any{"logs": map[string]any{"enabled": true, "url": "https://store/v1/logs", "headersSecret": "store", "caSecret": "authority"}})
+	all := renderCollector(map[string]any{"logs": map[string]any{"enabled": true, "url": "https://store/v1/logs",
+		"headersSecret": "store", "caSecret": "authority"}})
 	for _, v := range podSecurityViolations(t, all, "Deployment", api.LevelRestricted) {
 		t.Errorf("the collector violates the restricted level: %s", v)
 	}
@@ -34,7 +35,8 @@ func TestLogs(t *testing.T) {
 	if spec == nil {
 		t.Fatal("no Deployment")
 	}
-	for _, want := range []string{"--url=https://store/v1/logs", "--headers-dir=/etc/spillway/headers", "--ca-file=/etc/spillway/ca/ca.crt"} {
+	for _, want := range []string{"--url=https://store/v1/logs", "--headers-dir=/etc/spillway/headers",
+		"--ca-file=/etc/spillway/ca/ca.crt"} {
 		if !slices.Contains(spec.Containers[0].Args, want) {
 			t.Errorf("no %s in %q", want, spec.Containers[0].Args)
 		}
@@ -45,8 +47,10 @@ func TestLogs(t *testing.T) {
 	if spec.Containers[0].Resources.Limits.Memory().IsZero() {
 		t.Error("no memory limit")
 	}
-	withoutKubeletAPI := map[string]any{"logs": map[string]any{"enabled": true, "url": "https://store"}, "controller": map[string]any{"kubelet": map[string]any{"enabled": false}}}
-	if _, err := Render(withoutKubeletAPI, RenderOptions{}); err == nil || !strings.Contains(err.Error(), "logs.enabled needs controller.kubelet.enabled") {
+	withoutKubeletAPI := map[string]any{"logs": map[string]any{"enabled": true, "url": "https://store"},
+		"controller": map[string]any{"kubelet": map[string]any{"enabled": false}}}
+	if _, err := Render(withoutKubeletAPI, RenderOptions{}); err == nil ||
+		!strings.Contains(err.Error(), "logs.enabled needs controller.kubelet.enabled") {
 		t.Errorf("without the kubelet API: %v", err)
 	}
 }

@@ -24,9 +24,11 @@ func TestGOMEMLIMIT(t *testing.T) {
 		extraEnv []any
 		want     []corev1.EnvVar
 	}{
-		"by default":            {[]any{}, derived},
-		"with another variable": {[]any{map[string]any{"name": "TZ", "value": "UTC"}}, append(slices.Clone(derived), corev1.EnvVar{Name: "TZ", Value: "UTC"})},
-		"set by the user":       {[]any{map[string]any{"name": "GOMEMLIMIT", "value": "off"}}, []corev1.EnvVar{{Name: "GOMEMLIMIT", Value: "off"}}},
+		"by default": {[]any{}, derived},
+		"with another variable": {[]any{map[string]any{"name": "TZ", "value": "UTC"}},
+			append(slices.Clone(derived), corev1.EnvVar{Name: "TZ", Value: "UTC"})},
+		"set by the user": {[]any{map[string]any{"name": "GOMEMLIMIT", "value": "off"}},
+			[]corev1.EnvVar{{Name: "GOMEMLIMIT", Value: "off"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			manifests, err := Render(map[string]any{

@@ -36,7 +36,8 @@ func TestMonitoring_Objects(t *testing.T) {
 		}
 		found[m.Kind+"/"+m.Name] = o
 	}
-	for _, name := range []string{"ServiceMonitor/spillway-controller", "PodMonitor/spillway-node", "ScrapeConfig/spillway-kubelet", "PrometheusRule/spillway", "ConfigMap/spillway-dashboard"} {
+	for _, name := range []string{"ServiceMonitor/spillway-controller", "PodMonitor/spillway-node",
+		"ScrapeConfig/spillway-kubelet", "PrometheusRule/spillway", "ConfigMap/spillway-dashboard"} {
 		if found[name] == nil {
 			t.Errorf("no %s", name)
 		}
@@ -67,9 +68,11 @@ func TestMonitoring_OffByDefault(t *testing.T) {
 
 // With arbitraryFSAccessThroughSMs.deny, the Prometheus operator rejects a monitor that names a file.
 func TestMonitoring_TokensComeFromSecrets(t *testing.T) {
-	for value, kind := range map[string]string{"serviceMonitor": "ServiceMonitor", "podMonitor": "PodMonitor", "scrapeConfig": "ScrapeConfig"} {
+	for value, kind := range map[string]string{"serviceMonitor": "ServiceMonitor", "podMonitor": "PodMonitor",
+		"scrapeConfig": "ScrapeConfig"} {
 		t.Run(kind, func(t *testing.T) {
-			all, err := Render(map[string]any{"metrics": map[string]any{"access": "Authorized", value: map[string]any{"enabled": true}}}, RenderOptions{})
+			all, err := Render(map[string]any{"metrics": map[string]any{"access": "Authorized",
+				value: map[string]any{"enabled": true}}}, RenderOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

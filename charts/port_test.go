@@ -11,9 +11,10 @@ import (
 // A new installation avoids the port that CNI plugins use, and the controller and the agents always get the same port.
 func TestPort_PreservedOnUpgrade(t *testing.T) {
 	agents := func(port int) runtime.Object {
-		return newObject("apps/v1", "DaemonSet", "spillway-node", "spillway-node", map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{
-			"containers": []any{map[string]any{"args": []any{"node", fmt.Sprintf("--port=%d", port), "--gossip-port=7947"}}},
-		}}}})
+		return newObject("apps/v1", "DaemonSet", "spillway-node", "spillway-node",
+			map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{
+				"containers": []any{map[string]any{"args": []any{"node", fmt.Sprintf("--port=%d", port), "--gossip-port=7947"}}},
+			}}}})
 	}
 	for name, row := range map[string]struct {
 		live  []runtime.Object

@@ -46,7 +46,8 @@ func preDeleteHooks(t *testing.T, values map[string]any) []Manifest {
 // placement.
 func TestPreDelete_MatchesController(t *testing.T) {
 	sets := examples(t)
-	sets["reused values"] = map[string]any{"preDeleteHook": nil, "controller": map[string]any{"podSecurityContext": nil, "securityContext": nil}}
+	sets["reused values"] = map[string]any{"preDeleteHook": nil,
+		"controller": map[string]any{"podSecurityContext": nil, "securityContext": nil}}
 	sets["private registry and tainted nodes"] = map[string]any{
 		"global": map[string]any{"imageRegistry": "mirror.example", "imagePullSecrets": []any{"mirror"}},
 		"controller": map[string]any{

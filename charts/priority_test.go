@@ -47,7 +47,8 @@ func renderInCluster(t *testing.T, values map[string]any, live ...runtime.Object
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, err := chartutil.ToRenderValues(c, values, chartutil.ReleaseOptions{Name: ReleaseName, Namespace: ReleaseNamespace}, chartutil.DefaultCapabilities)
+	all, err := chartutil.ToRenderValues(c, values,
+		chartutil.ReleaseOptions{Name: ReleaseName, Namespace: ReleaseNamespace}, chartutil.DefaultCapabilities)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,11 +78,13 @@ func TestPriorityClasses_PreemptionPolicyPreserved(t *testing.T) {
 		value            string
 		controller, node string
 	}{
-		"new installation":                   {nil, "", "Never", "Never"},
-		"new installation with a value":      {nil, "PreemptLowerPriority", "PreemptLowerPriority", "PreemptLowerPriority"},
-		"upgrade keeps PreemptLowerPriority": {[]runtime.Object{class("spillway-controller", "PreemptLowerPriority")}, "", "PreemptLowerPriority", "Never"},
-		"upgrade keeps Never":                {[]runtime.Object{class("spillway-controller", "Never")}, "", "Never", "Never"},
-		"upgrade with a different value":     {[]runtime.Object{class("spillway-controller", "PreemptLowerPriority")}, "Never", "Never", "Never"},
+		"new installation":              {nil, "", "Never", "Never"},
+		"new installation with a value": {nil, "PreemptLowerPriority", "PreemptLowerPriority", "PreemptLowerPriority"},
+		"upgrade keeps PreemptLowerPriority": {[]runtime.Object{class("spillway-controller", "PreemptLowerPriority")},
+			"", "PreemptLowerPriority", "Never"},
+		"upgrade keeps Never": {[]runtime.Object{class("spillway-controller", "Never")}, "", "Never", "Never"},
+		"upgrade with a different value": {[]runtime.Object{class("spillway-controller", "PreemptLowerPriority")},
+			"Never", "Never", "Never"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			texts := renderInCluster(t, map[string]any{"priorityClasses": map[string]any{"preemptionPolicy": row.value}}, row.live...)

@@ -51,7 +51,8 @@ func TestScrapeConfig(t *testing.T) {
 			Authorization struct{ Credentials struct{ Name, Key string } }
 		}
 	}
-	all, err := Render(parseValues(t, "metrics: {scrapeConfig: {enabled: true, relabelings: [{targetLabel: cluster, replacement: home}]}}"), RenderOptions{})
+	all, err := Render(parseValues(t,
+		"metrics: {scrapeConfig: {enabled: true, relabelings: [{targetLabel: cluster, replacement: home}]}}"), RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +70,8 @@ func TestScrapeConfig(t *testing.T) {
 	}
 	const peer = "__meta_kubernetes_node_label_spillway_dev_peer"
 	node := func(name, address string, extra map[string]string) map[string]string {
-		labels := map[string]string{"__address__": address, "instance": name, "__metrics_path__": "/metrics", "__meta_kubernetes_node_name": name}
+		labels := map[string]string{"__address__": address, "instance": name, "__metrics_path__": "/metrics",
+			"__meta_kubernetes_node_name": name}
 		maps.Copy(labels, extra)
 		return labels
 	}
@@ -81,18 +83,22 @@ func TestScrapeConfig(t *testing.T) {
 	}
 	for name, row := range map[string]struct{ discovered, want map[string]string }{
 		"a virtual node": {
-			node("spillway-cloud", "10.244.1.7:10350", map[string]string{peer: "cloud", "__meta_kubernetes_node_address_Hostname": "10.244.1.7"}),
+			node("spillway-cloud", "10.244.1.7:10350",
+				map[string]string{peer: "cloud", "__meta_kubernetes_node_address_Hostname": "10.244.1.7"}),
 			target("spillway-cloud", "10.244.1.7:10350"),
 		},
 		"the first virtual node": {
-			node("spillway-cloud", "10.244.1.7:10250", map[string]string{peer: "cloud", "__meta_kubernetes_node_address_Hostname": "10.244.1.7"}),
+			node("spillway-cloud", "10.244.1.7:10250",
+				map[string]string{peer: "cloud", "__meta_kubernetes_node_address_Hostname": "10.244.1.7"}),
 			target("spillway-cloud", "10.244.1.7:10250"),
 		},
 		"a virtual node that the operator scrapes": {
-			node("spillway-cloud", "10.244.1.7:10250", map[string]string{peer: "cloud", "__meta_kubernetes_node_address_InternalIP": "10.244.1.7"}), nil,
+			node("spillway-cloud", "10.244.1.7:10250",
+				map[string]string{peer: "cloud", "__meta_kubernetes_node_address_InternalIP": "10.244.1.7"}), nil,
 		},
 		"a virtual node that the operator misses": {
-			node("spillway-cloud", "[fd00::7]:10351", map[string]string{peer: "cloud", "__meta_kubernetes_node_address_InternalIP": "fd00::7"}),
+			node("spillway-cloud", "[fd00::7]:10351",
+				map[string]string{peer: "cloud", "__meta_kubernetes_node_address_InternalIP": "fd00::7"}),
 			target("spillway-cloud", "[fd00::7]:10351"),
 		},
 		"a real node": {

@@ -99,7 +99,8 @@ func TestPods_AgentPrivileges(t *testing.T) {
 			}
 		}
 	}
-	paths := map[string]string{"/var/lib/spillway": "/var/lib/spillway", "/proc/sys/net": "/host/proc/sys/net", "/dev/net/tun": "/dev/net/tun"}
+	paths := map[string]string{"/var/lib/spillway": "/var/lib/spillway", "/proc/sys/net": "/host/proc/sys/net",
+		"/dev/net/tun": "/dev/net/tun"}
 	if diff := cmp.Diff(paths, mounted); diff != "" {
 		t.Errorf("agent hostPath mounts (-want +got):\n%s", diff)
 	}
@@ -171,7 +172,8 @@ func TestRBAC_Subjects(t *testing.T) {
 		}
 	}
 	want := []string{
-		"ServiceAccount spillway-node/spillway-gateway", "ServiceAccount spillway-node/spillway-node", "ServiceAccount spillway-node/spillway-report",
+		"ServiceAccount spillway-node/spillway-gateway", "ServiceAccount spillway-node/spillway-node",
+		"ServiceAccount spillway-node/spillway-report",
 		"ServiceAccount spillway-system/spillwayd",
 	}
 	if diff := cmp.Diff(want, slices.Sorted(maps.Keys(accounts))); diff != "" {

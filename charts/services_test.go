@@ -11,14 +11,16 @@ import (
 
 // RBAC and ports for exported Services are rendered only if enabled.
 func TestServices_Enabled(t *testing.T) {
-	rbac, health := "dnsendpoints", []string{"--services-address=:9642", "{name: services, containerPort: 9642}", "{port: 9642, protocol: TCP}", "name: spillway-services\n"}
+	rbac, health := "dnsendpoints", []string{"--services-address=:9642", "{name: services, containerPort: 9642}",
+		"{port: 9642, protocol: TCP}", "name: spillway-services\n"}
 	for name, row := range map[string]struct {
 		services     map[string]any
 		rbac, health bool
 	}{
-		"defaults":                       {nil, false, false},
-		"enabled":                        {map[string]any{"enabled": true}, true, false},
-		"enabled with health checks":     {map[string]any{"enabled": true, "health": map[string]any{"enabled": true, "type": "LoadBalancer"}}, true, true},
+		"defaults": {nil, false, false},
+		"enabled":  {map[string]any{"enabled": true}, true, false},
+		"enabled with health checks": {map[string]any{"enabled": true,
+			"health": map[string]any{"enabled": true, "type": "LoadBalancer"}}, true, true},
 		"health checks without services": {map[string]any{"health": map[string]any{"enabled": true}}, false, false},
 		"values of an earlier version":   {map[string]any{"enabled": true, "health": nil}, true, false},
 	} {
@@ -43,7 +45,8 @@ func TestServices_Enabled(t *testing.T) {
 	}
 }
 
-// With the option multicluster in its main server block, CoreDNS does not become ready without these permissions and the CRD.
+// With the option multicluster in its main server block, CoreDNS does not become ready without these permissions and
+// the CRD.
 func TestServices_CoreDNSKeepsItsRBAC(t *testing.T) {
 	all, err := Render(map[string]any{"services": map[string]any{"enabled": true}}, RenderOptions{})
 	if err != nil {

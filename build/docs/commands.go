@@ -10,7 +10,8 @@ import (
 const commandsHeader = `<!-- make generate writes this page from the commands themselves. -->
 # Commands
 
-What ` + "`--help`" + ` says, on one page. [` + "`spillway`" + `](#spillway) is for people; [` + "`spillwayd`" + `](#spillwayd) is what the chart runs in a cluster.
+What ` + "`--help`" + ` says, on one page. [` + "`spillway`" + `](#spillway) is for people; [` + "`spillwayd`" +
+	`](#spillwayd) is what the chart runs in a cluster.
 Exit status: 0 when it went well, 1 when it failed, 2 when the command line was wrong.
 `
 

@@ -79,9 +79,11 @@ func parseManifest(t *testing.T, kind, namespace, name, text string) object {
 }
 
 func TestRBAC_ReasonsComeFromComments(t *testing.T) {
-	role := parseManifest(t, "ClusterRole", "", "reader", "kind: ClusterRole\nrules:\n  # to read\n  # pods\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get, list]}\n"+
-		"  - {apiGroups: [apps], resources: [deployments], resourceNames: [web], verbs: [get]}\n")
-	binding := parseManifest(t, "RoleBinding", "shop", "reader", "kind: RoleBinding\nroleRef: {kind: ClusterRole, name: reader}\nsubjects:\n  - {kind: ServiceAccount, name: bob, namespace: team}\n")
+	role := parseManifest(t, "ClusterRole", "", "reader",
+		"kind: ClusterRole\nrules:\n  # to read\n  # pods\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get, list]}\n"+
+			"  - {apiGroups: [apps], resources: [deployments], resourceNames: [web], verbs: [get]}\n")
+	binding := parseManifest(t, "RoleBinding", "shop", "reader",
+		"kind: RoleBinding\nroleRef: {kind: ClusterRole, name: reader}\nsubjects:\n  - {kind: ServiceAccount, name: bob, namespace: team}\n")
 	text, err := renderRBAC([]object{role, binding})
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +96,8 @@ func TestRBAC_ReasonsComeFromComments(t *testing.T) {
 }
 
 func TestRBAC_EveryRuleNeedsAReason(t *testing.T) {
-	role := parseManifest(t, "ClusterRole", "", "reader", "kind: ClusterRole\nrules:\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get]}\n")
+	role := parseManifest(t, "ClusterRole", "", "reader",
+		"kind: ClusterRole\nrules:\n  - {apiGroups: [\"\"], resources: [pods], verbs: [get]}\n")
 	if _, err := roleGrants(role, "the cluster"); err == nil || !strings.Contains(err.Error(), "without a comment") {
 		t.Errorf("a rule without a comment was accepted: %v", err)
 	}
@@ -122,7 +125,8 @@ spec:
                 # links and routes
                 - NET_ADMIN
 `
-	text, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent", pod), parseManifest(t, "Deployment", "n", "plain", "kind: Deployment\nspec: {template: {spec: {containers: []}}}\n")})
+	text, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent", pod),
+		parseManifest(t, "Deployment", "n", "plain", "kind: Deployment\nspec: {template: {spec: {containers: []}}}\n")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +140,8 @@ spec:
 			t.Errorf("missing %q in\n%s", want, text)
 		}
 	}
-	if _, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent", strings.Replace(pod, " # it is about that", "", 1))}); err == nil {
+	if _, err := renderPrivileges([]object{parseManifest(t, "DaemonSet", "n", "agent",
+		strings.Replace(pod, " # it is about that", "", 1))}); err == nil {
 		t.Error("a privilege without a comment was accepted")
 	}
 }

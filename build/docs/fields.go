@@ -17,7 +17,8 @@ import (
 const fieldsHeader = `<!-- make generate writes this page from the CRDs, and those from peering/v1alpha1. -->
 # Fields
 
-Every field of every kind of the group ` + "`spillway.dev/v1alpha1`" + `. ` + "`kubectl explain`" + ` says the same. What the kinds are for is in
+Every field of every kind of the group ` + "`spillway.dev/v1alpha1`" + `. ` + "`kubectl explain`" +
+	` says the same. What the kinds are for is in
 [concepts.md](concepts.md), [policies.md](policies.md), [bursting.md](bursting.md) and [migration.md](migration.md). A field in bold has to be given. What
 stands under *allowed* is checked by the API server.
 `
@@ -147,7 +148,8 @@ func fieldRow(o section, name string) string {
 	}
 	inner, suffix := elementSchema(field)
 	description := []string{tableCell(field.Description)}
-	rules := slices.DeleteFunc(slices.Clone(o.schema.XValidations), func(r apiextensions.ValidationRule) bool { return r.FieldPath != "."+name })
+	rules := slices.DeleteFunc(slices.Clone(o.schema.XValidations),
+		func(r apiextensions.ValidationRule) bool { return r.FieldPath != "."+name })
 	if len(inner.Properties) == 0 || suffix != "" {
 		rules = append(rules, field.XValidations...)
 	}
@@ -157,7 +159,8 @@ func fieldRow(o section, name string) string {
 	for _, rule := range rules {
 		description = append(description, renderRule(rule))
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s | %s |\n", label, renderType(field, o.title+"."+name+suffix), defaultValue, renderConstraints(field), strings.Join(description, " "))
+	return fmt.Sprintf("| %s | %s | %s | %s | %s |\n", label, renderType(field, o.title+"."+name+suffix), defaultValue,
+		renderConstraints(field), strings.Join(description, " "))
 }
 
 // renderType describes the type of s. title is the heading of the section to link to if s contains an object.

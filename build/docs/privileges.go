@@ -46,7 +46,8 @@ func podPrivileges(pod *yaml.Node) []privilege {
 	}
 	for _, volume := range itemsAt(pod, "volumes") {
 		if path := stringAt(volume, "hostPath", "path"); path != "" {
-			out = append(out, privilege{"the node's `" + path + "`", firstComment(volume.HeadComment, firstKeyComment(volume), keyComment(volume, "hostPath"))})
+			out = append(out, privilege{"the node's `" + path + "`",
+				firstComment(volume.HeadComment, firstKeyComment(volume), keyComment(volume, "hostPath"))})
 		}
 	}
 	out = append(out, securityContextPrivileges(lookup(pod, "securityContext"))...)

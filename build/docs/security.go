@@ -14,7 +14,8 @@ import (
 // securityPage updates the generated sections of the security page from the rendered chart, using template comments as
 // justifications. It includes the log collector, which is disabled by default.
 func securityPage(old string) (string, error) {
-	manifests, err := charts.Render(map[string]any{"services": map[string]any{"enabled": true}, "logs": map[string]any{"enabled": true, "url": "http://store"}}, charts.RenderOptions{})
+	manifests, err := charts.Render(map[string]any{"services": map[string]any{"enabled": true},
+		"logs": map[string]any{"enabled": true, "url": "http://store"}}, charts.RenderOptions{})
 	if err != nil {
 		return "", err
 	}

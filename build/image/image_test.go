@@ -167,7 +167,8 @@ func TestWriteDocker_NamesTheImage(t *testing.T) {
 func TestWriteLayout_HasAllPlatforms(t *testing.T) {
 	amd64, arm64 := testSpec(t), testSpec(t)
 	amd64.Arch = "amd64"
-	index, err := Index([]v1.Image{mustBuild(t, amd64), mustBuild(t, arm64)}, map[string]string{"org.opencontainers.image.version": "1.2.3"})
+	index, err := Index([]v1.Image{mustBuild(t, amd64), mustBuild(t, arm64)},
+		map[string]string{"org.opencontainers.image.version": "1.2.3"})
 	if err != nil {
 		t.Fatal(err)
 	}

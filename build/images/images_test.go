@@ -25,14 +25,17 @@ func TestParse(t *testing.T) {
 		args []string
 		want string // part of the error
 	}{
-		"two platforms":                 {[]string{"--version", "1.2.3", "--platforms", "linux/amd64,linux/arm64"}, ""},
-		"a program":                     {[]string{"--version", "1.2.3", "--platforms", "linux/arm64", "--program", "x"}, ""},
-		"no version":                    {nil, "--version is missing"},
-		"leading v":                     {[]string{"--version", "v1.2.3"}, "omit the leading v"},
-		"another system":                {[]string{"--version", "1.2.3", "--platforms", "windows/amd64"}, `"windows/amd64" is not linux/ARCHITECTURE`},
-		"a variant":                     {[]string{"--version", "1.2.3", "--platforms", "linux/arm/v7"}, `"linux/arm/v7" is not linux/ARCHITECTURE`},
-		"one program for two platforms": {[]string{"--version", "1.2.3", "--platforms", "linux/amd64,linux/arm64", "--program", "x"}, "single platform"},
-		"extra argument":                {[]string{"--version", "1.2.3", "all"}, `"all"`},
+		"two platforms": {[]string{"--version", "1.2.3", "--platforms", "linux/amd64,linux/arm64"}, ""},
+		"a program":     {[]string{"--version", "1.2.3", "--platforms", "linux/arm64", "--program", "x"}, ""},
+		"no version":    {nil, "--version is missing"},
+		"leading v":     {[]string{"--version", "v1.2.3"}, "omit the leading v"},
+		"another system": {[]string{"--version", "1.2.3", "--platforms", "windows/amd64"},
+			`"windows/amd64" is not linux/ARCHITECTURE`},
+		"a variant": {[]string{"--version", "1.2.3", "--platforms", "linux/arm/v7"},
+			`"linux/arm/v7" is not linux/ARCHITECTURE`},
+		"one program for two platforms": {[]string{"--version", "1.2.3", "--platforms", "linux/amd64,linux/arm64",
+			"--program", "x"}, "single platform"},
+		"extra argument": {[]string{"--version", "1.2.3", "all"}, `"all"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := parseFlags(row.args, io.Discard)
@@ -67,7 +70,8 @@ func smallModule(t *testing.T) string {
 func buildImage(t *testing.T, arch string) []byte {
 	t.Helper()
 	dir := smallModule(t)
-	program, err := binary.Compilation{Dir: dir, Package: "./small", OS: "linux", Arch: arch, Out: t.TempDir(), Version: "1.2.3", Commit: "abc"}.Run(t.Context())
+	program, err := binary.Compilation{Dir: dir, Package: "./small", OS: "linux", Arch: arch, Out: t.TempDir(),
+		Version: "1.2.3", Commit: "abc"}.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +141,8 @@ func TestWriteSBOM(t *testing.T) {
 		return &buildinfo.BuildInfo{GoVersion: "go1.26.8", Main: debug.Module{Path: "example.test/small"}, Deps: modules}
 	}
 	both := &debug.Module{Path: "example.test/b", Version: "v1.0.0+incompatible", Sum: "h1:x="}
-	replaced := &debug.Module{Path: "example.test/a", Version: "v1.0.0", Replace: &debug.Module{Path: "example.test/fork", Version: "v2.0.0"}}
+	replaced := &debug.Module{Path: "example.test/a", Version: "v1.0.0",
+		Replace: &debug.Module{Path: "example.test/fork", Version: "v2.0.0"}}
 	write := func(programs ...*buildinfo.BuildInfo) []byte {
 		var out bytes.Buffer
 		if err := writeSBOM(&out, "1.2.3", time.Unix(0, 0), programs); err != nil {

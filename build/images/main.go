@@ -55,7 +55,8 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("images", flag.ContinueOnError)
 	flags.SetOutput(out)
-	platforms := flags.String("platforms", "linux/"+runtime.GOARCH, "comma-separated `platforms` to build for, such as linux/amd64,linux/arm64")
+	platforms := flags.String("platforms", "linux/"+runtime.GOARCH,
+		"comma-separated `platforms` to build for, such as linux/amd64,linux/arm64")
 	flags.StringVar(&o.out, "out", "bin/images", "output `directory`")
 	flags.StringVar(&o.version, "version", "", "semantic `version` without a leading v; the tag of the image")
 	flags.StringVar(&o.repository, "repository", image.Repository, "`name` of the image, without a tag")

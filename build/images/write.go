@@ -81,7 +81,8 @@ func (p *builder) buildPlatform(ctx context.Context, arch string) error {
 			return err
 		}
 		defer os.RemoveAll(dir)
-		program, err = binary.Compilation{Dir: ".", Package: "./cmd/spillwayd", OS: "linux", Arch: arch, Out: dir, Version: p.version, Commit: p.Revision}.Run(ctx)
+		program, err = binary.Compilation{Dir: ".", Package: "./cmd/spillwayd", OS: "linux", Arch: arch, Out: dir,
+			Version: p.version, Commit: p.Revision}.Run(ctx)
 		if err != nil {
 			return err
 		}

@@ -20,7 +20,8 @@ func writeTar(w io.Writer, files []archiveFile, modTime time.Time) error {
 	gz := gzip.NewWriter(w)
 	tw := tar.NewWriter(gz)
 	for _, f := range files {
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: f.name, Mode: f.mode, Size: int64(len(f.data)), ModTime: modTime, Format: tar.FormatPAX}
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: f.name, Mode: f.mode, Size: int64(len(f.data)),
+			ModTime: modTime, Format: tar.FormatPAX}
 		if err := tw.WriteHeader(header); err != nil {
 			return err
 		}

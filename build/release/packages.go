@@ -43,7 +43,8 @@ func (r *release) krewManifest() ([]byte, error) {
 	}
 	return yaml.Marshal(map[string]any{
 		"apiVersion": "krew.googlecontainertools.github.com/v1alpha2", "kind": "Plugin", "metadata": map[string]string{"name": "spillway"},
-		"spec": map[string]any{"version": "v" + r.version, "homepage": homepage, "shortDescription": shortDescription, "platforms": platforms,
+		"spec": map[string]any{"version": "v" + r.version, "homepage": homepage, "shortDescription": shortDescription,
+			"platforms":   platforms,
 			"description": "Another cluster appears as a virtual node, and pods that the scheduler binds to it run there.\n"},
 	})
 }
@@ -51,12 +52,14 @@ func (r *release) krewManifest() ([]byte, error) {
 // homebrewFormula returns the formula. See https://docs.brew.sh/Formula-Cookbook.
 func (r *release) homebrewFormula() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "class Spillway < Formula\n  desc %q\n  homepage %q\n  version %q\n  license \"Apache-2.0\"\n", shortDescription, homepage, r.version)
+	fmt.Fprintf(&b, "class Spillway < Formula\n  desc %q\n  homepage %q\n  version %q\n  license \"Apache-2.0\"\n",
+		shortDescription, homepage, r.version)
 	systems := map[string]string{"darwin": "macos", "linux": "linux"}
 	processors := map[string]string{"amd64": "intel", "arm64": "arm"}
 	for _, a := range r.archives {
 		if systems[a.os] != "" {
-			fmt.Fprintf(&b, "\n  on_%s do\n    on_%s do\n      url %q\n      sha256 %q\n    end\n  end\n", systems[a.os], processors[a.arch], r.downloadURL(a), a.sum)
+			fmt.Fprintf(&b, "\n  on_%s do\n    on_%s do\n      url %q\n      sha256 %q\n    end\n  end\n",
+				systems[a.os], processors[a.arch], r.downloadURL(a), a.sum)
 		}
 	}
 	b.WriteString(`

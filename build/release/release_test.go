@@ -32,7 +32,8 @@ func TestWrite(t *testing.T) {
 	var sums []string
 	for range 2 {
 		out := t.TempDir()
-		o, err := parseFlags([]string{"--version", version, "--platforms", "linux/arm64", "--program", program, "--out", out, "--from", "https://x.test"}, io.Discard)
+		o, err := parseFlags([]string{"--version", version, "--platforms", "linux/arm64", "--program", program, "--out",
+			out, "--from", "https://x.test"}, io.Discard)
 		if err == nil {
 			err = writeRelease(t.Context(), o, io.Discard)
 		}
@@ -65,7 +66,8 @@ func checkArtifacts(t *testing.T, out, version string) {
 	t.Helper()
 	name := "spillway_" + version + "_linux_arm64.tar.gz"
 	sums := readFile(t, out, checksumsFile)
-	for _, want := range []string{name, "spillway-" + version + ".tgz", "spillway-" + version + ".yaml", "spillway.krew.yaml", "spillway.rb"} {
+	for _, want := range []string{name, "spillway-" + version + ".tgz", "spillway-" + version + ".yaml",
+		"spillway.krew.yaml", "spillway.rb"} {
 		if !strings.Contains(sums, "  "+want+"\n") {
 			t.Errorf("%s is not among the checksums:\n%s", want, sums)
 		}
@@ -79,7 +81,8 @@ func checkArtifacts(t *testing.T, out, version string) {
 	if err := yaml.Unmarshal([]byte(readFile(t, out, "spillway.krew.yaml")), &krew); err != nil {
 		t.Fatal(err)
 	}
-	if p := krew.Spec.Platforms; len(p) != 1 || p[0].Sha256 != sum || p[0].Bin != "spillway" || p[0].URI != "https://x.test/v"+version+"/"+name {
+	if p := krew.Spec.Platforms; len(p) != 1 || p[0].Sha256 != sum || p[0].Bin != "spillway" ||
+		p[0].URI != "https://x.test/v"+version+"/"+name {
 		t.Errorf("krew: %+v", p)
 	}
 	if formula := readFile(t, out, "spillway.rb"); !strings.Contains(formula, sum) {

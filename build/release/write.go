@@ -67,7 +67,8 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 			return err
 		}
 		defer os.RemoveAll(dir)
-		path, err = binary.Compilation{Dir: ".", Package: "./cmd/spillway", OS: goos, Arch: arch, Out: dir, Version: r.version, Commit: r.src.Revision}.Run(ctx)
+		path, err = binary.Compilation{Dir: ".", Package: "./cmd/spillway", OS: goos, Arch: arch, Out: dir,
+			Version: r.version, Commit: r.src.Revision}.Run(ctx)
 		if err != nil {
 			return err
 		}
@@ -81,7 +82,8 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 		return err
 	}
 	a := archive{os: goos, arch: arch, name: fmt.Sprintf("spillway_%s_%s_%s.tar.gz", r.version, goos, arch)}
-	files, pack := []archiveFile{{"LICENSE", 0o644, license}, {"kubectl_complete-spillway", 0o755, []byte(completionScript)}, {"spillway", 0o755, program}}, writeTar
+	files, pack := []archiveFile{{"LICENSE", 0o644, license},
+		{"kubectl_complete-spillway", 0o755, []byte(completionScript)}, {"spillway", 0o755, program}}, writeTar
 	if goos == "windows" {
 		a.name = strings.TrimSuffix(a.name, ".tar.gz") + ".zip"
 		files, pack = []archiveFile{{"LICENSE", 0o644, license}, {"spillway.exe", 0o755, program}}, writeZip
@@ -131,7 +133,8 @@ func (r *release) writeManifests() error {
 	if err != nil {
 		return err
 	}
-	namespace := "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: " + charts.ReleaseNamespace + "\n  labels:\n    pod-security.kubernetes.io/enforce: restricted\n"
+	namespace := "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: " + charts.ReleaseNamespace +
+		"\n  labels:\n    pod-security.kubernetes.io/enforce: restricted\n"
 	return r.writeFile("spillway-"+r.version+".yaml", append([]byte(namespace), charts.Join(all)...))
 }
 

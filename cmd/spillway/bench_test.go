@@ -109,7 +109,8 @@ UDP lost                 0.5 %        0.0 %        -
 	if err := json.Unmarshal([]byte(p.mustRun(t, "bench", "network", "-o", "json", "--duration", "1s")), &result); err != nil {
 		t.Fatal(err)
 	}
-	if !result.OK || result.Image != "registry.example.org/spillwayd:v1" || result.Tunnel.Server != "spillway-cloud" || result.Beside.UDP.MedianMicros != 80 {
+	if !result.OK || result.Image != "registry.example.org/spillwayd:v1" || result.Tunnel.Server != "spillway-cloud" ||
+		result.Beside.UDP.MedianMicros != 80 {
 		t.Errorf("result: %+v", result)
 	}
 }

@@ -19,7 +19,8 @@ const completionTimeout = 2 * time.Second
 // workloads.
 func addCompletion(root *cobra.Command) {
 	listers := map[string]func(context.Context, *cluster.Cluster, string) []string{
-		"status": peerNames, "check": peerNames, "unpeer": peerNames, "doctor": peerNames, "drain": peerNames, "cordon": peerNames, "uncordon": peerNames,
+		"status": peerNames, "check": peerNames, "unpeer": peerNames, "doctor": peerNames, "drain": peerNames,
+		"cordon": peerNames, "uncordon": peerNames,
 		"audit": peerNames, "explain": serviceAndPodNames, "migrate": workloadNames,
 	}
 	for _, cmd := range root.Commands() {
@@ -27,9 +28,10 @@ func addCompletion(root *cobra.Command) {
 			if cmd.Flags().Lookup(flag) == nil {
 				continue
 			}
-			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-				return filterByPrefix(contextNames(cmd, kubeconfigFlag), prefix), cobra.ShellCompDirectiveNoFileComp
-			})
+			_ = cmd.RegisterFlagCompletionFunc(flag,
+				func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+					return filterByPrefix(contextNames(cmd, kubeconfigFlag), prefix), cobra.ShellCompDirectiveNoFileComp
+				})
 		}
 		if names := listers[cmd.Name()]; names != nil {
 			cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
@@ -74,7 +76,8 @@ func contextNames(cmd *cobra.Command, kubeconfigFlag string) []string {
 func listNames(cmd *cobra.Command, names func(context.Context, *cluster.Cluster, string) []string) []string {
 	ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
 	defer cancel()
-	c, namespace, err := cluster.OpenWithNamespace(cluster.KubeconfigRef{Kubeconfig: flagValue(cmd, "kubeconfig"), Context: flagValue(cmd, "context")}, flagValue(cmd, "namespace"))
+	c, namespace, err := cluster.OpenWithNamespace(cluster.KubeconfigRef{Kubeconfig: flagValue(cmd, "kubeconfig"),
+		Context: flagValue(cmd, "context")}, flagValue(cmd, "namespace"))
 	if err != nil {
 		return nil
 	}

@@ -33,7 +33,8 @@ func TestComplete(t *testing.T) {
 // `status --wait` and `check` succeed only if pods can be offloaded.
 func TestStatus_Waits(t *testing.T) {
 	p := newPair(t)
-	if code, _, errs := p.run(t, "status", "--wait", "--timeout", "100ms"); code != exitFailed || !strings.Contains(errs, "not ready after 100ms") {
+	if code, _, errs := p.run(t, "status", "--wait", "--timeout", "100ms"); code != exitFailed ||
+		!strings.Contains(errs, "not ready after 100ms") {
 		t.Errorf("without a Peering: exit %d: %s", code, errs)
 	}
 	setUpPeering(t, p)

@@ -34,7 +34,8 @@ func TestDoctor_ChecksBothClusters(t *testing.T) {
 		t.Errorf("doctor does not get reports with a token:\n%s", out)
 	}
 	p.Home.Deny("create token")
-	if _, _, errs := p.run(t, "doctor", "--remote-context", "cloud"); !strings.Contains(errs, "permission to create serviceaccounts/token for spillway-report in namespace spillway-node") {
+	if _, _, errs := p.run(t, "doctor", "--remote-context", "cloud"); !strings.Contains(errs,
+		"permission to create serviceaccounts/token for spillway-report in namespace spillway-node") {
 		t.Errorf("doctor does not name the missing permission:\n%s", errs)
 	}
 	p.Home.Deny()

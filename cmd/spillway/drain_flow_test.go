@@ -42,11 +42,13 @@ func (p *pair) countPods() (pods int) {
 func TestDrain_EvictsUnderBudgets(t *testing.T) {
 	p := withPods(t, 12)
 	p.Home.Put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web-pdb",
-		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"}, "spec": map[string]any{"selector": map[string]any{}}})
+		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"},
+			"spec": map[string]any{"selector": map[string]any{}}})
 	attempts := 0
 	p.Home.BlockEviction = func(string, int) bool { attempts++; return attempts == 3 } // reject the third eviction
 	out := p.mustRun(t, "drain", "cloud", "--max-concurrent", "2")
-	for _, want := range []string{"12 pods will be evicted", "✓ node spillway-cloud is cordoned", "✓ the pods are gone", "12 pods evicted", "spillway uncordon cloud"} {
+	for _, want := range []string{"12 pods will be evicted", "✓ node spillway-cloud is cordoned", "✓ the pods are gone",
+		"12 pods evicted", "spillway uncordon cloud"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
@@ -69,7 +71,8 @@ func isEviction(write string) bool { return strings.HasPrefix(write, "EVICT") }
 func TestDrain_ReportsBlockingBudget(t *testing.T) {
 	p := withPods(t, 3)
 	p.Home.Put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/web-pdb",
-		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"}, "spec": map[string]any{"selector": map[string]any{}}})
+		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"},
+			"spec": map[string]any{"selector": map[string]any{}}})
 	p.Home.BlockEviction = func(_ string, evictions int) bool { return evictions == 1 }
 	code, out, errs := p.run(t, "drain", "cloud", "--timeout", "1s", "-o", "json")
 	if code != exitFailed || !strings.Contains(errs, "is not empty after 1s: 1 of 3 gone; 2 wait for budget web-pdb.") ||
@@ -102,16 +105,22 @@ func TestDrain_Preconditions(t *testing.T) {
 			want: []string{"can run in cloud only", "OffloadPolicy web", "--force"}, pods: 1},
 		"no other placement, forced": {prepare: func(p *pair) { p.putPolicy(always, nil) }, args: []string{"drain", "cloud", "--force"},
 			want: []string{"The replacement of shop/web-7-00 would stay Pending"}},
-		"a bursting policy": {prepare: func(p *pair) { p.putPolicy(map[string]any{"when": "Burst"}, nil) }, args: []string{"drain", "cloud"},
+		"a bursting policy": {prepare: func(p *pair) { p.putPolicy(map[string]any{"when": "Burst"}, nil) },
+			args: []string{"drain", "cloud"},
 			want: []string{"1 pod evicted"}},
-		"dry run":                   {args: []string{"drain", "cloud", "--dry-run"}, want: []string{"1 pod will be evicted", "nothing was changed"}, pods: 1},
-		"no such peer":              {args: []string{"drain", "clout"}, code: 1, want: []string{`no peer "clout"`, "There are: cloud."}, pods: 1},
-		"a peer that lends nothing": {args: []string{"drain", "home", "--context", "cloud"}, code: 1, want: []string{"only shares"}, pods: 1},
+		"dry run": {args: []string{"drain", "cloud", "--dry-run"},
+			want: []string{"1 pod will be evicted", "nothing was changed"}, pods: 1},
+		"no such peer": {args: []string{"drain", "clout"}, code: 1,
+			want: []string{`no peer "clout"`, "There are: cloud."}, pods: 1},
+		"a peer that lends nothing": {args: []string{"drain", "home", "--context", "cloud"}, code: 1,
+			want: []string{"only shares"}, pods: 1},
 		"cordon of an unknown peer": {args: []string{"cordon", "clout"}, code: 1, want: []string{`no peer "clout"`}, pods: 1},
 		"two peers":                 {args: []string{"cordon", "a", "b"}, code: 2, want: []string{"one peer, but got 2"}, pods: 1},
 		"bad name":                  {args: []string{"uncordon", "A_B"}, code: 2, want: []string{`PEER "A_B"`}, pods: 1},
-		"zero concurrency":          {args: []string{"drain", "cloud", "--max-concurrent", "0"}, code: 2, want: []string{"--max-concurrent 0 must be positive"}, pods: 1},
-		"invalid timeout":           {args: []string{"drain", "cloud", "--timeout", "0s"}, code: 2, want: []string{"--timeout 0s must be positive"}, pods: 1},
+		"zero concurrency": {args: []string{"drain", "cloud", "--max-concurrent", "0"}, code: 2,
+			want: []string{"--max-concurrent 0 must be positive"}, pods: 1},
+		"invalid timeout": {args: []string{"drain", "cloud", "--timeout", "0s"}, code: 2,
+			want: []string{"--timeout 0s must be positive"}, pods: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := withPods(t, 1)
@@ -162,7 +171,8 @@ func TestRepatriate_FollowsPodsHome(t *testing.T) {
 }
 
 func TestRepatriate_BadInput(t *testing.T) {
-	held := map[string]any{"conditions": []any{map[string]any{"type": v1alpha1.ConditionComingHome, "status": "False", "reason": v1alpha1.ReasonHeld,
+	held := map[string]any{"conditions": []any{map[string]any{"type": v1alpha1.ConditionComingHome, "status": "False",
+		"reason":  v1alpha1.ReasonHeld,
 		"message": "no node has capacity for 500m CPU"}}}
 	for name, row := range map[string]struct {
 		spec map[string]any
@@ -171,14 +181,19 @@ func TestRepatriate_BadInput(t *testing.T) {
 		want []string
 	}{
 		"some stay": {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--timeout", "1s"}, 1,
-			[]string{"0 of 2 pods came home", "remaining: 2 pods of shop/web: no node has capacity for 500m CPU", "They move home once there is capacity"}},
-		"no wait":          {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--no-wait"}, 0, []string{"The pods move home as capacity allows"}},
-		"does not burst":   {map[string]any{"when": "Always"}, []string{"web", "-n", "shop"}, 1, []string{`the OffloadPolicy "web" does not burst (when: Always)`}},
-		"no policy bursts": {map[string]any{"when": "Always"}, []string{"-n", "shop"}, 1, []string{`no OffloadPolicy of namespace "shop" bursts`, "--all-namespaces"}},
-		"no such policy":   {map[string]any{"when": "Burst"}, []string{"wep", "-n", "shop"}, 1, []string{`no OffloadPolicy "wep"`, "There are: web."}},
-		"both namespaces":  {map[string]any{"when": "Burst"}, []string{"-n", "shop", "-A"}, 2, []string{"all policies of all namespaces"}},
-		"bad name":         {map[string]any{"when": "Burst"}, []string{"Web"}, 2, []string{`"Web" is not a valid OffloadPolicy name`}},
-		"invalid timeout":  {map[string]any{"when": "Burst"}, []string{"--timeout", "-1s"}, 2, []string{"--timeout -1s must be positive"}},
+			[]string{"0 of 2 pods came home", "remaining: 2 pods of shop/web: no node has capacity for 500m CPU",
+				"They move home once there is capacity"}},
+		"no wait": {map[string]any{"when": "Burst"}, []string{"-n", "shop", "--no-wait"}, 0,
+			[]string{"The pods move home as capacity allows"}},
+		"does not burst": {map[string]any{"when": "Always"}, []string{"web", "-n", "shop"},
+			1, []string{`the OffloadPolicy "web" does not burst (when: Always)`}},
+		"no policy bursts": {map[string]any{"when": "Always"}, []string{"-n", "shop"}, 1,
+			[]string{`no OffloadPolicy of namespace "shop" bursts`, "--all-namespaces"}},
+		"no such policy": {map[string]any{"when": "Burst"}, []string{"wep", "-n", "shop"}, 1,
+			[]string{`no OffloadPolicy "wep"`, "There are: web."}},
+		"both namespaces": {map[string]any{"when": "Burst"}, []string{"-n", "shop", "-A"}, 2, []string{"all policies of all namespaces"}},
+		"bad name":        {map[string]any{"when": "Burst"}, []string{"Web"}, 2, []string{`"Web" is not a valid OffloadPolicy name`}},
+		"invalid timeout": {map[string]any{"when": "Burst"}, []string{"--timeout", "-1s"}, 2, []string{"--timeout -1s must be positive"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := withPods(t, 2)
@@ -207,11 +222,13 @@ func TestUnpeer_ReportsUnschedulablePods(t *testing.T) {
 	p.RunControllers(t)
 	p.putPolicy(map[string]any{"when": "Always"}, nil)
 	const reason = "the OffloadPolicy web allows its pods neither at home nor in another schedulable peer"
-	if out := p.mustRun(t, "unpeer", "cloud", "--dry-run"); !strings.Contains(out, "The replacement of shop/web-7-00 would stay Pending: "+reason) {
+	if out := p.mustRun(t, "unpeer", "cloud", "--dry-run"); !strings.Contains(out,
+		"The replacement of shop/web-7-00 would stay Pending: "+reason) {
 		t.Errorf("dry run:\n%s", out)
 	}
 	code, _, errs := p.run(t, "unpeer", "cloud")
-	if code != exitFailed || !strings.Contains(errs, "2 pods can run in cloud only, and would stay Pending elsewhere: shop/web-7-00 ("+reason+")") ||
+	if code != exitFailed || !strings.Contains(errs,
+		"2 pods can run in cloud only, and would stay Pending elsewhere: shop/web-7-00 ("+reason+")") ||
 		!strings.Contains(errs, "when: Allowed") || p.countPods() != 2 {
 		t.Errorf("exit %d, %d pods left:\n%s", code, p.countPods(), errs)
 	}

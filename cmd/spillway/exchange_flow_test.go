@@ -45,7 +45,8 @@ func putImport(s *clustertest.Server, name string, conditions []any, exporters .
 
 func putExport(s *clustertest.Server, name string, conditions ...any) {
 	s.Put("/api/v1/namespaces/shop/services/"+name, clustertest.Stored("shop", name, nil, nil))
-	s.Put(mcsPath+"serviceexports/"+name, clustertest.Stored("shop", name, nil, map[string]any{"status": map[string]any{"conditions": conditions}}))
+	s.Put(mcsPath+"serviceexports/"+name,
+		clustertest.Stored("shop", name, nil, map[string]any{"status": map[string]any{"conditions": conditions}}))
 }
 
 func expectOutput(t *testing.T, out string, parts ...string) {
@@ -85,7 +86,8 @@ func TestExport_UnknownPeerChangesNothing(t *testing.T) {
 
 func TestExport_Warnings(t *testing.T) {
 	p := newExchangePair(t)
-	putExport(p.Home, "web", condition("Ready", "True", "Exported", "exported to cloud"), condition("example.org/Future", "False", "Why", "a port is left out"))
+	putExport(p.Home, "web", condition("Ready", "True", "Exported", "exported to cloud"),
+		condition("example.org/Future", "False", "Why", "a port is left out"))
 	p.Home.Deny("get peerings")
 	type result struct{ Warnings []string }
 	expectJSON(t, p, result{[]string{"the names in --to were not checked, because you may not list Peerings", "a port is left out"}},
@@ -100,7 +102,8 @@ func TestUnpeer_NamesImports(t *testing.T) {
 	type result struct{ Imports []impact }
 	want := result{[]impact{{"home", []string{"shop/db"}, []string{"shop/web"}}, {"cloud", []string{"shop/cart"}, []string{"shop/web"}}}}
 	p := newExchangePair(t)
-	expectOutput(t, p.mustRun(t, "unpeer", "--remote-context", "cloud", "--dry-run"), "In home, 1 imported Service will stop working: shop/db",
+	expectOutput(t, p.mustRun(t, "unpeer", "--remote-context", "cloud", "--dry-run"),
+		"In home, 1 imported Service will stop working: shop/db",
 		"In cloud, 1 imported Service will stop working: shop/cart", "will lose the peer's endpoints and keep the others: shop/web")
 	expectJSON(t, p, want, "unpeer", "--remote-context", "cloud", "--dry-run")
 	expectOutput(t, p.mustRun(t, "unpeer", "--context", "cloud", "--dry-run"), "will stop working: shop/cart", "cannot be listed from here")
@@ -128,8 +131,10 @@ func TestStatus_ShowsExchange(t *testing.T) {
 	p := newExchangePair(t)
 	putExport(p.Home, "cart", condition("Conflict", "True", "PortConflict", "port 81 is dropped"))
 	putImport(p.Home, "db", []any{condition("example.org/Future", "False", "Why", "a fault of a new kind")}, "id-cloud")
-	expectOutput(t, p.mustRun(t, "status"), "cloud: exchanges Services of namespace shop; 2 imports (shop/db, shop/web), 2 exports (shop/cart, shop/web)",
-		"ServiceExport shop/cart: Conflict is True (PortConflict): port 81 is dropped.", "ServiceImport shop/db: example.org/Future is False",
+	expectOutput(t, p.mustRun(t, "status"),
+		"cloud: exchanges Services of namespace shop; 2 imports (shop/db, shop/web), 2 exports (shop/cart, shop/web)",
+		"ServiceExport shop/cart: Conflict is True (PortConflict): port 81 is dropped.",
+		"ServiceImport shop/db: example.org/Future is False",
 		"spillway explain service/db -n shop --context home")
 	expectOutput(t, p.mustRun(t, "status", "services"), "shop/db: a fault of a new kind.")
 	expectJSON(t, p, result{

@@ -23,21 +23,28 @@ func withPod(t *testing.T) *pair {
 		"status": map[string]any{"observedGeneration": 1, "nodes": []any{map[string]any{"name": "spillway-cloud"}},
 			"conditions": []any{condition("Authenticated"), condition("NodeReady"), condition("Ready")}}}))
 	p.Cloud.Put("/apis/spillway.dev/v1alpha1/peerings/home", clustertest.Stored("", "home", nil, map[string]any{
-		"spec":   map[string]any{"clusterID": "id-home", "share": map[string]any{}},
-		"status": map[string]any{"tenant": map[string]any{"namespaces": []any{map[string]any{"name": "shop", "remoteName": "shop-1f2e"}}}}}))
-	p.Home.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/spillwayd", clustertest.Stored("spillway-system", "spillwayd", nil, map[string]any{
-		"spec": map[string]any{"holderIdentity": "a", "leaseDurationSeconds": 3600, "renewTime": time.Now().UTC().Format("2006-01-02T15:04:05.000000Z07:00")}}))
+		"spec": map[string]any{"clusterID": "id-home", "share": map[string]any{}},
+		"status": map[string]any{"tenant": map[string]any{"namespaces": []any{map[string]any{"name": "shop",
+			"remoteName": "shop-1f2e"}}}}}))
+	p.Home.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/spillwayd",
+		clustertest.Stored("spillway-system", "spillwayd", nil, map[string]any{
+			"spec": map[string]any{"holderIdentity": "a", "leaseDurationSeconds": 3600,
+				"renewTime": time.Now().UTC().Format("2006-01-02T15:04:05.000000Z07:00")}}))
 	spec := func(node string) map[string]any {
-		return map[string]any{"nodeName": node, "volumes": []any{map[string]any{"name": "tls", "secret": map[string]any{"secretName": "tls"}}},
-			"containers":  []any{map[string]any{"name": "web", "envFrom": []any{map[string]any{"configMapRef": map[string]any{"name": "settings"}}}}},
+		return map[string]any{"nodeName": node,
+			"volumes": []any{map[string]any{"name": "tls", "secret": map[string]any{"secretName": "tls"}}},
+			"containers": []any{map[string]any{"name": "web",
+				"envFrom": []any{map[string]any{"configMapRef": map[string]any{"name": "settings"}}}}},
 			"tolerations": []any{map[string]any{"key": v1alpha1.TaintVirtualNode, "operator": "Exists"}}}
 	}
 	status := map[string]any{"phase": "Running", "conditions": []any{map[string]any{"type": "Ready", "status": "True"}}}
 	originLabels := map[string]any{v1alpha1.LabelOrigin: "id-home"}
-	p.Home.Put("/api/v1/namespaces/shop", clustertest.Stored("", "shop", map[string]any{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}, nil))
+	p.Home.Put("/api/v1/namespaces/shop",
+		clustertest.Stored("", "shop", map[string]any{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}, nil))
 	p.Home.Put("/api/v1/nodes/spillway-cloud", clustertest.Stored("", "spillway-cloud", map[string]any{v1alpha1.LabelPeer: "cloud"},
 		map[string]any{"status": map[string]any{"conditions": []any{map[string]any{"type": "Ready", "status": "True"}}}}))
-	p.Home.Put("/api/v1/namespaces/shop/pods/web-0", clustertest.Stored("shop", "web-0", nil, map[string]any{"spec": spec("spillway-cloud"), "status": status}))
+	p.Home.Put("/api/v1/namespaces/shop/pods/web-0",
+		clustertest.Stored("shop", "web-0", nil, map[string]any{"spec": spec("spillway-cloud"), "status": status}))
 	p.Home.Put("/api/v1/namespaces/shop/configmaps/settings", clustertest.Stored("shop", "settings", nil, nil))
 	p.Home.Put("/api/v1/namespaces/shop/secrets/tls", clustertest.Stored("shop", "tls", nil, nil))
 	p.Home.Put("/api/v1/namespaces/shop/events/e1", clustertest.Stored("shop", "e1", nil,
@@ -58,10 +65,12 @@ func withPod(t *testing.T) *pair {
 func TestExplain_ReadsBothClusters(t *testing.T) {
 	p := withPod(t)
 	var s explain.PodReport
-	if err := json.Unmarshal([]byte(p.mustRun(t, "explain", "pod/web-0", "-n", "shop", "--remote-context", "cloud", "-o", "json")), &s); err != nil {
+	if err := json.Unmarshal([]byte(p.mustRun(t, "explain", "pod/web-0", "-n", "shop", "--remote-context", "cloud",
+		"-o", "json")), &s); err != nil {
 		t.Fatal(err)
 	}
-	if !s.OK || s.Verdict != "Pod shop/web-0 runs in the peer cloud, on node worker-2 there." || s.Where.NodeKind != "virtual" || len(s.Peerings) != 1 {
+	if !s.OK || s.Verdict != "Pod shop/web-0 runs in the peer cloud, on node worker-2 there." ||
+		s.Where.NodeKind != "virtual" || len(s.Peerings) != 1 {
 		t.Errorf("got report %+v", s)
 	}
 	if want := (&explain.Twin{Context: "cloud", Namespace: "shop-1f2e", Name: "web-0", State: "there", Node: "worker-2", Phase: "Running",
@@ -122,13 +131,16 @@ func TestExplain_BadInput(t *testing.T) {
 		"two pods":             {[]string{"pod/a", "pod/b"}, exitUsage, []string{"takes one pod or Service"}},
 		"no name":              {[]string{"pod/"}, exitUsage, []string{`"" cannot be the name of a pod`}},
 		"invalid Service name": {[]string{"svc", "A b"}, exitUsage, []string{`"A b" cannot be the name of a Service`}},
-		"Service, peer named":  {[]string{"svc/web", "--remote-context", "cloud"}, exitUsage, []string{"--remote-context is for pods only", "--context"}},
-		"bad namespace":        {[]string{"pod/a", "-n", "A b"}, exitUsage, []string{"cannot be the name of a namespace"}},
-		"bad format":           {[]string{"pod/a", "-o", "wide"}, exitUsage, []string{"Use json, yaml."}},
-		"no such pod":          {[]string{"pod/db"}, exitFailed, []string{`there is no pod "db" in namespace "default"`, "get pods --all-namespaces"}},
-		"in another namespace": {[]string{"web-0"}, exitFailed, []string{`in namespace "default"`, "The name exists in another namespace: -n shop."}},
-		"name of its owner":    {[]string{"pod/web", "-n", "shop"}, exitFailed, []string{"Did you mean pod/web-0?"}},
-		"cluster unreachable":  {[]string{"pod/web-0", "--context", "dead"}, exitFailed, []string{"does not answer"}},
+		"Service, peer named": {[]string{"svc/web", "--remote-context", "cloud"}, exitUsage,
+			[]string{"--remote-context is for pods only", "--context"}},
+		"bad namespace": {[]string{"pod/a", "-n", "A b"}, exitUsage, []string{"cannot be the name of a namespace"}},
+		"bad format":    {[]string{"pod/a", "-o", "wide"}, exitUsage, []string{"Use json, yaml."}},
+		"no such pod": {[]string{"pod/db"}, exitFailed,
+			[]string{`there is no pod "db" in namespace "default"`, "get pods --all-namespaces"}},
+		"in another namespace": {[]string{"web-0"}, exitFailed,
+			[]string{`in namespace "default"`, "The name exists in another namespace: -n shop."}},
+		"name of its owner":   {[]string{"pod/web", "-n", "shop"}, exitFailed, []string{"Did you mean pod/web-0?"}},
+		"cluster unreachable": {[]string{"pod/web-0", "--context", "dead"}, exitFailed, []string{"does not answer"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			code, _, errs := p.run(t, append([]string{"explain"}, row.args...)...)

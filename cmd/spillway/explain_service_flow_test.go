@@ -18,18 +18,22 @@ func withService(t *testing.T) *pair {
 	p.Home.Put("/apis/spillway.dev/v1alpha1/peerings/cloud", clustertest.Stored("", "cloud", nil, map[string]any{
 		"spec": map[string]any{"clusterID": "id-cloud", "borrow": map[string]any{}, "api": map[string]any{"server": p.Cloud.URL},
 			"tunnel": map[string]any{"mode": "Tunnel"}, "services": map[string]any{"namespaces": []any{"shop"}}}}))
-	p.Home.Put("/api/v1/namespaces/shop/services/web", clustertest.Stored("shop", "web", nil, map[string]any{"spec": map[string]any{"type": "ClusterIP"}}))
-	p.Home.Put(mcsPath+"serviceexports/web", clustertest.Stored("shop", "web", nil, map[string]any{"status": map[string]any{"conditions": []any{
-		map[string]any{"type": "Ready", "status": "True", "message": "exported to cloud"},
-		clustertest.ExportDelivery("cloud", v1alpha1.ReasonExportDelivered, "")}}}))
+	p.Home.Put("/api/v1/namespaces/shop/services/web",
+		clustertest.Stored("shop", "web", nil, map[string]any{"spec": map[string]any{"type": "ClusterIP"}}))
+	p.Home.Put(mcsPath+"serviceexports/web",
+		clustertest.Stored("shop", "web", nil, map[string]any{"status": map[string]any{"conditions": []any{
+			map[string]any{"type": "Ready", "status": "True", "message": "exported to cloud"},
+			clustertest.ExportDelivery("cloud", v1alpha1.ReasonExportDelivered, "")}}}))
 	importLabels := map[string]any{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
 	for name, clusters := range map[string][]string{"web": {"id-home", "id-cloud"}, "db": {"id-cloud"}} {
 		from := []any{}
 		for _, cluster := range clusters {
 			from = append(from, map[string]any{"cluster": cluster})
-			p.Home.Put("/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/"+name+"-"+cluster, clustertest.Stored("shop", name+"-"+cluster, map[string]any{
-				v1alpha1.LabelExchange: v1alpha1.ExchangeImport, "multicluster.kubernetes.io/service-name": name, "multicluster.kubernetes.io/source-cluster": cluster,
-			}, map[string]any{"endpoints": []any{map[string]any{"addresses": []any{"10.1.0.7"}}}}))
+			p.Home.Put("/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/"+name+"-"+cluster,
+				clustertest.Stored("shop", name+"-"+cluster, map[string]any{
+					v1alpha1.LabelExchange: v1alpha1.ExchangeImport, "multicluster.kubernetes.io/service-name": name,
+					"multicluster.kubernetes.io/source-cluster": cluster,
+				}, map[string]any{"endpoints": []any{map[string]any{"addresses": []any{"10.1.0.7"}}}}))
 		}
 		p.Home.Put(mcsPath+"serviceimports/"+name, clustertest.Stored("shop", name, importLabels, map[string]any{
 			"spec": map[string]any{"type": "ClusterSetIP", "ips": []any{"10.96.0.9"}}, "status": map[string]any{"clusters": from}}))
@@ -45,7 +49,8 @@ func TestExplain_Service(t *testing.T) {
 	if err := json.Unmarshal([]byte(p.mustRun(t, "explain", "service/web", "-n", "shop", "-o", "json")), &s); err != nil {
 		t.Fatal(err)
 	}
-	if !s.OK || s.Verdict != "Service shop/web is served by 2 clusters: here, cloud." || len(s.Export.Peers) != 1 || !s.Export.Peers[0].Has || s.Import.IPs[0] != "10.96.0.9" {
+	if !s.OK || s.Verdict != "Service shop/web is served by 2 clusters: here, cloud." || len(s.Export.Peers) != 1 ||
+		!s.Export.Peers[0].Has || s.Import.IPs[0] != "10.96.0.9" {
 		t.Errorf("got report %+v", s)
 	}
 	for name, row := range map[string]struct {
@@ -53,7 +58,8 @@ func TestExplain_Service(t *testing.T) {
 		deny []string
 		want []string
 	}{
-		"only in another cluster":        {[]string{"svc/db"}, nil, []string{"is served by 1 cluster: cloud.", "this cluster has no Service db"}},
+		"only in another cluster": {[]string{"svc/db"}, nil,
+			[]string{"is served by 1 cluster: cloud.", "this cluster has no Service db"}},
 		"kind and name as two arguments": {[]string{"services", "web"}, nil, []string{"web.shop.svc.clusterset.local"}},
 		"few permissions": {[]string{"svc/web"}, []string{"get peerings", "get namespaces", "get deployments", "get leases"},
 			[]string{"is served by 2 clusters: id-cloud, id-home.", "exported to cloud"}},
@@ -83,7 +89,8 @@ func TestExplain_ServiceOff(t *testing.T) {
 	for name, absent := range map[string]bool{"CRDs installed": false, "CRDs missing": true} {
 		t.Run(name, func(t *testing.T) {
 			p.Home.NoMCS = absent
-			if out := p.mustRun(t, "explain", "svc/web", "-n", "shop"); !strings.Contains(out, "is not exported: Spillway does not exchange Services") || !strings.Contains(out, enable) {
+			if out := p.mustRun(t, "explain", "svc/web", "-n",
+				"shop"); !strings.Contains(out, "is not exported: Spillway does not exchange Services") || !strings.Contains(out, enable) {
 				t.Errorf("output is:\n%s", out)
 			}
 		})

@@ -46,7 +46,8 @@ func TestPeer_FirstTime(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	out := p.mustRun(t, "peer", "--remote-context", "cloud", "--share", "80%", "--share-resources", "cpu=4", "--node-labels", "cost=low")
-	for _, want := range []string{"✓ provider: Peering home", "✓ consumer: credential", "✓ consumer: NodeReady", "✓ consumer: Ready", "spillway-cloud"} {
+	for _, want := range []string{"✓ provider: Peering home", "✓ consumer: credential", "✓ consumer: NodeReady",
+		"✓ consumer: Ready", "spillway-cloud"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
@@ -76,7 +77,8 @@ func TestPeer_FirstTime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if string(secret.Data["token"]) != "renew-me" || secret.OwnerReferences[0].UID != atHome.UID || secret.Labels[cluster.LabelManagedBy] != cluster.ManagedBy {
+	if string(secret.Data["token"]) != "renew-me" || secret.OwnerReferences[0].UID != atHome.UID ||
+		secret.Labels[cluster.LabelManagedBy] != cluster.ManagedBy {
 		t.Errorf("credential: %+v", secret)
 	}
 }
@@ -138,7 +140,8 @@ func TestPeer_NeverAuthenticated(t *testing.T) {
 	clustertest.RunController(t, p.Open(t, "home"), v1alpha1.ReasonCredentialRejected)
 	clustertest.RunController(t, p.Open(t, "cloud"), "")
 	code, out, errs := p.run(t, "peer", "--remote-context", "cloud", "--timeout", "5s")
-	if code != exitFailed || !strings.Contains(out, "✗ consumer: Authenticated") || !strings.Contains(errs, "Authenticated is False (CredentialRejected)") ||
+	if code != exitFailed || !strings.Contains(out, "✗ consumer: Authenticated") ||
+		!strings.Contains(errs, "Authenticated is False (CredentialRejected)") ||
 		!strings.Contains(errs, "running `spillway peer` again") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
 	}
@@ -223,11 +226,13 @@ func TestUnpeer_NoController(t *testing.T) {
 	p.addPod("web-1", "web")
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {
 		s.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/spillwayd", map[string]any{
-			"metadata": map[string]any{"name": "spillwayd"}, "spec": map[string]any{"renewTime": "2020-01-01T00:00:00.000000Z", "leaseDurationSeconds": 15}})
+			"metadata": map[string]any{"name": "spillwayd"},
+			"spec":     map[string]any{"renewTime": "2020-01-01T00:00:00.000000Z", "leaseDurationSeconds": 15}})
 		s.Written()
 	}
 	code, _, errs := p.run(t, "unpeer", "cloud")
-	if code != exitFailed || !strings.Contains(errs, "no spillwayd controller is running in the consumer") || !strings.Contains(errs, "--force") {
+	if code != exitFailed || !strings.Contains(errs, "no spillwayd controller is running in the consumer") ||
+		!strings.Contains(errs, "--force") {
 		t.Errorf("exit %d: %s", code, errs)
 	}
 	expectNoWrites(t, p)

@@ -174,7 +174,8 @@ func subcommands(term console.Terminal) []*cobra.Command {
 	statusCmd := status.Command(term)
 	statusCmd.AddCommand(services.StatusCommand(term))
 	return []*cobra.Command{
-		peer.Command(term), unpeer.Command(term), statusCmd, status.CheckCommand(term), explain.Command(term), doctor.Command(term), bench.Command(term),
+		peer.Command(term), unpeer.Command(term), statusCmd, status.CheckCommand(term), explain.Command(term),
+		doctor.Command(term), bench.Command(term),
 		install.Command(term), install.UpgradeCommand(term), install.RollbackCommand(term), uninstall.Command(term),
 		migrate.Command(term), migrate.SwitchCommand(term), repatriate.Command(term),
 		drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term),

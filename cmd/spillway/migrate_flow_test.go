@@ -35,12 +35,14 @@ func withShop(t *testing.T) *pair {
 	p.Home.Put("/apis/apps/v1/namespaces/shop/deployments/web", clustertest.Stored("shop", "web", map[string]any{"tier": "front"},
 		map[string]any{"spec": map[string]any{"replicas": 10, "selector": selector, "template": pods}}))
 	p.Home.Put("/apis/apps/v1/namespaces/shop/statefulsets/queue",
-		clustertest.Stored("shop", "queue", nil, map[string]any{"spec": map[string]any{"replicas": 3, "selector": selector, "template": pods}}))
+		clustertest.Stored("shop", "queue", nil,
+			map[string]any{"spec": map[string]any{"replicas": 3, "selector": selector, "template": pods}}))
 	p.Home.Put("/apis/apps/v1/namespaces/shop/statefulsets/db", clustertest.Stored("shop", "db", nil,
 		map[string]any{"spec": map[string]any{"replicas": 1, "template": pods,
 			"volumeClaimTemplates": []any{map[string]any{"metadata": map[string]any{"name": "data"}}}}}))
 	p.Home.Put("/apis/batch/v1/namespaces/shop/cronjobs/report",
-		clustertest.Stored("shop", "report", nil, map[string]any{"spec": map[string]any{"jobTemplate": map[string]any{"spec": map[string]any{"template": pods}}}}))
+		clustertest.Stored("shop", "report", nil,
+			map[string]any{"spec": map[string]any{"jobTemplate": map[string]any{"spec": map[string]any{"template": pods}}}}))
 	p.Home.Put("/api/v1/namespaces/shop/services/web", clustertest.Stored("shop", "web", nil,
 		map[string]any{"spec": map[string]any{"selector": map[string]any{"app": "web"}}}))
 	p.Home.Put("/api/v1/nodes/spillway-cloud", map[string]any{"metadata": map[string]any{"name": "spillway-cloud",
@@ -58,8 +60,9 @@ type stage struct {
 }
 
 func ref(phase v1alpha1.MigrationPhase, step, moved int32, message string) stage {
-	return stage{status: v1alpha1.MigrationStatus{Phase: phase, Step: step, Message: message, Detail: message, Workloads: []v1alpha1.MigratedWorkload{
-		{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, Moved: moved}}}}
+	return stage{status: v1alpha1.MigrationStatus{Phase: phase, Step: step, Message: message, Detail: message,
+		Workloads: []v1alpha1.MigratedWorkload{
+			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, Moved: moved}}}}
 }
 
 // runMigrations applies the stages in order to each new Migration of namespace shop, until the test ends.
@@ -94,25 +97,30 @@ func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 // putMigration stores a Migration of deployment/web in namespace shop, which runMigrations ignores.
 func (p *pair) putMigration(name string, s stage) {
 	s.status.ObservedGeneration = 1
-	p.Home.Put(migrationsPath+name, map[string]any{"metadata": map[string]any{"name": name, "namespace": "shop", "labels": map[string]any{"preexisting": "yes"}},
-		"spec": v1alpha1.MigrationSpec{Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment,
-			Name: "web"}}}, To: v1alpha1.Destination{Peer: "cloud"}},
-		"status": s.status})
+	p.Home.Put(migrationsPath+name,
+		map[string]any{"metadata": map[string]any{"name": name, "namespace": "shop", "labels": map[string]any{"preexisting": "yes"}},
+			"spec": v1alpha1.MigrationSpec{Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment,
+				Name: "web"}}}, To: v1alpha1.Destination{Peer: "cloud"}},
+			"status": s.status})
 }
 
 // writesTo returns the writes to a resource at home, except status updates.
 func (p *pair) writesTo(resource string) []string {
-	return slices.DeleteFunc(p.Home.Written(), func(w string) bool { return !strings.Contains(w, "/"+resource) || strings.HasSuffix(w, "/status") })
+	return slices.DeleteFunc(p.Home.Written(),
+		func(w string) bool { return !strings.Contains(w, "/"+resource) || strings.HasSuffix(w, "/status") })
 }
 
 func TestMigrate_ShowsEachStep(t *testing.T) {
 	p := withShop(t)
 	p.putMigration("web-to-cloud", ref(v1alpha1.MigrationCompleted, 1, 10, ""))
-	p.runMigrations(t, ref(v1alpha1.MigrationMoving, 1, 0, "1 pod is moving"), ref(v1alpha1.MigrationGating, 1, 1, "soaks"), ref(v1alpha1.MigrationMoving, 2, 1, ""),
+	p.runMigrations(t, ref(v1alpha1.MigrationMoving, 1, 0, "1 pod is moving"),
+		ref(v1alpha1.MigrationGating, 1, 1, "soaks"), ref(v1alpha1.MigrationMoving, 2, 1, ""),
 		ref(v1alpha1.MigrationMoving, 3, 5, ""), ref(v1alpha1.MigrationCompleted, 3, 10, "all workloads have moved to cloud"))
-	out := p.mustRun(t, "migrate", "deploy/web", "-n", "shop", "--to", "cloud", "--steps", "10,50%,100", "--max-concurrent", "2", "--on-failure", "pause",
+	out := p.mustRun(t, "migrate", "deploy/web", "-n", "shop", "--to", "cloud", "--steps", "10,50%,100",
+		"--max-concurrent", "2", "--on-failure", "pause",
 		"--soak", "1m", "--http", "http://web.shop.svc", "--max-p99", "300ms")
-	for _, want := range []string{"deployment/web moves from home to cloud: 1, 5, 10 of its 10 pods", "Dependencies: configmap/settings, service/web",
+	for _, want := range []string{"deployment/web moves from home to cloud: 1, 5, 10 of its 10 pods",
+		"Dependencies: configmap/settings, service/web",
 		"✓ Migration web-to-cloud-2", "Deleted the finished Migration web-to-cloud,", "✓ step 1 of 3 (10 %)", "✓ step 2 of 3 (50 %)",
 		"✓ step 3 of 3 (100 %)",
 		"1 workload moved to cloud (10 pods) in"} {
@@ -255,7 +263,8 @@ func TestMigrate_PauseResumeRollback(t *testing.T) {
 		t.Error(out)
 	}
 	reply("done", v1alpha1.MigrationRolledBack, 0)
-	if out := p.mustRun(t, "migrate", "rollback", "done", "-n", "shop"); !strings.Contains(out, "Everything is back where it was: as requested.") {
+	if out := p.mustRun(t, "migrate", "rollback", "done", "-n", "shop"); !strings.Contains(out,
+		"Everything is back where it was: as requested.") {
 		t.Error(out)
 	}
 	reply("stuck", v1alpha1.MigrationCompleted, 10)
@@ -268,7 +277,8 @@ func TestMigrate_PauseResumeRollback(t *testing.T) {
 			t.Errorf("list lacks %q:\n%s", want, out)
 		}
 	}
-	if out := p.mustRun(t, "migrate", "status", "busy", "-n", "shop"); !strings.Contains(out, "deployment/web   home   4/10") || !strings.Contains(out, "████░░") {
+	if out := p.mustRun(t, "migrate", "status", "busy", "-n", "shop"); !strings.Contains(out, "deployment/web   home   4/10") ||
+		!strings.Contains(out, "████░░") {
 		t.Error(out)
 	}
 }
@@ -309,12 +319,13 @@ func badMigrations() map[string]badInput {
 		return append([]string{"migrate", "sts/queue", "-n", "shop"}, flags...)
 	}
 	rows := map[string]badInput{
-		"nothing":             {[]string{"migrate", "--to", "cloud"}, 2, []string{"there is no workload to move", "deployment/web"}},
-		"no destination":      {queue(), 2, []string{"there is no destination"}},
-		"both":                {web("--all"), 2, []string{"are mutually exclusive"}},
-		"twice":               {web("deploy/web"), 2, []string{"deployment/web is given twice"}},
-		"bare name":           {[]string{"migrate", "web", "--to", "cloud"}, 2, []string{`"web" does not name a workload`}},
-		"kind":                {[]string{"migrate", "replicationcontroller/x", "--to", "cloud"}, 2, []string{`"replicationcontroller" is not a kind of workload`}},
+		"nothing":        {[]string{"migrate", "--to", "cloud"}, 2, []string{"there is no workload to move", "deployment/web"}},
+		"no destination": {queue(), 2, []string{"there is no destination"}},
+		"both":           {web("--all"), 2, []string{"are mutually exclusive"}},
+		"twice":          {web("deploy/web"), 2, []string{"deployment/web is given twice"}},
+		"bare name":      {[]string{"migrate", "web", "--to", "cloud"}, 2, []string{`"web" does not name a workload`}},
+		"kind": {[]string{"migrate", "replicationcontroller/x", "--to", "cloud"}, 2,
+			[]string{`"replicationcontroller" is not a kind of workload`}},
 		"DaemonSet":           {[]string{"migrate", "ds/x", "--to", "cloud"}, 2, []string{`"ds/x" cannot be moved`, "belong to the nodes"}},
 		"pod":                 {[]string{"migrate", "pod/x", "--to", "cloud"}, 2, []string{"that creates it"}},
 		"selector":            {[]string{"migrate", "-l", "a==b==c", "--to", "cloud"}, 2, []string{`--selector "a==b==c"`}},
@@ -344,15 +355,18 @@ func badMigrations() map[string]badInput {
 		"no such namespace":   {[]string{"switch", "namespace", "shoop", "--to", "cloud"}, 1, []string{`no namespace "shoop"`}},
 		"no such workload": {[]string{"migrate", "deployment/wep", "-n", "shop", "--to", "cloud"}, 1,
 			[]string{`no Deployment "wep" in namespace "shop"`, "There are: web."}},
-		"nothing selected": {[]string{"migrate", "-l", "tier=back", "-n", "shop", "--to", "cloud"}, 1, []string{"matches none of the 4 workloads"}},
-		"no such peer":     {queue("--to", "clout"), 1, []string{`no peer "clout"`, "There are: cloud, and home."}},
-		"no such job":      {queue("--to", "cloud", "--job", "smoke"), 1, []string{`no CronJob "smoke"`, "There are: report."}},
+		"nothing selected": {[]string{"migrate", "-l", "tier=back", "-n", "shop", "--to", "cloud"}, 1,
+			[]string{"matches none of the 4 workloads"}},
+		"no such peer": {queue("--to", "clout"), 1, []string{`no peer "clout"`, "There are: cloud, and home."}},
+		"no such job":  {queue("--to", "cloud", "--job", "smoke"), 1, []string{`no CronJob "smoke"`, "There are: report."}},
 		"volume": {[]string{"migrate", "sts/db", "-n", "shop", "--to", "cloud"}, 1,
 			[]string{"statefulset/db has PVCs (volumeClaimTemplates data), which cannot follow", "Nothing has moved."}},
-		"already moving": {web(), 1, []string{`the Migration "busy" is already moving deployment/web (Paused)`, "spillway migrate rollback busy -n shop"}},
-		"name taken":     {queue("--to", "cloud", "--name", "done"), 1, []string{`the Migration "done" already exists`}},
+		"already moving": {web(), 1, []string{`the Migration "busy" is already moving deployment/web (Paused)`,
+			"spillway migrate rollback busy -n shop"}},
+		"name taken": {queue("--to", "cloud", "--name", "done"), 1, []string{`the Migration "done" already exists`}},
 	}
-	for verb, reason := range map[string]string{"pause": "there is nothing to pause", "resume": "there is nothing to resume", "status": "", "rollback": ""} {
+	for verb, reason := range map[string]string{"pause": "there is nothing to pause",
+		"resume": "there is nothing to resume", "status": "", "rollback": ""} {
 		rows[verb+" without a name"] = badInput{[]string{"migrate", verb}, 2, []string{"takes the name of one Migration"}}
 		rows[verb+" of an unknown Migration"] = badInput{[]string{"migrate", verb, "lost", "-n", "shop"}, 1,
 			[]string{`no Migration "lost" in namespace "shop"`, "There are: busy, done."}}

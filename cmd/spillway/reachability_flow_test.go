@@ -11,7 +11,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/reachability/reachabilitytest"
 )
 
-// TestUnreachable compares what migrate and explain print about load balancers and network policies with testdata/unreachable.txtar.
+// TestUnreachable compares what migrate and explain print about load balancers and network policies with
+// testdata/unreachable.txtar.
 func TestUnreachable(t *testing.T) {
 	p := withShop(t)
 	for path, text := range map[string]string{

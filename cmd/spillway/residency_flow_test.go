@@ -27,8 +27,9 @@ func (p *pair) putProvider(t *testing.T, name string, status v1alpha1.PeeringSta
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.Home.Put("/api/v1/namespaces/spillway-system/configmaps/"+v1alpha1.InventoryPrefix+name, clustertest.Stored("spillway-system", v1alpha1.InventoryPrefix+name, nil,
-		map[string]any{"data": map[string]any{residency.InventoryKey: string(inventory)}}))
+	p.Home.Put("/api/v1/namespaces/spillway-system/configmaps/"+v1alpha1.InventoryPrefix+name,
+		clustertest.Stored("spillway-system", v1alpha1.InventoryPrefix+name, nil,
+			map[string]any{"data": map[string]any{residency.InventoryKey: string(inventory)}}))
 	p.Home.Put(controllerLeases+"/"+v1alpha1.ControllerLease, clustertest.Stored("spillway-system", v1alpha1.ControllerLease, nil,
 		map[string]any{"spec": map[string]any{"leaseDurationSeconds": 3600, "renewTime": metav1.NewMicroTime(time.Now())}}))
 }
@@ -39,10 +40,14 @@ func withViolation(t *testing.T) *pair {
 	p := newPair(t)
 	const rule = "namespace shop may not use peer edge"
 	p.putProvider(t, "cloud", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAllowed},
-		residency.NamespaceInventory{Namespace: "blog", RemoteNamespace: "blog-home", Objects: map[residency.Kind]int{residency.Service: 1}},
-		residency.NamespaceInventory{Namespace: "shop", RemoteNamespace: "shop-home", Objects: map[residency.Kind]int{residency.Pod: 4, residency.Secret: 2}})
-	p.putProvider(t, "edge", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAll, Violations: []v1alpha1.Violation{{Namespace: "shop", Pods: 3, Message: rule}}},
-		residency.NamespaceInventory{Namespace: "shop", Objects: map[residency.Kind]int{residency.Pod: 3, residency.Secret: 1, residency.PersistentVolumeClaim: 1},
+		residency.NamespaceInventory{Namespace: "blog", RemoteNamespace: "blog-home",
+			Objects: map[residency.Kind]int{residency.Service: 1}},
+		residency.NamespaceInventory{Namespace: "shop", RemoteNamespace: "shop-home",
+			Objects: map[residency.Kind]int{residency.Pod: 4, residency.Secret: 2}})
+	p.putProvider(t, "edge", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAll,
+		Violations: []v1alpha1.Violation{{Namespace: "shop", Pods: 3, Message: rule}}},
+		residency.NamespaceInventory{Namespace: "shop",
+			Objects: map[residency.Kind]int{residency.Pod: 3, residency.Secret: 1, residency.PersistentVolumeClaim: 1},
 			Violations: []residency.Violation{
 				{Kind: residency.Pod, Count: 3, Names: []string{"web-0", "web-1"}, Message: rule},
 				{Kind: residency.Secret, Count: 1, Names: []string{"db\x1b[2J\nforged"}, Message: rule},
@@ -113,7 +118,8 @@ func TestAudit_ReadsNoSecret(t *testing.T) {
 	p := withViolation(t)
 	p.run(t, "audit")
 	const inventories = "/api/v1/namespaces/spillway-system/configmaps/" + v1alpha1.InventoryPrefix
-	want := []string{inventories + "cloud", inventories + "edge", controllerLeases, "/apis/spillway.dev/v1alpha1", "/apis/spillway.dev/v1alpha1/peerings"}
+	want := []string{inventories + "cloud", inventories + "edge", controllerLeases, "/apis/spillway.dev/v1alpha1",
+		"/apis/spillway.dev/v1alpha1/peerings"}
 	if diff := cmp.Diff(want, slices.Compact(slices.Sorted(slices.Values(p.Home.Reads())))); diff != "" {
 		t.Errorf("reads, -want +got:\n%s", diff)
 	}
@@ -125,7 +131,8 @@ func TestAudit_WithoutAProvider(t *testing.T) {
 	if out := p.mustRun(t, "audit"); !strings.Contains(out, "not peered with any other") {
 		t.Errorf("without Peerings:\n%s", out)
 	}
-	p.Home.Put("/apis/spillway.dev/v1alpha1/peerings/lab", clustertest.Stored("", "lab", nil, map[string]any{"spec": map[string]any{"share": map[string]any{}}}))
+	p.Home.Put("/apis/spillway.dev/v1alpha1/peerings/lab",
+		clustertest.Stored("", "lab", nil, map[string]any{"spec": map[string]any{"share": map[string]any{}}}))
 	if out := p.mustRun(t, "audit"); !strings.Contains(out, "does not borrow from any peer") {
 		t.Errorf("with a Peering that only shares:\n%s", out)
 	}
@@ -154,7 +161,8 @@ func TestAudit_Errors(t *testing.T) {
 func TestAudit_WithoutAController(t *testing.T) {
 	p := withViolation(t)
 	p.Home.Drop(controllerLeases + "/" + v1alpha1.ControllerLease)
-	if code, out, errs := p.run(t, "audit", "cloud"); code != exitFailed || !strings.Contains(out, "may be stale, because no controller is running") {
+	if code, out, errs := p.run(t, "audit", "cloud"); code != exitFailed ||
+		!strings.Contains(out, "may be stale, because no controller is running") {
 		t.Errorf("exit %d:\n%s%s", code, out, errs)
 	}
 }
@@ -170,7 +178,8 @@ func TestStatus_ReportsViolations(t *testing.T) {
 		Peerings []struct{ Violations []v1alpha1.Violation }
 	}
 	out := p.mustRun(t, "status", "edge", "-o", "json")
-	if err := json.Unmarshal([]byte(out), &result); err != nil || len(result.Peerings[0].Violations) != 1 || result.Peerings[0].Violations[0].Pods != 3 {
+	if err := json.Unmarshal([]byte(out), &result); err != nil || len(result.Peerings[0].Violations) != 1 ||
+		result.Peerings[0].Violations[0].Pods != 3 {
 		t.Errorf("%v:\n%s", err, out)
 	}
 }
@@ -180,7 +189,8 @@ func TestStatus_WarnsOfOpenServicesWithSeveralProviders(t *testing.T) {
 	const optIn = `kubectl patch peering edge --type merge -p '{"spec":{"borrow":{"openServices":"Allowed"}}}'`
 	check := func(when string, want int, args ...string) {
 		t.Helper()
-		if out := p.mustRun(t, append([]string{"status"}, args...)...); strings.Count(out, optIn) != want || strings.Count(out, "openServices") != want {
+		if out := p.mustRun(t, append([]string{"status"}, args...)...); strings.Count(out, optIn) != want ||
+			strings.Count(out, "openServices") != want {
 			t.Errorf("%s: want %d notes:\n%s", when, want, out)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 func TestStatus_WithoutPeerings(t *testing.T) {
 	p := newPair(t)
 	out := p.mustRun(t, "status")
-	for _, want := range []string{"not peered with any other", "spillway peer --context home --remote-context OTHER", "No spillwayd controller is running"} {
+	for _, want := range []string{"not peered with any other", "spillway peer --context home --remote-context OTHER",
+		"No spillwayd controller is running"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
@@ -20,7 +21,8 @@ func TestStatus_WithoutPeerings(t *testing.T) {
 // status warns that /metrics and /report are open until --http-access is set.
 func TestStatus_WarnsOfOpenMetrics(t *testing.T) {
 	p := newPair(t)
-	for flag, want := range map[string]bool{"--http-address=:9641": true, "--http-access=Authorized": false, "--http-access=Everybody": false} {
+	for flag, want := range map[string]bool{"--http-address=:9641": true, "--http-access=Authorized": false,
+		"--http-access=Everybody": false} {
 		p.Home.Put("/apis/apps/v1/namespaces/spillway-system/deployments/spillway-controller", map[string]any{
 			"metadata": map[string]any{"name": "spillway-controller", "namespace": "spillway-system"},
 			"spec": map[string]any{"template": map[string]any{"spec": map[string]any{
@@ -46,7 +48,8 @@ func TestStatus_PeeringNamedServices(t *testing.T) {
 		t.Errorf("status services:\n%s", out)
 	}
 	p.Home.NoMCS = true
-	if code, _, errs := p.run(t, "status", "services"); code != exitFailed || !strings.Contains(errs, "services.enabled=true. There is also a Peering") || !strings.Contains(errs, hint) {
+	if code, _, errs := p.run(t, "status", "services"); code != exitFailed ||
+		!strings.Contains(errs, "services.enabled=true. There is also a Peering") || !strings.Contains(errs, hint) {
 		t.Errorf("without the CRDs: exit %d: %s", code, errs)
 	}
 	for _, name := range []string{"peering/services", "peerings/services"} {

@@ -19,7 +19,8 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 	p.RunControllers(t)
 	p.AddGateways()
 	out := p.mustRun(t, "peer", "--remote-context", "cloud", "--remote-endpoint", "vpn.example.org:51820", "--endpoint", "none")
-	for _, want := range []string{"Tunnel (both clusters have gateways)", "✓ tunnel: the clusters know each other's network", "✓ tunnel: TunnelUp",
+	for _, want := range []string{"Tunnel (both clusters have gateways)",
+		"✓ tunnel: the clusters know each other's network", "✓ tunnel: TunnelUp",
 		"0.43 ms, MTU 1420, over UDP", "✓ consumer: Ready"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)
@@ -40,7 +41,8 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 	p.mustRun(t, "peer", "--remote-context", "cloud")
 	expectNoWrites(t, p)
 	var result peer.Result
-	if err := json.Unmarshal([]byte(p.mustRun(t, "peer", "--remote-context", "cloud", "--endpoint", "auto", "--api-via", "tunnel", "-o", "json")),
+	if err := json.Unmarshal([]byte(p.mustRun(t, "peer", "--remote-context", "cloud", "--endpoint", "auto", "--api-via",
+		"tunnel", "-o", "json")),
 		&result); err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +63,8 @@ func TestPeer_WithoutGatewaysPrintsHint(t *testing.T) {
 	p := newPair(t)
 	p.RunControllers(t)
 	out := p.mustRun(t, "peer", "--remote-context", "cloud")
-	for _, want := range []string{"Off (no node of the consumer is a gateway)", "kubectl --context home label node NODE spillway.dev/gateway=",
+	for _, want := range []string{"Off (no node of the consumer is a gateway)",
+		"kubectl --context home label node NODE spillway.dev/gateway=",
 		"kubectl --context cloud label node"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("output lacks %q:\n%s", want, out)

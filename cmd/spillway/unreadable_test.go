@@ -27,7 +27,8 @@ func TestUnreadable(t *testing.T) {
 	}
 	put("OffloadPolicy", "offloadpolicies", "blog", "typo", after("1d"))
 	put("OffloadPolicy", "offloadpolicies", "shop", "good", after("3s"))
-	put("Migration", "migrations", "shop", "move", map[string]any{"to": map[string]any{"peer": "cloud"}, "gate": map[string]any{"soak": "30"}})
+	put("Migration", "migrations", "shop", "move",
+		map[string]any{"to": map[string]any{"peer": "cloud"}, "gate": map[string]any{"soak": "30"}})
 	p.Home.Put("/api/v1/namespaces/blog", map[string]any{"metadata": map[string]any{"name": "blog"}})
 	p.Home.Put("/api/v1/namespaces/blog/pods/web", map[string]any{"metadata": map[string]any{"name": "web", "namespace": "blog"}})
 

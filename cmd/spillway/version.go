@@ -87,7 +87,8 @@ func versionCommand(term console.Terminal) *cobra.Command {
 			if format != "" {
 				return console.AsFailure(console.Print(term.Out, format, b))
 			}
-			_, err := fmt.Fprintf(term.Out, "spillway %s (commit %s, %s, %s, Kubernetes libraries %s)\n", b.Version, console.OrDash(b.Commit), b.Go,
+			_, err := fmt.Fprintf(term.Out, "spillway %s (commit %s, %s, %s, Kubernetes libraries %s)\n", b.Version,
+				console.OrDash(b.Commit), b.Go,
 				b.Platform, b.Kubernetes)
 			if b.Cluster != nil && err == nil {
 				_, err = fmt.Fprintf(term.Out, "in context %s: %s\n", b.Cluster.Context, b.Cluster.Version)

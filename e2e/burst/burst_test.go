@@ -48,7 +48,8 @@ func TestBurst(t *testing.T) {
 		return nil
 	})
 
-	s.eventually(shortTimeout, "the PodDisruptionBudget counts the pods", func(ctx context.Context) error { return s.sampleBudget(ctx, "peak") })
+	s.eventually(shortTimeout, "the PodDisruptionBudget counts the pods",
+		func(ctx context.Context) error { return s.sampleBudget(ctx, "peak") })
 
 	s.history.TrackMinReady("peak")
 	stopWatching := s.watchBudget("peak")
@@ -56,7 +57,8 @@ func TestBurst(t *testing.T) {
 	s.waitForPods(longTimeout, "peak", peakPods, 0)
 	// The 13 pods that overflowed each returned once, and the other 7 never moved.
 	s.expectCreated("peak", peakPods, peakPods-podsThatFit)
-	framework.Consistently(s, 5*time.Second, "the pods stay at home", func(context.Context) error { return s.checkPods("peak", peakPods, 0) })
+	framework.Consistently(s, 5*time.Second, "the pods stay at home",
+		func(context.Context) error { return s.checkPods("peak", peakPods, 0) })
 	s.expectCreated("peak", peakPods, peakPods-podsThatFit)
 	if samples, err := stopWatching(); err != nil {
 		s.Errorf("of %d samples: %v", samples, err)
@@ -69,8 +71,8 @@ func TestBurst(t *testing.T) {
 	s.waitForCondition("burst", v1alpha1.ConditionBursting, metav1.ConditionFalse)
 }
 
-// overflow creates more pods than fit at home and waits until all are Ready. It returns the time from the last pod being found unschedulable
-// to the last being Ready, which includes the policy's burst.after.
+// overflow creates more pods than fit at home and waits until all are Ready. It returns the time from the last pod
+// being found unschedulable to the last being Ready, which includes the policy's burst.after.
 func (s *scenario) overflow() time.Duration {
 	s.Helper()
 	s.createBurstPolicy()
@@ -160,7 +162,8 @@ func (s *scenario) waitForCondition(policy, kind string, want metav1.ConditionSt
 
 // readyEndpoints counts the ready endpoints of a Service.
 func (s *scenario) readyEndpoints(ctx context.Context, service string) (int, error) {
-	list, err := s.Home.DiscoveryV1().EndpointSlices(s.ns).List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + service})
+	list, err := s.Home.DiscoveryV1().EndpointSlices(s.ns).List(ctx,
+		metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + service})
 	if err != nil {
 		return 0, err
 	}
@@ -211,7 +214,8 @@ func (s *scenario) sampleBudget(ctx context.Context, name string) error {
 		return err
 	}
 	if st := b.Status; st.DisruptionsAllowed < 0 || st.CurrentHealthy < st.DesiredHealthy {
-		return fmt.Errorf("the budget allows %d disruptions, %d of %d are healthy", st.DisruptionsAllowed, st.CurrentHealthy, st.DesiredHealthy)
+		return fmt.Errorf("the budget allows %d disruptions, %d of %d are healthy", st.DisruptionsAllowed,
+			st.CurrentHealthy, st.DesiredHealthy)
 	}
 	n, err := s.readyEndpoints(ctx, name)
 	if err == nil && n < minAvailable {

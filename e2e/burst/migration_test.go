@@ -47,7 +47,8 @@ func TestStagedMigration(t *testing.T) {
 	defer stop(time.Now())
 
 	start := time.Now()
-	s.migrate("forward", v1alpha1.MigrationSpec{To: toWest(), Steps: []int32{10, 50, 100}, Gate: soakGate(framework.ShortOrLong(time.Second, 3*time.Second)),
+	s.migrate("forward", v1alpha1.MigrationSpec{To: toWest(), Steps: []int32{10, 50, 100},
+		Gate:          soakGate(framework.ShortOrLong(time.Second, 3*time.Second)),
 		MaxConcurrent: framework.ShortOrLong(ptr.To[int32](webPods/2), nil)})
 	s.waitForPhase("forward", migrationTimeout, v1alpha1.MigrationCompleted)
 	s.waitForPods(shortTimeout, "web", 0, webPods)
@@ -120,7 +121,8 @@ func (s *scenario) migrate(name string, spec v1alpha1.MigrationSpec) {
 	if spec.Workloads.Names == nil {
 		spec.Workloads.Names = []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}
 	}
-	_, err := s.migrations.Create(s.Context(), &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
+	_, err := s.migrations.Create(s.Context(),
+		&v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
 	s.check(err)
 }
 
@@ -128,7 +130,8 @@ func (s *scenario) migrate(name string, spec v1alpha1.MigrationSpec) {
 func (s *scenario) waitForPhase(name string, timeout time.Duration, want v1alpha1.MigrationPhase) *v1alpha1.Migration {
 	s.Helper()
 	var m *v1alpha1.Migration
-	final := []v1alpha1.MigrationPhase{v1alpha1.MigrationRefused, v1alpha1.MigrationRolledBack, v1alpha1.MigrationCompleted, v1alpha1.MigrationPaused}
+	final := []v1alpha1.MigrationPhase{v1alpha1.MigrationRefused, v1alpha1.MigrationRolledBack,
+		v1alpha1.MigrationCompleted, v1alpha1.MigrationPaused}
 	s.eventually(timeout, fmt.Sprintf("Migration %s is %s", name, want), func(ctx context.Context) (err error) {
 		if m, err = s.migrations.Get(ctx, name, metav1.GetOptions{}); err != nil || slices.Contains(final, m.Status.Phase) {
 			return err
@@ -156,10 +159,12 @@ func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start
 	s.Helper()
 	tally = &load.Collector{}
 	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * requestTimeout.Seconds())), Containers: []corev1.Container{{
-		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), requestTimeout.String()},
+		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever,
+		Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), requestTimeout.String()},
 	}}}
 	pods := s.Home.CoreV1().Pods(s.ns)
-	_, err := pods.Create(s.Context(), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client", Labels: appLabels("client")}, Spec: spec}, metav1.CreateOptions{})
+	_, err := pods.Create(s.Context(),
+		&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "client", Labels: appLabels("client")}, Spec: spec}, metav1.CreateOptions{})
 	s.check(err)
 	s.waitForPods(shortTimeout, "client", 1, 0)
 	lines, err := pods.GetLogs("client", &corev1.PodLogOptions{Follow: true}).Stream(context.Background())

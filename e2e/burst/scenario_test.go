@@ -27,7 +27,8 @@ import (
 const (
 	// shortTimeout is for operations that take a few seconds on an idle machine.
 	shortTimeout = 2 * time.Minute
-	// longTimeout is for starting or moving many pods. It is below the default stabilization of five minutes, which the tests override.
+	// longTimeout is for starting or moving many pods. It is below the default stabilization of five minutes, which the
+	// tests override.
 	longTimeout = 4 * time.Minute
 )
 
@@ -138,14 +139,16 @@ func (s *scenario) eventually(timeout time.Duration, what string, condition func
 // terminating ones.
 func (s *scenario) waitForPods(timeout time.Duration, app string, home, offloaded int) time.Duration {
 	s.Helper()
-	return s.eventually(timeout, fmt.Sprintf("%d pods of %s at home, %d in the peer, all Ready", home, app, offloaded), func(context.Context) error {
-		return s.checkPods(app, home, offloaded)
-	})
+	return s.eventually(timeout, fmt.Sprintf("%d pods of %s at home, %d in the peer, all Ready", home, app, offloaded),
+		func(context.Context) error {
+			return s.checkPods(app, home, offloaded)
+		})
 }
 
 func (s *scenario) checkPods(app string, home, offloaded int) error {
 	if h, a, others := s.history.CurrentCounts(app); h != home || a != offloaded || others > 0 {
-		return fmt.Errorf("%d Ready pods of %s are at home and %d in the peer, want %d and %d; %d others are not Ready or terminating", h, app, a, home, offloaded, others)
+		return fmt.Errorf("%d Ready pods of %s are at home and %d in the peer, want %d and %d; %d others are not Ready or terminating",
+			h, app, a, home, offloaded, others)
 	}
 	return nil
 }
@@ -155,7 +158,8 @@ func (s *scenario) checkPods(app string, home, offloaded int) error {
 func (s *scenario) expectCreated(app string, home, offloaded int) {
 	s.Helper()
 	if created, h, a := s.history.Count(app); created != home+offloaded || h != home || a != offloaded {
-		s.Errorf("%s had %d pods in total, %d at home and %d in the peer; want %d: %d and %d", app, created, h, a, home+offloaded, home, offloaded)
+		s.Errorf("%s had %d pods in total, %d at home and %d in the peer; want %d: %d and %d", app, created, h, a,
+			home+offloaded, home, offloaded)
 	}
 }
 

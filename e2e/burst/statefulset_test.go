@@ -89,7 +89,8 @@ type processTracker struct {
 // watchProcesses scans every scanInterval for the processes of pods whose names start with prefix. The returned
 // function stops scanning, and returns the number of processes per pod name and a message for each duplicate.
 func (s *scenario) watchProcesses(prefix string) func() (started map[string]int, duplicates []string) {
-	p := &processTracker{prefix: prefix, firstSeen: map[int]time.Time{}, pods: map[int]string{}, started: map[string]int{}, reported: map[string]time.Time{}}
+	p := &processTracker{prefix: prefix, firstSeen: map[int]time.Time{}, pods: map[int]string{},
+		started: map[string]int{}, reported: map[string]time.Time{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.Cleanup(cancel)
 	var wg sync.WaitGroup
@@ -151,7 +152,8 @@ func (p *processTracker) scan(now time.Time) {
 		if len(pids) > 1 && p.reported[pod].IsZero() {
 			slices.Sort(pids)
 			p.reported[pod] = now
-			p.duplicates = append(p.duplicates, fmt.Sprintf("%s: %s runs %d times, as the processes %v", now.UTC().Format("15:04:05.000"), pod, len(pids), pids))
+			p.duplicates = append(p.duplicates,
+				fmt.Sprintf("%s: %s runs %d times, as the processes %v", now.UTC().Format("15:04:05.000"), pod, len(pids), pids))
 		}
 	}
 }

@@ -64,7 +64,8 @@ func TestBystanders(t *testing.T) {
 	})
 	for _, peer := range f.peers() {
 		// `spillway peer` recommends this label for clusters whose Services use topology hints.
-		f.spillway(t, "peer", "--context", consumerName, "--remote-context", peer, "--node-labels", "node-role.kubernetes.io/master=", "--timeout", timeout.String())
+		f.spillway(t, "peer", "--context", consumerName, "--remote-context", peer, "--node-labels",
+			"node-role.kubernetes.io/master=", "--timeout", timeout.String())
 	}
 	if err := f.lab.Cluster(consumerName).Apply(ctx, tenantWorkloads); err != nil {
 		t.Fatal(err)

@@ -51,7 +51,8 @@ func (c *cluster) workloadStates(ctx context.Context) (map[string]string, error)
 		}
 		for _, d := range deployments.Items {
 			s := d.Status
-			out[ns+"/"+d.Name] = replicaState(*d.Spec.Replicas, s.UpdatedReplicas, s.ReadyReplicas, s.Replicas, s.ObservedGeneration == d.Generation)
+			out[ns+"/"+d.Name] = replicaState(*d.Spec.Replicas, s.UpdatedReplicas, s.ReadyReplicas, s.Replicas,
+				s.ObservedGeneration == d.Generation)
 		}
 		sets, err := apps.StatefulSets(ns).List(ctx, metav1.ListOptions{})
 		if err != nil {
@@ -62,7 +63,8 @@ func (c *cluster) workloadStates(ctx context.Context) (map[string]string, error)
 			if s.Status.CurrentRevision == s.Status.UpdateRevision {
 				updated = s.Status.Replicas
 			}
-			out[ns+"/"+s.Name] = replicaState(*s.Spec.Replicas, updated, s.Status.ReadyReplicas, s.Status.Replicas, s.Status.ObservedGeneration == s.Generation)
+			out[ns+"/"+s.Name] = replicaState(*s.Spec.Replicas, updated, s.Status.ReadyReplicas, s.Status.Replicas,
+				s.Status.ObservedGeneration == s.Generation)
 		}
 		daemons, err := apps.DaemonSets(ns).List(ctx, metav1.ListOptions{})
 		if err != nil {
@@ -86,7 +88,8 @@ func replicaState(want, updated, ready, all int32, observed bool) string {
 // daemonSetState describes a DaemonSet. Its desired count depends on the nodes, so only the shortfall is reported.
 func (c *cluster) daemonSetState(d *appsv1.DaemonSet) string {
 	s := d.Status
-	if missing, old := s.DesiredNumberScheduled-s.NumberReady, s.DesiredNumberScheduled-s.UpdatedNumberScheduled; missing+old != 0 || s.ObservedGeneration != d.Generation {
+	if missing, old := s.DesiredNumberScheduled-s.NumberReady, s.DesiredNumberScheduled-s.UpdatedNumberScheduled; missing+
+		old != 0 || s.ObservedGeneration != d.Generation {
 		return fmt.Sprintf("%d not ready, %d not updated", missing, old)
 	}
 	return "ready"
@@ -161,7 +164,8 @@ var errNotSettled = errors.New("not all workloads are ready")
 func (c *cluster) recordHints(ctx context.Context, step string) error {
 	hinted := ""
 	err := framework.PollUntil(ctx, stallTimeout, func(ctx context.Context) error {
-		slices, err := c.Kube.DiscoveryV1().EndpointSlices("shop").List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=search"})
+		slices, err := c.Kube.DiscoveryV1().EndpointSlices("shop").List(ctx,
+			metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=search"})
 		if err != nil {
 			return err
 		}
@@ -212,7 +216,8 @@ func (c *cluster) rollOut(ctx context.Context, revision string) error {
 
 // scale sets the replicas of a Deployment.
 func (c *cluster) scale(ctx context.Context, namespace, name string, replicas int) error {
-	_, err := c.Kube.AppsV1().Deployments(namespace).Patch(ctx, name, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"replicas":%d}}`, replicas), metav1.PatchOptions{})
+	_, err := c.Kube.AppsV1().Deployments(namespace).Patch(ctx, name, types.MergePatchType,
+		fmt.Appendf(nil, `{"spec":{"replicas":%d}}`, replicas), metav1.PatchOptions{})
 	return err
 }
 
@@ -238,7 +243,8 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 				continue
 			}
 			remaining = append(remaining, p.Namespace+"/"+p.Name)
-			err := c.Kube.PolicyV1().Evictions(p.Namespace).Evict(ctx, &policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: p.Name, Namespace: p.Namespace}})
+			err := c.Kube.PolicyV1().Evictions(p.Namespace).Evict(ctx,
+				&policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: p.Name, Namespace: p.Namespace}})
 			if err != nil && !apierrors.IsTooManyRequests(err) && !apierrors.IsNotFound(err) {
 				return err
 			}
@@ -262,7 +268,8 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 }
 
 func (c *cluster) cordon(ctx context.Context, node string, on bool) error {
-	_, err := c.Kube.CoreV1().Nodes().Patch(ctx, node, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, on), metav1.PatchOptions{})
+	_, err := c.Kube.CoreV1().Nodes().Patch(ctx, node, types.MergePatchType,
+		fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, on), metav1.PatchOptions{})
 	return err
 }
 

@@ -32,7 +32,8 @@ func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 		t.Fatal(err)
 	}
 	framework.Eventually(t, stallTimeout, "the policy is enforced", func(ctx context.Context) error {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "probe"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}}
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "probe"},
+			Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app"}}}}
 		_, err := home.Kube.CoreV1().Pods(lab.SpillwayNamespace).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if !strings.Contains(fmt.Sprint(err), denial) {
 			return fmt.Errorf("creating a pod gives %v", err)
@@ -43,7 +44,8 @@ func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 	if !strings.Contains(out, denial) || !strings.Contains(out, v1alpha1.LabelGuard) {
 		t.Errorf("peer does not report the denial and what to exempt:\n%s", out)
 	}
-	if err := home.Kube.AdmissionregistrationV1().ValidatingAdmissionPolicyBindings().Delete(t.Context(), "registries", metav1.DeleteOptions{}); err != nil {
+	if err := home.Kube.AdmissionregistrationV1().ValidatingAdmissionPolicyBindings().Delete(t.Context(), "registries",
+		metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	home.awaitGuard(t, corev1.LabelInstanceTypeStable)
@@ -56,7 +58,8 @@ func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 	})
 }
 
-// upgradeGuards runs the controller of the previous release at home until its guard is in place, and then the current one.
+// upgradeGuards runs the controller of the previous release at home until its guard is in place, and then the current
+// one.
 func (f *fixture) upgradeGuards(t *testing.T) {
 	ctx, home := t.Context(), f.clusters[1]
 	folder, err := lab.PreviousRelease().Build(ctx)

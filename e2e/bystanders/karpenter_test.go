@@ -87,7 +87,8 @@ func (c *cluster) triggerConsolidation(ctx context.Context) error {
 }
 
 func (c *cluster) patchNodePool(ctx context.Context, patch string) error {
-	_, err := dynamic.NewForConfigOrDie(c.Config()).Resource(lab.NodePools()).Patch(ctx, "default", types.JSONPatchType, []byte(patch), metav1.PatchOptions{})
+	_, err := dynamic.NewForConfigOrDie(c.Config()).Resource(lab.NodePools()).Patch(ctx, "default", types.JSONPatchType,
+		[]byte(patch), metav1.PatchOptions{})
 	return err
 }
 

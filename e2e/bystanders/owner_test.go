@@ -55,7 +55,8 @@ func TestOwnerComesFirst(t *testing.T) {
 func preempt(t testing.TB) (home *cluster, took time.Duration) {
 	ctx, f := t.Context(), newFixture(t, smallCluster(consumerName), smallCluster(providerName))
 	home, cloud := f.clusters[0], f.clusters[1]
-	f.spillway(t, "peer", "--context", consumerName, "--remote-context", providerName, "--share-max-grace", maxGrace.String(), "--timeout", timeout.String())
+	f.spillway(t, "peer", "--context", consumerName, "--remote-context", providerName, "--share-max-grace",
+		maxGrace.String(), "--timeout", timeout.String())
 	homeNode := consumerName + "-node-1"
 	if err := home.cordon(ctx, homeNode, true); err != nil {
 		t.Fatal(err)
@@ -75,7 +76,8 @@ func preempt(t testing.TB) (home *cluster, took time.Duration) {
 
 // smallCluster returns a cluster with one node of 4 CPUs.
 func smallCluster(name string) lab.ClusterOptions {
-	return lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{{Count: 1, Capacity: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")}}}}
+	return lab.ClusterOptions{Name: name,
+		Simulated: []lab.NodeGroup{{Count: 1, Capacity: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4")}}}}
 }
 
 // checkReady returns a check that exactly want pods match the selector, all of them Ready and none terminating.
@@ -91,10 +93,12 @@ func (c *cluster) checkReady(namespace, selector string, want int) func(context.
 			if p.DeletionTimestamp == nil && isReady(&p) {
 				numReady++
 			}
-			lines = append(lines, fmt.Sprintf("%s on %q since %s: %s, terminating %t", p.Name, p.Spec.NodeName, p.CreationTimestamp.Format(time.TimeOnly), p.Status.Phase, p.DeletionTimestamp != nil))
+			lines = append(lines, fmt.Sprintf("%s on %q since %s: %s, terminating %t", p.Name, p.Spec.NodeName,
+				p.CreationTimestamp.Format(time.TimeOnly), p.Status.Phase, p.DeletionTimestamp != nil))
 			for _, c := range p.Status.Conditions {
 				if c.Status == corev1.ConditionFalse && c.Message != "" {
-					lines = append(lines, fmt.Sprintf("  %s since %s: %s: %s", c.Type, c.LastTransitionTime.Format(time.TimeOnly), c.Reason, c.Message))
+					lines = append(lines,
+						fmt.Sprintf("  %s since %s: %s: %s", c.Type, c.LastTransitionTime.Format(time.TimeOnly), c.Reason, c.Message))
 				}
 			}
 		}

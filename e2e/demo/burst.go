@@ -160,7 +160,8 @@ func (d *demo) comeHome(ctx context.Context) error {
 	d.out.heading("The peak is over",
 		"The night work ends. After 5 s with enough room the carts come home, a few at a time: a new pod starts at home first, and the\n"+
 			"old one ends when it is Ready.")
-	if err := d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "scale", "deployment/"+nightWork, "--replicas=0"); err != nil {
+	if err := d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "scale", "deployment/"+nightWork,
+		"--replicas=0"); err != nil {
 		return err
 	}
 	if err := d.expectPlacement(ctx, cart, cartPods, 0); err != nil {

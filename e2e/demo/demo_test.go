@@ -46,10 +46,14 @@ func TestCheckPods(t *testing.T) {
 		"one is missing":             {[]podPair{{pod("a", "home-node-1"), nil}}, 0, "there are 1"},
 		"one is on no node":          {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", ""), nil}}, 0, "on no node"},
 		"no twin":                    {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), nil}}, 0, "no twin"},
-		"not Ready at home":          {[]podPair{{pod("a", "home-node-1", unready), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
-		"terminating at home":        {[]podPair{{pod("a", "home-node-1", terminating), nil}, {pod("b", virtualNode), twin()}}, 1, "pod a is not Ready"},
-		"twin not Ready":             {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin(unready)}}, 1, "the twin of pod b"},
-		"orphaned twin":              {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 2, "1 pods have 2 twins"},
+		"not Ready at home": {[]podPair{{pod("a", "home-node-1", unready), nil}, {pod("b", virtualNode), twin()}},
+			1, "pod a is not Ready"},
+		"terminating at home": {[]podPair{{pod("a", "home-node-1", terminating), nil}, {pod("b", virtualNode), twin()}},
+			1, "pod a is not Ready"},
+		"twin not Ready": {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin(unready)}},
+			1, "the twin of pod b"},
+		"orphaned twin": {[]podPair{{pod("a", "home-node-1"), nil}, {pod("b", virtualNode), twin()}}, 2,
+			"1 pods have 2 twins"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := checkPods(row.all, row.twins, 2)
@@ -80,12 +84,15 @@ func TestDiffInventories(t *testing.T) {
 		return metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: name, UID: types.UID(uid)}}
 	}
 	before.add("secrets", []metav1.PartialObjectMetadata{item("x", "same", "1"), item("x", "gone", "2"), item("x", "replaced", "3")})
-	now.add("secrets", []metav1.PartialObjectMetadata{item("x", "same", "1"), item("x", "new", "4"), item("x", "replaced", "5"), item(namespace, "the user's own", "6")})
+	now.add("secrets", []metav1.PartialObjectMetadata{item("x", "same", "1"), item("x", "new", "4"),
+		item("x", "replaced", "5"), item(namespace, "the user's own", "6")})
 	now.add("namespaces", []metav1.PartialObjectMetadata{item("", namespace, "7"), item("", namespace+"-1f2e", "8")})
-	now.add("secrets", []metav1.PartialObjectMetadata{item("spillway-system", "spillway-tunnel", "9"), item("shop-1f2e", "spillway-tunnel", "10")})
+	now.add("secrets", []metav1.PartialObjectMetadata{item("spillway-system", "spillway-tunnel", "9"),
+		item("shop-1f2e", "spillway-tunnel", "10")})
 	now.add("secrets", []metav1.PartialObjectMetadata{item("spillway-system", "spillway-gateway-keys", "12")})
 	now.add("leases", []metav1.PartialObjectMetadata{item("spillway-system", "spillway-gateway-0", "11")})
-	want := []string{"+ namespaces shop-1f2e", "+ secrets shop-1f2e/spillway-tunnel", "+ secrets x/new", "~ secrets x/replaced", "- secrets x/gone"}
+	want := []string{"+ namespaces shop-1f2e", "+ secrets shop-1f2e/spillway-tunnel", "+ secrets x/new",
+		"~ secrets x/replaced", "- secrets x/gone"}
 	if diff := cmp.Diff(want, diffInventories(before, now)); diff != "" {
 		t.Errorf("difference (-want +got):\n%s", diff)
 	}

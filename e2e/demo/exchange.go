@@ -46,7 +46,8 @@ func (d *demo) exportService(ctx context.Context) error {
 	if err := d.runCommand(ctx, "kubectl", "--context", cloud, "create", "namespace", namespace); err != nil {
 		return err
 	}
-	if err := d.runCommandWithInput(ctx, fmt.Sprintf(pricesManifest, image, pull), "kubectl", "--context", cloud, "apply", "-f", "-"); err != nil {
+	if err := d.runCommandWithInput(ctx, fmt.Sprintf(pricesManifest, image, pull), "kubectl", "--context", cloud,
+		"apply", "-f", "-"); err != nil {
 		return err
 	}
 	for _, argv := range [][]string{
@@ -59,7 +60,8 @@ func (d *demo) exportService(ctx context.Context) error {
 		}
 	}
 	url := "http://" + prices + "." + namespace + ".svc.clusterset.local/hostname"
-	err := d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "run", customer, "--image="+image, "--image-pull-policy="+pull, "--restart=OnFailure", "--", "get", url)
+	err := d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "run", customer, "--image="+image,
+		"--image-pull-policy="+pull, "--restart=OnFailure", "--", "get", url)
 	if err != nil {
 		return err
 	}

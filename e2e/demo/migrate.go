@@ -125,7 +125,8 @@ func (d *demo) expectNoFailedRequests(ctx context.Context, stats *requestStats, 
 		return fmt.Errorf("requests failed while pods moved: %s", sum)
 	}
 	inHome, inCloud := countByCluster(sum.Nodes)
-	d.out.ok("%d requests, %.0f per second, no error: %d answered at home, %d in the cloud; the slowest took %s", sum.OK, sum.Rate(), inHome, inCloud, sum.Slowest)
+	d.out.ok("%d requests, %.0f per second, no error: %d answered at home, %d in the cloud; the slowest took %s",
+		sum.OK, sum.Rate(), inHome, inCloud, sum.Slowest)
 	return nil
 }
 

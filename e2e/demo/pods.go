@@ -71,7 +71,8 @@ func (d *demo) listPods(ctx context.Context, name string) ([]podPair, error) {
 
 // listTwins returns all pods that Spillway created in cloud.
 func (d *demo) listTwins(ctx context.Context) ([]corev1.Pod, error) {
-	twins, err := d.clusters[cloud].kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
+	twins, err := d.clusters[cloud].kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx,
+		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
 	if err != nil {
 		return nil, fmt.Errorf("list the twins in the cloud: %w", err)
 	}

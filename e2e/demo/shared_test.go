@@ -30,13 +30,15 @@ func TestShared_LibrariesAreCompiledOnce(t *testing.T) {
 	} {
 		if twice, dirs := compiledTwice(pair[0], pair[1]); len(twice) > maxCompiledTwice {
 			t.Errorf("%d packages are compiled twice, %d at most. Take the same version of each of these in %s and in e2e/lab/binaries/go.mod "+
-				"(go get MODULE@VERSION), then run go generate ./e2e/lab:\n%s", len(twice), maxCompiledTwice, module, strings.Join(dirs, "\n"))
+				"(go get MODULE@VERSION), then run go generate ./e2e/lab:\n%s", len(twice), maxCompiledTwice, module,
+				strings.Join(dirs, "\n"))
 		}
 	}
 }
 
 func TestCompiledTwice(t *testing.T) {
-	ours := map[string]packageInfo{"net": {"net@2", nil}, "client": {"client@1", []string{"net"}}, "json": {"json@1", nil}, "ours": {"ours", []string{"client"}}}
+	ours := map[string]packageInfo{"net": {"net@2", nil}, "client": {"client@1", []string{"net"}},
+		"json": {"json@1", nil}, "ours": {"ours", []string{"client"}}}
 	theirs := map[string]packageInfo{"net": {"net@1", nil}, "client": {"client@1", []string{"net"}}, "json": {"json@1", nil}}
 	twice, dirs := compiledTwice(ours, theirs)
 	if !slices.Equal(twice, []string{"client", "net"}) || !slices.Equal(dirs, []string{"net@1, net@2"}) {

@@ -42,7 +42,8 @@ func TestStages(t *testing.T) {
 				"simulated: clusters install peer deploy scale-up heal scale-down",
 				"real: clusters install peer deploy tunnel exchange peak come-home migrate status unpeer proof",
 			}, "begins with simulated nodes"},
-		"root, a package is missing": {hostInfo{root: true, missing: []string{"real nodes need the program nft: apt-get install nftables"}, unbuilt: unbuilt},
+		"root, a package is missing": {hostInfo{root: true,
+			missing: []string{"real nodes need the program nft: apt-get install nftables"}, unbuilt: unbuilt},
 			[]string{"simulated: " + whole}, "apt-get install nftables."},
 		"not root": {hostInfo{}, []string{"simulated: " + whole}, "sudo make demo"},
 		"asked for simulated nodes": {hostInfo{simulated: true, root: true},
@@ -74,7 +75,8 @@ func TestLabName_KeepsOnlyLastLab(t *testing.T) {
 
 func TestSelectPackages(t *testing.T) {
 	tools := []string{
-		"go.etcd.io/etcd/server/v3", "k8s.io/kubernetes/cmd/kube-apiserver", "k8s.io/kubernetes/cmd/kubectl", "k8s.io/kubernetes/cmd/kubelet",
+		"go.etcd.io/etcd/server/v3", "k8s.io/kubernetes/cmd/kube-apiserver", "k8s.io/kubernetes/cmd/kubectl",
+		"k8s.io/kubernetes/cmd/kubelet",
 		"sigs.k8s.io/kwok/cmd/kwok",
 	}
 	want := []string{tools[0], tools[2], tools[4]}
@@ -112,7 +114,8 @@ func TestBackgroundBuild_WaitReportsProgress(t *testing.T) {
 			close(b.done)
 		}
 	})
-	want := []string{"Waiting for the programs for real nodes, which are still being compiled …", "In the background: building runc: 15s so far"}
+	want := []string{"Waiting for the programs for real nodes, which are still being compiled …",
+		"In the background: building runc: 15s so far"}
 	if diff := cmp.Diff(want, reported); diff != "" || err != nil {
 		t.Errorf("heard (-want +got):\n%s%v", diff, err)
 	}

@@ -84,11 +84,13 @@ func (d *demo) install(ctx context.Context) error {
 			"One command for each cluster: it checks the cluster, installs the Helm chart, and waits until everything works.\n"+
 				"(The nodes already have the image. The options are for Services that clusters export to each other.)")
 		for _, name := range []string{home, cloud} {
-			if err := d.runCommand(ctx, "spillway", "install", "--context", name, "--set", "services.enabled=true", "--edit-coredns"); err != nil {
+			if err := d.runCommand(ctx, "spillway", "install", "--context", name, "--set", "services.enabled=true",
+				"--edit-coredns"); err != nil {
 				return err
 			}
 		}
-		if err := d.runCommand(ctx, "kubectl", "--context", home, "get", "pods", "-A", "-l", "app.kubernetes.io/name=spillway", "-o", "wide"); err != nil {
+		if err := d.runCommand(ctx, "kubectl", "--context", home, "get", "pods", "-A", "-l",
+			"app.kubernetes.io/name=spillway", "-o", "wide"); err != nil {
 			return err
 		}
 		d.out.ok("Spillway runs in both")
@@ -139,7 +141,8 @@ func (d *demo) peer(ctx context.Context) error {
 	d.out.heading("Peer them",
 		"Home may now run pods in the cloud. The cloud gives home an account with rights in home's own namespaces there, and nothing else.\n"+
 			"The host name lets the scheduler spread pods over the cloud as over any other node.")
-	if err := d.runCommand(ctx, "spillway", "peer", "--context", home, "--remote-context", cloud, "--node-labels", "kubernetes.io/hostname=cloud"); err != nil {
+	if err := d.runCommand(ctx, "spillway", "peer", "--context", home, "--remote-context", cloud, "--node-labels",
+		"kubernetes.io/hostname=cloud"); err != nil {
 		return err
 	}
 	d.out.ok("the cloud is a node at home now, with the free capacity of its real nodes")
@@ -193,7 +196,8 @@ func (d *demo) scaleDown(ctx context.Context) error {
 }
 
 func (d *demo) scale(ctx context.Context, n int) error {
-	return d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "scale", "deployment/"+deployment, fmt.Sprintf("--replicas=%d", n))
+	return d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "scale", "deployment/"+deployment,
+		fmt.Sprintf("--replicas=%d", n))
 }
 
 // expectSpread is like expectReady, but also checks that the virtual node has as many pods as each other node.

@@ -60,7 +60,8 @@ func (s testCase) pod(side, node string) (*corev1.Pod, error) {
 		pod.Spec.NodeSelector = map[string]string{}
 	}
 	maps.Copy(pod.Spec.NodeSelector, framework.NodeSelector(node))
-	pod.Spec.Tolerations = append(pod.Spec.Tolerations, corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists})
+	pod.Spec.Tolerations = append(pod.Spec.Tolerations,
+		corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists})
 	if pod.Spec.TerminationGracePeriodSeconds == nil {
 		pod.Spec.TerminationGracePeriodSeconds = new(int64(1))
 	}
@@ -78,7 +79,8 @@ func (s testCase) pod(side, node string) (*corev1.Pod, error) {
 func (s testCase) isSettled(pod *corev1.Pod) bool {
 	if s.rejected && strings.HasSuffix(pod.Name, "-"+inPeer) {
 		return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-			return c.Type == "spillway.dev/Offloaded" && c.Reason == "RefusedByProvider" && strings.Contains(c.Message, "violates PodSecurity")
+			return c.Type == "spillway.dev/Offloaded" && c.Reason == "RefusedByProvider" &&
+				strings.Contains(c.Message, "violates PodSecurity")
 		})
 	}
 	if s.until == nil {
@@ -108,7 +110,8 @@ func isRunning(pod *corev1.Pod) bool {
 func waiting(reason string) func(*corev1.Pod) bool {
 	return func(pod *corev1.Pod) bool {
 		all := slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses)
-		return slices.ContainsFunc(all, func(c corev1.ContainerStatus) bool { return c.State.Waiting != nil && c.State.Waiting.Reason == reason })
+		return slices.ContainsFunc(all,
+			func(c corev1.ContainerStatus) bool { return c.State.Waiting != nil && c.State.Waiting.Reason == reason })
 	}
 }
 
@@ -155,7 +158,8 @@ func yamlList(args []string) string {
 
 func configMaps() []*corev1.ConfigMap {
 	return []*corev1.ConfigMap{
-		{ObjectMeta: metav1.ObjectMeta{Name: "settings"}, Data: map[string]string{"COLOUR": "blue", "app.conf": "a = 1\nb = 2\n", "SIZE": ""},
+		{ObjectMeta: metav1.ObjectMeta{Name: "settings"},
+			Data:       map[string]string{"COLOUR": "blue", "app.conf": "a = 1\nb = 2\n", "SIZE": ""},
 			BinaryData: map[string][]byte{"raw.bin": {0, 1, 0xfe, 0xff}}},
 		{ObjectMeta: metav1.ObjectMeta{Name: "fixed"}, Immutable: new(true), Data: map[string]string{"FIXED": "yes"}},
 		{ObjectMeta: metav1.ObjectMeta{Name: "empty"}},
@@ -164,7 +168,8 @@ func configMaps() []*corev1.ConfigMap {
 
 func secrets() []*corev1.Secret {
 	return []*corev1.Secret{
-		{ObjectMeta: metav1.ObjectMeta{Name: "credentials"}, Data: map[string][]byte{"USER": []byte("ann"), "PASSWORD": []byte("s3cret\n")}},
+		{ObjectMeta: metav1.ObjectMeta{Name: "credentials"},
+			Data: map[string][]byte{"USER": []byte("ann"), "PASSWORD": []byte("s3cret\n")}},
 		{ObjectMeta: metav1.ObjectMeta{Name: "login"}, Type: corev1.SecretTypeBasicAuth,
 			Data: map[string][]byte{"username": []byte("ann"), "password": []byte("pw")}},
 	}

@@ -21,8 +21,8 @@ func recentFeatureCases() []testCase {
 		{name: "image-volume", want: view{"phase": "Succeeded"},
 			spec: once(`command: [/model/app, "true"], volumeMounts: [{name: model, mountPath: /model}]`,
 				"volumes: [{name: model, image: {reference: "+appImage+", pullPolicy: Never}}]")},
-		// The lab's nodes cannot start this pod: Debian 12's crun reports no support for user namespaces, and runc may not mount
-		// /proc in one. So both pods must wait with the same Warning; a twin that lost hostUsers would run.
+		// The lab's nodes cannot start this pod: Debian 12's crun reports no support for user namespaces, and runc may
+		// not mount /proc in one. So both pods must wait with the same Warning; a twin that lost hostUsers would run.
 		{name: "own-users", wantWarning: "FailedCreatePodSandBox", orSucceeds: true, spec: once(`args: [see, id]`, "hostUsers: false"),
 			until: func(pod *corev1.Pod) bool { return isTerminal(pod) || waiting("ContainerCreating")(pod) }},
 	}
@@ -32,6 +32,7 @@ func recentFeatureCases() []testCase {
 func podResized(want string) func(*corev1.Pod) bool {
 	return func(pod *corev1.Pod) bool {
 		applied := pod.Status.Resources
-		return isReady(pod) && applied != nil && applied.Limits.Memory().String() == want && !hasCondition(pod, corev1.PodResizeInProgress, corev1.ConditionTrue)
+		return isReady(pod) && applied != nil && applied.Limits.Memory().String() == want &&
+			!hasCondition(pod, corev1.PodResizeInProgress, corev1.ConditionTrue)
 	}
 }

@@ -37,20 +37,25 @@ func updateCases() []testCase {
     {path: team, fieldRef: {fieldPath: "metadata.labels['example.com/team']"}}, {path: more, fieldRef: {fieldPath: "metadata.labels['example.com/more']"}},
     {path: note, fieldRef: {fieldPath: "metadata.annotations['example.com/note']"}}, {path: quote, fieldRef: {fieldPath: "metadata.annotations['example.com/quote']"}}]}}]`
 	return []testCase{
-		{name: "image-changed", updateWhen: isReady, update: patchApp(`"image":"` + otherImage + `"`), until: restarted(1), spec: always(`args: [sleep]`)},
-		{name: "image-changed-to-none", updateWhen: isReady, update: patchApp(`"image":"spillway.dev/lab/none:v2"`), until: waiting("ErrImageNeverPull"), spec: always(`args: [sleep]`),
+		{name: "image-changed", updateWhen: isReady, update: patchApp(`"image":"` + otherImage + `"`),
+			until: restarted(1), spec: always(`args: [sleep]`)},
+		{name: "image-changed-to-none", updateWhen: isReady, update: patchApp(`"image":"spillway.dev/lab/none:v2"`),
+			until: waiting("ErrImageNeverPull"), spec: always(`args: [sleep]`),
 			wantWarning: "ErrImageNeverPull"},
 		{name: "ephemeral-container", updateWhen: isReady, until: ephemeralTerminated,
-			update: patchPod(types.StrategicMergePatchType, `{"spec":{"ephemeralContainers":[{"name":"debug","image":"`+appImage+`","imagePullPolicy":"Never",
+			update: patchPod(types.StrategicMergePatchType,
+				`{"spec":{"ephemeralContainers":[{"name":"debug","image":"`+appImage+`","imagePullPolicy":"Never",
 "env":[{"name":"NODE_","valueFrom":{"fieldRef":{"fieldPath":"spec.nodeName"}}}],"args":["see","host","env:NODE_","tree:/v","exit:3"],
 "volumeMounts":[{"name":"v","mountPath":"/v"}]}]}}`, "ephemeralcontainers"),
 			spec: always(`args: [sleep]`, "volumes: [{name: v, configMap: {name: settings}}]")},
 		{name: "ephemeral-container-stays", updateWhen: isReady, until: ephemeralRunning,
-			update: patchPod(types.StrategicMergePatchType, `{"spec":{"ephemeralContainers":[{"name":"debug","image":"`+appImage+`","imagePullPolicy":"Never","args":["sleep"],"targetContainerName":"app"}]}}`, "ephemeralcontainers"),
-			spec:   always(`args: [sleep]`)},
+			update: patchPod(types.StrategicMergePatchType, `{"spec":{"ephemeralContainers":[{"name":"debug","image":"`+
+				appImage+`","imagePullPolicy":"Never","args":["sleep"],"targetContainerName":"app"}]}}`, "ephemeralcontainers"),
+			spec: always(`args: [sleep]`)},
 		// kubectl debug adds this capability, which the peer's Pod Security level forbids
 		{name: "debugged-by-default", updateWhen: isReady, until: ephemeralRunning,
-			update: patchPod(types.StrategicMergePatchType, `{"spec":{"ephemeralContainers":[{"name":"debugger","image":"`+appImage+`","imagePullPolicy":"Never","args":["sleep"],
+			update: patchPod(types.StrategicMergePatchType,
+				`{"spec":{"ephemeralContainers":[{"name":"debugger","image":"`+appImage+`","imagePullPolicy":"Never","args":["sleep"],
 "securityContext":{"capabilities":{"add":["SYS_PTRACE"]}}}]}}`, "ephemeralcontainers"),
 			spec: always(`args: [sleep]`)},
 		{name: "cpu-resized", updateWhen: isReady, until: resized(corev1.ResourceCPU, "30m"), spec: always(sized),
@@ -59,26 +64,31 @@ func updateCases() []testCase {
 			update: patchApp(`"resources":{"requests":{"memory":"24Mi"},"limits":{"memory":"96Mi"}}`, "resize")},
 		{name: "memory-shrunk", updateWhen: isReady, until: resized(corev1.ResourceMemory, "12Mi"), spec: always(sized),
 			update: patchApp(`"resources":{"requests":{"memory":"12Mi"},"limits":{"memory":"48Mi"}}`, "resize")},
-		{name: "resized-by-restart", updateWhen: isReady, until: restarted(1), spec: always(sized + `, resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]`),
+		{name: "resized-by-restart", updateWhen: isReady, until: restarted(1),
+			spec:   always(sized + `, resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]`),
 			update: patchApp(`"resources":{"requests":{"cpu":"30m"},"limits":{"cpu":"150m"}}`, "resize")},
 		{name: "resized-too-far", updateWhen: isReady, until: isReady, spec: always(`args: [sleep], resources: {requests: {cpu: 20m}}`),
 			update: expectForbidden(patchApp(`"resources":{"requests":{"cpu":"4k"}}`, "resize"))},
 		{name: "sidecar-image-changed", updateWhen: isReady, until: restarted(1),
 			update: patchPod(types.StrategicMergePatchType, `{"spec":{"initContainers":[{"name":"side","image":"`+otherImage+`"}]}}`),
 			spec:   "initContainers: [{name: side, restartPolicy: Always, args: [sleep]}]\n" + always(`args: [sleep]`)},
-		{name: "deadline-set-later", updateWhen: isReady, update: patchPod(types.MergePatchType, `{"spec":{"activeDeadlineSeconds":1}}`), spec: always(`args: [sleep]`)},
+		{name: "deadline-set-later", updateWhen: isReady,
+			update: patchPod(types.MergePatchType, `{"spec":{"activeDeadlineSeconds":1}}`), spec: always(`args: [sleep]`)},
 		{name: "labels-and-annotations-changed", updateWhen: isReady,
-			update: patchPod(types.MergePatchType, `{"metadata":{"labels":{"example.com/team":"blue","example.com/more":"yes"},"annotations":{"example.com/note":null,"example.com/quote":"none"}}}`),
-			spec:   once(`args: [see, "until:/v/team=blue", "file:/v/team", "file:/v/more", "file:/v/note", "file:/v/quote"], volumeMounts: [{name: v, mountPath: /v}]`, labels)},
+			update: patchPod(types.MergePatchType,
+				`{"metadata":{"labels":{"example.com/team":"blue","example.com/more":"yes"},"annotations":{"example.com/note":null,"example.com/quote":"none"}}}`),
+			spec: once(`args: [see, "until:/v/team=blue", "file:/v/team", "file:/v/more", "file:/v/note", "file:/v/quote"], volumeMounts: [{name: v, mountPath: /v}]`, labels)},
 		{name: "scheduling-gate-removed", updateWhen: isGated, update: patchPod(types.MergePatchType, `{"spec":{"schedulingGates":null}}`),
 			spec: once(`args: [see, host]`, "schedulingGates: [{name: example.com/wait}]")},
 		{name: "toleration-added", updateWhen: isReady, until: tolerates("example.com/more"), spec: always(`args: [sleep]`),
-			update: patchPod(types.JSONPatchType, `[{"op":"add","path":"/spec/tolerations/-","value":{"key":"example.com/more","operator":"Exists"}}]`)},
+			update: patchPod(types.JSONPatchType,
+				`[{"op":"add","path":"/spec/tolerations/-","value":{"key":"example.com/more","operator":"Exists"}}]`)},
 	}
 }
 
 func ephemeralTerminated(pod *corev1.Pod) bool {
-	return slices.ContainsFunc(pod.Status.EphemeralContainerStatuses, func(c corev1.ContainerStatus) bool { return c.State.Terminated != nil })
+	return slices.ContainsFunc(pod.Status.EphemeralContainerStatuses,
+		func(c corev1.ContainerStatus) bool { return c.State.Terminated != nil })
 }
 
 func ephemeralRunning(pod *corev1.Pod) bool {

@@ -29,7 +29,8 @@ const (
 )
 
 func knownDifferences() []difference {
-	return []difference{diffServiceAccountToken, diffHostIP, diffKubeletMessage, diffZeroRequests, diffMetadataFile, diffHostDomain, diffPodSecurity, diffSandboxCondition, diffResolvConf, diffAPIServerHost, diffPodIP}
+	return []difference{diffServiceAccountToken, diffHostIP, diffKubeletMessage, diffZeroRequests, diffMetadataFile,
+		diffHostDomain, diffPodSecurity, diffSandboxCondition, diffResolvConf, diffAPIServerHost, diffPodIP}
 }
 
 // TestDifferences_MatchDocs checks that docs/differences.md and the test cases list the same differences.

@@ -143,7 +143,8 @@ func (s *suite) poll(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	list, err := s.provider.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin, ResourceVersion: "0"})
+	list, err := s.provider.CoreV1().Pods(metav1.NamespaceAll).List(ctx,
+		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin, ResourceVersion: "0"})
 	if err != nil {
 		return false, err
 	}

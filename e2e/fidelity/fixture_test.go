@@ -35,7 +35,8 @@ type fixture struct {
 	homeNode string               // the real node of home
 }
 
-var shared = framework.SharedFixture[*fixture]{Start: startFixture, Down: func(ctx context.Context, f *fixture) error { return f.Down(ctx) }}
+var shared = framework.SharedFixture[*fixture]{Start: startFixture,
+	Down: func(ctx context.Context, f *fixture) error { return f.Down(ctx) }}
 
 func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 

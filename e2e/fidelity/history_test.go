@@ -20,7 +20,8 @@ type podHistory struct {
 // watchPods records every pod update in the namespace until the test ends.
 func (s *suite) watchPods(t *testing.T) {
 	pods := informer.New(informer.Options[*corev1.Pod]{
-		Name: "pods", ListWatch: informer.ListWatch(s.kube, s.kube.CoreV1().Pods(namespace), nil), Changed: func(_, now *corev1.Pod) { s.podHistory.record(now) },
+		Name: "pods", ListWatch: informer.ListWatch(s.kube, s.kube.CoreV1().Pods(namespace), nil),
+		Changed: func(_, now *corev1.Pod) { s.podHistory.record(now) },
 	})
 	go pods.Run(t.Context())
 	<-pods.Synced()

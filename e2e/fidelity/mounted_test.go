@@ -155,10 +155,12 @@ func (f *fixture) updateMounted(t testing.TB, content, remote string, pods []*mo
 	configMap := fmt.Sprintf(`{"data":{"COLOUR":%q}}`, content)
 	secret := fmt.Sprintf(`{"stringData":{"USER":%q}}`, content)
 	start := time.Now()
-	if _, err := core.ConfigMaps(mountedNamespace).Patch(t.Context(), "settings", types.MergePatchType, []byte(configMap), metav1.PatchOptions{}); err != nil {
+	if _, err := core.ConfigMaps(mountedNamespace).Patch(t.Context(), "settings", types.MergePatchType,
+		[]byte(configMap), metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := core.Secrets(mountedNamespace).Patch(t.Context(), "credentials", types.MergePatchType, []byte(secret), metav1.PatchOptions{}); err != nil {
+	if _, err := core.Secrets(mountedNamespace).Patch(t.Context(), "credentials", types.MergePatchType, []byte(secret),
+		metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	waiting := slices.Clone(pods)

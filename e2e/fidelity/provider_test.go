@@ -30,8 +30,10 @@ func TestNameCollisions(t *testing.T) {
 		t.Helper()
 		_, errMap := core.ConfigMaps(namespace).Create(t.Context(), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "mesh-root-cert"},
 			Data: map[string]string{"root.pem": "certificate of " + owner}}, metav1.CreateOptions{})
-		_, errSecret := core.Secrets(namespace).Create(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "regcred"}, Type: corev1.SecretTypeDockerConfigJson,
-			Data: map[string][]byte{corev1.DockerConfigJsonKey: []byte(`{"auths":{"registry.` + owner + `.example":{}}}`)}}, metav1.CreateOptions{})
+		_, errSecret := core.Secrets(namespace).Create(t.Context(),
+			&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "regcred"}, Type: corev1.SecretTypeDockerConfigJson,
+				Data: map[string][]byte{corev1.DockerConfigJsonKey: []byte(`{"auths":{"registry.` + owner + `.example":{}}}`)}},
+			metav1.CreateOptions{})
 		if err := errors.Join(errMap, errSecret); err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +77,8 @@ func TestReadinessGates(t *testing.T) {
 	if _, err := core.Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	pod, err := testCase{name: "gated", spec: always("args: [sleep]", "readinessGates: [{conditionType: "+gate+"}]")}.pod(inPeer, "spillway-"+west)
+	pod, err := testCase{name: "gated",
+		spec: always("args: [sleep]", "readinessGates: [{conditionType: "+gate+"}]")}.pod(inPeer, "spillway-"+west)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +91,8 @@ func TestReadinessGates(t *testing.T) {
 			if err != nil || !isRunning(local) || isReady(local) != want {
 				return fmt.Errorf("the pod at home is %v %v", local.Status.Conditions, err)
 			}
-			list, err := f.provider.DiscoveryV1().EndpointSlices(remote).List(ctx, metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=gated"})
+			list, err := f.provider.DiscoveryV1().EndpointSlices(remote).List(ctx,
+				metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=gated"})
 			if err != nil || len(list.Items) != 1 || len(list.Items[0].Endpoints) != 1 {
 				return fmt.Errorf("the provider's endpoints are %v %v", list.Items, err)
 			}
@@ -102,7 +106,8 @@ func TestReadinessGates(t *testing.T) {
 	for _, open := range []bool{true, false} {
 		status := map[bool]string{true: "True", false: "False"}[open]
 		patch := fmt.Sprintf(`{"status":{"conditions":[{"type":%q,"status":%q}]}}`, gate, status)
-		if _, err := core.Pods(ns).Patch(t.Context(), pod.Name, types.StrategicMergePatchType, []byte(patch), metav1.PatchOptions{}, "status"); err != nil {
+		if _, err := core.Pods(ns).Patch(t.Context(), pod.Name, types.StrategicMergePatchType, []byte(patch),
+			metav1.PatchOptions{}, "status"); err != nil {
 			t.Fatal(err)
 		}
 		took := framework.Eventually(t, waitTimeout, "both clusters follow the gate", endpointReady(open))

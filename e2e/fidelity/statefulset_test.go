@@ -60,7 +60,8 @@ func replicaName(side string, ordinal int) string { return fmt.Sprintf("db-%s-%d
 
 // newStatefulSet returns the StatefulSet for one side. Its init container reports the pod's host name and ordinal.
 func newStatefulSet(side, node string) (*appsv1.StatefulSet, error) {
-	template := testCase{name: "db", spec: `initContainers: [{name: witness, args: [see, host, "file:/etc/hostname", "file:/etc/hosts", "env:ORDINAL"],
+	template := testCase{name: "db",
+		spec: `initContainers: [{name: witness, args: [see, host, "file:/etc/hostname", "file:/etc/hosts", "env:ORDINAL"],
   env: [{name: ORDINAL, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}]}]
 ` + always(`args: [serve], ports: [{containerPort: 8080}], readinessProbe: {httpGet: {path: /healthz, port: 8080}, periodSeconds: 1}`)}
 	pod, err := template.pod(side, node)
@@ -118,8 +119,8 @@ func (f *fixture) waitForMatchingReplicas(t *testing.T, before map[string]types.
 	return maps.Clone(uids)
 }
 
-// noAnswer is the resolver's error when no name of the search path had an answer: it finally queries the name as it is, and the
-// lab's DNS has no upstream server. A missing record and a query that timed out both end this way.
+// noAnswer is the resolver's error when no name of the search path had an answer: it finally queries the name as it is,
+// and the lab's DNS has no upstream server. A missing record and a query that timed out both end this way.
 const noAnswer = "server misbehaving"
 
 // testDNS checks that a pod in each cluster resolves the names of the replicas there. A wrong answer fails immediately.

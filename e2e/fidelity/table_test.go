@@ -43,15 +43,22 @@ func TestCompareViews(t *testing.T) {
 		want     string // a substring of the result; empty if the views match
 		seen     difference
 	}{
-		"equal":                         {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME"}},
-		"different value":               {peer: view{"phase": "Pending", "app: state": "running", "app sees host": "NAME"}, want: `home "Running"`},
-		"missing key":                   {peer: view{"phase": "Running", "app: state": "running"}, want: `peer "(none)"`},
-		"extra key":                     {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "reason": "Evicted"}, want: `home "(none)"`},
-		"intended difference":           {peer: view{"phase": "Running", "app: state": "running", "app sees host": "x"}, expected: map[string]difference{"app sees host": diffHostDomain}, seen: diffHostDomain},
-		"intended difference is absent": {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME"}, expected: map[string]difference{"app sees host": diffHostDomain}, want: "does not differ"},
-		"zero requests":                 {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: allocated": `{"cpu":"0","memory":"0"}`}, seen: diffZeroRequests},
-		"non-zero requests":             {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: allocated": `{"cpu":"1","memory":"0"}`}, want: "app: allocated"},
-		"extra mount":                   {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME", "app: mount /etc": ""}, want: "mount /etc"},
+		"equal": {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME"}},
+		"different value": {peer: view{"phase": "Pending", "app: state": "running", "app sees host": "NAME"},
+			want: `home "Running"`},
+		"missing key": {peer: view{"phase": "Running", "app: state": "running"}, want: `peer "(none)"`},
+		"extra key": {peer: view{"phase": "Running", "app: state": "running",
+			"app sees host": "NAME", "reason": "Evicted"}, want: `home "(none)"`},
+		"intended difference": {peer: view{"phase": "Running", "app: state": "running", "app sees host": "x"},
+			expected: map[string]difference{"app sees host": diffHostDomain}, seen: diffHostDomain},
+		"intended difference is absent": {peer: view{"phase": "Running", "app: state": "running", "app sees host": "NAME"},
+			expected: map[string]difference{"app sees host": diffHostDomain}, want: "does not differ"},
+		"zero requests": {peer: view{"phase": "Running", "app: state": "running",
+			"app sees host": "NAME", "app: allocated": `{"cpu":"0","memory":"0"}`}, seen: diffZeroRequests},
+		"non-zero requests": {peer: view{"phase": "Running", "app: state": "running",
+			"app sees host": "NAME", "app: allocated": `{"cpu":"1","memory":"0"}`}, want: "app: allocated"},
+		"extra mount": {peer: view{"phase": "Running", "app: state": "running",
+			"app sees host": "NAME", "app: mount /etc": ""}, want: "mount /etc"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			seen := map[difference]bool{}

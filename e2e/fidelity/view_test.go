@@ -88,7 +88,8 @@ func (v view) hasWarning(reason string) bool {
 // placeholders returns a replacer for the identifiers that always differ between two pods.
 func placeholders(pod *corev1.Pod) *strings.Replacer {
 	var pairs []string
-	for _, p := range [][2]string{{string(pod.UID), "UID"}, {pod.Name, "NAME"}, {pod.Spec.NodeName, "NODE"}, {pod.Status.PodIP, "POD-IP"}, {pod.Status.HostIP, "HOST-IP"}} {
+	for _, p := range [][2]string{{string(pod.UID), "UID"}, {pod.Name, "NAME"}, {pod.Spec.NodeName, "NODE"},
+		{pod.Status.PodIP, "POD-IP"}, {pod.Status.HostIP, "HOST-IP"}} {
 		if p[0] != "" {
 			pairs = append(pairs, p[0], p[1])
 		}

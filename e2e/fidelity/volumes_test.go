@@ -147,7 +147,8 @@ func (f *fixture) restartPeer(ctx context.Context, peer *lab.Cluster) error {
 	pods := f.provider.CoreV1().Pods(metav1.NamespaceDefault)
 	// The pod succeeds once the peer's DNS, which also reconnects with a backoff, resolves a new Service.
 	services := f.provider.CoreV1().Services(metav1.NamespaceDefault)
-	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "revived"}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}}
+	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "revived"},
+		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}}
 	if _, err := services.Create(ctx, service, metav1.CreateOptions{}); err != nil {
 		return err
 	}
@@ -167,7 +168,8 @@ func (f *fixture) restartPeer(ctx context.Context, peer *lab.Cluster) error {
 		}
 		return err
 	})
-	return errors.Join(err, pods.Delete(ctx, probe.Name, metav1.DeleteOptions{}), services.Delete(ctx, service.Name, metav1.DeleteOptions{}))
+	return errors.Join(err, pods.Delete(ctx, probe.Name, metav1.DeleteOptions{}),
+		services.Delete(ctx, service.Name, metav1.DeleteOptions{}))
 }
 
 func (f *fixture) unpeer(t *testing.T, timeout string) (string, error) {
@@ -199,7 +201,8 @@ func (f *fixture) testForeignVolume(t *testing.T, peer kubernetes.Interface) {
 		class := diskClass
 		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "taken"}, Spec: pvcSpec(&class)}
 		claim.Spec.VolumeName = "disk-1"
-		if _, err = tenant.CoreV1().PersistentVolumeClaims(tenantNamespace).Create(t.Context(), claim, metav1.CreateOptions{}); !apierrors.IsInvalid(err) {
+		if _, err = tenant.CoreV1().PersistentVolumeClaims(tenantNamespace).Create(t.Context(), claim,
+			metav1.CreateOptions{}); !apierrors.IsInvalid(err) {
 			t.Errorf("create a PVC with volumeName as %s in %s: got %v, want Invalid", user, tenantNamespace, err)
 		}
 	}
@@ -214,7 +217,8 @@ func createStorage(t *testing.T, kube kubernetes.Interface, immediate bool) {
 		mode = storagev1.VolumeBindingImmediate
 	}
 	_, err := kube.StorageV1().StorageClasses().Create(t.Context(), &storagev1.StorageClass{
-		ObjectMeta:  metav1.ObjectMeta{Name: diskClass, Annotations: map[string]string{"storageclass.kubernetes.io/is-default-class": "true"}},
+		ObjectMeta: metav1.ObjectMeta{Name: diskClass,
+			Annotations: map[string]string{"storageclass.kubernetes.io/is-default-class": "true"}},
 		Provisioner: "kubernetes.io/no-provisioner", VolumeBindingMode: &mode,
 	}, metav1.CreateOptions{})
 	if err != nil {
@@ -292,14 +296,16 @@ func (f *fixture) runPod(t *testing.T, ns, name, node string, volume corev1.Volu
 	}()
 	framework.Eventually(t, waitTimeout, "the pod has succeeded", func(ctx context.Context) (err error) {
 		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil && pod.Status.Phase != corev1.PodSucceeded {
-			err = fmt.Errorf("pod %s on %q is %s: %s %+v", name, pod.Spec.NodeName, pod.Status.Phase, terminationMessage(pod), pod.Status.Conditions)
+			err = fmt.Errorf("pod %s on %q is %s: %s %+v", name, pod.Spec.NodeName, pod.Status.Phase,
+				terminationMessage(pod), pod.Status.Conditions)
 		}
 		return err
 	})
 	if err := pods.Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, waitTimeout, "the pod is gone", func(ctx context.Context) error { return expectNotFound(pods.Get(ctx, name, metav1.GetOptions{})) })
+	framework.Eventually(t, waitTimeout, "the pod is gone",
+		func(ctx context.Context) error { return expectNotFound(pods.Get(ctx, name, metav1.GetOptions{})) })
 	return pod
 }
 

@@ -16,8 +16,8 @@ import (
 // pageSize is the limit of each list request.
 const pageSize = 500
 
-// SnapshotCluster snapshots every object of every listable resource, keyed by "resource[.group] [namespace/]name". It skips
-// Events and metrics, and requires admin permissions.
+// SnapshotCluster snapshots every object of every listable resource, keyed by "resource[.group] [namespace/]name". It
+// skips Events and metrics, and requires admin permissions.
 func SnapshotCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 	config = rest.CopyConfig(config)
 	config.WarningHandler = rest.NoWarnings{} // suppress deprecation warnings

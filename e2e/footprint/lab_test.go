@@ -61,7 +61,8 @@ func TestLab(t *testing.T) {
 	t.Logf("%d objects; %d items on the node", len(cluster), len(node))
 	grace := int64(0)
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "guest"}, Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace,
-		Containers: []corev1.Container{{Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever, Args: []string{"serve"}}}}}
+		Containers: []corev1.Container{{Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever,
+			Args: []string{"serve"}}}}}
 	pods := kube.CoreV1().Pods("default")
 	framework.Eventually(t, 3*time.Minute, "the ServiceAccount exists", func(ctx context.Context) error {
 		_, err := pods.Create(ctx, pod, metav1.CreateOptions{})

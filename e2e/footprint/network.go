@@ -129,7 +129,8 @@ func (f Footprint) addRuleset(text string) error {
 
 // addElements records the elements of a set, unless the set has the timeout flag.
 func (f Footprint) addElements(block, text string) {
-	if slices.ContainsFunc(f[block], func(line string) bool { return strings.HasPrefix(line, "flags ") && strings.Contains(line, "timeout") }) {
+	if slices.ContainsFunc(f[block],
+		func(line string) bool { return strings.HasPrefix(line, "flags ") && strings.Contains(line, "timeout") }) {
 		return
 	}
 	text = strings.TrimSuffix(strings.TrimPrefix(text, "elements = {"), "}")

@@ -38,8 +38,8 @@ for p in /proc/[0-9]*; do
 done
 `
 
-// SnapshotNode snapshots a node: links (including WireGuard devices), addresses, routes, rules, nftables, network sysctls,
-// mounts, processes, listening ports, and the files in /etc, /run and the directories of Spillway and CNI.
+// SnapshotNode snapshots a node: links (including WireGuard devices), addresses, routes, rules, nftables, network
+// sysctls, mounts, processes, listening ports, and the files in /etc, /run and the directories of Spillway and CNI.
 func SnapshotNode(ctx context.Context, command Command) (Footprint, error) {
 	cmd, err := command(ctx, "sh", "-c", script)
 	if err != nil {
@@ -58,7 +58,8 @@ func SnapshotNode(ctx context.Context, command Command) (Footprint, error) {
 func parseNode(text string) (Footprint, error) {
 	f := Footprint{}
 	lineParsers := map[string]func(line string){
-		"routes4": f.routeParser("-4"), "routes6": f.routeParser("-6"), "rules4": f.verbatimParser("rule -4"), "rules6": f.verbatimParser("rule -6"),
+		"routes4": f.routeParser("-4"), "routes6": f.routeParser("-6"), "rules4": f.verbatimParser("rule -4"),
+		"rules6":     f.verbatimParser("rule -6"),
 		"neighbours": f.verbatimParser("neighbour"), "forwarding": f.verbatimParser("fdb"), "settings": f.addSysctl, "mounts": f.addMount,
 		"listening": f.addPort, "files": f.addFile, "contents": f.addChecksum, "processes": f.addProcess,
 	}

@@ -222,7 +222,8 @@ func (d *ClusterPair) waitForTunnel(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp); c == nil || c.Status != metav1.ConditionTrue {
+			if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp); c == nil ||
+				c.Status != metav1.ConditionTrue {
 				return fmt.Errorf("in %s the tunnel to %s is not up: %+v", cluster, peer, c)
 			}
 			return nil
@@ -236,7 +237,9 @@ func (d *ClusterPair) waitForTunnel(ctx context.Context) error {
 // Peer peers east with west, passing flags to `spillway peer`, and waits until no node has the not-ready taint. The
 // node controller removes the taint shortly after a node becomes Ready, and until then the scheduler emits warnings.
 func (d *ClusterPair) Peer(ctx context.Context, flags ...string) error {
-	if out, err := d.Spillway(ctx, append([]string{"peer", "--context", East, "--remote-context", West, "--timeout", DefaultTimeout.String()}, flags...)...); err != nil {
+	if out, err := d.Spillway(ctx,
+		append([]string{"peer", "--context", East, "--remote-context", West, "--timeout", DefaultTimeout.String()},
+			flags...)...); err != nil {
 		return fmt.Errorf("peer: %w\n%s", err, out)
 	}
 	for _, kube := range []kubernetes.Interface{d.Home, d.Provider} {
@@ -278,10 +281,11 @@ func checkNodesReady(ctx context.Context, kube kubernetes.Interface) error {
 	return nil
 }
 
-// CreateNamespace creates a namespace in east with offloading enabled, and waits for its default ServiceAccount so that pods
-// can be created.
+// CreateNamespace creates a namespace in east with offloading enabled, and waits for its default ServiceAccount so that
+// pods can be created.
 func (d *ClusterPair) CreateNamespace(ctx context.Context, name string) error {
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
+	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
+		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	if _, err := d.Home.CoreV1().Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil {
 		return err
 	}

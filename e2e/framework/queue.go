@@ -30,7 +30,8 @@ const (
 	apiServicesPath = "/apis/apiregistration.k8s.io/v1/apiservices"
 )
 
-// QueueMetricServer serves a queue length as an external metric, like KEDA does. Autoscalers read it through the API server.
+// QueueMetricServer serves a queue length as an external metric, like KEDA does. Autoscalers read it through the API
+// server.
 type QueueMetricServer struct {
 	length atomic.Int64
 	kube   kubernetes.Interface
@@ -91,7 +92,8 @@ func (q *QueueMetricServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", runtime.ContentTypeJSON)
 	var response any = metav1.APIResourceList{
 		TypeMeta: metav1.TypeMeta{Kind: "APIResourceList", APIVersion: "v1"}, GroupVersion: queueAPI,
-		APIResources: []metav1.APIResource{{Name: QueueMetric, Namespaced: true, Kind: "ExternalMetricValueList", Verbs: metav1.Verbs{"get"}}},
+		APIResources: []metav1.APIResource{{Name: QueueMetric, Namespaced: true, Kind: "ExternalMetricValueList",
+			Verbs: metav1.Verbs{"get"}}},
 	}
 	if strings.HasSuffix(r.URL.Path, "/"+QueueMetric) {
 		response = map[string]any{

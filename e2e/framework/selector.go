@@ -10,8 +10,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// NodeSelector returns a node selector for the named node. A virtual node has no hostname label, so it is selected by its peer
-// label.
+// NodeSelector returns a node selector for the named node. A virtual node has no hostname label, so it is selected by
+// its peer label.
 func NodeSelector(node string) map[string]string {
 	if peer, virtual := strings.CutPrefix(node, "spillway-"); virtual {
 		return map[string]string{v1alpha1.LabelPeer: peer}

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// SharedFixture is an expensive fixture that all tests of a package share. The first call to Get starts it, and Main tears it
-// down. It is safe for concurrent use.
+// SharedFixture is an expensive fixture that all tests of a package share. The first call to Get starts it, and Main
+// tears it down. It is safe for concurrent use.
 type SharedFixture[T any] struct {
 	// Start creates the fixture and Down tears it down.
 	Start func(context.Context) (T, error)

@@ -76,8 +76,8 @@ func (d *ClusterPair) EnableTunnel(ctx context.Context) error {
 	return errors.Join(d.waitForTunnel(ctx), d.writeFeatures())
 }
 
-// releaseShared deletes the namespaces created by CreateNamespace and detaches from the lab. Tests clean up all other objects
-// themselves.
+// releaseShared deletes the namespaces created by CreateNamespace and detaches from the lab. Tests clean up all other
+// objects themselves.
 func (d *ClusterPair) releaseShared(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

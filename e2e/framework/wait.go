@@ -82,13 +82,14 @@ func Consistently(t testing.TB, duration time.Duration, description string, cond
 	t.Helper()
 	var violation error
 	_, _ = recordWait(t, func() error {
-		return until(context.WithoutCancel(t.Context()), duration, ShortOrLong(maxConsistentlyInterval, minPollInterval), func(ctx context.Context) error {
-			if violation = condition(ctx); violation != nil && ctx.Err() == nil {
-				return nil
-			}
-			violation = nil
-			return errors.New("not over")
-		})
+		return until(context.WithoutCancel(t.Context()), duration, ShortOrLong(maxConsistentlyInterval, minPollInterval),
+			func(ctx context.Context) error {
+				if violation = condition(ctx); violation != nil && ctx.Err() == nil {
+					return nil
+				}
+				violation = nil
+				return errors.New("not over")
+			})
 	})
 	if violation != nil {
 		t.Fatalf("%s: %v", description, violation)

@@ -36,7 +36,8 @@ func HangEvictions(ctx context.Context, kube kubernetes.Interface, namespace str
 
 // registerHangingWebhook registers a webhook that blocks create requests for resource. The caller sets only the
 // selectors of hook.
-func registerHangingWebhook(ctx context.Context, kube kubernetes.Interface, resource string, hook admissionv1.ValidatingWebhook) (stop func() error, err error) {
+func registerHangingWebhook(ctx context.Context, kube kubernetes.Interface, resource string,
+	hook admissionv1.ValidatingWebhook) (stop func() error, err error) {
 	stopped := make(chan struct{})
 	server := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		select {

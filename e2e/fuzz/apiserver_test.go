@@ -87,12 +87,15 @@ func startCluster(t *testing.T) kubernetes.Interface {
 func createPrerequisites(ctx context.Context, kube kubernetes.Interface) error {
 	var errs []error
 	for _, name := range []string{homeNamespace, tenantNamespace} {
-		_, err := kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+		_, err := kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}},
+			metav1.CreateOptions{})
 		errs = append(errs, err)
 	}
-	_, err := kube.CoreV1().ServiceAccounts(homeNamespace).Create(ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: accountName}}, metav1.CreateOptions{})
+	_, err := kube.CoreV1().ServiceAccounts(homeNamespace).Create(ctx,
+		&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: accountName}}, metav1.CreateOptions{})
 	errs = append(errs, err)
-	_, err = kube.SchedulingV1().PriorityClasses().Create(ctx, &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: priorityClass}, Value: priorityValue}, metav1.CreateOptions{})
+	_, err = kube.SchedulingV1().PriorityClasses().Create(ctx,
+		&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: priorityClass}, Value: priorityValue}, metav1.CreateOptions{})
 	errs = append(errs, err)
 	_, err = kube.NodeV1().RuntimeClasses().Create(ctx, &nodev1.RuntimeClass{
 		ObjectMeta: metav1.ObjectMeta{Name: runtimeClass}, Handler: "sandbox",
@@ -118,7 +121,8 @@ func createPrerequisites(ctx context.Context, kube kubernetes.Interface) error {
 }
 
 func dryRunCreate(ctx context.Context, kube kubernetes.Interface, pod *corev1.Pod) (*corev1.Pod, error) {
-	return kube.CoreV1().Pods(pod.Namespace).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}, FieldManager: v1alpha1.FieldManager})
+	return kube.CoreV1().Pods(pod.Namespace).Create(ctx, pod,
+		metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}, FieldManager: v1alpha1.FieldManager})
 }
 
 // rejection is an error that the API server returned for count pods.

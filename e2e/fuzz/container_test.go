@@ -7,7 +7,8 @@ import (
 )
 
 func (g *generator) image() string {
-	return pick(g, "busybox", "registry.example.com/team/app:v1.2", "app@sha256:"+"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef")
+	return pick(g, "busybox", "registry.example.com/team/app:v1.2",
+		"app@sha256:"+"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef")
 }
 
 func (g *generator) pullPolicy() corev1.PullPolicy {
@@ -29,7 +30,8 @@ func (b *podBuilder) container(name string) corev1.Container {
 	}
 	b.addMounts(&c)
 	if g.chance(30) {
-		c.ResizePolicy = []corev1.ContainerResizePolicy{{ResourceName: corev1.ResourceCPU, RestartPolicy: corev1.NotRequired}, {ResourceName: corev1.ResourceMemory, RestartPolicy: corev1.NotRequired}}
+		c.ResizePolicy = []corev1.ContainerResizePolicy{{ResourceName: corev1.ResourceCPU, RestartPolicy: corev1.NotRequired},
+			{ResourceName: corev1.ResourceMemory, RestartPolicy: corev1.NotRequired}}
 	}
 	return c
 }
@@ -42,7 +44,8 @@ func (b *podBuilder) mainContainer(name string) corev1.Container {
 		c.ResizePolicy[0].RestartPolicy = pick(b.generator, corev1.NotRequired, corev1.RestartContainer)
 	}
 	if b.chance(15) {
-		b.setRestartRules(&c, pick(b.generator, corev1.ContainerRestartPolicyAlways, corev1.ContainerRestartPolicyNever, corev1.ContainerRestartPolicyOnFailure))
+		b.setRestartRules(&c, pick(b.generator, corev1.ContainerRestartPolicyAlways, corev1.ContainerRestartPolicyNever,
+			corev1.ContainerRestartPolicyOnFailure))
 	}
 	return c
 }
@@ -93,7 +96,8 @@ func (b *podBuilder) setRestartRules(c *corev1.Container, policy corev1.Containe
 // port returns a port that is unique within the pod.
 func (b *podBuilder) port() corev1.ContainerPort {
 	b.names++
-	p := corev1.ContainerPort{Name: pick(b.generator, "", b.name("p")), ContainerPort: int32(1024 + b.names), Protocol: pick(b.generator, "", corev1.ProtocolTCP, corev1.ProtocolUDP, corev1.ProtocolSCTP)}
+	p := corev1.ContainerPort{Name: pick(b.generator, "", b.name("p")), ContainerPort: int32(1024 + b.names),
+		Protocol: pick(b.generator, "", corev1.ProtocolTCP, corev1.ProtocolUDP, corev1.ProtocolSCTP)}
 	if b.chance(30) {
 		p.HostPort = p.ContainerPort
 		p.HostIP = pick(b.generator, "", "127.0.0.1", "::1")
@@ -115,7 +119,8 @@ func (b *podBuilder) resources() corev1.ResourceRequirements {
 		}
 	}
 	if g.chance(20) {
-		r.Requests[corev1.ResourceEphemeralStorage], r.Limits[corev1.ResourceEphemeralStorage] = g.quantity(1, 9, "Mi"), g.quantity(9, 20, "Mi")
+		r.Requests[corev1.ResourceEphemeralStorage], r.Limits[corev1.ResourceEphemeralStorage] = g.quantity(1, 9,
+			"Mi"), g.quantity(9, 20, "Mi")
 	}
 	if g.chance(10) {
 		r.Limits["example.com/gpu"] = g.quantity(1, 3, "")
@@ -148,15 +153,18 @@ func (b *podBuilder) env() corev1.EnvVar {
 	}
 	from := oneOf(g,
 		func(f *corev1.EnvVarSource) {
-			f.FieldRef = g.field("metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName", "status.hostIP",
+			f.FieldRef = g.field("metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName",
+				"spec.serviceAccountName", "status.hostIP",
 				"status.hostIPs", "status.podIP", "status.podIPs", "metadata.labels['app']", "metadata.annotations['example.com/note']")
 		},
 		func(f *corev1.EnvVarSource) { f.ResourceFieldRef = g.resourceField() },
 		func(f *corev1.EnvVarSource) {
-			f.ConfigMapKeyRef = &corev1.ConfigMapKeySelector{LocalObjectReference: g.configMap(), Key: g.sharedName("key"), Optional: maybe(g, 30, g.bool)}
+			f.ConfigMapKeyRef = &corev1.ConfigMapKeySelector{LocalObjectReference: g.configMap(),
+				Key: g.sharedName("key"), Optional: maybe(g, 30, g.bool)}
 		},
 		func(f *corev1.EnvVarSource) {
-			f.SecretKeyRef = &corev1.SecretKeySelector{LocalObjectReference: g.secret(), Key: g.sharedName("key"), Optional: maybe(g, 30, g.bool)}
+			f.SecretKeyRef = &corev1.SecretKeySelector{LocalObjectReference: g.secret(), Key: g.sharedName("key"),
+				Optional: maybe(g, 30, g.bool)}
 		},
 		func(f *corev1.EnvVarSource) {
 			for _, v := range b.volumes {
@@ -176,7 +184,8 @@ func (g *generator) resourceField() *corev1.ResourceFieldSelector {
 	if g.bool() {
 		return &corev1.ResourceFieldSelector{Resource: pick(g, "limits.cpu", "requests.cpu"), Divisor: g.quantity(1, 1, pick(g, "", "m"))}
 	}
-	return &corev1.ResourceFieldSelector{Resource: pick(g, "limits.memory", "requests.memory", "limits.ephemeral-storage", "requests.hugepages-2Mi"), Divisor: g.quantity(1, 1, pick(g, "", "Mi", "k"))}
+	return &corev1.ResourceFieldSelector{Resource: pick(g, "limits.memory", "requests.memory",
+		"limits.ephemeral-storage", "requests.hugepages-2Mi"), Divisor: g.quantity(1, 1, pick(g, "", "Mi", "k"))}
 }
 
 // addMounts adds some of the pod's volumes to c, as mounts or as block devices.

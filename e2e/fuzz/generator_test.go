@@ -37,7 +37,8 @@ func (g *generator) sharedName(prefix string) string { return fmt.Sprint(prefix,
 
 // text returns a value for a free-form field, often one that needs escaping in JSON or YAML.
 func (g *generator) text() string {
-	values := []string{"plain", "", "$(HOME)", "null", "0x1F", "ü–日本", "a\nb\tc", `"quoted" \ {}`, "yes", "<html>&amp;", strings.Repeat("long ", 60)}
+	values := []string{"plain", "", "$(HOME)", "null", "0x1F", "ü–日本", "a\nb\tc", `"quoted" \ {}`, "yes", "<html>&amp;",
+		strings.Repeat("long ", 60)}
 	return values[g.IntN(len(values))]
 }
 

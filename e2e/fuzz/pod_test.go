@@ -62,7 +62,8 @@ func newPod(seed, i uint64) *corev1.Pod {
 
 // newPodBuilder makes the choices that other fields depend on.
 func newPodBuilder(g *generator) *podBuilder {
-	b := &podBuilder{generator: g, grace: pick[int64](g, 30, 0, 1, 600, -1), restart: pick(g, "", corev1.RestartPolicyAlways, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever)}
+	b := &podBuilder{generator: g, grace: pick[int64](g, 30, 0, 1, 600, -1),
+		restart: pick(g, "", corev1.RestartPolicyAlways, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever)}
 	b.windows = g.chance(10)
 	b.hostNetwork = g.chance(15)
 	switch {
@@ -107,13 +108,15 @@ func (b *podBuilder) meta() metav1.ObjectMeta {
 		m.Annotations[corev1.PodDeletionCost] = "-7"
 	}
 	if b.appArmorAnnotation {
-		m.Annotations[corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix+"main"] = pick(g, "runtime/default", "localhost/profile", "unconfined")
+		m.Annotations[corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix+"main"] = pick(g, "runtime/default",
+			"localhost/profile", "unconfined")
 	}
 	if g.chance(30) {
 		m.Finalizers = []string{"example.com/hold"}
 	}
 	m.OwnerReferences = some(g, 2, func() metav1.OwnerReference {
-		return metav1.OwnerReference{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: g.name("rs"), UID: "a-b-c", BlockOwnerDeletion: maybe(g, 30, g.bool)}
+		return metav1.OwnerReference{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: g.name("rs"), UID: "a-b-c",
+			BlockOwnerDeletion: maybe(g, 30, g.bool)}
 	})
 	return m
 }
@@ -201,7 +204,8 @@ func (b *podBuilder) setNetwork(spec *corev1.PodSpec) {
 	})
 	spec.DNSPolicy = pick(g, "", corev1.DNSClusterFirst, corev1.DNSClusterFirstWithHostNet, corev1.DNSDefault, corev1.DNSNone)
 	if spec.DNSPolicy == corev1.DNSNone || g.chance(30) {
-		spec.DNSConfig = &corev1.PodDNSConfig{Nameservers: []string{"192.0.2.53", "2001:db8::53"}, Searches: some(g, 3, func() string { return pick(g, "example.com", "_x.example.com.", ".") }),
+		spec.DNSConfig = &corev1.PodDNSConfig{Nameservers: []string{"192.0.2.53", "2001:db8::53"},
+			Searches: some(g, 3, func() string { return pick(g, "example.com", "_x.example.com.", ".") }),
 			Options: some(g, 2, func() corev1.PodDNSConfigOption {
 				return corev1.PodDNSConfigOption{Name: "ndots", Value: maybe(g, 70, func() string { return "2" })}
 			})}
@@ -218,6 +222,7 @@ func (b *podBuilder) setPodResources(spec *corev1.PodSpec) {
 		Requests: corev1.ResourceList{corev1.ResourceCPU: g.quantity(30, 40, ""), corev1.ResourceMemory: g.quantity(30, 40, "Gi")},
 	}
 	if g.bool() {
-		spec.Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: g.quantity(40, 50, ""), corev1.ResourceMemory: g.quantity(40, 50, "Gi"), "hugepages-2Mi": g.quantity(64, 64, "Mi")}
+		spec.Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: g.quantity(40, 50, ""),
+			corev1.ResourceMemory: g.quantity(40, 50, "Gi"), "hugepages-2Mi": g.quantity(64, 64, "Mi")}
 	}
 }

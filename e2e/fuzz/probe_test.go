@@ -11,7 +11,8 @@ import (
 func (b *podBuilder) probe() corev1.Probe {
 	g := b.generator
 	p := corev1.Probe{
-		InitialDelaySeconds: g.Int32N(9), TimeoutSeconds: g.Int32N(9), PeriodSeconds: g.Int32N(9), SuccessThreshold: g.Int32N(2), FailureThreshold: g.Int32N(9),
+		InitialDelaySeconds: g.Int32N(9), TimeoutSeconds: g.Int32N(9), PeriodSeconds: g.Int32N(9),
+		SuccessThreshold: g.Int32N(2), FailureThreshold: g.Int32N(9),
 		TerminationGracePeriodSeconds: maybe(g, 30, func() int64 { return int64(g.between(1, 60)) }),
 	}
 	p.ProbeHandler = oneOf(g,
@@ -49,7 +50,8 @@ func (g *generator) exec() *corev1.ExecAction {
 }
 
 func (g *generator) httpGet() *corev1.HTTPGetAction {
-	return &corev1.HTTPGetAction{Path: pick(g, "", "/healthz?x=1"), Port: g.portOrName(), Host: pick(g, "", "example.com"), Scheme: pick(g, "", corev1.URISchemeHTTP, corev1.URISchemeHTTPS),
+	return &corev1.HTTPGetAction{Path: pick(g, "", "/healthz?x=1"), Port: g.portOrName(),
+		Host: pick(g, "", "example.com"), Scheme: pick(g, "", corev1.URISchemeHTTP, corev1.URISchemeHTTPS),
 		HTTPHeaders: some(g, 2, func() corev1.HTTPHeader { return corev1.HTTPHeader{Name: "X-Probe", Value: g.text()} })}
 }
 

@@ -49,7 +49,8 @@ func (g *generator) nodeAffinity() corev1.NodeAffinity {
 func (g *generator) nodeTerm() corev1.NodeSelectorTerm {
 	t := corev1.NodeSelectorTerm{MatchExpressions: some(g, 3, g.nodeRequirement)}
 	if g.chance(30) {
-		t.MatchFields = []corev1.NodeSelectorRequirement{{Key: "metadata.name", Operator: pick(g, corev1.NodeSelectorOpIn, corev1.NodeSelectorOpNotIn), Values: []string{"node-1"}}}
+		t.MatchFields = []corev1.NodeSelectorRequirement{{Key: "metadata.name",
+			Operator: pick(g, corev1.NodeSelectorOpIn, corev1.NodeSelectorOpNotIn), Values: []string{"node-1"}}}
 	}
 	return t
 }
@@ -104,7 +105,8 @@ func (g *generator) labelKeys() (match, mismatch []string) {
 }
 
 func (g *generator) toleration() corev1.Toleration {
-	t := corev1.Toleration{Key: pick(g, "spillway.dev/virtual-node", corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable, "dedicated", "example.com/gpu"),
+	t := corev1.Toleration{Key: pick(g, "spillway.dev/virtual-node", corev1.TaintNodeNotReady,
+		corev1.TaintNodeUnreachable, "dedicated", "example.com/gpu"),
 		Operator: pick(g, "", corev1.TolerationOpEqual, corev1.TolerationOpExists),
 		Effect:   pick(g, "", corev1.TaintEffectNoSchedule, corev1.TaintEffectPreferNoSchedule, corev1.TaintEffectNoExecute)}
 	if t.Operator == corev1.TolerationOpExists {

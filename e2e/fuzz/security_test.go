@@ -47,7 +47,8 @@ func (b *podBuilder) podSecurity() corev1.PodSecurityContext {
 		return corev1.PodSecurityContext{WindowsOptions: &o, RunAsNonRoot: maybe(g, 30, g.bool)}
 	}
 	c := corev1.PodSecurityContext{
-		SELinuxOptions: maybe(g, 30, g.seLinux), RunAsUser: maybe(g, 40, g.id), RunAsGroup: maybe(g, 40, g.id), RunAsNonRoot: maybe(g, 40, g.bool),
+		SELinuxOptions: maybe(g, 30, g.seLinux), RunAsUser: maybe(g, 40, g.id), RunAsGroup: maybe(g, 40, g.id),
+		RunAsNonRoot:       maybe(g, 40, g.bool),
 		SupplementalGroups: some(g, 3, g.id), FSGroup: maybe(g, 40, g.id), SeccompProfile: maybe(g, 40, g.seccomp),
 		SupplementalGroupsPolicy: maybe(g, 30, func() corev1.SupplementalGroupsPolicy {
 			return pick(g, corev1.SupplementalGroupsPolicyMerge, corev1.SupplementalGroupsPolicyStrict)
@@ -76,7 +77,8 @@ func (b *podBuilder) containerSecurity() corev1.SecurityContext {
 		return corev1.SecurityContext{WindowsOptions: &o, RunAsNonRoot: maybe(g, 30, g.bool)}
 	}
 	c := corev1.SecurityContext{
-		Privileged: maybe(g, 40, g.bool), SELinuxOptions: maybe(g, 30, g.seLinux), RunAsUser: maybe(g, 40, g.id), RunAsGroup: maybe(g, 40, g.id),
+		Privileged: maybe(g, 40, g.bool), SELinuxOptions: maybe(g, 30, g.seLinux), RunAsUser: maybe(g, 40, g.id),
+		RunAsGroup:   maybe(g, 40, g.id),
 		RunAsNonRoot: maybe(g, 40, g.bool), ReadOnlyRootFilesystem: maybe(g, 40, g.bool), SeccompProfile: maybe(g, 40, g.seccomp),
 		Capabilities: maybe(g, 40, func() corev1.Capabilities {
 			return corev1.Capabilities{Add: some(g, 2, func() corev1.Capability { return "NET_ADMIN" }), Drop: []corev1.Capability{"ALL"}}

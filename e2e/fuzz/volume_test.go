@@ -47,7 +47,8 @@ func (g *generator) volume() corev1.Volume {
 func (g *generator) builtinVolume() corev1.VolumeSource {
 	return oneOf(g,
 		func(s *corev1.VolumeSource) {
-			s.EmptyDir = &corev1.EmptyDirVolumeSource{Medium: pick(g, corev1.StorageMediumDefault, corev1.StorageMediumMemory, "HugePages-2Mi")}
+			s.EmptyDir = &corev1.EmptyDirVolumeSource{Medium: pick(g, corev1.StorageMediumDefault,
+				corev1.StorageMediumMemory, "HugePages-2Mi")}
 			if g.bool() {
 				limit := g.quantity(1, 100, "Mi")
 				s.EmptyDir.SizeLimit = &limit
@@ -59,10 +60,12 @@ func (g *generator) builtinVolume() corev1.VolumeSource {
 			})}
 		},
 		func(s *corev1.VolumeSource) {
-			s.Secret = &corev1.SecretVolumeSource{SecretName: g.secret().Name, Items: g.items(), DefaultMode: maybe(g, 30, g.mode), Optional: maybe(g, 30, g.bool)}
+			s.Secret = &corev1.SecretVolumeSource{SecretName: g.secret().Name, Items: g.items(),
+				DefaultMode: maybe(g, 30, g.mode), Optional: maybe(g, 30, g.bool)}
 		},
 		func(s *corev1.VolumeSource) {
-			s.ConfigMap = &corev1.ConfigMapVolumeSource{LocalObjectReference: g.configMap(), Items: g.items(), DefaultMode: maybe(g, 30, g.mode), Optional: maybe(g, 30, g.bool)}
+			s.ConfigMap = &corev1.ConfigMapVolumeSource{LocalObjectReference: g.configMap(), Items: g.items(),
+				DefaultMode: maybe(g, 30, g.mode), Optional: maybe(g, 30, g.bool)}
 		},
 		func(s *corev1.VolumeSource) {
 			s.DownwardAPI = &corev1.DownwardAPIVolumeSource{Items: some(g, 5, g.downwardFile), DefaultMode: maybe(g, 30, g.mode)}
@@ -124,13 +127,16 @@ func (g *generator) projection() corev1.VolumeProjection {
 			p.DownwardAPI = &corev1.DownwardAPIProjection{Items: some(g, 4, g.downwardFile)}
 		},
 		func(p *corev1.VolumeProjection) {
-			p.ServiceAccountToken = &corev1.ServiceAccountTokenProjection{Path: pick(g, g.path(), "token", "ca.crt"), Audience: pick(g, "", "vault", "https://example.com"),
+			p.ServiceAccountToken = &corev1.ServiceAccountTokenProjection{Path: pick(g, g.path(), "token", "ca.crt"),
+				Audience:          pick(g, "", "vault", "https://example.com"),
 				ExpirationSeconds: maybe(g, 70, func() int64 { return int64(g.between(600, 86400)) })}
 		},
 		func(p *corev1.VolumeProjection) { p.ClusterTrustBundle = g.trustBundle() },
 		func(p *corev1.VolumeProjection) {
-			p.PodCertificate = &corev1.PodCertificateProjection{SignerName: "example.com/signer", KeyType: pick(g, "ED25519", "RSA3072", "ECDSAP256"),
-				MaxExpirationSeconds: maybe(g, 50, func() int32 { return int32(g.between(3600, 86400)) }), UserAnnotations: map[string]string{"example.com/purpose": "test"}}
+			p.PodCertificate = &corev1.PodCertificateProjection{SignerName: "example.com/signer",
+				KeyType:              pick(g, "ED25519", "RSA3072", "ECDSAP256"),
+				MaxExpirationSeconds: maybe(g, 50, func() int32 { return int32(g.between(3600, 86400)) }),
+				UserAnnotations:      map[string]string{"example.com/purpose": "test"}}
 			p.PodCertificate.CredentialBundlePath = g.path()
 			if g.bool() {
 				p.PodCertificate.CredentialBundlePath, p.PodCertificate.KeyPath, p.PodCertificate.CertificateChainPath = "", g.path(), g.path()
@@ -160,7 +166,8 @@ func (g *generator) claimTemplate() *corev1.PersistentVolumeClaimTemplate {
 		t.ObjectMeta = metav1.ObjectMeta{Labels: g.labels(), Annotations: map[string]string{"example.com/note": g.text()}}
 	}
 	t.Spec = corev1.PersistentVolumeClaimSpec{
-		AccessModes:      []corev1.PersistentVolumeAccessMode{pick(g, corev1.ReadWriteOnce, corev1.ReadOnlyMany, corev1.ReadWriteMany, corev1.ReadWriteOncePod)},
+		AccessModes: []corev1.PersistentVolumeAccessMode{pick(g, corev1.ReadWriteOnce, corev1.ReadOnlyMany,
+			corev1.ReadWriteMany, corev1.ReadWriteOncePod)},
 		Resources:        corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: g.quantity(1, 9, "Gi")}},
 		VolumeName:       pick(g, "", g.sharedName("pv")),
 		StorageClassName: maybe(g, 50, func() string { return pick(g, "", "fast") }),

@@ -33,12 +33,14 @@ func (env *testEnv) metricsRequireAuth(t *testing.T) {
 		}
 	}
 	agent := net.JoinHostPort(address, "9640")
-	pods, err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
+	pods, err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(t.Context(),
+		metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 	if err != nil || len(pods.Items) == 0 {
 		t.Fatalf("no controller pod: %v", err)
 	}
 	controller := net.JoinHostPort(pods.Items[0].Status.PodIP, "9641")
-	reader, unauthorized := env.serviceAccountToken(t, lab.AgentNamespace, "spillway-report"), env.serviceAccountToken(t, metav1.NamespaceDefault, "default")
+	reader, unauthorized := env.serviceAccountToken(t, lab.AgentNamespace, "spillway-report"), env.serviceAccountToken(t,
+		metav1.NamespaceDefault, "default")
 	for name, row := range map[string]struct {
 		from, url, token string
 		want             int
@@ -71,7 +73,8 @@ func (env *testEnv) metricsRequireAuth(t *testing.T) {
 // serviceAccountToken returns an API server token for a ServiceAccount at home.
 func (env *testEnv) serviceAccountToken(t *testing.T, namespace, name string) string {
 	t.Helper()
-	response, err := env.home.Kube.CoreV1().ServiceAccounts(namespace).CreateToken(t.Context(), name, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})
+	response, err := env.home.Kube.CoreV1().ServiceAccounts(namespace).CreateToken(t.Context(), name,
+		&authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,12 +23,14 @@ func BenchmarkIdle(b *testing.B) {
 	runIdlePods(b).reportUsage(b)
 }
 
-// BenchmarkManyPods measures the resource usage of Spillway in a cluster with 200 pods on 10 nodes (20,000 on 500 in the long form).
+// BenchmarkManyPods measures the resource usage of Spillway in a cluster with 200 pods on 10 nodes (20,000 on 500 in
+// the long form).
 func BenchmarkManyPods(b *testing.B) {
 	runManyPods(b).reportUsage(b)
 }
 
-// reportUsage reports the mean CPU usage of each of Spillway's containers at home over an interval, and its working set at the end.
+// reportUsage reports the mean CPU usage of each of Spillway's containers at home over an interval, and its working set
+// at the end.
 func (env *testEnv) reportUsage(b *testing.B) {
 	leader, pods := env.leader(b).Name, map[string]corev1.Pod{}
 	for _, pod := range env.home.realPods(b) {
@@ -63,8 +65,8 @@ func (env *testEnv) reportUsage(b *testing.B) {
 	}
 }
 
-// BenchmarkInstall measures the time from two clusters without Spillway, whose nodes have the image, until it is installed in both,
-// until they are peered, and until an offloaded pod is Ready.
+// BenchmarkInstall measures the time from two clusters without Spillway, whose nodes have the image, until it is
+// installed in both, until they are peered, and until an offloaded pod is Ready.
 func BenchmarkInstall(b *testing.B) {
 	env := sharedEnv(b)
 	env.ensurePeered(b)

@@ -90,7 +90,8 @@ func newChartEnv(t *testing.T) *chartEnv {
 	if err == nil {
 		err = env.Apply(t.Context(), []byte(chartNamespaces))
 	}
-	for kind, version := range map[string]string{"ServiceMonitor": "v1", "PodMonitor": "v1", "PrometheusRule": "v1", "ScrapeConfig": "v1alpha1"} {
+	for kind, version := range map[string]string{"ServiceMonitor": "v1", "PodMonitor": "v1", "PrometheusRule": "v1",
+		"ScrapeConfig": "v1alpha1"} {
 		if err == nil {
 			kinds := strings.NewReplacer("PLURAL", strings.ToLower(kind)+"s", "KIND", kind, "VERSION", version).Replace(operatorCRDTemplate)
 			err = env.Apply(t.Context(), []byte(kinds))
@@ -141,7 +142,8 @@ func valueSets(t *testing.T) map[string]map[string]any {
 func render(t *testing.T, values map[string]any) []charts.Manifest {
 	t.Helper()
 	all, err := charts.Render(values, charts.RenderOptions{APIVersions: []string{
-		"monitoring.coreos.com/v1", "monitoring.coreos.com/v1/ServiceMonitor", "monitoring.coreos.com/v1/PodMonitor", "monitoring.coreos.com/v1/PrometheusRule",
+		"monitoring.coreos.com/v1", "monitoring.coreos.com/v1/ServiceMonitor", "monitoring.coreos.com/v1/PodMonitor",
+		"monitoring.coreos.com/v1/PrometheusRule",
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +193,8 @@ func (env *chartEnv) controllerIsAdmitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := wait.PollUntilContextTimeout(t.Context(), 100*time.Millisecond, waitTimeout, true, func(ctx context.Context) (bool, error) {
-		pods, err := env.kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
+		pods, err := env.kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx,
+			metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 		return err == nil && len(pods.Items) == 2, err
 	})
 	if err != nil {

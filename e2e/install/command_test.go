@@ -232,13 +232,16 @@ func (b *cliFixture) uninstallLeavesNothing(t *testing.T, before footprint.Footp
 // createImportedService creates the objects that the controller would create for a Service exported by a peer.
 func (b *cliFixture) createImportedService(t *testing.T) {
 	labels := map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
-	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "derived", Labels: labels}, Spec: corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone}}
+	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "derived", Labels: labels},
+		Spec: corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone}}
 	if _, err := b.kube.CoreV1().Services(metav1.NamespaceDefault).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "derived", Labels: labels}, AddressType: discoveryv1.AddressTypeIPv4,
-		Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"100.64.2.7"}}}}
-	if _, err := b.kube.DiscoveryV1().EndpointSlices(metav1.NamespaceDefault).Create(t.Context(), slice, metav1.CreateOptions{}); err != nil {
+	slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "derived", Labels: labels},
+		AddressType: discoveryv1.AddressTypeIPv4,
+		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{"100.64.2.7"}}}}
+	if _, err := b.kube.DiscoveryV1().EndpointSlices(metav1.NamespaceDefault).Create(t.Context(), slice,
+		metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -246,7 +249,8 @@ func (b *cliFixture) createImportedService(t *testing.T) {
 // uninstallPartial uninstalls after Helm's release record, a CRD and a ClusterRole have been deleted.
 func (b *cliFixture) uninstallPartial(t *testing.T, before footprint.Footprint) {
 	ctx := t.Context()
-	if err := b.kube.CoreV1().Secrets("spillway-system").DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{LabelSelector: "owner=helm"}); err != nil {
+	if err := b.kube.CoreV1().Secrets("spillway-system").DeleteCollection(ctx, metav1.DeleteOptions{},
+		metav1.ListOptions{LabelSelector: "owner=helm"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.kube.Discovery().RESTClient().Delete().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/migrations.spillway.dev").Do(ctx).Error(); err != nil {

@@ -11,7 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// coreDNSKeepsRBACWhileNeeded starts from the Corefile of an earlier version, with which CoreDNS needs the chart's RBAC to become ready.
+// coreDNSKeepsRBACWhileNeeded starts from the Corefile of an earlier version, with which CoreDNS needs the chart's RBAC
+// to become ready.
 func (b *cliFixture) coreDNSKeepsRBACWhileNeeded(t *testing.T) {
 	const (
 		edited = ".:53 {\n  kubernetes cluster.local clusterset.local {\n    multicluster clusterset.local\n  }\n}\n"

@@ -198,7 +198,8 @@ func (env *testEnv) diagnostics() string {
 				ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second) // simulated nodes never answer
 				logs, _ := s.Kube.CoreV1().Pods(namespace).GetLogs(p.Name, &corev1.PodLogOptions{TailLines: &lines}).DoRaw(ctx)
 				cancel()
-				fmt.Fprintf(&b, "%s: %s/%s on %s: %s %+v\n%s\n", s.Name(), namespace, p.Name, p.Spec.NodeName, p.Status.Phase, p.Status.ContainerStatuses, logs)
+				fmt.Fprintf(&b, "%s: %s/%s on %s: %s %+v\n%s\n", s.Name(), namespace, p.Name, p.Spec.NodeName,
+					p.Status.Phase, p.Status.ContainerStatuses, logs)
 			}
 		}
 	}

@@ -47,15 +47,19 @@ func TestGatewayKeys(t *testing.T) {
 		}
 		return nil
 	})
-	framework.Eventually(t, waitTimeout, "the former gateway stores no keys", func(ctx context.Context) error { return env.hasStoredKeys(ctx, other, 0) })
-	if _, err := env.agentClient(t, other).CoreV1().Secrets(lab.SpillwayNamespace).Get(t.Context(), v1alpha1.GatewaySecret, metav1.GetOptions{}); !apierrors.IsForbidden(err) {
+	framework.Eventually(t, waitTimeout, "the former gateway stores no keys",
+		func(ctx context.Context) error { return env.hasStoredKeys(ctx, other, 0) })
+	if _, err := env.agentClient(t, other).CoreV1().Secrets(lab.SpillwayNamespace).Get(t.Context(),
+		v1alpha1.GatewaySecret, metav1.GetOptions{}); !apierrors.IsForbidden(err) {
 		t.Errorf("get the Secret with the agent's own token: got %v, want Forbidden", err)
 	}
 	env.expectSelfPromotionDenied(t, other)
 
 	env.setGatewayLabel(t, other, `""`)
-	framework.Eventually(t, waitTimeout, "a new gateway has the keys", func(ctx context.Context) error { return env.hasStoredKeys(ctx, other, v1alpha1.MaxSlots) })
-	env.mustKubectl(t, "--context", homeName, "-n", lab.AgentNamespace, "delete", "pod", "--field-selector", "spec.nodeName="+active, "--wait=false")
+	framework.Eventually(t, waitTimeout, "a new gateway has the keys",
+		func(ctx context.Context) error { return env.hasStoredKeys(ctx, other, v1alpha1.MaxSlots) })
+	env.mustKubectl(t, "--context", homeName, "-n", lab.AgentNamespace, "delete", "pod", "--field-selector",
+		"spec.nodeName="+active, "--wait=false")
 	framework.Eventually(t, waitTimeout, "the other gateway takes over, and packets pass", func(ctx context.Context) error {
 		p, err := env.home.Peerings.Get(ctx, awayName, metav1.GetOptions{})
 		if err != nil {
@@ -72,21 +76,24 @@ func TestGatewayKeys(t *testing.T) {
 func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 	t.Helper()
 	kubelet := rest.CopyConfig(env.home.Config())
-	kubelet.Impersonate = rest.ImpersonationConfig{UserName: "system:node:" + node, Groups: []string{"system:nodes", "system:authenticated"}}
+	kubelet.Impersonate = rest.ImpersonationConfig{UserName: "system:node:" + node,
+		Groups: []string{"system:nodes", "system:authenticated"}}
 	client, err := kubernetes.NewForConfig(kubelet)
 	if err != nil {
 		t.Fatal(err)
 	}
 	patch := func(label string, subresources ...string) error {
 		data := fmt.Appendf(nil, `{"metadata":{"labels":{%q:"yes"}}}`, label)
-		_, err := client.CoreV1().Nodes().Patch(t.Context(), node, types.MergePatchType, data, metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}}, subresources...)
+		_, err := client.CoreV1().Nodes().Patch(t.Context(), node, types.MergePatchType, data,
+			metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}}, subresources...)
 		return err
 	}
 	for _, subresources := range [][]string{nil, {"status"}} {
 		if err := patch("example.com/rack", subresources...); err != nil {
 			t.Errorf("a kubelet cannot label its node %v: %v", subresources, err)
 		}
-		if err := patch(v1alpha1.LabelGateway, subresources...); err == nil || !strings.Contains(err.Error(), "a kubelet must not change the label") {
+		if err := patch(v1alpha1.LabelGateway, subresources...); err == nil ||
+			!strings.Contains(err.Error(), "a kubelet must not change the label") {
 			t.Errorf("a kubelet makes its node a gateway %v: %v", subresources, err)
 		}
 	}
@@ -99,7 +106,8 @@ func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 		`{"tunnel":{"local":{"gateways":[{"publicKey":"hSDwCYkwp1R0i33ctD73Wg2/Og0mOBr066SpjqqbTmo="}]}}}`: false,
 		`{"openNamespaces":["kube-system"]}`: false,
 	} {
-		_, err := peerings.Patch(t.Context(), awayName, types.MergePatchType, []byte(`{"status":`+status+`}`), metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}}, "status")
+		_, err := peerings.Patch(t.Context(), awayName, types.MergePatchType, []byte(`{"status":`+status+`}`),
+			metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}}, "status")
 		if (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "an agent may only change status.tunnel.paths") {
 			t.Errorf("an agent writes the status %s: %v", status, err)
 		}
@@ -109,7 +117,8 @@ func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 // activeGateway returns the node at home that holds slot 0.
 func (env *testEnv) activeGateway(t *testing.T) string {
 	t.Helper()
-	lease, err := env.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(t.Context(), v1alpha1.GatewayPrefix+"0", metav1.GetOptions{})
+	lease, err := env.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(t.Context(),
+		v1alpha1.GatewayPrefix+"0", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +129,8 @@ func (env *testEnv) activeGateway(t *testing.T) string {
 func (env *testEnv) setGatewayLabel(t testing.TB, node, value string) {
 	t.Helper()
 	data := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, v1alpha1.LabelGateway, value)
-	if _, err := env.home.Kube.CoreV1().Nodes().Patch(context.WithoutCancel(t.Context()), node, types.MergePatchType, data, metav1.PatchOptions{}); err != nil {
+	if _, err := env.home.Kube.CoreV1().Nodes().Patch(context.WithoutCancel(t.Context()), node, types.MergePatchType,
+		data, metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -128,13 +138,16 @@ func (env *testEnv) setGatewayLabel(t testing.TB, node, value string) {
 // agentConfig returns a config for home with a token that is bound to the agent pod of a node.
 func (env *testEnv) agentConfig(t *testing.T, node string) *rest.Config {
 	t.Helper()
-	pods, err := env.home.Kube.CoreV1().Pods(lab.AgentNamespace).List(t.Context(), metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
+	pods, err := env.home.Kube.CoreV1().Pods(lab.AgentNamespace).List(t.Context(),
+		metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
 	if err != nil || len(pods.Items) == 0 {
 		t.Fatalf("no agent is on %s: %v", node, err)
 	}
-	token, err := env.home.Kube.CoreV1().ServiceAccounts(lab.AgentNamespace).CreateToken(t.Context(), "spillway-node", &authenticationv1.TokenRequest{
-		Spec: authenticationv1.TokenRequestSpec{BoundObjectRef: &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Pod", Name: pods.Items[0].Name}},
-	}, metav1.CreateOptions{})
+	token, err := env.home.Kube.CoreV1().ServiceAccounts(lab.AgentNamespace).CreateToken(t.Context(), "spillway-node",
+		&authenticationv1.TokenRequest{
+			Spec: authenticationv1.TokenRequestSpec{BoundObjectRef: &authenticationv1.BoundObjectReference{APIVersion: "v1",
+				Kind: "Pod", Name: pods.Items[0].Name}},
+		}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,8 @@ func runIdlePods(t testing.TB) *testEnv {
 	const ns = "idle"
 	env.createNamespace(t, ns, offloadLabels())
 	for i := range idlePods {
-		if _, err := env.home.Kube.CoreV1().Pods(ns).Create(t.Context(), offloadedPod(fmt.Sprintf("idle-%d", i)), metav1.CreateOptions{}); err != nil {
+		if _, err := env.home.Kube.CoreV1().Pods(ns).Create(t.Context(), offloadedPod(fmt.Sprintf("idle-%d", i)),
+			metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -49,8 +50,8 @@ func runIdlePods(t testing.TB) *testEnv {
 	return env
 }
 
-// expectNoRestarts fails the test unless each cluster has two controller replicas and an agent on every real node, all of them with a
-// memory limit, running and never restarted.
+// expectNoRestarts fails the test unless each cluster has two controller replicas and an agent on every real node, all
+// of them with a memory limit, running and never restarted.
 func (env *testEnv) expectNoRestarts(t *testing.T) {
 	t.Helper()
 	for _, s := range env.clusters() {
@@ -144,7 +145,8 @@ func (env *testEnv) cordon(t testing.TB, nodes []string, unschedulable bool) {
 	t.Helper()
 	patch := fmt.Appendf(nil, `{"spec":{"unschedulable":%t}}`, unschedulable)
 	for _, node := range nodes {
-		if _, err := env.away.Kube.CoreV1().Nodes().Patch(t.Context(), node, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+		if _, err := env.away.Kube.CoreV1().Nodes().Patch(t.Context(), node, types.MergePatchType, patch,
+			metav1.PatchOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -47,7 +47,8 @@ func (env *testEnv) onePortServesAll(t *testing.T) {
 	const port = 10250
 	set := func(t *testing.T, value int, more ...string) {
 		for _, s := range env.clusters() {
-			env.spillway(t, append([]string{"upgrade", "--context", s.Name(), "--set", fmt.Sprintf("controller.onePort=%d", value)}, more...)...)
+			env.spillway(t, append([]string{"upgrade", "--context", s.Name(), "--set",
+				fmt.Sprintf("controller.onePort=%d", value)}, more...)...)
 		}
 	}
 	set(t, port, "--set", "services.enabled=true", "--edit-coredns")
@@ -117,7 +118,8 @@ func (env *testEnv) offloadedPodServes(t *testing.T) {
 	env.startPod(t, ns, appPod("asks", map[string]string{corev1.LabelHostname: env.home.Nodes[0]}))
 	env.startPod(t, ns, offloadedPod("web"))
 	framework.Eventually(t, waitTimeout, "the Service answers at home", func(ctx context.Context) error {
-		out, err := env.command(ctx, env.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get", "http://web."+ns+"/")
+		out, err := env.command(ctx, env.kubectl, "--context", homeName, "-n", ns, "exec", "asks", "--", "/app", "get",
+			"http://web."+ns+"/")
 		if err == nil && !strings.Contains(out, "web") {
 			err = fmt.Errorf("unexpected response: %s", out)
 		}
@@ -126,13 +128,15 @@ func (env *testEnv) offloadedPodServes(t *testing.T) {
 	if out := env.mustKubectl(t, "--context", homeName, "-n", ns, "logs", "web"); !strings.Contains(out, "serving on") {
 		t.Errorf("kubectl logs: %q", out)
 	}
-	if out := env.mustKubectl(t, "--context", homeName, "-n", ns, "exec", "web", "--", "/app", "say", "hello", "", "0"); !strings.Contains(out, "hello") {
+	if out := env.mustKubectl(t, "--context", homeName, "-n", ns, "exec", "web", "--", "/app", "say", "hello", "",
+		"0"); !strings.Contains(out, "hello") {
 		t.Errorf("kubectl exec: %q", out)
 	}
 	// Stats take the longest route: home's API server calls the virtual node, which calls a Service in the provider
 	// through the provider's API server.
 	framework.Eventually(t, waitTimeout, "the pod's resource usage is reported", func(ctx context.Context) error {
-		out, err := env.command(ctx, env.kubectl, "--context", homeName, "get", "--raw", "/api/v1/nodes/"+virtualNode+"/proxy/stats/summary")
+		out, err := env.command(ctx, env.kubectl, "--context", homeName, "get", "--raw",
+			"/api/v1/nodes/"+virtualNode+"/proxy/stats/summary")
 		if err == nil && !strings.Contains(out, `"namespace": "`+ns+`"`) && !strings.Contains(out, `"namespace":"`+ns+`"`) {
 			err = fmt.Errorf("namespace %s is missing from the summary of %d bytes", ns, len(out))
 		}
@@ -147,7 +151,8 @@ func (env *testEnv) policyOffloadsPod(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "all", Namespace: ns}, Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways}}
+	policy := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "all", Namespace: ns},
+		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways}}
 	if _, err := policies(ns).Create(t.Context(), policy, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -50,15 +50,17 @@ func TestLeader_Killed(t *testing.T) {
 	env.awaitTwoReplicas(t)
 }
 
-// killLeader kills the leader's process, deletes its pod by force, and returns the time until another replica holds the Lease.
-// released reports whether the Lease had no holder in between. An expired Lease goes directly from one holder to the next.
+// killLeader kills the leader's process, deletes its pod by force, and returns the time until another replica holds the
+// Lease. released reports whether the Lease had no holder in between. An expired Lease goes directly from one holder to
+// the next.
 func (env *testEnv) killLeader(t testing.TB) (takeover time.Duration, released bool) {
 	t.Helper()
 	env.awaitTwoReplicas(t)
 	leader := env.leader(t)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	leases, err := env.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + v1alpha1.ControllerLease})
+	leases, err := env.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Watch(ctx,
+		metav1.ListOptions{FieldSelector: "metadata.name=" + v1alpha1.ControllerLease})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,11 +100,13 @@ func TestLeader_Stopped(t *testing.T) {
 
 	leader := env.leader(t)
 	env.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "delete", "pod", leader.Name, "--wait=false")
-	framework.Eventually(t, waitTimeout, "another replica leads", func(ctx context.Context) error { return env.checkLeaderChanged(ctx, leader.Name) })
+	framework.Eventually(t, waitTimeout, "another replica leads",
+		func(ctx context.Context) error { return env.checkLeaderChanged(ctx, leader.Name) })
 	env.awaitTwoReplicas(t)
 
 	env.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "restart", "deployment/spillway-controller")
-	env.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "status", "deployment/spillway-controller", "--timeout", "5m")
+	env.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "rollout", "status",
+		"deployment/spillway-controller", "--timeout", "5m")
 	env.awaitTwoReplicas(t)
 	creator.stopAndVerify(t)
 	node.expectAlwaysReady(t)
@@ -131,7 +135,8 @@ func (env *testEnv) strictNamespace(t *testing.T) string {
 func (env *testEnv) awaitTwoReplicas(t testing.TB) {
 	t.Helper()
 	framework.Eventually(t, waitTimeout, "two replicas are ready", func(ctx context.Context) error {
-		list, err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
+		list, err := env.home.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx,
+			metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"})
 		if err != nil {
 			return err
 		}
@@ -220,7 +225,9 @@ func (env *testEnv) watchNode(t *testing.T) *nodeWatch {
 			}
 			n.mu.Lock()
 			n.seen++
-			if i := slices.IndexFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == corev1.NodeReady }); i < 0 || node.Status.Conditions[i].Status != corev1.ConditionTrue {
+			if i := slices.IndexFunc(node.Status.Conditions,
+				func(c corev1.NodeCondition) bool { return c.Type == corev1.NodeReady }); i < 0 ||
+				node.Status.Conditions[i].Status != corev1.ConditionTrue {
 				n.notReady = append(n.notReady, fmt.Sprintf("%s: %+v", time.Now().Format(time.TimeOnly), node.Status.Conditions))
 			}
 			n.mu.Unlock()

@@ -32,9 +32,10 @@ func TestManyPods(t *testing.T) {
 func runManyPods(t testing.TB) *testEnv {
 	t.Helper()
 	manyNodes, manyPods := framework.ShortOrLong(10, 500), framework.ShortOrLong(200, 20_000)
-	env := newDedicatedEnv(t, lab.ClusterOptions{Name: homeName, Real: 2, Network: realnode.Flat, PodCIDR: "10.128.0.0/14", Simulated: []lab.NodeGroup{{
-		Count: manyNodes, Taints: []corev1.Taint{{Key: "many", Effect: corev1.TaintEffectNoSchedule}},
-	}}})
+	env := newDedicatedEnv(t, lab.ClusterOptions{Name: homeName, Real: 2, Network: realnode.Flat,
+		PodCIDR: "10.128.0.0/14", Simulated: []lab.NodeGroup{{
+			Count: manyNodes, Taints: []corev1.Taint{{Key: "many", Effect: corev1.TaintEffectNoSchedule}},
+		}}})
 	nodes, err := env.home.Kube.CoreV1().Nodes().List(t.Context(), metav1.ListOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +54,8 @@ func runManyPods(t testing.TB) *testEnv {
 				pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("many-", i)}, Spec: corev1.PodSpec{
 					NodeName: simulated[i%len(simulated)], Containers: []corev1.Container{{Name: "app", Image: "app"}},
 				}}
-				if _, err := env.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
+				if _, err := env.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).Create(t.Context(), pod,
+					metav1.CreateOptions{}); err != nil {
 					t.Error(err)
 					return
 				}
@@ -62,7 +64,8 @@ func runManyPods(t testing.TB) *testEnv {
 	}
 	wg.Wait()
 	framework.Eventually(t, framework.ShortOrLong(waitTimeout, 30*time.Minute), "all pods run", func(ctx context.Context) error {
-		waiting, err := env.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending", Limit: 1})
+		waiting, err := env.home.Kube.CoreV1().Pods(metav1.NamespaceDefault).List(ctx,
+			metav1.ListOptions{FieldSelector: "status.phase=Pending", Limit: 1})
 		if err == nil && len(waiting.Items) > 0 {
 			err = fmt.Errorf("%s is not running yet", waiting.Items[0].Name)
 		}
@@ -75,12 +78,14 @@ func runManyPods(t testing.TB) *testEnv {
 	if len(pods.Items) != manyPods {
 		t.Fatalf("home has %d pods, want %d", len(pods.Items), manyPods)
 	}
-	framework.Eventually(t, waitTimeout, "gateways are given the node of every pod", func(ctx context.Context) error { return env.checkPodsPublished(ctx, pods.Items) })
+	framework.Eventually(t, waitTimeout, "gateways are given the node of every pod",
+		func(ctx context.Context) error { return env.checkPodsPublished(ctx, pods.Items) })
 	env.awaitTunnels(t)
 	return env
 }
 
-// checkPodsPublished returns an error unless the ConfigMap that gateways route by has the address of each pod under the pod's node.
+// checkPodsPublished returns an error unless the ConfigMap that gateways route by has the address of each pod under the
+// pod's node.
 func (env *testEnv) checkPodsPublished(ctx context.Context, pods []corev1.Pod) error {
 	nodes, err := env.home.Kube.CoreV1().ConfigMaps(lab.SpillwayNamespace).Get(ctx, v1alpha1.PodsConfigMap, metav1.GetOptions{})
 	if err != nil {

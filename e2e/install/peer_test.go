@@ -40,8 +40,8 @@ func (env *testEnv) freePodCIDRsHaveNoAlias(t *testing.T) {
 	}
 }
 
-// interruptedPeerResumes puts home's Peering into the state before the first exchange of networks. The controller knows the
-// peer's network, and must leave it to spillway peer.
+// interruptedPeerResumes puts home's Peering into the state before the first exchange of networks. The controller knows
+// the peer's network, and must leave it to spillway peer.
 func (env *testEnv) interruptedPeerResumes(t *testing.T) {
 	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"true"}},"spec":{"tunnel":{"remote":null,"aliases":null,"acceptedRanges":null}}}`,
 		v1alpha1.AnnotationNetworkPending)
@@ -97,7 +97,8 @@ func (env *testEnv) forwardAtHome(t *testing.T, server string) string {
 	}
 	if _, err := env.home.Kube.DiscoveryV1().EndpointSlices(ns).Create(t.Context(), &discoveryv1.EndpointSlice{
 		ObjectMeta: object, AddressType: discoveryv1.AddressTypeIPv4,
-		Endpoints: []discoveryv1.Endpoint{{Addresses: []string{to.Addr().String()}}}, Ports: []discoveryv1.EndpointPort{{Port: ptr.To(int32(to.Port()))}},
+		Endpoints: []discoveryv1.Endpoint{{Addresses: []string{to.Addr().String()}}},
+		Ports:     []discoveryv1.EndpointPort{{Port: ptr.To(int32(to.Port()))}},
 	}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

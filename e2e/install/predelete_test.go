@@ -45,7 +45,8 @@ func (env *testEnv) helmRefuses(t *testing.T) {
 		}
 	}
 	env.spillway(t, "upgrade", "--force", "--chart", env.chart, "--context", awayName)
-	if status := env.mustKubectl(t, "--context", awayName, "-n", lab.SpillwayNamespace, "get", "secrets", "-l", "owner=helm,status=deployed", "-o", "name"); !strings.Contains(status, "secret/") {
+	if status := env.mustKubectl(t, "--context", awayName, "-n", lab.SpillwayNamespace, "get", "secrets", "-l",
+		"owner=helm,status=deployed", "-o", "name"); !strings.Contains(status, "secret/") {
 		t.Error("no revision of the release is deployed after spillway upgrade --force")
 	}
 }

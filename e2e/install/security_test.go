@@ -26,7 +26,8 @@ func (env *testEnv) podsAreConfined(t *testing.T) {
 			t.Errorf("%s: namespace %s enforces %q, not restricted", s.Name(), ns.Name, level)
 		}
 		for _, namespace := range []string{lab.SpillwayNamespace, lab.AgentNamespace} {
-			pods, err := s.Kube.CoreV1().Pods(namespace).List(t.Context(), metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=spillway"})
+			pods, err := s.Kube.CoreV1().Pods(namespace).List(t.Context(),
+				metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=spillway"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -53,7 +54,8 @@ func (env *testEnv) checkProcesses(t *testing.T, s *testCluster, pod *corev1.Pod
 			t.Errorf("%s: no process of %s/%s on %s", s.Name(), pod.Name, container.Name, pod.Spec.NodeName)
 		}
 		for _, p := range found {
-			t.Logf("%s: %s/%s runs as %s with capabilities %s, no new privileges %s", s.Name(), pod.Name, container.Name, p.uid, p.capabilities, p.noNewPrivs)
+			t.Logf("%s: %s/%s runs as %s with capabilities %s, no new privileges %s", s.Name(), pod.Name,
+				container.Name, p.uid, p.capabilities, p.noNewPrivs)
 			if command == "controller" && (p.uid == "0" || strings.Trim(p.capabilities, "0") != "" || p.noNewPrivs != "1") {
 				t.Errorf("%s: the controller has more privileges than it needs: %+v", s.Name(), p)
 			}

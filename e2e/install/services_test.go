@@ -21,7 +21,8 @@ import (
 func (env *testEnv) servicesAreExchanged(t *testing.T) {
 	ns := env.testNamespace(t, nil)
 	away := env.away.Kube.CoreV1()
-	if _, err := away.Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}}, metav1.CreateOptions{}); err != nil {
+	if _, err := away.Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}},
+		metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = away.Namespaces().Delete(context.Background(), ns, metav1.DeleteOptions{}) })

@@ -54,13 +54,15 @@ func TestShare_AnyReplica(t *testing.T) {
 		results := make(chan error, requests)
 		for range requests {
 			go func() {
-				_, err := env.away.Kube.CoreV1().Pods(remote).Create(ctx, pod.DeepCopy(), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+				_, err := env.away.Kube.CoreV1().Pods(remote).Create(ctx, pod.DeepCopy(),
+					metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 				results <- err
 			}()
 		}
 		var unexpected error
 		for range requests {
-			if err := <-results; err == nil || !strings.Contains(err.Error(), "denied the request: exceeded quota: spillway, requested: requests.cpu=5k") {
+			if err := <-results; err == nil ||
+				!strings.Contains(err.Error(), "denied the request: exceeded quota: spillway, requested: requests.cpu=5k") {
 				unexpected = fmt.Errorf("unexpected result: %w", err)
 			}
 		}

@@ -168,15 +168,17 @@ func (env *testEnv) deployWithOffloadPolicy(t *testing.T, namespace, name string
 		t.Fatal(err)
 	}
 	pod := appPod(name, nil)
-	if _, err := policies(namespace).Create(t.Context(), &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.OffloadPolicySpec{
-		When: v1alpha1.OffloadAlways, PodSelector: metav1.LabelSelector{MatchLabels: pod.Labels},
-	}}, metav1.CreateOptions{}); err != nil {
+	if _, err := policies(namespace).Create(t.Context(),
+		&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.OffloadPolicySpec{
+			When: v1alpha1.OffloadAlways, PodSelector: metav1.LabelSelector{MatchLabels: pod.Labels},
+		}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := env.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(), &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DeploymentSpec{
-		Selector: &metav1.LabelSelector{MatchLabels: pod.Labels},
-		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: pod.Labels}, Spec: pod.Spec},
-	}}, metav1.CreateOptions{}); err != nil {
+	if _, err := env.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(),
+		&appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DeploymentSpec{
+			Selector: &metav1.LabelSelector{MatchLabels: pod.Labels},
+			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: pod.Labels}, Spec: pod.Spec},
+		}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	framework.Eventually(t, waitTimeout, "the policy offloads a pod", func(ctx context.Context) error {

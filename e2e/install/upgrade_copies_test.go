@@ -26,7 +26,8 @@ func TestUpgradeRemovesCopies(t *testing.T) {
 	u := newUpgradeLab(t, lab.PreviousRelease(), awayName, edge)
 	home := u.clusters[homeName]
 	shop, blog := u.createWorkload("shop", awayName), u.createWorkload("blog", edge)
-	u.check(home.Apply(t.Context(), []byte(`{"apiVersion": "spillway.dev/v1alpha1", "kind": "OffloadPolicy", "metadata": {"name": "secrets", "namespace": "shop"},
+	u.check(home.Apply(t.Context(),
+		[]byte(`{"apiVersion": "spillway.dev/v1alpha1", "kind": "OffloadPolicy", "metadata": {"name": "secrets", "namespace": "shop"},
 		"spec": {"peers": [{"name": "`+awayName+`"}], "reflect": {"secrets": "All"}}}`)))
 	service := u.awaitCopies(edge, "shop", "Secret key", "Service web")["Service web"]
 
@@ -45,7 +46,8 @@ func TestUpgradeRemovesCopies(t *testing.T) {
 		t.Errorf("the Service in %s was replaced", edge)
 	}
 
-	_, err := home.Peerings.Patch(t.Context(), edge, types.MergePatchType, []byte(`{"spec":{"borrow":{"openServices":"Allowed"}}}`), metav1.PatchOptions{})
+	_, err := home.Peerings.Patch(t.Context(), edge, types.MergePatchType,
+		[]byte(`{"spec":{"borrow":{"openServices":"Allowed"}}}`), metav1.PatchOptions{})
 	u.check(err)
 	u.awaitCopies(edge, "shop")
 	u.keepsWorking(blog, "strict")

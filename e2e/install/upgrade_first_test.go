@@ -64,7 +64,8 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	if later.Spec.Priority == nil || *later.Spec.Priority >= 0 {
-		t.Errorf("a pod created after the upgrade has priority class %v, want a priority below the provider's own pods", later.Spec.PriorityClassName)
+		t.Errorf("a pod created after the upgrade has priority class %v, want a priority below the provider's own pods",
+			later.Spec.PriorityClassName)
 	}
 	env.rotateGatewayKeys(t, ns, url)
 }
@@ -160,7 +161,8 @@ func (env *testEnv) installRelease(t *testing.T, r lab.Release) {
 	if err := g.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := env.command(t.Context(), cli, "peer", "--context", homeName, "--remote-context", awayName, "--timeout", waitTimeout.String()); err != nil {
+	if _, err := env.command(t.Context(), cli, "peer", "--context", homeName, "--remote-context", awayName, "--timeout",
+		waitTimeout.String()); err != nil {
 		t.Fatal(err)
 	}
 	env.peered = true

@@ -71,8 +71,8 @@ func (env *testEnv) nodeShell(ctx context.Context, node, script string) (string,
 	return strings.TrimSpace(string(out)), err
 }
 
-// holdConnection sends requests from a pod over a single TCP connection until the test ends. The function that it returns fails
-// the test unless all of them have succeeded, including one that began after the call.
+// holdConnection sends requests from a pod over a single TCP connection until the test ends. The function that it
+// returns fails the test unless all of them have succeeded, including one that began after the call.
 func (env *testEnv) holdConnection(t *testing.T, pod *corev1.Pod, url string) func(step string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)

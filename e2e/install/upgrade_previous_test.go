@@ -42,8 +42,9 @@ func TestUpgradeFromPreviousRelease(t *testing.T) {
 	}
 }
 
-// upgradeLab is a consumer, homeName, and its providers, on simulated nodes. Each cluster has a Helm release without workloads, which brings
-// the CRDs, RBAC and admission policies of its version, and a controller of that version that runs beside it with those permissions.
+// upgradeLab is a consumer, homeName, and its providers, on simulated nodes. Each cluster has a Helm release without
+// workloads, which brings the CRDs, RBAC and admission policies of its version, and a controller of that version that
+// runs beside it with those permissions.
 type upgradeLab struct {
 	t           *testing.T
 	lab         *lab.Lab
@@ -112,7 +113,8 @@ func (u *upgradeLab) spillway(binDir string, args ...string) string {
 	return string(out)
 }
 
-// upgrade brings a cluster to the version of the checkout in the order of a real upgrade: first the chart, then the controller.
+// upgrade brings a cluster to the version of the checkout in the order of a real upgrade: first the chart, then the
+// controller.
 func (u *upgradeLab) upgrade(cluster string) {
 	u.t.Helper()
 	u.spillway(u.current, "upgrade", "--context", cluster, "--no-wait")

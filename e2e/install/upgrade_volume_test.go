@@ -21,8 +21,8 @@ metadata: {name: data, namespace: %s}
 spec: {storageClassName: spillway, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 `
 
-// mountVolume creates a pod that mounts the workload's PVC, waits for the pod's twin, and returns the UID of the PVC that the
-// twin mounts. The provider has no storage, so the twin stays Pending.
+// mountVolume creates a pod that mounts the workload's PVC, waits for the pod's twin, and returns the UID of the PVC
+// that the twin mounts. The provider has no storage, so the twin stays Pending.
 func (u *upgradeLab) mountVolume(wl *workload, name string) (twinPVC types.UID) {
 	u.t.Helper()
 	home, provider := u.clusters[homeName], u.clusters[wl.provider].Kube.CoreV1()
@@ -43,7 +43,8 @@ func (u *upgradeLab) mountVolume(wl *workload, name string) (twinPVC types.UID) 
 		if err != nil {
 			return err
 		}
-		pvc, err := provider.PersistentVolumeClaims(ns.Name).Get(ctx, twin.Spec.Volumes[0].PersistentVolumeClaim.ClaimName, metav1.GetOptions{})
+		pvc, err := provider.PersistentVolumeClaims(ns.Name).Get(ctx,
+			twin.Spec.Volumes[0].PersistentVolumeClaim.ClaimName, metav1.GetOptions{})
 		if err == nil {
 			twinPVC = pvc.UID
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// workloadManifests are a namespace that a policy opens to one provider, and what its pods use. The arguments are the namespace, the provider,
-// and the value in the Secret and the ConfigMap.
+// workloadManifests are a namespace that a policy opens to one provider, and what its pods use. The arguments are the
+// namespace, the provider, and the value in the Secret and the ConfigMap.
 const workloadManifests = `
 apiVersion: v1
 kind: Namespace
@@ -59,7 +59,8 @@ func (u *upgradeLab) createWorkload(namespace, provider string) *workload {
 	return wl
 }
 
-// keepsWorking checks that a workload gets a new pod and new data, that none of its objects was replaced, and that all Peerings are Ready.
+// keepsWorking checks that a workload gets a new pod and new data, that none of its objects was replaced, and that all
+// Peerings are Ready.
 func (u *upgradeLab) keepsWorking(wl *workload, stage string) {
 	u.t.Helper()
 	before := wl.uids
@@ -72,8 +73,8 @@ func (u *upgradeLab) keepsWorking(wl *workload, stage string) {
 	framework.Eventually(u.t, waitTimeout, stage+": all Peerings are Ready", u.peeringsReady)
 }
 
-// addPod writes name into the workload's Secret and ConfigMap, and creates a pod of that name that uses both. It waits until all pods
-// run and the copies are up to date.
+// addPod writes name into the workload's Secret and ConfigMap, and creates a pod of that name that uses both. It waits
+// until all pods run and the copies are up to date.
 func (u *upgradeLab) addPod(wl *workload, name string) {
 	u.t.Helper()
 	home := u.clusters[homeName]
@@ -84,7 +85,8 @@ func (u *upgradeLab) addPod(wl *workload, name string) {
 		{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "key"}}},
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}},
 	}
-	framework.Eventually(u.t, waitTimeout, "pod "+name+" is accepted", func(ctx context.Context) error { // a new namespace has no ServiceAccount at first
+	// a new namespace has no ServiceAccount at first
+	framework.Eventually(u.t, waitTimeout, "pod "+name+" is accepted", func(ctx context.Context) error {
 		_, err := home.Kube.CoreV1().Pods(wl.namespace).Create(ctx, pod, metav1.CreateOptions{})
 		return err
 	})
@@ -105,14 +107,16 @@ func (u *upgradeLab) tenantNamespace(ctx context.Context, provider, namespace st
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(list.Items, func(ns corev1.Namespace) bool { return ns.Annotations[v1alpha1.AnnotationOriginNamespace] == namespace })
+	i := slices.IndexFunc(list.Items,
+		func(ns corev1.Namespace) bool { return ns.Annotations[v1alpha1.AnnotationOriginNamespace] == namespace })
 	if i < 0 {
 		return nil, fmt.Errorf("%s has no tenant namespace for %s", provider, namespace)
 	}
 	return &list.Items[i], nil
 }
 
-// copiesAt returns the UIDs of the tenant namespace and of the copies in it. It returns an error unless all exist and hold value.
+// copiesAt returns the UIDs of the tenant namespace and of the copies in it. It returns an error unless all exist and
+// hold value.
 func (u *upgradeLab) copiesAt(ctx context.Context, provider, namespace, value string) (map[string]types.UID, error) {
 	ns, err := u.tenantNamespace(ctx, provider, namespace)
 	if err != nil {
@@ -129,7 +133,8 @@ func (u *upgradeLab) copiesAt(ctx context.Context, provider, namespace, value st
 		return nil, fmt.Errorf("the copies hold %q and %q, want %q", secret.Data["value"], settings.Data["value"], value)
 	}
 	return map[string]types.UID{
-		provider + " Namespace": ns.UID, provider + " Secret": secret.UID, provider + " ConfigMap": settings.UID, provider + " Service": service.UID,
+		provider + " Namespace": ns.UID, provider + " Secret": secret.UID, provider + " ConfigMap": settings.UID,
+		provider + " Service": service.UID,
 	}, nil
 }
 

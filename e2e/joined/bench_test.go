@@ -39,8 +39,8 @@ func BenchmarkLostPeerEndpoints(b *testing.B) {
 	reportMetrics(b, map[string]float64{"unready-s": lost.Seconds(), "ready-s": back.Seconds()})
 }
 
-// BenchmarkExchange measures the time from a new ServiceExport to an answer in the peer (the median), and from a change of endpoints
-// to the imported EndpointSlice, among 20 exports (1,000 in the long form).
+// BenchmarkExchange measures the time from a new ServiceExport to an answer in the peer (the median), and from a change
+// of endpoints to the imported EndpointSlice, among 20 exports (1,000 in the long form).
 func BenchmarkExchange(b *testing.B) {
 	x := newExchange(b, sharedEnv(b))
 	took := make([]time.Duration, framework.ShortOrLong(5, 49))
@@ -53,14 +53,16 @@ func BenchmarkExchange(b *testing.B) {
 }
 
 func (x *exchange) importsNoEndpoints(ctx context.Context) error {
-	list, err := x.clusters[east].Kube.DiscoveryV1().EndpointSlices(x.ns).List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelSourceCluster})
+	list, err := x.clusters[east].Kube.DiscoveryV1().EndpointSlices(x.ns).List(ctx,
+		metav1.ListOptions{LabelSelector: mcs.LabelSourceCluster})
 	if err == nil && len(list.Items) > 0 {
 		err = fmt.Errorf("east imports %d EndpointSlices", len(list.Items))
 	}
 	return err
 }
 
-// BenchmarkFailover measures how long UDP gets no reply, and how long a TCP connection stalls, when the active gateway fails.
+// BenchmarkFailover measures how long UDP gets no reply, and how long a TCP connection stalls, when the active gateway
+// fails.
 func BenchmarkFailover(b *testing.B) {
 	b.Run("AgentKilled", func(b *testing.B) {
 		env := sharedEnv(b)
@@ -74,7 +76,8 @@ func BenchmarkFailover(b *testing.B) {
 	})
 }
 
-// BenchmarkPathMTU measures bulk TCP at a path MTU of 1280 relative to one of 1500: the worst ratio over both nodes and directions.
+// BenchmarkPathMTU measures bulk TCP at a path MTU of 1280 relative to one of 1500: the worst ratio over both nodes and
+// directions.
 func BenchmarkPathMTU(b *testing.B) {
 	env := sharedEnv(b)
 	home, away := env.limitedPath(b)

@@ -64,7 +64,8 @@ func (env *testEnv) startBulkServer(t testing.TB, c *caller) {
 // measureThroughput sends bulk TCP to a pod that runs startBulkServer, then in the other direction, each for duration.
 // It returns payload bytes per second. If no traffic passes, it blocks until ctx is done.
 func (env *testEnv) measureThroughput(ctx context.Context, from, to *caller, duration time.Duration) (up, down float64, err error) {
-	cmd, err := env.bulkCommand(ctx, from, "run", "--target", to.addr.String(), "--count", "0", "--duration", duration.String(), "--wait", "0s")
+	cmd, err := env.bulkCommand(ctx, from, "run", "--target", to.addr.String(), "--count", "0", "--duration",
+		duration.String(), "--wait", "0s")
 	if err != nil {
 		return 0, 0, err
 	}

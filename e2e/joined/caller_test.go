@@ -103,7 +103,8 @@ func podMain() int {
 	}
 }
 
-// serveTCP replies with the source address and then echoes. A client that sends "flood!" receives as much data as the path carries.
+// serveTCP replies with the source address and then echoes. A client that sends "flood!" receives as much data as the
+// path carries.
 func serveTCP(l net.Listener) {
 	for {
 		c, err := l.Accept()
@@ -275,7 +276,8 @@ func (c call) ping() callResult {
 			if n, from, err = conn.ReadFrom(buf); err != nil {
 				break
 			}
-			if got, _ := icmp.ParseMessage(1, buf[:n]); got != nil && got.Type == ipv4.ICMPTypeEchoReply && from.String() == c.To.Addr().String() {
+			if got, _ := icmp.ParseMessage(1, buf[:n]); got != nil && got.Type == ipv4.ICMPTypeEchoReply &&
+				from.String() == c.To.Addr().String() {
 				return callResult{Source: "echo"}
 			}
 		}

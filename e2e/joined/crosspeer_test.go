@@ -62,7 +62,8 @@ func TestBetweenPeersDirect(t *testing.T) {
 		}
 	}
 	framework.Eventually(t, waitTimeout, "west reaches far through home", seenAs(inWest, inFar, "in-far", false, 0))
-	if out, err := env.spillway(t.Context(), "peer", "--context", west, "--remote-context", far, "--timeout", waitTimeout.String()); err != nil {
+	if out, err := env.spillway(t.Context(), "peer", "--context", west, "--remote-context", far, "--timeout",
+		waitTimeout.String()); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
 	unpeer := func(t *testing.T) {
@@ -86,11 +87,13 @@ func TestBetweenPeersDirect(t *testing.T) {
 		to      netip.AddrPort
 		allowed bool
 	}{
-		"home's pod calls the port of the Service":    {inWest, netip.AddrPortFrom(shortcut, podPort), true},
-		"home's pod calls another port":               {inWest, netip.AddrPortFrom(shortcut, podPort+1), false},
-		"west's own pod calls the shortcut address":   {providerPod, netip.AddrPortFrom(shortcut, podPort), false},
-		"west's own pod calls the alias of far's pod": {providerPod, netip.AddrPortFrom(env.peerPodAlias(t, west, far, inFar.addr), podPort), false},
-		"home's pod calls the alias of far's pod":     {inWest, netip.AddrPortFrom(env.peerPodAlias(t, west, far, inFar.addr), podPort), false},
+		"home's pod calls the port of the Service":  {inWest, netip.AddrPortFrom(shortcut, podPort), true},
+		"home's pod calls another port":             {inWest, netip.AddrPortFrom(shortcut, podPort+1), false},
+		"west's own pod calls the shortcut address": {providerPod, netip.AddrPortFrom(shortcut, podPort), false},
+		"west's own pod calls the alias of far's pod": {providerPod,
+			netip.AddrPortFrom(env.peerPodAlias(t, west, far, inFar.addr), podPort), false},
+		"home's pod calls the alias of far's pod": {inWest,
+			netip.AddrPortFrom(env.peerPodAlias(t, west, far, inFar.addr), podPort), false},
 	} {
 		request := call{Proto: "tcp", To: row.to, Size: 10, Brief: true}
 		if row.allowed {
@@ -176,7 +179,8 @@ func (c *caller) callService(name string, timeout time.Duration) (string, error)
 func (x *exchange) testOffloaded(t *testing.T) {
 	setOffload := func(value string) {
 		patch := fmt.Appendf(nil, `{"metadata":{"labels":{"spillway.dev/offload":%s}}}`, value)
-		if _, err := x.clusters[east].Kube.CoreV1().Namespaces().Patch(context.WithoutCancel(t.Context()), x.ns, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+		if _, err := x.clusters[east].Kube.CoreV1().Namespaces().Patch(context.WithoutCancel(t.Context()), x.ns,
+			types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -94,7 +94,8 @@ func startEnv(ctx context.Context) (env *testEnv, err error) {
 	clusters := []lab.ClusterOptions{
 		{Name: east, Real: 2, PodCIDR: "10.1.0.0/16", ServiceCIDR: "10.2.0.0/16", Network: podNetwork(0)},
 		{Name: west, Real: 2, PodCIDR: "10.1.0.0/16", ServiceCIDR: "10.2.0.0/16", Network: podNetwork(1)},
-		{Name: far, Real: 1, PodCIDR: "10.1.128.0/17", ServiceCIDR: "10.3.0.0/16", Network: cmp.Or(podNetwork(2), realnode.Flannel), Policies: podNetwork(2) != ""},
+		{Name: far, Real: 1, PodCIDR: "10.1.128.0/17", ServiceCIDR: "10.3.0.0/16",
+			Network: cmp.Or(podNetwork(2), realnode.Flannel), Policies: podNetwork(2) != ""},
 	}
 	for i := range clusters {
 		clusters[i].KubeProxy = realnode.ProxyMode(os.Getenv(proxyModeEnvVar))
@@ -138,7 +139,8 @@ func sharedAliasPools() string {
 
 // peer peers east with a provider. Only far uses the same namespace names as home.
 func (env *testEnv) peer(ctx context.Context, provider string) (string, error) {
-	return env.spillway(ctx, "peer", "--context", east, "--remote-context", provider, "--timeout", waitTimeout.String(), fmt.Sprintf("--same-namespaces=%v", provider == far))
+	return env.spillway(ctx, "peer", "--context", east, "--remote-context", provider, "--timeout", waitTimeout.String(),
+		fmt.Sprintf("--same-namespaces=%v", provider == far))
 }
 
 // addCluster labels the first nodes of a cluster as gateways and starts an agent on every node.
@@ -166,7 +168,8 @@ func (env *testEnv) addCluster(ctx context.Context, c *lab.Cluster, gateways int
 	return nil
 }
 
-// neverFails calls request repeatedly for a duration. Unlike framework.Consistently, it also counts a request that fails after the duration is over.
+// neverFails calls request repeatedly for a duration. Unlike framework.Consistently, it also counts a request that
+// fails after the duration is over.
 func neverFails(t testing.TB, during time.Duration, what string, request func(context.Context) error) {
 	t.Helper()
 	tick := time.NewTicker(50 * time.Millisecond)
@@ -185,7 +188,8 @@ func (env *testEnv) diagnostics() string {
 		r, err := env.agentReport(context.Background(), node)
 		text += fmt.Sprintf("%s: routes %q, peers %+v, refused %v\n", node, r.Tunnel.Routes, r.Tunnel.Peers, r.Tunnel.Refused)
 		text += fmt.Sprintf("%s: %v offline %v slots %v of %v, members %v, reachable %d, problems %v, last error %q, missing %v, paths %+v, samples %+v\n",
-			node, err, r.Offline, r.Slots, r.Holders, r.Members, r.Tunnel.Reachable, r.Problems, r.Tunnel.LastError, r.Tunnel.Missing, r.Paths, r.Samples)
+			node, err, r.Offline, r.Slots, r.Holders, r.Members, r.Tunnel.Reachable, r.Problems, r.Tunnel.LastError,
+			r.Tunnel.Missing, r.Paths, r.Samples)
 	}
 	return text
 }
@@ -287,7 +291,8 @@ func awaitRunning(t testing.TB, pods typedcore.PodInterface, name string) *corev
 	t.Helper()
 	var pod *corev1.Pod
 	framework.Eventually(t, waitTimeout, "pod "+name+" runs", func(ctx context.Context) (err error) {
-		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil && (pod.Status.PodIP == "" || pod.Status.Phase != corev1.PodRunning) {
+		if pod, err = pods.Get(ctx, name, metav1.GetOptions{}); err == nil &&
+			(pod.Status.PodIP == "" || pod.Status.Phase != corev1.PodRunning) {
 			err = fmt.Errorf("phase %s, address %q %s %s", pod.Status.Phase, pod.Status.PodIP, pod.Status.Reason, pod.Status.Message)
 		}
 		return err
@@ -321,7 +326,8 @@ func (env *testEnv) createNamespace(t testing.TB, apps ...string) string {
 	if podNetwork(0) != "" {
 		name += "-other" // podPID finds pods by name across the whole host, where another lab may be running
 	}
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
+	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
+		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	if _, err := kube.CoreV1().Namespaces().Create(t.Context(), ns, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

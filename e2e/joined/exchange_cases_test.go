@@ -51,14 +51,15 @@ metadata: {name: db, namespace: NAMESPACE}
 func (c *caller) awaitDNSSuffix(t *testing.T, query call, name string, kind uint16, suffixes ...string) (data string) {
 	t.Helper()
 	query.Proto, query.Name, query.QType = "lookup", name, kind
-	framework.Eventually(t, waitTimeout, fmt.Sprintf("%s resolves %s %s", c.pod, dns.TypeToString[kind], name), func(context.Context) error {
-		got := c.call(query)
-		if got.Error != "" || !slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(got.Source, s) }) {
-			return fmt.Errorf("%q, want one of %q: %s", got.Source, suffixes, got.Error)
-		}
-		data = got.Source[strings.LastIndex(got.Source, " ")+1:]
-		return nil
-	})
+	framework.Eventually(t, waitTimeout, fmt.Sprintf("%s resolves %s %s", c.pod, dns.TypeToString[kind], name),
+		func(context.Context) error {
+			got := c.call(query)
+			if got.Error != "" || !slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(got.Source, s) }) {
+				return fmt.Errorf("%q, want one of %q: %s", got.Source, suffixes, got.Error)
+			}
+			data = got.Source[strings.LastIndex(got.Source, " ")+1:]
+			return nil
+		})
 	return data
 }
 
@@ -118,7 +119,8 @@ func (x *exchange) testHeadless(t *testing.T) {
 func (x *exchange) setOffload(t *testing.T, value string) {
 	t.Helper()
 	patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, v1alpha1.LabelOffload, value)
-	if _, err := x.clusters[east].Kube.CoreV1().Namespaces().Patch(t.Context(), x.ns, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+	if _, err := x.clusters[east].Kube.CoreV1().Namespaces().Patch(t.Context(), x.ns, types.MergePatchType, patch,
+		metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -130,9 +132,11 @@ func (x *exchange) testProblemsReported(t *testing.T) {
 	create := func(cluster, affinity string, port int32) {
 		services := x.clusters[cluster].Kube.CoreV1().Services(x.ns)
 		if _, err := services.Create(t.Context(), &corev1.Service{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{"service.cilium.io/global": "true", "service.cilium.io/affinity": affinity}},
+			ObjectMeta: metav1.ObjectMeta{Name: name,
+				Annotations: map[string]string{"service.cilium.io/global": "true", "service.cilium.io/affinity": affinity}},
 			Spec: corev1.ServiceSpec{
-				Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "http", Port: port, TargetPort: intstr.FromInt32(podPort)}},
+				Selector: map[string]string{"app": "web"},
+				Ports:    []corev1.ServicePort{{Name: "http", Port: port, TargetPort: intstr.FromInt32(podPort)}},
 			},
 		}, metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
@@ -155,9 +159,11 @@ func (x *exchange) testProblemsReported(t *testing.T) {
 	awaitExplain(west, "refuses the import")
 	lift()
 	create(east, "remote", 80)
-	awaitExplain(east, `dropped: port `, "of cluster west", `service.cilium.io/affinity: "remote" is not supported`, "it exports no port of the import")
+	awaitExplain(east, `dropped: port `, "of cluster west", `service.cilium.io/affinity: "remote" is not supported`,
+		"it exports no port of the import")
 	framework.Eventually(t, waitTimeout, "the Service has an Event", func(ctx context.Context) error {
-		list, err := x.clusters[east].Kube.CoreV1().Events(x.ns).List(ctx, metav1.ListOptions{FieldSelector: "involvedObject.kind=Service,reason=UnsupportedValue"})
+		list, err := x.clusters[east].Kube.CoreV1().Events(x.ns).List(ctx,
+			metav1.ListOptions{FieldSelector: "involvedObject.kind=Service,reason=UnsupportedValue"})
 		if err == nil && len(list.Items) == 0 {
 			return fmt.Errorf("no Event in namespace %s", x.ns)
 		}
@@ -181,8 +187,10 @@ func (x *exchange) forbidImports(t *testing.T, cluster string) (lift func()) {
 		t.Fatal(err)
 	}
 	framework.Eventually(t, waitTimeout, "the quota is enforced", func(ctx context.Context) error {
-		probe := &mcs.ServiceImport{ObjectMeta: metav1.ObjectMeta{Name: "probe"}, Spec: mcs.ServiceImportSpec{Type: mcs.Headless, Ports: []mcs.ServicePort{}}}
-		if _, err := x.mcs[cluster].ServiceImports(x.ns).Create(ctx, probe, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); !apierrors.IsForbidden(err) {
+		probe := &mcs.ServiceImport{ObjectMeta: metav1.ObjectMeta{Name: "probe"},
+			Spec: mcs.ServiceImportSpec{Type: mcs.Headless, Ports: []mcs.ServicePort{}}}
+		if _, err := x.mcs[cluster].ServiceImports(x.ns).Create(ctx, probe,
+			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); !apierrors.IsForbidden(err) {
 			return fmt.Errorf("dry run returned %v, want Forbidden", err)
 		}
 		return nil

@@ -62,13 +62,15 @@ func (x *exchange) testPublicName(t *testing.T) {
 	})
 	const address, name = "192.0.2.10", "shop.example.com"
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "public"}, Spec: corev1.ServiceSpec{
-		Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}}, ExternalIPs: []string{address},
+		Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
+		ExternalIPs: []string{address},
 	}}
 	if _, err := cluster.Kube.CoreV1().Services(x.ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	exports := x.mcs[east].ServiceExports(x.ns)
-	export := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "public", Annotations: map[string]string{v1alpha1.AnnotationDNSName: name}}}
+	export := &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: "public",
+		Annotations: map[string]string{v1alpha1.AnnotationDNSName: name}}}
 	if _, err := exports.Create(t.Context(), export, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +84,8 @@ func (x *exchange) testPublicName(t *testing.T) {
 			return err
 		}
 		records := clusterset.RecordsOf(endpoint)
-		if len(records) != 1 || records[0].DNSName != name || records[0].RecordType != "A" || !slices.Equal(records[0].Targets, []string{address}) ||
+		if len(records) != 1 || records[0].DNSName != name || records[0].RecordType != "A" ||
+			!slices.Equal(records[0].Targets, []string{address}) ||
 			records[0].SetIdentifier != clusterset.Name(id) || clusterset.WeightOf(records) != 1 {
 			return fmt.Errorf("got records %+v", records)
 		}

@@ -56,7 +56,8 @@ func TestExporterLost(t *testing.T) {
 	if err := x.agents[node].start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	framework.Eventually(t, waitTimeout, "the tunnel is up", func(ctx context.Context) error { return x.clusters[east].tunnelUpIs(true, far)(ctx) })
+	framework.Eventually(t, waitTimeout, "the tunnel is up",
+		func(ctx context.Context) error { return x.clusters[east].tunnelUpIs(true, far)(ctx) })
 	pods := x.clusters[far].Kube.CoreV1().Pods(x.ns)
 	if err := pods.Delete(t.Context(), x.web[far].pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
@@ -90,7 +91,8 @@ func (x *exchange) onlyEastAnswers(t *testing.T, timeout time.Duration) func(con
 	}
 }
 
-// expectNodeStillReady fails the test if the node controller has already reacted to the loss of a node, which takes it 40 s or more.
+// expectNodeStillReady fails the test if the node controller has already reacted to the loss of a node, which takes it
+// 40 s or more.
 func (x *exchange) expectNodeStillReady(t *testing.T, cluster, name string) {
 	t.Helper()
 	node, err := x.clusters[cluster].Kube.CoreV1().Nodes().Get(t.Context(), name, metav1.GetOptions{})

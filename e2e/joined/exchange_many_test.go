@@ -27,7 +27,8 @@ func TestManyExports(t *testing.T) {
 	newExchange(t, sharedEnv(t)).changeOneOfMany(t)
 }
 
-// changeOneOfMany exports many Services from west and changes the endpoints of one. It returns how long the change took to reach east.
+// changeOneOfMany exports many Services from west and changes the endpoints of one. It returns how long the change took
+// to reach east.
 func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
 	t.Helper()
 	exports, endpointsPerExport := framework.ShortOrLong(20, 1000), 20
@@ -96,8 +97,9 @@ func (x *exchange) watchImported(t testing.TB, matches func(*discoveryv1.Endpoin
 func (x *exchange) exportWithEndpoints(ctx context.Context, name string, number, endpoints int) error {
 	kube := x.clusters[west].Kube
 	slice := &discoveryv1.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: name}}, AddressType: discoveryv1.AddressTypeIPv4,
-		Ports: []discoveryv1.EndpointPort{{Name: ptr.To("http"), Port: ptr.To[int32](80), Protocol: ptr.To(corev1.ProtocolTCP)}},
+		ObjectMeta:  metav1.ObjectMeta{Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: name}},
+		AddressType: discoveryv1.AddressTypeIPv4,
+		Ports:       []discoveryv1.EndpointPort{{Name: ptr.To("http"), Port: ptr.To[int32](80), Protocol: ptr.To(corev1.ProtocolTCP)}},
 	}
 	for i := range endpoints {
 		n := number*endpoints + i
@@ -107,6 +109,7 @@ func (x *exchange) exportWithEndpoints(ctx context.Context, name string, number,
 		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Name: "http", Port: 80}}},
 	}, metav1.CreateOptions{})
 	_, sliceErr := kube.DiscoveryV1().EndpointSlices(x.ns).Create(ctx, slice, metav1.CreateOptions{})
-	_, exportErr := x.mcs[west].ServiceExports(x.ns).Create(ctx, &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
+	_, exportErr := x.mcs[west].ServiceExports(x.ns).Create(ctx,
+		&mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
 	return errors.Join(err, sliceErr, exportErr)
 }

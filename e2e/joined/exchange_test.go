@@ -72,7 +72,8 @@ func TestExchange(t *testing.T) {
 
 func newExchange(t testing.TB, env *testEnv) *exchange {
 	t.Helper()
-	x := &exchange{testEnv: env, ns: strings.ToLower(t.Name()), mcs: map[string]mcsclient.MulticlusterV1beta1Interface{}, web: map[string]*caller{}, clients: map[string]*caller{}}
+	x := &exchange{testEnv: env, ns: strings.ToLower(t.Name()), mcs: map[string]mcsclient.MulticlusterV1beta1Interface{},
+		web: map[string]*caller{}, clients: map[string]*caller{}}
 	if podNetwork(0) != "" {
 		x.ns += "-other"
 	}
@@ -83,7 +84,8 @@ func newExchange(t testing.TB, env *testEnv) *exchange {
 		}
 		x.mcs[name] = client
 		namespaces := cluster.Kube.CoreV1().Namespaces()
-		if _, err := namespaces.Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: x.ns}}, metav1.CreateOptions{}); err != nil {
+		if _, err := namespaces.Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: x.ns}},
+			metav1.CreateOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = namespaces.Delete(context.Background(), x.ns, metav1.DeleteOptions{}) })
@@ -106,7 +108,8 @@ func newExchange(t testing.TB, env *testEnv) *exchange {
 func (x *exchange) setExchangedNamespaces(t testing.TB, services string) {
 	t.Helper()
 	for _, provider := range []string{west, far} {
-		if out, err := x.spillway(context.Background(), "peer", "--context", east, "--remote-context", provider, "--services", services, "--timeout", waitTimeout.String()); err != nil {
+		if out, err := x.spillway(context.Background(), "peer", "--context", east, "--remote-context", provider,
+			"--services", services, "--timeout", waitTimeout.String()); err != nil {
 			t.Errorf("peer --services %s: %v\n%s", services, err, out)
 		}
 	}
@@ -191,7 +194,8 @@ func (x *exchange) testTypeConflict(t *testing.T) {
 	x.export(t, far) // before its Service exists
 	x.awaitExportCondition(t, far, mcs.ServiceExportConditionValid, metav1.ConditionFalse, string(mcs.ServiceExportReasonNoService))
 	headless := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{
-		ClusterIP: corev1.ClusterIPNone, Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
+		ClusterIP: corev1.ClusterIPNone, Selector: map[string]string{"app": "web"},
+		Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
 	}}
 	if _, err := services.Create(t.Context(), headless, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
@@ -239,18 +243,20 @@ func (x *exchange) awaitImportedFrom(t *testing.T, cluster string, from ...strin
 	})
 }
 
-func (x *exchange) awaitExportCondition(t *testing.T, cluster string, kind mcs.ServiceExportConditionType, status metav1.ConditionStatus, reason string) {
+func (x *exchange) awaitExportCondition(t *testing.T, cluster string, kind mcs.ServiceExportConditionType,
+	status metav1.ConditionStatus, reason string) {
 	t.Helper()
-	framework.Eventually(t, waitTimeout, fmt.Sprintf("the export of %s is %s=%s, %s", cluster, kind, status, reason), func(ctx context.Context) error {
-		export, err := x.mcs[cluster].ServiceExports(x.ns).Get(ctx, "web", metav1.GetOptions{})
-		if err != nil {
-			return err
-		}
-		if c := meta.FindStatusCondition(export.Status.Conditions, string(kind)); c == nil || c.Status != status || c.Reason != reason {
-			return fmt.Errorf("got conditions %+v", export.Status.Conditions)
-		}
-		return nil
-	})
+	framework.Eventually(t, waitTimeout, fmt.Sprintf("the export of %s is %s=%s, %s", cluster, kind, status, reason),
+		func(ctx context.Context) error {
+			export, err := x.mcs[cluster].ServiceExports(x.ns).Get(ctx, "web", metav1.GetOptions{})
+			if err != nil {
+				return err
+			}
+			if c := meta.FindStatusCondition(export.Status.Conditions, string(kind)); c == nil || c.Status != status || c.Reason != reason {
+				return fmt.Errorf("got conditions %+v", export.Status.Conditions)
+			}
+			return nil
+		})
 }
 
 // testNames checks that CoreDNS resolves imports once it is configured for clusterset.local. So does each node's agent,
@@ -262,7 +268,8 @@ func (x *exchange) testNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config.Data["Corefile"] = strings.Replace(config.Data["Corefile"], "kubernetes cluster.local", "kubernetes clusterset.local cluster.local", 1)
+	config.Data["Corefile"] = strings.Replace(config.Data["Corefile"], "kubernetes cluster.local",
+		"kubernetes clusterset.local cluster.local", 1)
 	config.Data["Corefile"] = strings.Replace(config.Data["Corefile"], "ttl 5", "multicluster clusterset.local\n        ttl 5", 1)
 	if !strings.Contains(config.Data["Corefile"], "multicluster") {
 		t.Fatalf("unexpected Corefile in the lab: %s", config.Data["Corefile"])
@@ -277,14 +284,18 @@ func (x *exchange) testNames(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if got := c.call(call{Proto: "lookup", Name: "web." + x.ns + ".svc.clusterset.local.", QType: dns.TypeA, ResolvConf: c.resolvConf()}); !strings.HasSuffix(got.Source, " A "+to.Addr().String()) {
+		if got := c.call(call{Proto: "lookup", Name: "web." + x.ns + ".svc.clusterset.local.", QType: dns.TypeA,
+			ResolvConf: c.resolvConf()}); !strings.HasSuffix(got.Source, " A "+to.Addr().String()) {
 			return fmt.Errorf("the name resolves to %q, want the ServiceImport's address %s: %s", got.Source, to.Addr(), got.Error)
 		}
 		return nil
 	})
-	servers := map[string]call{"": {ResolvConf: c.resolvConf()}, " through the agent": {To: netip.MustParseAddrPort(v1alpha1.SetNameserver4)}}
-	headless := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "direct", Labels: map[string]string{"mirror.linkerd.io/exported": "true"}}, Spec: corev1.ServiceSpec{
-		ClusterIP: corev1.ClusterIPNone, Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
+	servers := map[string]call{"": {ResolvConf: c.resolvConf()},
+		" through the agent": {To: netip.MustParseAddrPort(v1alpha1.SetNameserver4)}}
+	headless := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "direct",
+		Labels: map[string]string{"mirror.linkerd.io/exported": "true"}}, Spec: corev1.ServiceSpec{
+		ClusterIP: corev1.ClusterIPNone, Selector: map[string]string{"app": "web"},
+		Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
 	}}
 	services := x.clusters[west].Kube.CoreV1().Services(x.ns)
 	if _, err := services.Create(t.Context(), headless, metav1.CreateOptions{}); err != nil {
@@ -314,7 +325,8 @@ func (x *exchange) testNames(t *testing.T) {
 			})
 		}
 	}
-	if a := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(pod), podPort), Size: 10, Timeout: requestTimeout}); a.Error != "" {
+	if a := c.call(call{Proto: "tcp", To: netip.AddrPortFrom(netip.MustParseAddr(pod), podPort), Size: 10,
+		Timeout: requestTimeout}); a.Error != "" {
 		t.Errorf("the pod of a headless Service does not answer: %s", a.Error)
 	}
 	if err := services.Delete(t.Context(), "direct", metav1.DeleteOptions{}); err != nil {
@@ -328,7 +340,8 @@ func (x *exchange) testFallback(t *testing.T) {
 	service := func(cluster, app string, annotations map[string]string) *corev1.Service {
 		created, err := x.clusters[cluster].Kube.CoreV1().Services(x.ns).Create(t.Context(), &corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Name: "both", Annotations: annotations},
-			Spec:       corev1.ServiceSpec{Selector: map[string]string{"app": app}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}}},
+			Spec: corev1.ServiceSpec{Selector: map[string]string{"app": app},
+				Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}}},
 		}, metav1.CreateOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -427,7 +440,8 @@ func (x *exchange) testUnexport(t *testing.T) {
 	}
 }
 
-// exportNew exports a new Service from west, waits until it answers in east, and deletes the export. It returns the time until the answer.
+// exportNew exports a new Service from west, waits until it answers in east, and deletes the export. It returns the
+// time until the answer.
 func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
 	t.Helper()
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{
@@ -437,7 +451,8 @@ func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
 		t.Fatal(err)
 	}
 	exports, began := x.mcs[west].ServiceExports(x.ns), time.Now()
-	if _, err := exports.Create(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}); err != nil {
+	if _, err := exports.Create(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name}},
+		metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	problem := ""
@@ -447,8 +462,10 @@ func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
 			problem = fmt.Sprintf("no ServiceImport with an address: %v", err)
 			return false, nil
 		}
-		// The timeout grows with the wait: a dropped SYN adds little to the result, and a slow machine still gets its answer.
-		to, timeout := netip.AddrPortFrom(netip.MustParseAddr(imported.Spec.IPs[0]), podPort), max(20*time.Millisecond, time.Since(began)/20)
+		// The timeout grows with the wait: a dropped SYN adds little to the result, and a slow machine still gets its
+		// answer.
+		to, timeout := netip.AddrPortFrom(netip.MustParseAddr(imported.Spec.IPs[0]), podPort), max(20*time.Millisecond,
+			time.Since(began)/20)
 		problem = x.clients[east].call(call{Proto: "tcp", To: to, Size: 10, Timeout: timeout}).Error
 		return problem == "", nil
 	}); err != nil {

@@ -69,7 +69,8 @@ func (env *testEnv) slotHolder(t testing.TB, cluster string) string {
 func (env *testEnv) dropRules(a, b, match string) []string {
 	x, y := env.nodeCIDR(a), env.nodeCIDR(b)
 	return []string{
-		fmt.Sprintf("forward ip saddr %s ip daddr %s %s drop", x, y, match), fmt.Sprintf("forward ip saddr %s ip daddr %s %s drop", y, x, match),
+		fmt.Sprintf("forward ip saddr %s ip daddr %s %s drop", x, y, match),
+		fmt.Sprintf("forward ip saddr %s ip daddr %s %s drop", y, x, match),
 	}
 }
 
@@ -97,7 +98,8 @@ func TestTunnelDown(t *testing.T) {
 	}
 }
 
-// partitionAndHeal cuts east off from west and restores the path. It returns how long both sides took to report each change.
+// partitionAndHeal cuts east off from west and restores the path. It returns how long both sides took to report each
+// change.
 func (env *testEnv) partitionAndHeal(t testing.TB) (down, up time.Duration) {
 	t.Helper()
 	defer env.clearFaults(t)
@@ -134,8 +136,8 @@ func (env *testEnv) connectedPods(t testing.TB) (home []*caller, away *caller) {
 	return home, away
 }
 
-// killGatewayAgent kills the agent of east's active gateway while every pod of home has a stream, and restarts it after the failover.
-// It returns the longest outage and stall of the streams.
+// killGatewayAgent kills the agent of east's active gateway while every pod of home has a stream, and restarts it after
+// the failover. It returns the longest outage and stall of the streams.
 func (env *testEnv) killGatewayAgent(t testing.TB, home []*caller, away *caller) (outage, stall time.Duration) {
 	t.Helper()
 	holder := env.slotHolder(t, east)
@@ -187,8 +189,8 @@ func TestGatewayNodeKilled(t *testing.T) {
 	}
 }
 
-// killGatewayNode kills the node of east's active gateway while a pod of the other node has a stream, and restarts it after the
-// failover. It returns the outage and the stall of the stream.
+// killGatewayNode kills the node of east's active gateway while a pod of the other node has a stream, and restarts it
+// after the failover. It returns the outage and the stall of the stream.
 func (env *testEnv) killGatewayNode(t testing.TB) (outage, stall time.Duration) {
 	t.Helper()
 	home, away := env.connectedPods(t)
@@ -263,7 +265,8 @@ func (env *testEnv) restartAgents(t *testing.T) {
 func (s *testCluster) resetAPIClients(t *testing.T) {
 	t.Helper()
 	for _, node := range s.Nodes {
-		if err := errors.Join(s.Restart(t.Context(), node+"/"+realnode.Kubelet), s.Restart(t.Context(), node+"/"+realnode.KubeProxy)); err != nil {
+		if err := errors.Join(s.Restart(t.Context(), node+"/"+realnode.Kubelet),
+			s.Restart(t.Context(), node+"/"+realnode.KubeProxy)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -341,7 +344,8 @@ func TestOverTLS(t *testing.T) {
 	}
 	for _, h := range home {
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
-			env.expectSource(t, h, call{Proto: proto, To: netip.AddrPortFrom(away[0].addr, podPort), Size: 3000}, env.aliasOf(t, west, east, h.addr))
+			env.expectSource(t, h, call{Proto: proto, To: netip.AddrPortFrom(away[0].addr, podPort), Size: 3000},
+				env.aliasOf(t, west, east, h.addr))
 		}
 	}
 	other, err := env.agentReport(t.Context(), env.slotHolder(t, west))

@@ -41,7 +41,8 @@ func TestHomeAddresses(t *testing.T) {
 	for _, provider := range []string{west, far} {
 		away := env.createPods(t, ns, provider, provider, 1, func(pod *corev1.Pod) {
 			pod.Spec.DNSPolicy = corev1.DNSNone
-			pod.Spec.DNSConfig = &corev1.PodDNSConfig{Nameservers: []string{dnsAtHome.Spec.ClusterIP}, Searches: []string{ns + ".svc.cluster.local"}}
+			pod.Spec.DNSConfig = &corev1.PodDNSConfig{Nameservers: []string{dnsAtHome.Spec.ClusterIP},
+				Searches: []string{ns + ".svc.cluster.local"}}
 		})[0]
 		remote := env.remoteNamespace(t, provider, ns)
 		remoteIP := env.awaitClusterIP(t, provider, remote, "home")
@@ -87,13 +88,16 @@ func (env *testEnv) createExternalService(t *testing.T, ns string) {
 	}
 	(&caller{pod: "the external host"}).start(t, cmd)
 	kube := env.clusters[east].Kube
-	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "legacy"}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: podPort}}}}
+	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "legacy"},
+		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: podPort}}}}
 	if _, err := kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	slice := &discoveryv1.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{Name: "legacy-1", Labels: map[string]string{discoveryv1.LabelServiceName: "legacy"}}, AddressType: discoveryv1.AddressTypeIPv4,
-		Ports: []discoveryv1.EndpointPort{{Port: ptr.To(int32(podPort))}}, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{externalHostIP}}},
+		ObjectMeta:  metav1.ObjectMeta{Name: "legacy-1", Labels: map[string]string{discoveryv1.LabelServiceName: "legacy"}},
+		AddressType: discoveryv1.AddressTypeIPv4,
+		Ports:       []discoveryv1.EndpointPort{{Port: ptr.To(int32(podPort))}},
+		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{externalHostIP}}},
 	}
 	if _, err := kube.DiscoveryV1().EndpointSlices(ns).Create(t.Context(), slice, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)

@@ -33,7 +33,8 @@ func TestIdleConnections(t *testing.T) {
 	pods := slices.Concat(home, away)
 	framework.Eventually(t, waitTimeout, "west sees its own pods through east", func(ctx context.Context) error {
 		p, err := env.clusters[east].Peerings.Get(ctx, west, metav1.GetOptions{})
-		if err == nil && !slices.ContainsFunc(p.Spec.Tunnel.Remote.SeenRanges, func(r string) bool { return netip.MustParsePrefix(r).Contains(away[0].addr) }) {
+		if err == nil && !slices.ContainsFunc(p.Spec.Tunnel.Remote.SeenRanges,
+			func(r string) bool { return netip.MustParsePrefix(r).Contains(away[0].addr) }) {
 			err = fmt.Errorf("the seen CIDRs are %v", p.Spec.Tunnel.Remote.SeenRanges)
 		}
 		return err

@@ -23,8 +23,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestIPTables runs the tunnel beside the iptables rules of other programs. It has its own lab, because its pods must run on nodes that are
-// not gateways.
+// TestIPTables runs the tunnel beside the iptables rules of other programs. It has its own lab, because its pods must
+// run on nodes that are not gateways.
 func TestIPTables(t *testing.T) {
 	env := newEnvWithWorkers(t)
 	env.simulateTailscale(t, west)
@@ -32,7 +32,8 @@ func TestIPTables(t *testing.T) {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
 	provider, cordon := env.clusters[west], []byte(`{"spec":{"unschedulable":true}}`)
-	if _, err := provider.Kube.CoreV1().Nodes().Patch(t.Context(), provider.Nodes[0], types.MergePatchType, cordon, metav1.PatchOptions{}); err != nil {
+	if _, err := provider.Kube.CoreV1().Nodes().Patch(t.Context(), provider.Nodes[0], types.MergePatchType, cordon,
+		metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	ns := env.createNamespace(t, "home", "away")
@@ -79,7 +80,8 @@ func newEnvWithWorkers(t *testing.T) *testEnv {
 	if env.lab, err = lab.Up(t.Context(), lab.Options{Progress: os.Stderr, Clusters: clusters}); err != nil {
 		t.Fatal(err)
 	}
-	if err := env.lab.StartSpillway(t.Context(), lab.SpillwayOptions{Binary: filepath.Join(env.bin, "spillwayd"), Services: true}); err != nil {
+	if err := env.lab.StartSpillway(t.Context(),
+		lab.SpillwayOptions{Binary: filepath.Join(env.bin, "spillwayd"), Services: true}); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range clusters {
@@ -92,7 +94,8 @@ func newEnvWithWorkers(t *testing.T) *testEnv {
 
 const tailscaleCIDR = "100.64.0.0/10"
 
-// simulateTailscale gives the nodes of a cluster Tailscale's route and its anti-spoofing rule, and waits until the route is reported.
+// simulateTailscale gives the nodes of a cluster Tailscale's route and its anti-spoofing rule, and waits until the
+// route is reported.
 func (env *testEnv) simulateTailscale(t *testing.T, cluster string) {
 	t.Helper()
 	s := env.clusters[cluster]
@@ -102,14 +105,16 @@ func (env *testEnv) simulateTailscale(t *testing.T, cluster string) {
 	}
 	framework.Eventually(t, waitTimeout, "the agents report Tailscale's route", func(ctx context.Context) error {
 		lease, err := s.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.RoutesLease, metav1.GetOptions{})
-		if err == nil && !slices.ContainsFunc(v1alpha1.ParseNodeRoutes(lease.Annotations).CIDRs(), netip.MustParsePrefix(tailscaleCIDR).Overlaps) {
+		if err == nil && !slices.ContainsFunc(v1alpha1.ParseNodeRoutes(lease.Annotations).CIDRs(),
+			netip.MustParsePrefix(tailscaleCIDR).Overlaps) {
 			err = fmt.Errorf("the Lease has %v", lease.Annotations)
 		}
 		return err
 	})
 }
 
-// moveSlot restarts the agent of east's active gateway, as an upgrade does, and returns when the other gateway has the slot.
+// moveSlot restarts the agent of east's active gateway, as an upgrade does, and returns when the other gateway has the
+// slot.
 func (env *testEnv) moveSlot(t *testing.T) {
 	t.Helper()
 	holder := env.slotHolder(t, east)
@@ -120,7 +125,8 @@ func (env *testEnv) moveSlot(t *testing.T) {
 	env.rejoin(t, holder)
 }
 
-// forwardPolicyDrop sets up west's gateway as Docker and Flannel do. Pods behind it are unreachable until doctor's commands have run.
+// forwardPolicyDrop sets up west's gateway as Docker and Flannel do. Pods behind it are unreachable until doctor's
+// commands have run.
 func (env *testEnv) forwardPolicyDrop(t *testing.T, home, away *caller) {
 	gateway := env.clusters[west].Nodes[0]
 	env.awaitHealthy(t)

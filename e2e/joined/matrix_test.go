@@ -36,8 +36,10 @@ func TestMatrix(t *testing.T) {
 				for _, proto := range []string{"tcp", "udp", "icmp"} {
 					for _, size := range []int{10, 3000} {
 						checks += 2
-						env.expectSource(t, h, call{Proto: proto, To: netip.AddrPortFrom(a.addr, podPort), Size: size}, env.aliasOf(t, provider, east, h.addr))
-						env.expectSource(t, a, call{Proto: proto, To: netip.AddrPortFrom(env.aliasOf(t, provider, east, h.addr), podPort), Size: size}, a.addr)
+						env.expectSource(t, h, call{Proto: proto, To: netip.AddrPortFrom(a.addr, podPort), Size: size},
+							env.aliasOf(t, provider, east, h.addr))
+						env.expectSource(t, a,
+							call{Proto: proto, To: netip.AddrPortFrom(env.aliasOf(t, provider, east, h.addr), podPort), Size: size}, a.addr)
 					}
 				}
 			}
@@ -94,7 +96,8 @@ func (env *testEnv) expectSource(t *testing.T, from *caller, request call, sourc
 		want = "echo"
 	}
 	if got := from.call(request); got.Source != want {
-		t.Errorf("%s on %s → %s by %s, %d bytes: %q %s, want %s", from.pod, from.node, request.To, request.Proto, request.Size, got.Source, got.Error, want)
+		t.Errorf("%s on %s → %s by %s, %d bytes: %q %s, want %s", from.pod, from.node, request.To, request.Proto,
+			request.Size, got.Source, got.Error, want)
 	}
 }
 
@@ -109,7 +112,8 @@ func (env *testEnv) expectAPIServerReachable(t *testing.T, from *caller, provide
 	if err != nil {
 		t.Fatalf("status.tunnel.apiAddress: %v", err)
 	}
-	if a := from.call(call{Proto: "https", To: addr}); !strings.Contains(a.Source, "gitVersion") && !strings.Contains(a.Source, "Unauthorized") {
+	if a := from.call(call{Proto: "https", To: addr}); !strings.Contains(a.Source, "gitVersion") &&
+		!strings.Contains(a.Source, "Unauthorized") {
 		t.Errorf("%s → API server of %s at %s: %q %s", from.pod, provider, addr, a.Source, a.Error)
 	}
 }
@@ -139,7 +143,8 @@ func (env *testEnv) expectOnlyServicePortOpen(t *testing.T, namespace string, tw
 	}
 	home := env.createPods(t, namespace, "narrow", "", 1)
 	env.awaitConnectivity(t, []*caller{twin}, []*caller{{pod: home[0].pod, addr: env.aliasOf(t, west, east, home[0].addr)}})
-	if a := twin.call(call{Proto: "udp", To: netip.AddrPortFrom(env.aliasOf(t, west, east, home[0].addr), podPort), Size: 10, Brief: true}); a.Error == "" {
+	if a := twin.call(call{Proto: "udp", To: netip.AddrPortFrom(env.aliasOf(t, west, east, home[0].addr), podPort),
+		Size: 10, Brief: true}); a.Error == "" {
 		t.Error("a twin reaches a port that no Service at home exposes")
 	}
 }

@@ -30,8 +30,8 @@ func TestPathMTU(t *testing.T) {
 	}
 }
 
-// limitedPath limits the path between east and west to pathRate until the test ends. It returns a pod on each node of east, and a
-// bulk server in west.
+// limitedPath limits the path between east and west to pathRate until the test ends. It returns a pod on each node of
+// east, and a bulk server in west.
 func (env *testEnv) limitedPath(t testing.TB) (home []*caller, away *caller) {
 	t.Helper()
 	ns := env.createNamespace(t, "home", "away")
@@ -54,7 +54,8 @@ func (env *testEnv) changePathMTU(t testing.TB, mtu int, icmp bool, home []*call
 	env.setPathMTU(t, mtu, icmp)
 	what := fmt.Sprintf("path MTU %d, ICMP %t: ", mtu, icmp)
 	for _, h := range home {
-		framework.Eventually(t, waitTimeout, what+"bulk TCP passes from "+h.node, func(ctx context.Context) error { return env.tryBulk(ctx, h, away) })
+		framework.Eventually(t, waitTimeout, what+"bulk TCP passes from "+h.node,
+			func(ctx context.Context) error { return env.tryBulk(ctx, h, away) })
 	}
 	framework.Eventually(t, waitTimeout, what+"the tunnel is up and needs no fragments", func(ctx context.Context) error {
 		if tunnelMTU := env.tunnelMTU(t); tunnelMTU >= mtu {

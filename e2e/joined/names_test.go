@@ -59,7 +59,8 @@ func TestHomeDNSRenamed(t *testing.T) {
 	for _, row := range wants {
 		env.awaitDNSAnswer(t, away, row.kind, row.name, row.want)
 	}
-	if got := away.call(call{Proto: "lookup", Name: "none", QType: dns.TypeA, ResolvConf: away.resolvConf(), Timeout: requestTimeout}); !strings.Contains(got.Error, "NXDOMAIN") {
+	if got := away.call(call{Proto: "lookup", Name: "none", QType: dns.TypeA, ResolvConf: away.resolvConf(),
+		Timeout: requestTimeout}); !strings.Contains(got.Error, "NXDOMAIN") {
 		t.Errorf("lookup of a nonexistent Service: got %+v, want NXDOMAIN", got)
 	}
 	if atHome, inTwin := home.searchDomains(t), away.searchDomains(t); !slices.Equal(inTwin, atHome[:min(len(atHome), len(inTwin))]) {
@@ -82,7 +83,8 @@ func (env *testEnv) createHeadlessService(t *testing.T, ns string) {
 	t.Helper()
 	kube := env.clusters[east].Kube
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "db"}, Spec: corev1.ServiceSpec{
-		ClusterIP: corev1.ClusterIPNone, Selector: map[string]string{"app": "db"}, Ports: []corev1.ServicePort{{Name: "port", Port: podPort}},
+		ClusterIP: corev1.ClusterIPNone, Selector: map[string]string{"app": "db"},
+		Ports: []corev1.ServicePort{{Name: "port", Port: podPort}},
 	}}
 	if _, err := kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
@@ -117,12 +119,14 @@ func (env *testEnv) awaitClusterIP(t *testing.T, cluster, namespace, name string
 func (env *testEnv) expectProviderDNSUnchanged(t *testing.T, ns, node, name string) {
 	t.Helper()
 	kube := env.clusters[west].Kube
-	_, err := kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}}, metav1.CreateOptions{})
+	_, err := kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns}},
+		metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = kube.CoreV1().Namespaces().Delete(context.Background(), ns, metav1.DeleteOptions{}) })
-	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "front"}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: podPort}}}}
+	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "front"},
+		Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: podPort}}}}
 	if svc, err = kube.CoreV1().Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +142,8 @@ func (env *testEnv) expectProviderDNSUnchanged(t *testing.T, ns, node, name stri
 	own := enterPod(t, kube.CoreV1().Pods(ns), pod.Name)
 	want := name + " A " + svc.Spec.ClusterIP
 	env.awaitDNSAnswer(t, own, dns.TypeA, name, want) // through the cluster's DNS server
-	got := own.call(call{Proto: "lookup", Name: name, QType: dns.TypeA, To: netip.MustParseAddrPort(dnsForwarderIP + ":53"), Timeout: requestTimeout})
+	got := own.call(call{Proto: "lookup", Name: name, QType: dns.TypeA,
+		To: netip.MustParseAddrPort(dnsForwarderIP + ":53"), Timeout: requestTimeout})
 	if got.Source != want {
 		t.Errorf("in the provider's own pod: %s is %+v, want %s", name, got, want)
 	}

@@ -22,7 +22,8 @@ func TestNATOnOneSide(t *testing.T) {
 	env := sharedEnv(t)
 	defer func() {
 		env.clearFaults(t)
-		if out, err := env.spillway(context.Background(), "peer", "--context", east, "--remote-context", west, "--remote-endpoint", "auto", "--timeout", waitTimeout.String()); err != nil {
+		if out, err := env.spillway(context.Background(), "peer", "--context", east, "--remote-context", west,
+			"--remote-endpoint", "auto", "--timeout", waitTimeout.String()); err != nil {
 			t.Errorf("peer again without NAT: %v\n%s", err, out)
 		}
 	}()
@@ -31,15 +32,18 @@ func TestNATOnOneSide(t *testing.T) {
 	away := env.createPods(t, ns, "away", west, 1)
 	env.awaitConnectivity(t, home, away)
 	env.resetNAT(t, "40000-41000")
-	if out, err := env.spillway(t.Context(), "peer", "--context", east, "--remote-context", west, "--remote-endpoint", "none", "--timeout", waitTimeout.String()); err != nil {
+	if out, err := env.spillway(t.Context(), "peer", "--context", east, "--remote-context", west, "--remote-endpoint",
+		"none", "--timeout", waitTimeout.String()); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
 	env.awaitTraffic(t, home[0], away[0])
 	for _, h := range home {
 		for _, proto := range []string{"tcp", "udp", "icmp"} {
 			for _, size := range []int{10, 3000} {
-				env.expectSource(t, h, call{Proto: proto, To: netip.AddrPortFrom(away[0].addr, podPort), Size: size}, env.aliasOf(t, west, east, h.addr))
-				env.expectSource(t, away[0], call{Proto: proto, To: netip.AddrPortFrom(env.aliasOf(t, west, east, h.addr), podPort), Size: size}, away[0].addr)
+				env.expectSource(t, h, call{Proto: proto, To: netip.AddrPortFrom(away[0].addr, podPort), Size: size},
+					env.aliasOf(t, west, east, h.addr))
+				env.expectSource(t, away[0],
+					call{Proto: proto, To: netip.AddrPortFrom(env.aliasOf(t, west, east, h.addr), podPort), Size: size}, away[0].addr)
 			}
 		}
 	}

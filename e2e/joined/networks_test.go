@@ -73,7 +73,8 @@ func (env *testEnv) expectNewBlockReachable(t *testing.T, namespace string, from
 		t.Fatalf("the pod has the address %s, and the new block is %s", pod.addr, block)
 	}
 	framework.Eventually(t, waitTimeout, "the peer reaches a pod in a new block", func(context.Context) error {
-		if a := from.call(call{Proto: "tcp", To: netip.AddrPortFrom(env.aliasOf(t, west, east, pod.addr), podPort), Size: 10, Brief: true}); a.Error != "" {
+		if a := from.call(call{Proto: "tcp", To: netip.AddrPortFrom(env.aliasOf(t, west, east, pod.addr), podPort),
+			Size: 10, Brief: true}); a.Error != "" {
 			return errors.New(a.Error)
 		}
 		return nil
@@ -83,7 +84,8 @@ func (env *testEnv) expectNewBlockReachable(t *testing.T, namespace string, from
 // expectPodSources checks that each cluster detected the right source of pod locations for its network.
 func (env *testEnv) expectPodSources(t *testing.T) {
 	t.Helper()
-	sources := map[realnode.Network]podnet.Source{"": podnet.PodCIDRs, realnode.Blocks: podnet.Calico, realnode.Pools: podnet.Cilium, realnode.Flat: podnet.Pods,
+	sources := map[realnode.Network]podnet.Source{"": podnet.PodCIDRs, realnode.Blocks: podnet.Calico,
+		realnode.Pools: podnet.Cilium, realnode.Flat: podnet.Pods,
 		realnode.Flannel: podnet.PodCIDRs}
 	for i, c := range []struct{ cluster, peering string }{{east, west}, {west, east}, {far, east}} {
 		p, err := env.clusters[c.cluster].Peerings.Get(t.Context(), c.peering, metav1.GetOptions{})

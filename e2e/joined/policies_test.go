@@ -54,11 +54,13 @@ func TestPolicies(t *testing.T) {
 			return errors.Join(errs...)
 		})
 	}
-	awaitAccess("all pods are admitted without a policy", map[*caller]bool{guests[0]: true, guests[1]: true, others[0]: true, others[1]: true})
+	awaitAccess("all pods are admitted without a policy",
+		map[*caller]bool{guests[0]: true, guests[1]: true, others[0]: true, others[1]: true})
 	policies := env.clusters[east].Kube.NetworkingV1().NetworkPolicies(ns)
 	_, err = policies.Create(t.Context(), &networkingv1.NetworkPolicy{
 		ObjectMeta: metav1.ObjectMeta{Name: "guests"}, Spec: networkingv1.NetworkPolicySpec{
-			PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "server"}}, PolicyTypes: []networkingv1.PolicyType{networkingv1.PolicyTypeIngress},
+			PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": "server"}},
+			PolicyTypes: []networkingv1.PolicyType{networkingv1.PolicyTypeIngress},
 			Ingress: []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{{
 				PodSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "guest"}},
 			}}}},

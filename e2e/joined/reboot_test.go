@@ -107,11 +107,13 @@ func (env *testEnv) reenterPods(t *testing.T, namespace string, old []*caller) [
 				return err
 			}
 			pid := podPID(c.pod)
-			own, err := exec.CommandContext(ctx, "nsenter", "-t", fmt.Sprint(pid), "--net", "ip", "-4", "-o", "addr", "show", "eth0").CombinedOutput()
+			own, err := exec.CommandContext(ctx, "nsenter", "-t", fmt.Sprint(pid), "--net", "ip", "-4", "-o", "addr",
+				"show", "eth0").CombinedOutput()
 			if pid == 0 || err != nil {
 				return fmt.Errorf("process %d: %v %s", pid, err, own)
 			}
-			if addr, err = netip.ParseAddr(pod.Status.PodIP); err == nil && !strings.Contains(string(own), fmt.Sprintf(".%d/", addr.As4()[3])) {
+			if addr, err = netip.ParseAddr(pod.Status.PodIP); err == nil &&
+				!strings.Contains(string(own), fmt.Sprintf(".%d/", addr.As4()[3])) {
 				err = fmt.Errorf("status says %s, the pod has %s", addr, own) // aliases preserve the last byte
 			}
 			return err

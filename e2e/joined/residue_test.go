@@ -93,7 +93,8 @@ func TestNodeCleanup(t *testing.T) {
 	if added == 0 {
 		t.Error("the snapshots did not change while peered, so the comparison proves nothing")
 	}
-	t.Logf("%d nodes: %d lines of links, addresses, routes, rules, neighbours, nftables and settings while peered that were not there before; %d differ afterwards", len(nodes), added, differing)
+	t.Logf("%d nodes: %d lines of links, addresses, routes, rules, neighbours, nftables and settings while peered that were not there before; %d differ afterwards",
+		len(nodes), added, differing)
 }
 
 // run runs spillwayd on the node.

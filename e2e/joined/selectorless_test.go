@@ -37,7 +37,8 @@ func TestServicesWithoutSelector(t *testing.T) {
 
 	atHome.writeSlice("home-0", "", discoveryv1.Endpoint{Addresses: []string{home[0].addr.String()}})
 	atHome.writeEndpoints("home-1", corev1.ClusterIPNone, corev1.EndpointAddress{IP: home[1].addr.String(), TargetRef: ref(home[1])})
-	atHome.writeSlice("west", "", discoveryv1.Endpoint{Addresses: []string{inWest[0].addr.String()}, NodeName: &inWest[0].node, TargetRef: ref(inWest[0])})
+	atHome.writeSlice("west", "", discoveryv1.Endpoint{Addresses: []string{inWest[0].addr.String()},
+		NodeName: &inWest[0].node, TargetRef: ref(inWest[0])})
 	atHome.writeSlice("far", corev1.ClusterIPNone, discoveryv1.Endpoint{Addresses: []string{inFar.addr.String()}})
 	offloaded.writeEndpoints("patroni", "", corev1.EndpointAddress{IP: ownIP, NodeName: &inWest[0].node, TargetRef: ref(inWest[0])})
 	offloaded.writeSlice("self", corev1.ClusterIPNone, discoveryv1.Endpoint{Addresses: []string{ownIP}, TargetRef: ref(inWest[0])})
@@ -51,7 +52,8 @@ func TestServicesWithoutSelector(t *testing.T) {
 		}
 	}
 	for _, service := range []string{"patroni", "self"} {
-		slices, err := atHome.kube.DiscoveryV1().EndpointSlices(ns).List(t.Context(), metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + service})
+		slices, err := atHome.kube.DiscoveryV1().EndpointSlices(ns).List(t.Context(),
+			metav1.ListOptions{LabelSelector: discoveryv1.LabelServiceName + "=" + service})
 		if err != nil || len(slices.Items) != 1 || slices.Items[0].Endpoints[0].Addresses[0] != inWest[0].addr.String() {
 			t.Errorf("Service %s: got %v (%v), want the pod's address at home, %s", service, slices.Items, err, inWest[0].addr)
 		}
@@ -61,7 +63,8 @@ func TestServicesWithoutSelector(t *testing.T) {
 			t.Errorf("Service %s sees the client as %q (%v), want %s", service, source, err, inWest[1].addr)
 		}
 	}
-	found := inWest[1].call(call{Proto: "lookup", Name: "self", QType: dns.TypeA, ResolvConf: inWest[1].resolvConf(), Timeout: requestTimeout})
+	found := inWest[1].call(call{Proto: "lookup", Name: "self", QType: dns.TypeA, ResolvConf: inWest[1].resolvConf(),
+		Timeout: requestTimeout})
 	addr, err := netip.ParseAddr(found.Source[strings.LastIndexByte(found.Source, ' ')+1:])
 	if err != nil {
 		t.Fatal(found)
@@ -88,7 +91,8 @@ func (o operator) must(_ any, err error) {
 func (o operator) createService(name, clusterIP string) {
 	o.t.Helper()
 	o.must(o.kube.CoreV1().Services(o.namespace).Create(o.t.Context(), &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.ServiceSpec{ClusterIP: clusterIP, Ports: []corev1.ServicePort{{Port: podPort}}},
+		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Spec:       corev1.ServiceSpec{ClusterIP: clusterIP, Ports: []corev1.ServicePort{{Port: podPort}}},
 	}, metav1.CreateOptions{}))
 }
 
@@ -97,7 +101,8 @@ func (o operator) writeSlice(service, clusterIP string, endpoint discoveryv1.End
 	o.createService(service, clusterIP)
 	o.must(o.kube.DiscoveryV1().EndpointSlices(o.namespace).Create(o.t.Context(), &discoveryv1.EndpointSlice{
 		ObjectMeta:  metav1.ObjectMeta{Name: service, Labels: map[string]string{discoveryv1.LabelServiceName: service}},
-		AddressType: discoveryv1.AddressTypeIPv4, Ports: []discoveryv1.EndpointPort{{Port: new(int32(podPort))}}, Endpoints: []discoveryv1.Endpoint{endpoint},
+		AddressType: discoveryv1.AddressTypeIPv4, Ports: []discoveryv1.EndpointPort{{Port: new(int32(podPort))}},
+		Endpoints: []discoveryv1.Endpoint{endpoint},
 	}, metav1.CreateOptions{}))
 }
 
@@ -110,7 +115,8 @@ func (o operator) writeEndpoints(service, clusterIP string, address corev1.Endpo
 		"subsets":  []any{map[string]any{"addresses": []corev1.EndpointAddress{address}, "ports": []corev1.EndpointPort{{Port: podPort}}}},
 	})
 	o.must(nil, err)
-	o.must(o.kube.CoreV1().RESTClient().Post().Namespace(o.namespace).Resource("endpoints").SetHeader("Content-Type", "application/json").Body(body).DoRaw(o.t.Context()))
+	o.must(o.kube.CoreV1().RESTClient().Post().Namespace(o.namespace).Resource("endpoints").SetHeader("Content-Type",
+		"application/json").Body(body).DoRaw(o.t.Context()))
 }
 
 // offloadedOperator returns an operator that uses the token of a pod offloaded to west, and that pod's address in west.

@@ -69,7 +69,8 @@ func TestServices(t *testing.T) {
 	}
 	relabel := []byte(`{"metadata":{"labels":{"app":"nobody"}}}`)
 	for _, h := range home {
-		if _, err := env.clusters[east].Kube.CoreV1().Pods(ns).Patch(t.Context(), h.pod, types.MergePatchType, relabel, metav1.PatchOptions{}); err != nil {
+		if _, err := env.clusters[east].Kube.CoreV1().Pods(ns).Patch(t.Context(), h.pod, types.MergePatchType, relabel,
+			metav1.PatchOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -87,7 +88,8 @@ func TestOpenByPolicy(t *testing.T) {
 	env := sharedEnv(t)
 	ns := env.createNamespace(t, "home", "away")
 	unlabelled := []byte(`{"metadata":{"labels":{"` + v1alpha1.LabelOffload + `":null}}}`)
-	if _, err := env.clusters[east].Kube.CoreV1().Namespaces().Patch(t.Context(), ns, types.MergePatchType, unlabelled, metav1.PatchOptions{}); err != nil {
+	if _, err := env.clusters[east].Kube.CoreV1().Namespaces().Patch(t.Context(), ns, types.MergePatchType, unlabelled,
+		metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	policies, err := peeringclient.NewPolicies(env.clusters[east].Config())
@@ -114,7 +116,8 @@ func TestOpenByPolicy(t *testing.T) {
 	framework.Eventually(t, waitTimeout, "a pod in the peer reaches one at home, behind a Service", reaches(away[0], west, home[0], true))
 	t.Run("Neighbours", func(t *testing.T) {
 		other := env.createNamespace(t, "home")
-		otherHome, inWest, inFar := env.createPods(t, other, "home", "", 1)[0], env.createPods(t, other, "west", west, 1)[0], env.createPods(t, other, "far", far, 1)[0]
+		otherHome, inWest, inFar := env.createPods(t, other, "home", "", 1)[0], env.createPods(t, other, "west", west,
+			1)[0], env.createPods(t, other, "far", far, 1)[0]
 		framework.Eventually(t, waitTimeout, "the other peer reaches a namespace that is open to it", reaches(inFar, far, otherHome, true))
 		if err := reaches(inFar, far, home[0], false)(t.Context()); err != nil {
 			t.Errorf("a peer that the policy does not name: %v", err)
@@ -126,7 +129,8 @@ func TestOpenByPolicy(t *testing.T) {
 		if err := env.clusters[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away[0].pod, metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		framework.Eventually(t, waitTimeout, "the peer loses access once the policy and the pod are gone", reaches(inWest, west, home[0], false))
+		framework.Eventually(t, waitTimeout, "the peer loses access once the policy and the pod are gone",
+			reaches(inWest, west, home[0], false))
 	})
 }
 
@@ -136,8 +140,8 @@ func TestLostPeerEndpoints(t *testing.T) {
 	sharedEnv(t).loseEndpoints(t)
 }
 
-// loseEndpoints cuts east off from west and restores the path. It returns how long the readiness of east's endpoints in west took to
-// follow each change.
+// loseEndpoints cuts east off from west and restores the path. It returns how long the readiness of east's endpoints in
+// west took to follow each change.
 func (env *testEnv) loseEndpoints(t testing.TB) (lost, back time.Duration) {
 	t.Helper()
 	defer env.clearFaults(t)

@@ -28,7 +28,8 @@ func TestTwoGateways(t *testing.T) {
 	env.awaitBothGateways(t, home, away)
 }
 
-// limitedGateways limits every gateway of east and west to gatewayRate until the test ends, and returns two pods in each cluster.
+// limitedGateways limits every gateway of east and west to gatewayRate until the test ends, and returns two pods in
+// each cluster.
 func (env *testEnv) limitedGateways(t testing.TB) (home, away []*caller) {
 	t.Helper()
 	ns := env.createNamespace(t, "home", "away")
@@ -54,7 +55,8 @@ func (env *testEnv) awaitBothGateways(t testing.TB, home, away []*caller) {
 		env.floodAll(t, home, away, time.Second)
 		for node, now := range env.transferred(t) {
 			if was := before[node]; now.RxBytes < was.RxBytes+minBytes || now.TxBytes < was.TxBytes+minBytes {
-				return fmt.Errorf("%s went from %d to %d bytes received, and from %d to %d sent", node, was.RxBytes, now.RxBytes, was.TxBytes, now.TxBytes)
+				return fmt.Errorf("%s went from %d to %d bytes received, and from %d to %d sent", node, was.RxBytes,
+					now.RxBytes, was.TxBytes, now.TxBytes)
 			}
 		}
 		return nil
@@ -86,11 +88,13 @@ func (env *testEnv) transferred(t testing.TB) map[string]report.Peer {
 func (env *testEnv) limitNodes(t testing.TB, cluster string) (restore func()) {
 	t.Helper()
 	plan := env.clusterPlan(cluster)
-	script := fmt.Sprintf("tc qdisc replace dev %s root handle 1: htb default 99\ntc class add dev %s parent 1: classid 1:99 htb rate 10gbit\n", plan.Bridge, plan.Bridge)
+	script := fmt.Sprintf("tc qdisc replace dev %s root handle 1: htb default 99\ntc class add dev %s parent 1: classid 1:99 htb rate 10gbit\n",
+		plan.Bridge, plan.Bridge)
 	for i, n := range plan.Nodes {
 		script += fmt.Sprintf("tc class add dev %s parent 1: classid 1:%d htb rate 10gbit\n", plan.Bridge, i+1)
 		script += fmt.Sprintf("tc qdisc add dev %s parent 1:%d tbf rate %s burst 64kb latency 50ms\n", plan.Bridge, i+1, gatewayRate)
-		script += fmt.Sprintf("tc filter add dev %s parent 1: protocol ip u32 match ip dst %s/32 match ip protocol 17 0xff flowid 1:%d\n", plan.Bridge, n.Addr, i+1)
+		script += fmt.Sprintf("tc filter add dev %s parent 1: protocol ip u32 match ip dst %s/32 match ip protocol 17 0xff flowid 1:%d\n",
+			plan.Bridge, n.Addr, i+1)
 	}
 	env.runOnRouter(t, script)
 	return func() { env.runOnRouter(t, "tc qdisc del dev "+plan.Bridge+" root") }
@@ -169,7 +173,8 @@ func (env *testEnv) awaitSlots(t testing.TB, count int) {
 				if err != nil {
 					return err
 				}
-				if len(r.Holders) != count || (count > 1 && r.Holders[0] == r.Holders[1]) || strings.Contains(strings.Join(r.Holders, ",")+",", ",,") {
+				if len(r.Holders) != count || (count > 1 && r.Holders[0] == r.Holders[1]) ||
+					strings.Contains(strings.Join(r.Holders, ",")+",", ",,") {
 					return fmt.Errorf("%s reports holders %v", node, r.Holders)
 				}
 				for _, p := range r.Paths {

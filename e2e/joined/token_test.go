@@ -40,14 +40,16 @@ func TestHomeAPI(t *testing.T) {
 		if v.Projected == nil || v.Projected.Sources[0].Secret == nil {
 			continue
 		}
-		if secret, err = env.clusters[west].Kube.CoreV1().Secrets(remote).Get(t.Context(), v.Projected.Sources[0].Secret.Name, metav1.GetOptions{}); err != nil {
+		if secret, err = env.clusters[west].Kube.CoreV1().Secrets(remote).Get(t.Context(),
+			v.Projected.Sources[0].Secret.Name, metav1.GetOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if secret == nil {
 		t.Fatalf("no volume holds a token: %+v", twin.Spec.Volumes)
 	}
-	request := call{Proto: "api", To: server, Name: "/api/v1/namespaces/" + ns + "/pods", Token: string(secret.Data["token-0"]), CA: string(secret.Data["ca.crt"])}
+	request := call{Proto: "api", To: server, Name: "/api/v1/namespaces/" + ns + "/pods",
+		Token: string(secret.Data["token-0"]), CA: string(secret.Data["ca.crt"])}
 	user := "system:serviceaccount:" + ns + ":default"
 	framework.Eventually(t, waitTimeout, "home's API server answers", func(context.Context) error {
 		if a := away.call(request); !strings.Contains(a.Source, user) {

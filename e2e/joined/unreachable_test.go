@@ -34,8 +34,9 @@ func TestPodsUnreachable(t *testing.T) {
 	})
 	removeFirewall := func() { _, _ = env.nodeShell(context.Background(), node, "nft delete table inet firewall") }
 	defer removeFirewall()
-	if out, err := env.nodeShell(t.Context(), node, "nft 'add table inet firewall; add chain inet firewall pods { type filter hook forward priority -50; }; "+
-		"add rule inet firewall pods tcp dport 51899 drop'"); err != nil {
+	if out, err := env.nodeShell(t.Context(), node,
+		"nft 'add table inet firewall; add chain inet firewall pods { type filter hook forward priority -50; }; "+
+			"add rule inet firewall pods tcp dport 51899 drop'"); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	holder := env.agents[env.slotHolder(t, east)]
@@ -65,7 +66,8 @@ func (env *testEnv) sampledNodes(ctx context.Context, cluster, peer string) (nod
 		return nil, err
 	}
 	for _, s := range p.Status.Tunnel.Local.SamplePods {
-		i := slices.IndexFunc(pods.Items, func(pod corev1.Pod) bool { return pod.Status.PodIP == s.Address && pod.DeletionTimestamp == nil })
+		i := slices.IndexFunc(pods.Items,
+			func(pod corev1.Pod) bool { return pod.Status.PodIP == s.Address && pod.DeletionTimestamp == nil })
 		if i < 0 {
 			return nil, fmt.Errorf("no running pod has the address of sample %v", s)
 		}

@@ -220,7 +220,8 @@ func buildInitramfs(t *testing.T, guest []byte, k kernel) []byte {
 		files = append(files, file{dir, modeDir, nil})
 	}
 	for i, path := range k.moduleFiles(t) {
-		files = append(files, file{fmt.Sprintf("modules/%03d-%s", i, strings.TrimSuffix(filepath.Base(path), ".xz")), modeFile, moduleData(t, path)})
+		files = append(files, file{fmt.Sprintf("modules/%03d-%s", i, strings.TrimSuffix(filepath.Base(path), ".xz")),
+			modeFile, moduleData(t, path)})
 	}
 	return archive(files)
 }

@@ -70,7 +70,8 @@ func boot(t *testing.T, qemu, kernel, initrd string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), vmTimeout)
 	defer cancel()
-	vm := exec.CommandContext(ctx, qemu, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "512", "-nographic", "-no-reboot", "-nic", "none",
+	vm := exec.CommandContext(ctx, qemu, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "512", "-nographic",
+		"-no-reboot", "-nic", "none",
 		"-kernel", kernel, "-initrd", initrd, "-append", kernelCmdline)
 	out, err := vm.StdoutPipe()
 	if err != nil {

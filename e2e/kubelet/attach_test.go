@@ -64,7 +64,8 @@ func (f *fixture) attachTTY(t *testing.T, protocol string) {
 	resize <- remotecommand.TerminalSize{Width: width, Height: 20}
 	done := make(chan error, 1)
 	go func() {
-		done <- f.home.attach(ctx, protocol, "tool", "terminal", remotecommand.StreamOptions{Stdin: in, Stdout: &out, Tty: true, TerminalSizeQueue: resize})
+		done <- f.home.attach(ctx, protocol, "tool", "terminal",
+			remotecommand.StreamOptions{Stdin: in, Stdout: &out, Tty: true, TerminalSizeQueue: resize})
 	}()
 	if err := out.waitFor(ctx, fmt.Sprintf("size %dx20", width)); err != nil {
 		t.Error(err)

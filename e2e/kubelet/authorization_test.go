@@ -126,7 +126,8 @@ func (f *fixture) testKubeletAuth(t *testing.T) {
 				expectStatus(t, client, host+path, row.want)
 			}
 			if row.want[0] != http.StatusOK {
-				for _, path := range []string{"/exec/" + namespace + "/tool/main?command=/app&command=true&output=1", "/run/" + namespace + "/tool/main?cmd=/app"} {
+				for _, path := range []string{"/exec/" + namespace + "/tool/main?command=/app&command=true&output=1",
+					"/run/" + namespace + "/tool/main?cmd=/app"} {
 					expectStatus(t, client, host+path, row.want)
 				}
 			}
@@ -184,9 +185,11 @@ func (f *fixture) testTenantRBAC(t *testing.T) {
 		{true, attributes{Namespace: f.provider.namespace, Verb: "create", Resource: "pods", Subresource: "attach"}},
 		{true, attributes{Namespace: f.provider.namespace, Verb: "create", Resource: "pods", Subresource: "portforward"}},
 		{true, attributes{Namespace: f.provider.namespace, Verb: "get", Resource: "pods", Subresource: "log"}},
-		{true, attributes{Namespace: lab.SpillwayNamespace, Verb: "get", Resource: "services", Subresource: "proxy", Name: "https:spillway-usage:usage"}},
+		{true, attributes{Namespace: lab.SpillwayNamespace, Verb: "get", Resource: "services", Subresource: "proxy",
+			Name: "https:spillway-usage:usage"}},
 		{false, attributes{Namespace: lab.SpillwayNamespace, Verb: "get", Resource: "services", Subresource: "proxy", Name: "another"}},
-		{false, attributes{Namespace: lab.SpillwayNamespace, Verb: "create", Resource: "services", Subresource: "proxy", Name: "https:spillway-usage:usage"}},
+		{false, attributes{Namespace: lab.SpillwayNamespace, Verb: "create", Resource: "services", Subresource: "proxy",
+			Name: "https:spillway-usage:usage"}},
 		{false, attributes{Namespace: metav1.NamespaceSystem, Verb: "create", Resource: "pods", Subresource: "exec"}},
 		{false, attributes{Namespace: metav1.NamespaceSystem, Verb: "get", Resource: "pods", Subresource: "log"}},
 		{false, attributes{Namespace: metav1.NamespaceDefault, Verb: "create", Resource: "pods", Subresource: "attach"}},
@@ -215,5 +218,6 @@ func (f *fixture) testTenantRBAC(t *testing.T) {
 	if err != nil || len(pods.Items) == 0 {
 		t.Fatalf("no DNS pods: %v", err)
 	}
-	expectForbidden(t, "exec into DNS", tenant.run(t.Context(), webSocketProtocol, pods.Items[0].Name, "coredns", remotecommand.StreamOptions{Stdout: io.Discard}, "true"))
+	expectForbidden(t, "exec into DNS", tenant.run(t.Context(), webSocketProtocol, pods.Items[0].Name, "coredns",
+		remotecommand.StreamOptions{Stdout: io.Discard}, "true"))
 }

@@ -13,7 +13,8 @@ import (
 func BenchmarkStreams(b *testing.B) {
 	framework.SkipUnlessRealNodes(b)
 	f := newFixture(b)
-	// The median time from a container writing a line to `logs -f` receiving it, through home and directly from the provider.
+	// The median time from a container writing a line to `logs -f` receiving it, through home and directly from the
+	// provider.
 	b.Run("FollowLogs", func(b *testing.B) {
 		b.ReportMetric(0, "ns/op")
 		for _, e := range f.endpoints() {

@@ -119,7 +119,8 @@ func (f *fixture) abandonTTY(t *testing.T, e endpoint, marker string) {
 	defer echo.Close()
 	done := make(chan error, 1)
 	go func() {
-		err := e.run(ctx, webSocketProtocol, "tool", "main", remotecommand.StreamOptions{Stdin: in, Stdout: stdout, Tty: true}, "copy", marker)
+		err := e.run(ctx, webSocketProtocol, "tool", "main",
+			remotecommand.StreamOptions{Stdin: in, Stdout: stdout, Tty: true}, "copy", marker)
 		_, _ = in.Close(), stdout.Close() // unblock the reader and the writer
 		done <- err
 	}()

@@ -38,7 +38,8 @@ func (f *fixture) testExitCodes(t *testing.T, protocol string) {
 		var errs []string
 		for _, e := range f.endpoints() {
 			var out, stderr bytes.Buffer
-			err := e.run(t.Context(), protocol, "tool", "main", remotecommand.StreamOptions{Stdout: &out, Stderr: &stderr}, "say", "yes", "no", code)
+			err := e.run(t.Context(), protocol, "tool", "main", remotecommand.StreamOptions{Stdout: &out, Stderr: &stderr},
+				"say", "yes", "no", code)
 			if out.String() != "yes\n" || stderr.String() != "no\n" {
 				t.Errorf("%s: out %q, err %q", e.name, out.String(), stderr.String())
 			}
@@ -98,7 +99,8 @@ func (f *fixture) testTTY(t *testing.T, protocol string) {
 	resize <- remotecommand.TerminalSize{Width: 80, Height: 24}
 	done := make(chan error, 1)
 	go func() {
-		done <- f.home.run(ctx, protocol, "tool", "main", remotecommand.StreamOptions{Stdin: in, Stdout: &out, Tty: true, TerminalSizeQueue: resize}, "tty")
+		done <- f.home.run(ctx, protocol, "tool", "main",
+			remotecommand.StreamOptions{Stdin: in, Stdout: &out, Tty: true, TerminalSizeQueue: resize}, "tty")
 	}()
 	if err := out.waitFor(ctx, "size 80x24"); err != nil {
 		t.Fatal(err)
@@ -129,7 +131,8 @@ func (f *fixture) testHalfClose(t *testing.T, protocol string) {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	if err := f.home.run(ctx, protocol, "tool", "main", remotecommand.StreamOptions{Stdin: strings.NewReader("abc"), Stdout: &out}, "sum"); err != nil {
+	if err := f.home.run(ctx, protocol, "tool", "main",
+		remotecommand.StreamOptions{Stdin: strings.NewReader("abc"), Stdout: &out}, "sum"); err != nil {
 		t.Fatal(err)
 	}
 	if out.String() != want {
@@ -169,7 +172,8 @@ func (f *fixture) testLargeOutput(t *testing.T, protocol string) {
 	}()
 	done := make(chan error, 1)
 	go func() {
-		done <- f.home.run(t.Context(), protocol, "tool", "main", remotecommand.StreamOptions{Stdin: stdinReader, Stdout: out, Stderr: stderrWriter},
+		done <- f.home.run(t.Context(), protocol, "tool", "main",
+			remotecommand.StreamOptions{Stdin: stdinReader, Stdout: out, Stderr: stderrWriter},
 			"bytes", strconv.Itoa(largeStreamBytes), "heard")
 		_ = errors.Join(out.Close(), stderrWriter.Close()) // closing a pipe cannot fail
 	}()

@@ -55,7 +55,8 @@ func TestKubelet(t *testing.T) {
 	t.Run("AtOnce", func(t *testing.T) {
 		for name, run := range map[string]func(*testing.T){
 			"Logs": f.testLogs, "Exec": f.testExec, "Attach": f.testAttach, "PortForward": f.testPortForward,
-			"Debug": f.testDebug, "Rights": f.testAuthorization, "Top": f.testTop, "Clients": f.testClientExit, "Copy": f.testCopy, "LogStore": f.testLogStore,
+			"Debug": f.testDebug, "Rights": f.testAuthorization, "Top": f.testTop, "Clients": f.testClientExit,
+			"Copy": f.testCopy, "LogStore": f.testLogStore,
 			"Prometheus": f.testPrometheus,
 		} {
 			t.Run(name, func(t *testing.T) {

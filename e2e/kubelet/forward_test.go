@@ -20,7 +20,8 @@ import (
 )
 
 // forwarder returns a PortForwarder that forwards local ports to a pod until stop is closed.
-func (e endpoint) forwarder(protocol, pod string, ports []string, stop, ready chan struct{}, stderr io.Writer) (*portforward.PortForwarder, error) {
+func (e endpoint) forwarder(protocol, pod string, ports []string, stop, ready chan struct{},
+	stderr io.Writer) (*portforward.PortForwarder, error) {
 	u := e.url(pod, "portforward", &corev1.PodPortForwardOptions{})
 	if protocol == webSocketProtocol {
 		dialer, err := portforward.NewSPDYOverWebsocketDialer(u, e.config)

@@ -28,8 +28,8 @@ const (
 	leakTolerance = 12
 	// maxOpening limits how many streams are being opened at once, because each handshake must finish within 3 s.
 	maxOpening = 8
-	// unreachableTimeout ends a request to a peer that is cut off. It is below the 45 s for which spillwayd waits for a response, so only
-	// its connect timeout can have answered.
+	// unreachableTimeout ends a request to a peer that is cut off. It is below the 45 s for which spillwayd waits for a
+	// response, so only its connect timeout can have answered.
 	unreachableTimeout = 40 * time.Second
 )
 
@@ -117,7 +117,8 @@ func (f *fixture) execOne(ctx context.Context, opened chan<- struct{}) error {
 	in, stdin := io.Pipe()
 	defer in.Close()
 	go func() { _, _ = io.WriteString(stdin, "there\n") }() // returns when the pipe is closed
-	err := f.home.run(ctx, webSocketProtocol, "tool", "main", remotecommand.StreamOptions{Stdin: in, Stdout: &firstWriteNotifier{opened}, Stderr: io.Discard}, "copy")
+	err := f.home.run(ctx, webSocketProtocol, "tool", "main",
+		remotecommand.StreamOptions{Stdin: in, Stdout: &firstWriteNotifier{opened}, Stderr: io.Discard}, "copy")
 	return errors.Join(err, io.EOF)
 }
 
@@ -162,14 +163,16 @@ func (f *fixture) manyStreams(t testing.TB) (idle, busy int64) {
 	framework.Eventually(t, waitTimeout, "the streams' resources are released", func(ctx context.Context) error {
 		now, err := f.countResources(ctx)
 		if err == nil && (now.goroutines > before.goroutines+leakTolerance || now.descriptors > before.descriptors+leakTolerance) {
-			err = fmt.Errorf("goroutines %d, were %d; descriptors %d, were %d", now.goroutines, before.goroutines, now.descriptors, before.descriptors)
+			err = fmt.Errorf("goroutines %d, were %d; descriptors %d, were %d", now.goroutines, before.goroutines,
+				now.descriptors, before.descriptors)
 		}
 		return err
 	})
 	return idle, busy
 }
 
-// anonymousMemory returns the heap and stacks that home's spillwayd has in memory, in bytes. It runs in no container, so it has no working set.
+// anonymousMemory returns the heap and stacks that home's spillwayd has in memory, in bytes. It runs in no container,
+// so it has no working set.
 func (f *fixture) anonymousMemory(t testing.TB) int64 {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", f.consumer().PID()))

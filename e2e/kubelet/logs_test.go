@@ -40,7 +40,8 @@ func (f *fixture) testLogs(t *testing.T) {
 		"init container":        {"talker", corev1.PodLogOptions{Container: "first"}, "line 3\n"},
 		"previous":              {"again", corev1.PodLogOptions{Previous: true}, `env:WHO "again"`},
 		"current after restart": {"again", corev1.PodLogOptions{}, ""},
-		"since time with limit": {"talker", corev1.PodLogOptions{Container: "ticks", SinceTime: &since, LimitBytes: ptr.To(int64(500)), Timestamps: true}, "line "},
+		"since time with limit": {"talker",
+			corev1.PodLogOptions{Container: "ticks", SinceTime: &since, LimitBytes: ptr.To(int64(500)), Timestamps: true}, "line "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			homeLog, err := f.home.log(t.Context(), row.pod, &row.o)
@@ -196,7 +197,8 @@ func (e endpoint) followLatencies(t testing.TB, n int) []time.Duration {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	lines, err := e.kube.CoreV1().Pods(e.namespace).
-		GetLogs("talker", &corev1.PodLogOptions{Container: "ticks", Follow: true, Timestamps: true, TailLines: ptr.To(int64(1))}).Stream(ctx)
+		GetLogs("talker", &corev1.PodLogOptions{Container: "ticks", Follow: true, Timestamps: true,
+			TailLines: ptr.To(int64(1))}).Stream(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}

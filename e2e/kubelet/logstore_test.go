@@ -103,7 +103,8 @@ func (f *fixture) testLogStore(t *testing.T) {
 // podLogs returns the sorted, timestamped log lines of all containers and runs of the pod "counts".
 func (f *fixture) podLogs(ctx context.Context, lines int) ([]string, error) {
 	var all []string
-	for _, o := range []corev1.PodLogOptions{{Container: "main", Previous: true}, {Container: "main"}, {Container: "side"}, {Container: "first"}} {
+	for _, o := range []corev1.PodLogOptions{{Container: "main", Previous: true}, {Container: "main"},
+		{Container: "side"}, {Container: "first"}} {
 		o.Timestamps = true
 		text, err := f.home.log(ctx, "counts", &o)
 		if err != nil {
@@ -122,7 +123,8 @@ func (f *fixture) podLogs(ctx context.Context, lines int) ([]string, error) {
 
 // storedLogs returns the store's lines for a pod at home, in the format of podLogs.
 func storedLogs(ctx context.Context, address, pod string) ([]string, error) {
-	query := url.Values{"query": {fmt.Sprintf(`{k8s.namespace.name=%q,k8s.pod.name=%q,k8s.node.name=%q}`, namespace, pod, framework.VirtualNode)}}
+	query := url.Values{"query": {fmt.Sprintf(`{k8s.namespace.name=%q,k8s.pod.name=%q,k8s.node.name=%q}`, namespace,
+		pod, framework.VirtualNode)}}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/select/logsql/query?"+query.Encode(), nil)
 	if err != nil {
 		return nil, err

@@ -38,7 +38,8 @@ func (f *fixture) testPrometheus(t *testing.T) {
 	if err != nil {
 		t.Skip("prometheus is not in PATH: install a build with Kubernetes service discovery, such as conda-forge's (Debian's lacks it)")
 	}
-	all, err := charts.Render(map[string]any{"metrics": map[string]any{"scrapeConfig": map[string]any{"enabled": true, "interval": "2s"}}}, charts.RenderOptions{})
+	all, err := charts.Render(map[string]any{"metrics": map[string]any{"scrapeConfig": map[string]any{"enabled": true, "interval": "2s"}}},
+		charts.RenderOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,8 @@ func (f *fixture) testPrometheus(t *testing.T) {
 		t.Fatal("the chart has no ScrapeConfig, or no ServiceAccount for it")
 	}
 	defer f.applyManifests(t, accountManifests)()
-	token, err := f.Home.CoreV1().ServiceAccounts(lab.SpillwayNamespace).CreateToken(t.Context(), scraperAccount, &authenticationv1.TokenRequest{}, metav1.CreateOptions{})
+	token, err := f.Home.CoreV1().ServiceAccounts(lab.SpillwayNamespace).CreateToken(t.Context(), scraperAccount,
+		&authenticationv1.TokenRequest{}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,10 +63,12 @@ func (f *fixture) testPrometheus(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	defer stopProcess(t, f.startProcess(t, "prometheus", program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"), "--web.listen-address", address))
+	defer stopProcess(t, f.startProcess(t, "prometheus", program, "--config.file", config, "--storage.tsdb.path",
+		filepath.Join(dir, "data"), "--web.listen-address", address))
 	framework.Eventually(t, 2*waitTimeout, "Prometheus has the pod", func(ctx context.Context) error {
 		return checkSeries(ctx, address, fmt.Sprintf(
-			`container_memory_working_set_bytes{job="kubelet",metrics_path="/metrics/cadvisor",node=%q,namespace=%q,pod="tool",container!=""}`, framework.VirtualNode, namespace))
+			`container_memory_working_set_bytes{job="kubelet",metrics_path="/metrics/cadvisor",node=%q,namespace=%q,pod="tool",container!=""}`,
+			framework.VirtualNode, namespace))
 	})
 }
 
@@ -94,11 +98,13 @@ func prometheusConfig(t *testing.T, manifest, dir string) []byte {
 		}
 	}
 	job := map[string]any{
-		"job_name": "scrapeConfig/" + lab.SpillwayNamespace + "/spillway-kubelet", "scheme": strings.ToLower(s.Scheme), "honor_labels": s.HonorLabels,
+		"job_name": "scrapeConfig/" + lab.SpillwayNamespace + "/spillway-kubelet", "scheme": strings.ToLower(s.Scheme),
+		"honor_labels":    s.HonorLabels,
 		"scrape_interval": s.ScrapeInterval, "scrape_timeout": s.ScrapeInterval, "relabel_configs": s.Relabelings,
-		"authorization":         map[string]any{"credentials_file": filepath.Join(dir, "token")},
-		"tls_config":            map[string]any{"insecure_skip_verify": s.TLS["insecureSkipVerify"]},
-		"kubernetes_sd_configs": []any{map[string]any{"role": strings.ToLower(s.Discovery[0]["role"]), "kubeconfig_file": filepath.Join(dir, "kubeconfig")}},
+		"authorization": map[string]any{"credentials_file": filepath.Join(dir, "token")},
+		"tls_config":    map[string]any{"insecure_skip_verify": s.TLS["insecureSkipVerify"]},
+		"kubernetes_sd_configs": []any{map[string]any{"role": strings.ToLower(s.Discovery[0]["role"]),
+			"kubeconfig_file": filepath.Join(dir, "kubeconfig")}},
 	}
 	out, err := yaml.Marshal(map[string]any{"scrape_configs": []any{job}})
 	if err != nil {
@@ -112,9 +118,11 @@ func writeKubeconfig(restConfig *rest.Config, file string) error {
 	config := clientcmdapi.NewConfig()
 	config.CurrentContext = "home"
 	config.Contexts["home"] = &clientcmdapi.Context{Cluster: "home", AuthInfo: "home"}
-	config.Clusters["home"] = &clientcmdapi.Cluster{Server: restConfig.Host, CertificateAuthorityData: restConfig.CAData, CertificateAuthority: restConfig.CAFile}
+	config.Clusters["home"] = &clientcmdapi.Cluster{Server: restConfig.Host, CertificateAuthorityData: restConfig.CAData,
+		CertificateAuthority: restConfig.CAFile}
 	config.AuthInfos["home"] = &clientcmdapi.AuthInfo{
-		Token: restConfig.BearerToken, ClientCertificate: restConfig.CertFile, ClientCertificateData: restConfig.CertData, ClientKey: restConfig.KeyFile, ClientKeyData: restConfig.KeyData,
+		Token: restConfig.BearerToken, ClientCertificate: restConfig.CertFile, ClientCertificateData: restConfig.CertData,
+		ClientKey: restConfig.KeyFile, ClientKeyData: restConfig.KeyData,
 	}
 	return clientcmd.WriteToFile(*config, file)
 }

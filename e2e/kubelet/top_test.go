@@ -46,7 +46,8 @@ type usage struct {
 }
 
 func getMetrics(ctx context.Context, kube kubernetes.Interface, path string, into any) error {
-	data, err := kube.Discovery().RESTClient().Get().AbsPath("/apis/metrics.k8s.io/v1beta1/"+path).SetHeader("Accept", "application/json").DoRaw(ctx)
+	data, err := kube.Discovery().RESTClient().Get().AbsPath("/apis/metrics.k8s.io/v1beta1/"+path).SetHeader("Accept",
+		"application/json").DoRaw(ctx)
 	if err != nil {
 		return err
 	}
@@ -78,7 +79,8 @@ func (f *fixture) testMetricsAPI(t *testing.T) {
 	}
 	for _, args := range [][]string{{"top", "pods"}, {"top", "pod", "tool", "--containers"}, {"top", "nodes"}} {
 		out, err := f.kubectl(t, f.home, args...).CombinedOutput()
-		if want := map[bool]string{true: framework.VirtualNode, false: "tool"}[args[1] == "nodes"]; err != nil || !strings.Contains(string(out), want) {
+		if want := map[bool]string{true: framework.VirtualNode, false: "tool"}[args[1] == "nodes"]; err != nil ||
+			!strings.Contains(string(out), want) {
 			t.Errorf("%v: %v\n%s", args, err, out)
 		}
 	}
@@ -146,7 +148,8 @@ func (f *fixture) testResourceMetrics(t *testing.T) {
 		missing := slices.DeleteFunc(slices.Clone(stable), func(series string) bool { return slices.Contains(got, series) })
 		extra := slices.DeleteFunc(slices.Clone(got), func(series string) bool { return everSeen[series] })
 		if len(missing)+len(extra) > 0 || len(stable) == 0 {
-			return fmt.Errorf("of %d series that the provider shows, home lacks %.1000q, and only home has %.1000q", len(stable), missing, extra)
+			return fmt.Errorf("of %d series that the provider shows, home lacks %.1000q, and only home has %.1000q",
+				len(stable), missing, extra)
 		}
 		for _, series := range got {
 			if !matched[series] {
@@ -171,17 +174,19 @@ func worker() *appsv1.Deployment {
 
 // workerHPA targets 50% CPU utilization and scales down without a stabilization window.
 func workerHPA() *autoscalingv2.HorizontalPodAutoscaler {
-	return &autoscalingv2.HorizontalPodAutoscaler{ObjectMeta: metav1.ObjectMeta{Name: "worker"}, Spec: autoscalingv2.HorizontalPodAutoscalerSpec{
-		ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{APIVersion: "apps/v1", Kind: "Deployment", Name: "worker"},
-		MaxReplicas:    2,
-		Metrics: []autoscalingv2.MetricSpec{{Type: autoscalingv2.ResourceMetricSourceType, Resource: &autoscalingv2.ResourceMetricSource{
-			Name:   corev1.ResourceCPU,
-			Target: autoscalingv2.MetricTarget{Type: autoscalingv2.UtilizationMetricType, AverageUtilization: ptr.To(int32(50))},
-		}}},
-		Behavior: &autoscalingv2.HorizontalPodAutoscalerBehavior{
-			ScaleDown: &autoscalingv2.HPAScalingRules{StabilizationWindowSeconds: ptr.To(int32(0))},
-		},
-	}}
+	return &autoscalingv2.HorizontalPodAutoscaler{ObjectMeta: metav1.ObjectMeta{Name: "worker"},
+		Spec: autoscalingv2.HorizontalPodAutoscalerSpec{
+			ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{APIVersion: "apps/v1", Kind: "Deployment", Name: "worker"},
+			MaxReplicas:    2,
+			Metrics: []autoscalingv2.MetricSpec{{Type: autoscalingv2.ResourceMetricSourceType,
+				Resource: &autoscalingv2.ResourceMetricSource{
+					Name:   corev1.ResourceCPU,
+					Target: autoscalingv2.MetricTarget{Type: autoscalingv2.UtilizationMetricType, AverageUtilization: ptr.To(int32(50))},
+				}}},
+			Behavior: &autoscalingv2.HorizontalPodAutoscalerBehavior{
+				ScaleDown: &autoscalingv2.HPAScalingRules{StabilizationWindowSeconds: ptr.To(int32(0))},
+			},
+		}}
 }
 
 // autoscale checks that home's HorizontalPodAutoscaler adds a second offloaded pod under load, and removes it when the
@@ -205,7 +210,8 @@ func (f *fixture) autoscale(ctx context.Context) error {
 		command  string
 		replicas int32
 	}{{"touch", 2}, {"rm", 1}} {
-		err := f.home.run(ctx, webSocketProtocol, name, "main", remotecommand.StreamOptions{Stdout: &syncBuffer{}, Stderr: &syncBuffer{}}, step.command, "/tmp/busy")
+		err := f.home.run(ctx, webSocketProtocol, name, "main",
+			remotecommand.StreamOptions{Stdout: &syncBuffer{}, Stderr: &syncBuffer{}}, step.command, "/tmp/busy")
 		if err != nil {
 			return fmt.Errorf("%s: %w", step.command, err)
 		}

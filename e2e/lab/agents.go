@@ -66,7 +66,8 @@ func (c *Cluster) InstallAgent(ctx context.Context, node, binary string) error {
 		return fmt.Errorf("install the agent of node %s: %w", node, err)
 	}
 	// Like a pod's token, this token names the agent's node.
-	as, err := c.boundAccess(ctx, AgentNamespace, agentServiceAccount, &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: node})
+	as, err := c.boundAccess(ctx, AgentNamespace, agentServiceAccount,
+		&authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: node})
 	if err != nil {
 		return err
 	}

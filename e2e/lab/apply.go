@@ -86,7 +86,8 @@ func (a *applier) applyObject(ctx context.Context, o *unstructured.Unstructured)
 func (a *applier) waitEstablished(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	crds := a.client.Resource(schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"})
+	crds := a.client.Resource(schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1",
+		Resource: "customresourcedefinitions"})
 	err := poll(ctx, 20*time.Millisecond, func(ctx context.Context) (bool, error) {
 		list, err := crds.List(ctx, metav1.ListOptions{})
 		if err != nil {

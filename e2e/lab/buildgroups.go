@@ -56,7 +56,8 @@ func controlPlane(version string) buildGroup {
 }
 
 func kubernetesNode(version string) buildGroup {
-	return buildGroup{packages: []string{"k8s.io/kubernetes/cmd/kubelet", "k8s.io/kubernetes/cmd/kube-proxy"}, ldflags: kubernetesFlags(version)}
+	return buildGroup{packages: []string{"k8s.io/kubernetes/cmd/kubelet", "k8s.io/kubernetes/cmd/kube-proxy"},
+		ldflags: kubernetesFlags(version)}
 }
 
 func programName(pkg string) string {

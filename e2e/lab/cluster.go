@@ -242,7 +242,8 @@ func (c *Cluster) start(component string, args []string, env ...string) error {
 		return err
 	}
 	p, err := c.lab.startProcess(Process{
-		Name: c.Name() + "-" + component, Path: path, Args: args, Env: env, Dir: c.layout.dir, tuned: true, prioritized: component == APIServer,
+		Name: c.Name() + "-" + component, Path: path, Args: args, Env: env, Dir: c.layout.dir, tuned: true,
+		prioritized: component == APIServer,
 	})
 	if err != nil {
 		return err

@@ -138,7 +138,8 @@ func terminateOwner(ctx context.Context, name string, force bool) error {
 		return err
 	}
 	if !s.Serve && !force {
-		return fmt.Errorf("%w: lab %s belongs to process %s, which is still running; stop it first, or force the removal", ErrInUse, name, s.Owner)
+		return fmt.Errorf("%w: lab %s belongs to process %s, which is still running; stop it first, or force the removal",
+			ErrInUse, name, s.Owner)
 	}
 	if !s.Owner.running() {
 		return nil

@@ -143,7 +143,8 @@ func TestDownload_Versions(t *testing.T) {
 		}
 	}
 	others := slices.DeleteFunc(AllBinaryNames(), func(name string) bool { return published[name] })
-	if diff := cmp.Diff([]string{Kwok, MetricsServer, Karpenter, VictoriaLogs, "flannel", realnode.Policies, CSIProvisioner, CSIResizer}, others); diff != "" {
+	if diff := cmp.Diff([]string{Kwok, MetricsServer, Karpenter, VictoriaLogs, "flannel", realnode.Policies,
+		CSIProvisioner, CSIResizer}, others); diff != "" {
 		t.Errorf("built anyway (-want +got):\n%s", diff)
 	}
 }
@@ -199,7 +200,8 @@ func TestDownload_RealNodes(t *testing.T) {
 		}
 	})
 	for _, name := range slices.Sorted(maps.Keys(l.binaries)) {
-		if folder := filepath.Base(filepath.Dir(l.binaries[name])); !strings.HasPrefix(folder, "release-") || !strings.HasPrefix(l.binaries[name], cache) {
+		if folder := filepath.Base(filepath.Dir(l.binaries[name])); !strings.HasPrefix(folder, "release-") ||
+			!strings.HasPrefix(l.binaries[name], cache) {
 			t.Errorf("%s is not from the mirror but %s", name, l.binaries[name])
 		}
 	}

@@ -92,7 +92,8 @@ func PackSpillwayd(ctx context.Context, binary, version, folder string) (archive
 		return "", fmt.Errorf("pack spillwayd: %w", err)
 	}
 	platform := "linux/" + runtime.GOARCH
-	cmd := exec.CommandContext(ctx, "go", "run", "./build/images", "--platforms", platform, "--program", binary, "--version", version, "--out", folder)
+	cmd := exec.CommandContext(ctx, "go", "run", "./build/images", "--platforms", platform, "--program", binary,
+		"--version", version, "--out", folder)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("pack spillwayd: %w\n%s", err, out)

@@ -201,7 +201,8 @@ func kubernetesModule(ctx context.Context, version string) (module, error) {
 	if files["go.mod"], err = os.ReadFile(filepath.Join(work, "go.mod")); err != nil {
 		return module{}, err
 	}
-	return module{folder: "kubernetes " + version, files: files, groups: []buildGroup{controlPlane(version), kubernetesNode(version)}, incompleteSum: true}, nil
+	return module{folder: "kubernetes " + version, files: files,
+		groups: []buildGroup{controlPlane(version), kubernetesNode(version)}, incompleteSum: true}, nil
 }
 
 func goCommand(ctx context.Context, dir string, args ...string) ([]byte, error) {

@@ -21,7 +21,8 @@ func TestResolveVersion(t *testing.T) {
 			t.Errorf("%q is %q, %v; want %q", version, got, err, want)
 		}
 	}
-	for version, want := range map[string]string{"34": "such as 1.34", "1.34.2-rc.0": "such as 1.34", "latest": "such as 1.34", "1.3": "specify a full version such as 1.3.0"} {
+	for version, want := range map[string]string{"34": "such as 1.34", "1.34.2-rc.0": "such as 1.34",
+		"latest": "such as 1.34", "1.3": "specify a full version such as 1.3.0"} {
 		if _, err := resolveVersion(version); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", version, err, want)
 		}
@@ -47,11 +48,13 @@ func TestVersionFor(t *testing.T) {
 // TestOtherVersions checks that a cluster of a non-default version has its own API server, controllers and kubelets,
 // and shares all other binaries.
 func TestOtherVersions(t *testing.T) {
-	o, err := Options{Clusters: []ClusterOptions{{Name: "new", Real: 1}, {Name: "old", Kubernetes: "1.34.2"}, {Name: "older", Kubernetes: "1.33.13", Real: 1}}}.withDefaults()
+	o, err := Options{Clusters: []ClusterOptions{{Name: "new", Real: 1}, {Name: "old", Kubernetes: "1.34.2"},
+		{Name: "older", Kubernetes: "1.33.13", Real: 1}}}.withDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"kube-apiserver@v1.34.2", "kube-apiserver@v1.33.13", "kube-controller-manager@v1.34.2", "kube-controller-manager@v1.33.13",
+	want := []string{"kube-apiserver@v1.34.2", "kube-apiserver@v1.33.13", "kube-controller-manager@v1.34.2",
+		"kube-controller-manager@v1.33.13",
 		"kube-scheduler@v1.34.2", "kube-scheduler@v1.33.13", "kubelet@v1.33.13", "kube-proxy@v1.33.13"}
 	got := o.otherVersions(versionedPrograms())
 	slices.Sort(want)

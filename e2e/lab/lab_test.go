@@ -176,7 +176,8 @@ func (s *scenario) podsRun() {
 // otherNodesAreLeftAlone checks that kwok ignores a virtual node and its pods.
 func (s *scenario) otherNodesAreLeftAlone() {
 	client := s.client(s.east.Config())
-	_, err := client.CoreV1().Nodes().Create(s.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "virtual"}}, metav1.CreateOptions{})
+	_, err := client.CoreV1().Nodes().Create(s.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "virtual"}},
+		metav1.CreateOptions{})
 	s.must(err)
 	for name, node := range map[string]string{"foreign": "virtual", "ours": "east-node-1"} {
 		p := pod(name, nil)

@@ -91,8 +91,8 @@ func TestLink_Slow(t *testing.T) {
 	}
 }
 
-// TestLink_SlowDoesNotLimitBandwidth checks that delay does not limit bandwidth. Delaying the 512 chunks sequentially would take over
-// two minutes.
+// TestLink_SlowDoesNotLimitBandwidth checks that delay does not limit bandwidth. Delaying the 512 chunks sequentially
+// would take over two minutes.
 func TestLink_SlowDoesNotLimitBandwidth(t *testing.T) {
 	l := echo(t)
 	if err := l.Slow(500 * time.Millisecond); err != nil {

@@ -88,7 +88,8 @@ type module struct {
 // versions of Kubernetes' dependencies, and Karpenter and the log store need different ones.
 func modules() []module {
 	return []module{
-		{folder: "binaries", files: map[string][]byte{"go.mod": goMod, "go.sum": goSum, "coredns/main.go": corednsMain}, groups: buildGroups()},
+		{folder: "binaries", files: map[string][]byte{"go.mod": goMod, "go.sum": goSum, "coredns/main.go": corednsMain},
+			groups: buildGroups()},
 		{folder: "binaries/metrics", files: map[string][]byte{"go.mod": metricsMod, "go.sum": metricsSum}, groups: []buildGroup{
 			{packages: []string{"sigs.k8s.io/metrics-server/cmd/metrics-server"}},
 		}},

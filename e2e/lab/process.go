@@ -120,9 +120,9 @@ func (p *Proc) startLocked() error {
 	return nil
 }
 
-// restartIfLeaseLost restarts a controller that exited after losing its Lease, as the kubelet would. A leader does that by
-// design when its API server is down, or when the machine is too busy to stop its work before the Lease expires. Any other
-// exit is final, so that tests notice crashes.
+// restartIfLeaseLost restarts a controller that exited after losing its Lease, as the kubelet would. A leader does that
+// by design when its API server is down, or when the machine is too busy to stop its work before the Lease expires. Any
+// other exit is final, so that tests notice crashes.
 func (p *Proc) restartIfLeaseLost(r *run) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/spillway-dev/spillway/internal/leader"
 )
 
-// startFailingOnce starts a process whose first run prints message and exits, and whose later runs keep running. The channel
-// receives every run.
+// startFailingOnce starts a process whose first run prints message and exits, and whose later runs keep running. The
+// channel receives every run.
 func startFailingOnce(t *testing.T, message string) (*Proc, <-chan *run) {
 	t.Helper()
 	dir := t.TempDir()

@@ -33,8 +33,8 @@ func Build(ctx context.Context, progress io.Writer) (environment []string, err e
 	return []string{builtEnv + "=1"}, tools.BuildHelpers(ctx)
 }
 
-// BuildSpillway builds the checkout's spillway and spillwayd with the chart's appVersion and returns their directory. There
-// is one directory per checkout, so sequential and concurrent tests and benchmarks share one build. Progress is
+// BuildSpillway builds the checkout's spillway and spillwayd with the chart's appVersion and returns their directory.
+// There is one directory per checkout, so sequential and concurrent tests and benchmarks share one build. Progress is
 // reported periodically to progress, which may be nil.
 func BuildSpillway(ctx context.Context, progress io.Writer) (folder string, err error) {
 	version, err := chartVersion()
@@ -94,7 +94,8 @@ func buildPrograms(ctx context.Context, version, folder string) error {
 	if folder, err = filepath.Abs(folder); err != nil {
 		return fmt.Errorf("build spillway: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", gobuild.StripFlag+" "+VersionFlag(version), "-o", folder+"/", "./cmd/spillway", "./cmd/"+Spillwayd)
+	cmd := exec.CommandContext(ctx, "go", "build", gobuild.StripFlag+" "+VersionFlag(version), "-o", folder+"/",
+		"./cmd/spillway", "./cmd/"+Spillwayd)
 	cmd.Dir = root
 	cmd.Env = gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {

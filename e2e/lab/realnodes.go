@@ -77,9 +77,10 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 	r := &realNodes{
 		config: realnode.Config{Lab: o.Name, Dir: realDir(o.Name)},
 		tools: realnode.Tools{
-			HelpersBuilt: os.Getenv(builtEnv) != "", Cache: filepath.Join(cache, "real"), ExtraBinaries: slices.Concat(o.networkPrograms(), o.otherVersions(nodePrograms())),
-			Storage: o.wantsStorage(),
-			Binary:  func(_ context.Context, name string) (string, error) { return binaryPath(binaries, name) },
+			HelpersBuilt: os.Getenv(builtEnv) != "", Cache: filepath.Join(cache, "real"),
+			ExtraBinaries: slices.Concat(o.networkPrograms(), o.otherVersions(nodePrograms())),
+			Storage:       o.wantsStorage(),
+			Binary:        func(_ context.Context, name string) (string, error) { return binaryPath(binaries, name) },
 		},
 	}
 	for _, c := range o.Clusters {

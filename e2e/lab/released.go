@@ -60,7 +60,8 @@ func (r Release) Build(ctx context.Context) (folder string, err error) {
 	for _, step := range [][]string{
 		{"git", "-C", root, "archive", "-o", archive, r.Commit},
 		{"tar", "-xf", archive},
-		{"go", "build", "-buildvcs=false", gobuild.StripFlag + " " + VersionFlag(r.Version), "-o", built + "/", "./cmd/spillway", "./cmd/" + Spillwayd},
+		{"go", "build", "-buildvcs=false", gobuild.StripFlag + " " + VersionFlag(r.Version), "-o", built + "/",
+			"./cmd/spillway", "./cmd/" + Spillwayd},
 	} {
 		cmd := exec.CommandContext(ctx, step[0], step[1:]...)
 		cmd.Dir, cmd.Env = work, gobuild.Env(false)

@@ -169,8 +169,8 @@ func (c *Cluster) installOutOfCluster(ctx context.Context, values map[string]any
 	return c.SpillwaydKubeconfig(ctx)
 }
 
-// SpillwaydKubeconfig writes a kubeconfig for the ServiceAccount of an installed spillwayd, and returns its path. Its context is the
-// cluster's name.
+// SpillwaydKubeconfig writes a kubeconfig for the ServiceAccount of an installed spillwayd, and returns its path. Its
+// context is the cluster's name.
 func (c *Cluster) SpillwaydKubeconfig(ctx context.Context) (string, error) {
 	as, err := c.tokenAccess(ctx, SpillwayNamespace, Spillwayd)
 	if err != nil {

@@ -94,7 +94,8 @@ func (c *Cluster) startStorage(ctx context.Context) error {
 		"--kube-api-qps=100", "--kube-api-burst=200",
 	}
 	return errors.Join(
-		c.start(realnode.CSIDriver, []string{"controller", c.VolumesDir(), socket, kubeconfig}, "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin"),
+		c.start(realnode.CSIDriver, []string{"controller", c.VolumesDir(), socket, kubeconfig},
+			"PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin"),
 		c.start(CSIProvisioner, slices.Concat(sidecar, []string{"--strict-topology"})),
 		c.start(CSIResizer, sidecar),
 	)

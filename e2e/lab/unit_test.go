@@ -36,7 +36,8 @@ apiserver_request_total_other{code="200",resource="pods",verb="GET"} 7
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	for _, broken := range []string{`apiserver_request_total{code="2`, `apiserver_request_total{code="200"}`, `apiserver_request_total{code} 1`} {
+	for _, broken := range []string{`apiserver_request_total{code="2`, `apiserver_request_total{code="200"}`,
+		`apiserver_request_total{code} 1`} {
 		if _, err := parseRequests([]byte(broken)); err == nil {
 			t.Errorf("%s: no error", broken)
 		}
@@ -68,14 +69,18 @@ func TestParseAudit(t *testing.T) {
 		name, line string
 		want       RequestKey
 	}{
-		{"create", `{"stage":"ResponseComplete","verb":"create",` + agent + `,"objectRef":{"resource":"pods"},"responseStatus":{"code":201}}`,
+		{"create", `{"stage":"ResponseComplete","verb":"create",` + agent +
+			`,"objectRef":{"resource":"pods"},"responseStatus":{"code":201}}`,
 			RequestKey{Verb: "create", Resource: "pods", Client: "spillwayd", Code: 201}},
-		{"apply that forces", `{"stage":"ResponseComplete","verb":"patch","requestURI":"/x?fieldManager=a&force=true",` + agent + `,"objectRef":{"resource":"pods","subresource":"status"},"responseStatus":{"code":200}}`,
+		{"apply that forces", `{"stage":"ResponseComplete","verb":"patch","requestURI":"/x?fieldManager=a&force=true",` +
+			agent + `,"objectRef":{"resource":"pods","subresource":"status"},"responseStatus":{"code":200}}`,
 			RequestKey{Verb: "apply", Resource: "pods", Subresource: "status", Client: "spillwayd", Code: 200}},
-		{"watch begins", `{"stage":"ResponseStarted","verb":"watch",` + agent + `,"objectRef":{"resource":"leases","apiGroup":"coordination.k8s.io"},"responseStatus":{"code":200}}`,
+		{"watch begins", `{"stage":"ResponseStarted","verb":"watch",` + agent +
+			`,"objectRef":{"resource":"leases","apiGroup":"coordination.k8s.io"},"responseStatus":{"code":200}}`,
 			RequestKey{Verb: "watch", Group: "coordination.k8s.io", Resource: "leases", Client: "spillwayd", Code: 200}},
 		{"watch ends", `{"stage":"ResponseComplete","verb":"watch",` + agent + `,"objectRef":{"resource":"pods"}}`, RequestKey{}},
-		{"exec begins", `{"stage":"ResponseStarted","verb":"create",` + agent + `,"objectRef":{"resource":"pods","subresource":"exec"}}`, RequestKey{}},
+		{"exec begins", `{"stage":"ResponseStarted","verb":"create",` + agent +
+			`,"objectRef":{"resource":"pods","subresource":"exec"}}`, RequestKey{}},
 		{"no object", `{"stage":"ResponseComplete","verb":"get",` + agent + `}`, RequestKey{}},
 	}
 	for _, row := range rows {
@@ -117,11 +122,13 @@ func TestCacheKey(t *testing.T) {
 func TestMergeGroups(t *testing.T) {
 	kube := kubernetesFlags(kubernetesVersion)
 	got := mergeGroups([]buildGroup{
-		{packages: []string{"go.etcd.io/etcd/server/v3"}}, {packages: []string{"a/b"}, tags: "x"}, {packages: []string{"k8s.io/x", "k8s.io/y"}, ldflags: kube},
+		{packages: []string{"go.etcd.io/etcd/server/v3"}}, {packages: []string{"a/b"}, tags: "x"},
+		{packages: []string{"k8s.io/x", "k8s.io/y"}, ldflags: kube},
 		{packages: []string{"c"}, cgo: true}, {packages: []string{"d"}}, {packages: []string{"e"}, ldflags: "-X e=1"},
 	})
 	want := []buildGroup{
-		{packages: []string{"go.etcd.io/etcd/server/v3", "k8s.io/x", "k8s.io/y", "d"}, ldflags: kube}, {packages: []string{"a/b"}, tags: "x"},
+		{packages: []string{"go.etcd.io/etcd/server/v3", "k8s.io/x", "k8s.io/y", "d"}, ldflags: kube},
+		{packages: []string{"a/b"}, tags: "x"},
 		{packages: []string{"c"}, cgo: true}, {packages: []string{"e"}, ldflags: "-X e=1"},
 	}
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(buildGroup{})); diff != "" {
@@ -194,7 +201,8 @@ func TestOptions(t *testing.T) {
 }
 
 func TestSimulatedNodes(t *testing.T) {
-	o, err := ClusterOptions{Name: "east", Real: 2, Simulated: []NodeGroup{{Count: 2}, {Count: 300, Labels: map[string]string{"gpu": "yes"}}}}.withDefaults(1)
+	o, err := ClusterOptions{Name: "east", Real: 2,
+		Simulated: []NodeGroup{{Count: 2}, {Count: 300, Labels: map[string]string{"gpu": "yes"}}}}.withDefaults(1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,10 +234,12 @@ func TestMetricsObjects(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
 	}
-	if args := strings.Join(l.metricsArgs(), " "); !strings.Contains(args, "--secure-port=4711 ") || !strings.Contains(args, "--metric-resolution=10s") {
+	if args := strings.Join(l.metricsArgs(), " "); !strings.Contains(args, "--secure-port=4711 ") ||
+		!strings.Contains(args, "--metric-resolution=10s") {
 		t.Error(args)
 	}
-	if l.metrics = nil; !strings.Contains(strings.Join(l.controllerManagerArgs(), " "), "autoscaler-sync-period="+AutoscalerPeriod.String()) {
+	if l.metrics = nil; !strings.Contains(strings.Join(l.controllerManagerArgs(), " "),
+		"autoscaler-sync-period="+AutoscalerPeriod.String()) {
 		t.Error("autoscalers need the short sync period without metrics-server too")
 	}
 }

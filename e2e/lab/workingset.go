@@ -24,8 +24,8 @@ type ContainerUsage struct {
 	CPU        time.Duration // user and system, since the container started
 }
 
-// ContainerUsage reads the current usage of the single container of a pod on a real node. It reads the container's cgroup,
-// because the kubelet's summary is cached for seconds.
+// ContainerUsage reads the current usage of the single container of a pod on a real node. It reads the container's
+// cgroup, because the kubelet's summary is cached for seconds.
 func (c *Cluster) ContainerUsage(ctx context.Context, namespace, pod string) (ContainerUsage, error) {
 	cgroup, err := c.ContainerCgroup(ctx, namespace, pod)
 	if err != nil {
@@ -40,7 +40,8 @@ type Cgroup struct {
 	v2                bool
 }
 
-// ContainerCgroup finds the cgroup of the single container of a pod on a real node, for callers that sample its usage often.
+// ContainerCgroup finds the cgroup of the single container of a pod on a real node, for callers that sample its usage
+// often.
 func (c *Cluster) ContainerCgroup(ctx context.Context, namespace, pod string) (Cgroup, error) {
 	p, err := c.client().CoreV1().Pods(namespace).Get(ctx, pod, metav1.GetOptions{})
 	if err != nil {

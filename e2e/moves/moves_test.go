@@ -66,13 +66,16 @@ func TestMoves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = client.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}, metav1.CreateOptions{})
+	_, err = client.CoreV1().Namespaces().Create(t.Context(),
+		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, test := range map[string]func(*fixture){"Deployment": testDeployment, "ReverseMidway": testReverseMidway, "StatefulSet": testStatefulSet} {
+	for name, test := range map[string]func(*fixture){"Deployment": testDeployment, "ReverseMidway": testReverseMidway,
+		"StatefulSet": testStatefulSet} {
 		t.Run(name, func(t *testing.T) {
-			f := &fixture{T: t, client: client, mover: placer.NewMover(client, record.NewFakeRecorder(1000)), changed: make(chan struct{}, 1)}
+			f := &fixture{T: t, client: client, mover: placer.NewMover(client, record.NewFakeRecorder(1000)),
+				changed: make(chan struct{}, 1)}
 			f.caches = placer.NewCaches(client, func() {
 				select {
 				case f.changed <- struct{}{}:
@@ -151,7 +154,8 @@ func (f *fixture) createDeployment(name string, replicas int32) {
 
 // runMoves applies moves until the workload has the desired placement or shouldStop returns true, and returns the
 // moves. It sets minReady, which also counts pods that were released from their ReplicaSet.
-func (f *fixture) runMoves(kind v1alpha1.WorkloadKind, name string, desired placement.DesiredPlacement, shouldStop func(moves []string) bool) []string {
+func (f *fixture) runMoves(kind v1alpha1.WorkloadKind, name string, desired placement.DesiredPlacement,
+	shouldStop func(moves []string) bool) []string {
 	f.Helper()
 	ctx, cancel := context.WithTimeout(f.Context(), waitTimeout)
 	defer cancel()
@@ -189,7 +193,8 @@ func (f *fixture) describe(kind v1alpha1.WorkloadKind, name string) string {
 	var b strings.Builder
 	found, _ := f.caches.Find(namespace, kind, name)
 	for _, m := range found.Members {
-		fmt.Fprintf(&b, "%s at %q ready %v terminating %v labels %v\n", m.Name, m.Place, placement.Ready(m.Pod), m.DeletionTimestamp, m.Labels)
+		fmt.Fprintf(&b, "%s at %q ready %v terminating %v labels %v\n", m.Name, m.Place, placement.Ready(m.Pod),
+			m.DeletionTimestamp, m.Labels)
 	}
 	budgets, err := f.client.PolicyV1().PodDisruptionBudgets(namespace).List(f.Context(), metav1.ListOptions{})
 	if err != nil {
@@ -248,7 +253,8 @@ func testReverseMidway(f *fixture) {
 	f.waitFor("the ReplicaSet has created replacements", func() bool {
 		found, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
 		f.place(found)
-		return len(found.Members) == 6 && !slices.ContainsFunc(found.Members, func(m placement.Member) bool { return len(m.Spec.SchedulingGates) > 0 })
+		return len(found.Members) == 6 &&
+			!slices.ContainsFunc(found.Members, func(m placement.Member) bool { return len(m.Spec.SchedulingGates) > 0 })
 	})
 	f.destination, desired.To = placement.Home, placement.Home
 	before, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")

@@ -95,7 +95,8 @@ func newFixture(t *testing.T) *fixture {
 	for _, kube := range []kubernetes.Interface{f.home, provider} {
 		f.must(framework.WaitForLeader(t.Context(), kube))
 	}
-	peer := exec.CommandContext(t.Context(), filepath.Join(bin, "spillway"), "peer", "--context", framework.East, "--remote-context", framework.West, "--timeout", timeout.String())
+	peer := exec.CommandContext(t.Context(), filepath.Join(bin, "spillway"), "peer", "--context", framework.East,
+		"--remote-context", framework.West, "--timeout", timeout.String())
 	peer.Env = append(os.Environ(), "KUBECONFIG="+f.lab.Kubeconfig())
 	if out, err := peer.CombinedOutput(); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
@@ -115,7 +116,8 @@ func freeAddress(t *testing.T) string {
 
 // offload creates pods on the virtual node and waits until all are Ready at home.
 func (f *fixture) offload() {
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
+	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace,
+		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	_, err := f.home.CoreV1().Namespaces().Create(f.Context(), ns, metav1.CreateOptions{})
 	f.must(err)
 	f.must(framework.PollUntil(f.Context(), timeout, func(ctx context.Context) error {
@@ -220,8 +222,10 @@ func (f *fixture) checkMetrics() {
 			{"spillway_capacity_requested", labelSet("peer", framework.West, "resource", "pods"), numPods, numPods},
 			{"spillway_pod_steps_total", labelSet("peer", framework.West, "step", "create", "result", "done"), numPods, numPods},
 			{"spillway_pod_steps_total", labelSet("peer", framework.West, "step", "set_status", "result", "done"), numPods, 4 * numPods},
-			{"spillway_reflection_duration_seconds", labelSet("peer", framework.West, "direction", "to_peer", "kind", "pod"), numPods, numPods},
-			{"spillway_reflection_duration_seconds", labelSet("peer", framework.West, "direction", "to_home", "kind", "pod"), numPods, 4 * numPods},
+			{"spillway_reflection_duration_seconds",
+				labelSet("peer", framework.West, "direction", "to_peer", "kind", "pod"), numPods, numPods},
+			{"spillway_reflection_duration_seconds",
+				labelSet("peer", framework.West, "direction", "to_home", "kind", "pod"), numPods, 4 * numPods},
 			{"spillway_pod_ready_duration_seconds", labelSet("peer", framework.West), numPods, numPods},
 			{"spillway_workqueue_depth", labelSet("queue", "twins"), 0, 0},
 			{"spillway_workqueue_work_duration_seconds", labelSet("queue", "twins"), numPods, unbounded},
@@ -266,7 +270,8 @@ func (f *fixture) checkRequestCounts() {
 	}
 	got, err := f.scrape(f.Context(), framework.East)
 	f.must(err)
-	counted := sum(got, "spillway_api_requests_total", map[string]string{"cluster": "peer", "peer": framework.West, "verb": "create", "resource": "pods"})
+	counted := sum(got, "spillway_api_requests_total",
+		map[string]string{"cluster": "peer", "peer": framework.West, "verb": "create", "resource": "pods"})
 	if served == 0 || counted != served {
 		f.Errorf("spillwayd counted %v creations of pods at the peer, whose API server served %v", counted, served)
 	}

@@ -18,8 +18,8 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// DumpNamespace dumps the state of a namespace to help debug a failed test: nodes, pods, PodDisruptionBudgets, non-routine
-// Events, policies and Migrations. Read errors are included in the output.
+// DumpNamespace dumps the state of a namespace to help debug a failed test: nodes, pods, PodDisruptionBudgets,
+// non-routine Events, policies and Migrations. Read errors are included in the output.
 func DumpNamespace(ctx context.Context, config *rest.Config, namespace string) string {
 	config = rest.CopyConfig(config)
 	config.ContentType, config.AcceptContentTypes = "", ""
@@ -28,7 +28,8 @@ func DumpNamespace(ctx context.Context, config *rest.Config, namespace string) s
 		return err.Error()
 	}
 	var text strings.Builder
-	for _, describe := range []func(context.Context, kubernetes.Interface, string) (string, error){describeNodes, describePods, describePDBs, describeEvents} {
+	for _, describe := range []func(context.Context, kubernetes.Interface, string) (string, error){describeNodes,
+		describePods, describePDBs, describeEvents} {
 		section, err := describe(ctx, kube, namespace)
 		if err != nil {
 			section += err.Error() + "\n"
@@ -46,7 +47,8 @@ func describeNodes(ctx context.Context, kube kubernetes.Interface, _ string) (st
 	}
 	text := "nodes:\n"
 	for _, n := range list.Items {
-		text += fmt.Sprintf("  %s: allocatable cpu %s, memory %s, pods %s; unschedulable %t, taints %s\n", n.Name, n.Status.Allocatable.Cpu(),
+		text += fmt.Sprintf("  %s: allocatable cpu %s, memory %s, pods %s; unschedulable %t, taints %s\n", n.Name,
+			n.Status.Allocatable.Cpu(),
 			n.Status.Allocatable.Memory(), n.Status.Allocatable.Pods(), n.Spec.Unschedulable, toJSON(n.Spec.Taints))
 	}
 	return text, nil
@@ -59,20 +61,23 @@ func describePods(ctx context.Context, kube kubernetes.Interface, namespace stri
 	}
 	text := fmt.Sprintf("pods of %s:\n", namespace)
 	for _, p := range list.Items {
-		text += fmt.Sprintf("  %s on %s, %s, terminating %t, gates %s, labels %s\n", p.Name, cmp.Or(p.Spec.NodeName, "(no node)"), p.Status.Phase,
+		text += fmt.Sprintf("  %s on %s, %s, terminating %t, gates %s, labels %s\n", p.Name,
+			cmp.Or(p.Spec.NodeName, "(no node)"), p.Status.Phase,
 			p.DeletionTimestamp != nil, toJSON(p.Spec.SchedulingGates), toJSON(p.Labels))
 		for _, c := range p.Status.Conditions {
 			if c.Status != corev1.ConditionTrue {
 				text += fmt.Sprintf("    %s=%s %s %s\n", c.Type, c.Status, c.Reason, c.Message)
 			}
 		}
-		for _, key := range []string{v1alpha1.AnnotationPlacement, v1alpha1.AnnotationBurst, v1alpha1.AnnotationMoving, v1alpha1.AnnotationPolicy} {
+		for _, key := range []string{v1alpha1.AnnotationPlacement, v1alpha1.AnnotationBurst, v1alpha1.AnnotationMoving,
+			v1alpha1.AnnotationPolicy} {
 			if value := p.Annotations[key]; value != "" {
 				text += fmt.Sprintf("    %s: %s\n", key, value)
 			}
 		}
 		if p.Spec.NodeName == "" {
-			text += fmt.Sprintf("    tolerations %s\n    nodeSelector %s, affinity %s\n", toJSON(p.Spec.Tolerations), toJSON(p.Spec.NodeSelector), toJSON(p.Spec.Affinity))
+			text += fmt.Sprintf("    tolerations %s\n    nodeSelector %s, affinity %s\n", toJSON(p.Spec.Tolerations),
+				toJSON(p.Spec.NodeSelector), toJSON(p.Spec.Affinity))
 		}
 	}
 	return text, nil
@@ -106,7 +111,8 @@ func describeEvents(ctx context.Context, kube kubernetes.Interface, namespace st
 		if slices.Contains(routineReasons(), e.Reason) {
 			continue
 		}
-		text += fmt.Sprintf("  %s %s/%s %s (%s, %d times): %s\n", lastSeen(e).UTC().Format(time.TimeOnly), e.InvolvedObject.Kind, e.InvolvedObject.Name,
+		text += fmt.Sprintf("  %s %s/%s %s (%s, %d times): %s\n", lastSeen(e).UTC().Format(time.TimeOnly),
+			e.InvolvedObject.Kind, e.InvolvedObject.Name,
 			e.Reason, cmp.Or(e.Source.Component, e.ReportingController), max(1, e.Count), e.Message)
 	}
 	return text, nil

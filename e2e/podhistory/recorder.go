@@ -130,7 +130,8 @@ func (t *Recorder) TrackMinReady(app string) {
 	t.minReady[app] = t.readyLocked(app)
 }
 
-// MinReady returns the minimum number of an app's pods that were Ready and not terminating at any time since TrackMinReady.
+// MinReady returns the minimum number of an app's pods that were Ready and not terminating at any time since
+// TrackMinReady.
 func (t *Recorder) MinReady(app string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -166,8 +167,8 @@ func (t *Recorder) Count(app string) (created, home, away int) {
 	return created, home, away
 }
 
-// CurrentCounts returns how many pods of an app are Ready at home and in a peer, and how many others exist: pending, starting,
-// released or terminating.
+// CurrentCounts returns how many pods of an app are Ready at home and in a peer, and how many others exist: pending,
+// starting, released or terminating.
 func (t *Recorder) CurrentCounts(app string) (home, away, others int) {
 	for _, l := range t.Records(app) {
 		switch {
@@ -209,7 +210,8 @@ func (t *Recorder) String() string {
 		for _, step := range []struct {
 			what string
 			at   time.Time
-		}{{"unschedulable", l.Unschedulable}, {"bound", l.Bound}, {"Ready", l.Ready}, {"released", l.Released}, {"ending", l.Terminating}, {"gone", l.Deleted}} {
+		}{{"unschedulable", l.Unschedulable}, {"bound", l.Bound}, {"Ready", l.Ready}, {"released", l.Released},
+			{"ending", l.Terminating}, {"gone", l.Deleted}} {
 			if !step.at.IsZero() {
 				fmt.Fprintf(&text, ", %s %.1f", step.what, step.at.Sub(start).Seconds())
 			}

@@ -40,8 +40,10 @@ const greedyPeer = "lab"
 var kinds = map[string]schema.GroupVersionKind{
 	"pods": corev1.SchemeGroupVersion.WithKind("Pod"), "secrets": corev1.SchemeGroupVersion.WithKind("Secret"),
 	"configmaps": corev1.SchemeGroupVersion.WithKind("ConfigMap"), "services": corev1.SchemeGroupVersion.WithKind("Service"),
-	"endpointslices": discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice"), "ingresses": networkingv1.SchemeGroupVersion.WithKind("Ingress"),
-	"networkpolicies": networkingv1.SchemeGroupVersion.WithKind("NetworkPolicy"), "namespaces": corev1.SchemeGroupVersion.WithKind("Namespace"),
+	"endpointslices":  discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice"),
+	"ingresses":       networkingv1.SchemeGroupVersion.WithKind("Ingress"),
+	"networkpolicies": networkingv1.SchemeGroupVersion.WithKind("NetworkPolicy"),
+	"namespaces":      corev1.SchemeGroupVersion.WithKind("Namespace"),
 }
 
 func resourceOf(name string) schema.GroupVersionResource {
@@ -89,7 +91,8 @@ type clusters struct {
 func (c *clusters) start() (stop func()) {
 	c.server, c.remotes, c.pairs = informertest.NewClientset(), map[string]*fake.Clientset{}, map[string]*reflector.Pair{}
 	c.server.PrependReactor("create", "serviceaccounts", func(clienttesting.Action) (bool, runtime.Object, error) {
-		return true, &authenticationv1.TokenRequest{Status: authenticationv1.TokenRequestStatus{Token: "t", ExpirationTimestamp: metav1.NewTime(time.Now().Add(time.Hour))}}, nil
+		return true, &authenticationv1.TokenRequest{Status: authenticationv1.TokenRequestStatus{Token: "t",
+			ExpirationTimestamp: metav1.NewTime(time.Now().Add(time.Hour))}}, nil
 	})
 	c.server.PrependWatchReactor("pods", func(a clienttesting.Action) (bool, watch.Interface, error) {
 		node, _ := a.(clienttesting.WatchAction).GetWatchRestrictions().Fields.RequiresExactMatch("spec.nodeName")
@@ -99,7 +102,8 @@ func (c *clusters) start() (stop func()) {
 			return e, e.Object.(*corev1.Pod).Spec.NodeName == node
 		}), err
 	})
-	c.home = reflector.NewHome(reflector.HomeConfig{Client: c.server, Origin: "home", Rules: &c.rules, Events: &record.FakeRecorder{}, Log: zap.NewNop()})
+	c.home = reflector.NewHome(reflector.HomeConfig{Client: c.server, Origin: "home", Rules: &c.rules,
+		Events: &record.FakeRecorder{}, Log: zap.NewNop()})
 	c.writeRules()
 	for _, namespace := range namespaceNames {
 		c.writeNamespace(namespace)
@@ -142,7 +146,8 @@ func (c *clusters) write(resource string, o runtime.Object) {
 func (c *clusters) writeRules() {
 	snapshot := &rulesSnapshot{sets: map[string]policy.Set{}, peerings: map[string]*v1alpha1.Peering{}}
 	for name, p := range c.peers {
-		snapshot.peerings[name] = &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"region": p.region}}}
+		snapshot.peerings[name] = &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name,
+			Labels: map[string]string{"region": p.region}}}
 		if p.allServices {
 			snapshot.peerings[name].Status.OpenServices = v1alpha1.OpenServicesAll
 		}
@@ -190,11 +195,14 @@ func (c *clusters) writeFixtures(namespace string) {
 	c.write("configmaps", &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "kube-root-ca.crt", Namespace: namespace}})
 	c.write("services", &corev1.Service{ObjectMeta: web, Spec: corev1.ServiceSpec{ClusterIP: corev1.ClusterIPNone}})
 	c.write("endpointslices", &discoveryv1.EndpointSlice{
-		ObjectMeta: web, AddressType: discoveryv1.AddressTypeIPv4, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.1.0.7"}, NodeName: new("worker")}},
+		ObjectMeta: web, AddressType: discoveryv1.AddressTypeIPv4,
+		Endpoints: []discoveryv1.Endpoint{{Addresses: []string{"10.1.0.7"}, NodeName: new("worker")}},
 	})
-	c.write("networkpolicies", &networkingv1.NetworkPolicy{ObjectMeta: web, Spec: networkingv1.NetworkPolicySpec{PolicyTypes: []networkingv1.PolicyType{networkingv1.PolicyTypeIngress}}})
+	c.write("networkpolicies", &networkingv1.NetworkPolicy{ObjectMeta: web,
+		Spec: networkingv1.NetworkPolicySpec{PolicyTypes: []networkingv1.PolicyType{networkingv1.PolicyTypeIngress}}})
 	c.write("ingresses", &networkingv1.Ingress{ObjectMeta: web, Spec: networkingv1.IngressSpec{
-		TLS: []networkingv1.IngressTLS{{SecretName: "tls"}}, DefaultBackend: &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web"}},
+		TLS:            []networkingv1.IngressTLS{{SecretName: "tls"}},
+		DefaultBackend: &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web"}},
 	}})
 }
 
@@ -227,7 +235,8 @@ func (c *clusters) writePod(p *modelPod) {
 	c.write("pods", &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: p.name, Namespace: p.namespace, Labels: map[string]string{"app": p.app}},
 		Spec: corev1.PodSpec{
-			NodeName: p.peer, RestartPolicy: corev1.RestartPolicyAlways, Containers: []corev1.Container{container}, Volumes: []corev1.Volume{{Name: "token", VolumeSource: token}},
+			NodeName: p.peer, RestartPolicy: corev1.RestartPolicyAlways, Containers: []corev1.Container{container},
+			Volumes: []corev1.Volume{{Name: "token", VolumeSource: token}},
 		},
 	})
 }
@@ -252,7 +261,8 @@ func (c *clusters) settle() {
 		<-time.After(2 * time.Second)
 		synctest.Wait()
 		for peer, pair := range c.pairs {
-			state := reflector.State{Namespaces: map[string]string{}, IngressClass: "public", HomeAPI: netip.MustParseAddrPort("100.71.0.1:443")}
+			state := reflector.State{Namespaces: map[string]string{}, IngressClass: "public",
+				HomeAPI: netip.MustParseAddrPort("100.71.0.1:443")}
 			wanted := pair.Wanted()
 			for _, namespace := range namespaceNames {
 				if peer == greedyPeer || slices.Contains(wanted, namespace) {

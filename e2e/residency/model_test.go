@@ -13,7 +13,8 @@ var (
 	dataNames = []string{"secrets/a", "secrets/b", "configmaps/c", "secrets/tls"}
 	// selectors are the data residency rules, and the regions that each allows.
 	selectors = map[string][]string{
-		"": {"eu", "us", "asia"}, "region=eu": {"eu"}, "region!=eu": {"us", "asia"}, "region in (eu,us)": {"eu", "us"}, "!region": {}, invalidSelector: {},
+		"": {"eu", "us", "asia"}, "region=eu": {"eu"}, "region!=eu": {"us", "asia"}, "region in (eu,us)": {"eu", "us"},
+		"!region": {}, invalidSelector: {},
 	}
 )
 
@@ -96,8 +97,8 @@ func (m *model) anyPod(namespace, peer string, match func(*modelPod) bool) bool 
 	return slices.ContainsFunc(m.pods, func(pod *modelPod) bool { return pod.namespace == namespace && pod.peer == peer && match(pod) })
 }
 
-// granted reports whether policies and labels send an object, "resource/name", to a peer. "services" also stands for the tenant namespace and
-// the packet filter.
+// granted reports whether policies and labels send an object, "resource/name", to a peer. "services" also stands for
+// the tenant namespace and the packet filter.
 func (m *model) granted(namespace, peer, object string) bool {
 	n := m.namespaces[namespace]
 	switch object {
@@ -106,7 +107,8 @@ func (m *model) granted(namespace, peer, object string) bool {
 			slices.ContainsFunc(namespaceNames, func(other string) bool {
 				return m.namespaces[other].isOpenTo(peer) && (m.allows(other, peer) || m.namespaces[other].selector == invalidSelector)
 			})
-		return n.isOpenTo(peer) || n.label == "services" || m.peers[peer].allServices && active && slices.ContainsFunc(peerNames, n.isOpenTo)
+		return n.isOpenTo(peer) || n.label == "services" ||
+			m.peers[peer].allServices && active && slices.ContainsFunc(peerNames, n.isOpenTo)
 	case "networkpolicies/web", "ingresses/web":
 		return n.isOpenTo(peer)
 	}

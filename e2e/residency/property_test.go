@@ -39,7 +39,8 @@ func TestDataGoesOnlyWhereAllowed(t *testing.T) {
 			})
 		})
 	}
-	for _, name := range []string{"refused pod", "running pod", "running against a rule", "granted", "kept", "retained under an invalid rule", "withheld"} {
+	for _, name := range []string{"refused pod", "running pod", "running against a rule", "granted", "kept",
+		"retained under an invalid rule", "withheld"} {
 		if cases[name] < 20 {
 			t.Errorf("the case %q occurred only %d times", name, cases[name])
 		}
@@ -59,7 +60,8 @@ func randomModel(r *rand.Rand) model {
 
 func randomPolicies(r *rand.Rand) (policies []modelPolicy) {
 	for range r.IntN(3) {
-		policies = append(policies, modelPolicy{app: pick(r, "", "", "web", "db"), never: r.IntN(6) == 0, reflectAll: r.IntN(3) == 0, peers: some(r, peerNames)})
+		policies = append(policies, modelPolicy{app: pick(r, "", "", "web", "db"), never: r.IntN(6) == 0,
+			reflectAll: r.IntN(3) == 0, peers: some(r, peerNames)})
 	}
 	return policies
 }
@@ -93,7 +95,8 @@ func (c *clusters) change(r *rand.Rand) string {
 		c.check(c.server.Tracker().Delete(resourceOf("pods"), pod.namespace, pod.name))
 		return "delete pod " + pod.name
 	default:
-		pod := &modelPod{namespace: name, name: fmt.Sprint("pod-", c.version), app: pick(r, "web", "db"), peer: pick(r, peerNames...), uses: some(r, dataNames)}
+		pod := &modelPod{namespace: name, name: fmt.Sprint("pod-", c.version), app: pick(r, "web", "db"),
+			peer: pick(r, peerNames...), uses: some(r, dataNames)}
 		c.pods = append(c.pods, pod)
 		c.writePod(pod)
 		return fmt.Sprintf("create pod %+v", *pod)
@@ -153,7 +156,8 @@ func (c *clusters) checkObjects(had map[string]bool, cases map[string]int) map[s
 		access, _ := c.pairs[peer].Access()
 		for _, namespace := range namespaceNames {
 			present := c.objectsAt(peer, namespace)
-			for _, object := range append([]string{"services/web", "endpointslices/web", "networkpolicies/web", "ingresses/web", rootCA}, dataNames...) {
+			for _, object := range append([]string{"services/web", "endpointslices/web", "networkpolicies/web",
+				"ingresses/web", rootCA}, dataNames...) {
 				id := fmt.Sprintf("%s of %s in %s", object, namespace, peer)
 				has[id] = slices.Contains(present, object)
 				c.compare(id, has[id], c.mustHave(namespace, peer, object, had[id]), c.mayHave(namespace, peer, object))
@@ -162,7 +166,8 @@ func (c *clusters) checkObjects(had map[string]bool, cases map[string]int) map[s
 			}
 			for _, object := range present {
 				_, name, _ := strings.Cut(object, "/")
-				if !c.anyPod(namespace, peer, func(pod *modelPod) bool { return pod.running && (name == pod.name || name == tokenOf(pod)) }) {
+				if !c.anyPod(namespace, peer,
+					func(pod *modelPod) bool { return pod.running && (name == pod.name || name == tokenOf(pod)) }) {
 					c.Errorf("%s has %s of %s", peer, object, namespace)
 				}
 			}

@@ -60,7 +60,8 @@ func TestBadInput(t *testing.T) {
 		"unpeer an unknown peer": {with("unpeer", "--context", east, "nobody"), 1,
 			[]string{`no Peering "nobody"`, "There are: " + west, "Nothing was changed."}},
 		"missing permissions in the provider": {with("peer", "--context", east, "--remote-context", "viewer"), 1,
-			[]string{"you lack permissions in the provider", "create peerings.spillway.dev", "Ask an administrator", "Nothing was changed."}},
+			[]string{"you lack permissions in the provider", "create peerings.spillway.dev", "Ask an administrator",
+				"Nothing was changed."}},
 		"missing permissions to unpeer": {with("unpeer", "--context", "viewer-home", west), 1,
 			[]string{"delete peerings.spillway.dev", "Ask an administrator", "Nothing was changed."}},
 		"CRDs not installed": {with("peer", "--context", east, "--remote-kubeconfig", third, "--remote-context", "bare"), 1,
@@ -167,7 +168,8 @@ func (s *scenario) expiredToken(cluster *testCluster) string {
 func (s *scenario) requestToken(cluster *testCluster, account string) string {
 	s.Helper()
 	request := &authenticationv1.TokenRequest{}
-	response, err := cluster.Kube.CoreV1().ServiceAccounts(metav1.NamespaceDefault).CreateToken(s.ctx, account, request, metav1.CreateOptions{})
+	response, err := cluster.Kube.CoreV1().ServiceAccounts(metav1.NamespaceDefault).CreateToken(s.ctx, account, request,
+		metav1.CreateOptions{})
 	s.must(err)
 	return response.Status.Token
 }
@@ -182,7 +184,8 @@ func (s *scenario) viewerToken(cluster *testCluster) string {
 	_, err = rbac.ClusterRoles().Create(s.ctx, &rbacv1.ClusterRole{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Rules: []rbacv1.PolicyRule{
-			{APIGroups: []string{"", "apps", "coordination.k8s.io"}, Resources: []string{"namespaces", "nodes", "pods", "leases"}, Verbs: []string{"get", "list", "watch"}},
+			{APIGroups: []string{"", "apps", "coordination.k8s.io"},
+				Resources: []string{"namespaces", "nodes", "pods", "leases"}, Verbs: []string{"get", "list", "watch"}},
 			{APIGroups: []string{"spillway.dev"}, Resources: []string{"peerings"}, Verbs: []string{"get", "list", "watch"}},
 		},
 	}, metav1.CreateOptions{})

@@ -4,8 +4,8 @@ package scenario
 
 import "testing"
 
-// BenchmarkPeering reports how long `spillway peer` takes until the virtual node is Ready, and `spillway unpeer` until both clusters are clean.
-// Nodes are simulated and there is no tunnel. Run it with -benchtime 1x.
+// BenchmarkPeering reports how long `spillway peer` takes until the virtual node is Ready, and `spillway unpeer` until
+// both clusters are clean. Nodes are simulated and there is no tunnel. Run it with -benchtime 1x.
 func BenchmarkPeering(b *testing.B) {
 	peer, unpeer := peerAndUnpeer(b)
 	b.ReportMetric(0, "ns/op")

@@ -68,7 +68,8 @@ func (s *scenario) testDrainWithBudget() {
 // patchShare applies a merge patch to spec.share of the provider's Peering.
 func (s *scenario) patchShare(patch string) {
 	s.Helper()
-	_, err := s.provider.Peerings.Patch(s.ctx, east, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"share":%s}}`, patch), metav1.PatchOptions{})
+	_, err := s.provider.Peerings.Patch(s.ctx, east, types.MergePatchType,
+		fmt.Appendf(nil, `{"spec":{"share":%s}}`, patch), metav1.PatchOptions{})
 	s.must(err)
 }
 

@@ -27,12 +27,15 @@ func TestClockSkew(t *testing.T) {
 			kubeconfig, err := s.consumer.InstallSpillway(s.ctx)
 			s.must(err)
 			skewed, err := s.lab.Start(s.ctx, lab.Process{
-				Name: fmt.Sprintf("clock%d", int(ahead.Seconds())), Path: binary, Env: []string{fmt.Sprintf("%s=%d", lab.ClockOffsetEnv, int(ahead.Seconds()))},
-				Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", east, "--log-level", "debug", "--webhook-address", "127.0.0.1:0"},
+				Name: fmt.Sprintf("clock%d", int(ahead.Seconds())), Path: binary,
+				Env: []string{fmt.Sprintf("%s=%d", lab.ClockOffsetEnv, int(ahead.Seconds()))},
+				Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", east, "--log-level", "debug",
+					"--webhook-address", "127.0.0.1:0"},
 			})
 			s.must(err)
 			t.Cleanup(func() { s.must(skewed.Stop(context.Background())) })
-			s.eventually(shortTimeout, "spillwayd's clock is skewed", func(context.Context) error { return checkClockSkew(skewed.Log(), ahead) })
+			s.eventually(shortTimeout, "spillwayd's clock is skewed",
+				func(context.Context) error { return checkClockSkew(skewed.Log(), ahead) })
 			s.testIgnoresSIGTERM(8)
 		})
 	}

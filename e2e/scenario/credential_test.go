@@ -68,7 +68,8 @@ func (s *scenario) testLockout(reason string, twinsStay bool, action func()) {
 		}
 		return nil
 	})
-	s.eventually(shortTimeout, "the node is NotReady", func(ctx context.Context) error { return s.checkNodeReady(ctx, corev1.ConditionFalse) })
+	s.eventually(shortTimeout, "the node is NotReady",
+		func(ctx context.Context) error { return s.checkNodeReady(ctx, corev1.ConditionFalse) })
 	s.ensurePeered()
 	s.eventually(shortTimeout, "all pods run, each with one twin", func(ctx context.Context) error {
 		for _, pod := range pods {

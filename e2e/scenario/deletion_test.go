@@ -118,9 +118,11 @@ func (s *scenario) testForceDeleteDuringOutage() {
 	s.must(s.provider.Link().Cut(lab.Refuse))
 	s.deletePod("cut-off", forceDeleteOptions())
 	s.must(s.checkPodGone(s.ctx, "cut-off"))
-	framework.Consistently(s, 2*time.Second, "the twin keeps running", func(ctx context.Context) error { return s.checkTwinUntouched(ctx, twin) })
+	framework.Consistently(s, 2*time.Second, "the twin keeps running",
+		func(ctx context.Context) error { return s.checkTwinUntouched(ctx, twin) })
 	s.must(s.provider.Link().Restore())
-	s.eventually(shortTimeout, "the twin is deleted once the provider is reachable", func(ctx context.Context) error { return s.checkTwinGone(ctx, twin) })
+	s.eventually(shortTimeout, "the twin is deleted once the provider is reachable",
+		func(ctx context.Context) error { return s.checkTwinGone(ctx, twin) })
 }
 
 // TestPodDeletion_RealNodes repeats part of TestPodDeletion with real containers, which the provider's kubelet has to

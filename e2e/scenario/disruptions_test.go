@@ -197,10 +197,12 @@ func (s *scenario) expectTwinsKept(when string, old, current map[types.UID]types
 		}
 		s.Errorf("%s: pod %s had the twin %s and has %q", when, local, twin, current[local])
 		for cluster, uid := range map[*testCluster]types.UID{s.consumer: local, s.provider: twin} {
-			events, err := cluster.Kube.CoreV1().Events(metav1.NamespaceAll).List(s.ctx, metav1.ListOptions{FieldSelector: "involvedObject.uid=" + string(uid)})
+			events, err := cluster.Kube.CoreV1().Events(metav1.NamespaceAll).List(s.ctx,
+				metav1.ListOptions{FieldSelector: "involvedObject.uid=" + string(uid)})
 			s.must(err)
 			for _, e := range events.Items {
-				s.Logf("%s, %s: %s: %s: %s", cluster.Name(), e.CreationTimestamp.Format(time.TimeOnly), e.InvolvedObject.Name, e.Reason, e.Message)
+				s.Logf("%s, %s: %s: %s: %s", cluster.Name(), e.CreationTimestamp.Format(time.TimeOnly),
+					e.InvolvedObject.Name, e.Reason, e.Message)
 			}
 		}
 	}
@@ -211,7 +213,8 @@ func (s *scenario) advanceResourceVersion(cluster *testCluster) {
 	s.Helper()
 	configMaps := cluster.Kube.CoreV1().ConfigMaps(metav1.NamespaceDefault)
 	for i := range 1000 {
-		_, err := configMaps.Patch(s.ctx, "kube-root-ca.crt", types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"annotations":{"n":"%d"}}}`, i), metav1.PatchOptions{})
+		_, err := configMaps.Patch(s.ctx, "kube-root-ca.crt", types.MergePatchType,
+			fmt.Appendf(nil, `{"metadata":{"annotations":{"n":"%d"}}}`, i), metav1.PatchOptions{})
 		s.must(err)
 	}
 }
@@ -243,10 +246,12 @@ func (s *scenario) testProviderNodeDies() {
 	}
 	s.must(s.provider.Kill(s.ctx, dead))
 	s.Cleanup(func() { s.must(s.provider.Restart(s.ctx, dead)) })
-	s.eventually(longTimeout, fmt.Sprintf("the %d pods on the dead node have an Event", len(podsByNode[dead])), func(ctx context.Context) error {
-		return s.checkAllHaveEvent(ctx, podsByNode[dead], "NodeTaintedAtProvider")
-	})
-	s.eventually(shortTimeout, "their replacements run", func(ctx context.Context) error { return s.checkReplicas(ctx, "web", deploymentReplicas()) })
+	s.eventually(longTimeout, fmt.Sprintf("the %d pods on the dead node have an Event", len(podsByNode[dead])),
+		func(ctx context.Context) error {
+			return s.checkAllHaveEvent(ctx, podsByNode[dead], "NodeTaintedAtProvider")
+		})
+	s.eventually(shortTimeout, "their replacements run",
+		func(ctx context.Context) error { return s.checkReplicas(ctx, "web", deploymentReplicas()) })
 	s.must(s.checkStatefulSetIdentity(s.ctx))
 	s.restartProviderNode(dead)
 	s.awaitAllRunning()
@@ -261,7 +266,8 @@ func (s *scenario) restartProviderNode(name string) {
 	s.must(s.provider.Restart(s.ctx, name))
 	s.eventually(longTimeout, "the node controller has seen that "+name+" is back", func(ctx context.Context) error {
 		node, err := s.provider.Kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{})
-		if err == nil && slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
+		if err == nil && slices.ContainsFunc(node.Spec.Taints,
+			func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
 			err = fmt.Errorf("it has the taints %v", node.Spec.Taints)
 		}
 		return err

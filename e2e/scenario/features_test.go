@@ -23,7 +23,8 @@ const (
 	featureRestartAll = "RestartAllContainersOnContainerExits"
 )
 
-// TestNewerPodFields runs pods with fields of recent Kubernetes versions against providers that support them only in part.
+// TestNewerPodFields runs pods with fields of recent Kubernetes versions against providers that support them only in
+// part.
 func TestNewerPodFields(t *testing.T) {
 	s := newScenario(t)
 	for _, step := range []struct {
@@ -49,7 +50,8 @@ func (s *scenario) withSpec(spec string) func(*corev1.Pod) {
 const podLevelResources = `resources: {requests: {cpu: 20m, memory: 32Mi}, limits: {cpu: 100m, memory: 64Mi}}`
 
 func restartRule(action string) string {
-	return `containers: [{name: app, image: app, restartPolicy: Never, restartPolicyRules: [{action: ` + action + `, exitCodes: {operator: In, values: [88]}}]}]`
+	return `containers: [{name: app, image: app, restartPolicy: Never, restartPolicyRules: [{action: ` + action +
+		`, exitCodes: {operator: In, values: [88]}}]}]`
 }
 
 // declareFeatures sets status.declaredFeatures of nodes of the provider.
@@ -98,7 +100,8 @@ func (s *scenario) testDeclaredFeatures() {
 	s.Cleanup(func() { s.declareFeatures(nodes) })
 	resize := func(ctx context.Context) error {
 		patch := []byte(`{"spec":{"resources":{"requests":{"cpu":"30m"}}}}`)
-		_, err := s.consumer.Kube.CoreV1().Pods(s.ns).Patch(ctx, "sized", types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "resize")
+		_, err := s.consumer.Kube.CoreV1().Pods(s.ns).Patch(ctx, "sized", types.StrategicMergePatchType, patch,
+			metav1.PatchOptions{}, "resize")
 		return err
 	}
 	s.createPod(s.remotePod("sized", s.withSpec(podLevelResources)))
@@ -107,7 +110,8 @@ func (s *scenario) testDeclaredFeatures() {
 	s.awaitCondition("restart-all", corev1.PodScheduled, "required features")
 	// API servers resize a running pod only if its kubelet reports container resources, which simulated nodes do not.
 	reported := []byte(`[{"op":"add","path":"/status/containerStatuses/0/resources","value":{"requests":{"cpu":"0"}}}]`)
-	_, err = s.provider.Kube.CoreV1().Pods(twin.Namespace).Patch(s.ctx, twin.Name, types.JSONPatchType, reported, metav1.PatchOptions{}, "status")
+	_, err = s.provider.Kube.CoreV1().Pods(twin.Namespace).Patch(s.ctx, twin.Name, types.JSONPatchType, reported,
+		metav1.PatchOptions{}, "status")
 	s.must(err)
 
 	s.declareFeatures(nodes[1:], all...)
@@ -177,7 +181,8 @@ func (s *scenario) testDroppedFields() {
 	} {
 		local := s.createPod(s.remotePod(name, s.withSpec(tc.spec)))
 		s.awaitCondition(name, "spillway.dev/Offloaded", "the pod would run without "+tc.field+":")
-		s.eventually(shortTimeout, "the refusal is an Event", func(ctx context.Context) error { return s.checkHasEvent(ctx, name, "RefusedByProvider") })
+		s.eventually(shortTimeout, "the refusal is an Event",
+			func(ctx context.Context) error { return s.checkHasEvent(ctx, name, "RefusedByProvider") })
 		if twin, err := s.getTwin(s.ctx, local.UID); err == nil {
 			s.Errorf("pod %s has a twin: %v", name, twin.Spec)
 		}

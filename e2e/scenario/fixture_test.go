@@ -98,7 +98,8 @@ func startCluster(ctx context.Context, w *fixture, c *lab.Cluster) (*testCluster
 	}
 	s.spillwayd, err = w.lab.Start(ctx, lab.Process{
 		Name: c.Name() + "-spillwayd", Path: filepath.Join(w.binDir, "spillwayd"),
-		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", c.Name(), "--log-level", "debug", "--webhook-address", "127.0.0.1:0"},
+		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", c.Name(), "--log-level", "debug",
+			"--webhook-address", "127.0.0.1:0"},
 	})
 	return s, err
 }

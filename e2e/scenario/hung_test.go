@@ -52,7 +52,8 @@ func TestHungPeer(t *testing.T) {
 		s.createPod(s.remotePod(fmt.Sprintf("south-%d", i), onPeer(south)))
 	}
 
-	// If the peers shared their workers, a pod for the healthy one could start only after a request to the hung one has timed out.
+	// If the peers shared their workers, a pod for the healthy one could start only after a request to the hung one has
+	// timed out.
 	overtook := false
 	for i := range framework.ShortOrLong(10, 50) {
 		name, atHung := fmt.Sprintf("west-%d", i), s.countWrites(hung, "spillwayd")
@@ -65,12 +66,14 @@ func TestHungPeer(t *testing.T) {
 	if !overtook {
 		t.Error("each pod for the healthy peer started only after a request to the hung peer had finished")
 	}
-	s.eventually(shortTimeout, "a pod reports the delay", func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "south-0", "DelayedByProvider") })
+	s.eventually(shortTimeout, "a pod reports the delay",
+		func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "south-0", "DelayedByProvider") })
 
 	for i := range waiting {
 		s.deletePod(fmt.Sprintf("south-%d", i), forceDeleteOptions())
 	}
-	s.eventually(2*shortTimeout, "quota usage matches the existing pods", func(ctx context.Context) error { return s.checkQuotaUsage(ctx, hung) })
+	s.eventually(2*shortTimeout, "quota usage matches the existing pods",
+		func(ctx context.Context) error { return s.checkQuotaUsage(ctx, hung) })
 }
 
 // onPeer makes a pod select the virtual node of the given peer.
@@ -80,7 +83,8 @@ func onPeer(peer string) func(*corev1.Pod) {
 
 // checkQuotaUsage returns an error if a tenant quota's pod count differs from the number of pods in its namespace.
 func (s *scenario) checkQuotaUsage(ctx context.Context, cluster *testCluster) error {
-	quotas, err := cluster.Kube.CoreV1().ResourceQuotas(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
+	quotas, err := cluster.Kube.CoreV1().ResourceQuotas(metav1.NamespaceAll).List(ctx,
+		metav1.ListOptions{LabelSelector: v1alpha1.LabelTenant})
 	if err != nil {
 		return err
 	}

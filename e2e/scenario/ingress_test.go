@@ -23,12 +23,14 @@ func TestIngressFollows(t *testing.T) {
 	home, provider := s.consumer.Kube, s.provider.Kube
 	class := "home"
 	_, err := home.CoreV1().Secrets(s.ns).Create(s.ctx, &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Name: "web-tls"}, Data: map[string][]byte{"tls.crt": []byte("crt"), "tls.key": []byte("key")}, Type: corev1.SecretTypeTLS,
+		ObjectMeta: metav1.ObjectMeta{Name: "web-tls"},
+		Data:       map[string][]byte{"tls.crt": []byte("crt"), "tls.key": []byte("key")}, Type: corev1.SecretTypeTLS,
 	}, metav1.CreateOptions{})
 	s.must(err)
 	local := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: networkingv1.IngressSpec{
 		IngressClassName: &class, TLS: []networkingv1.IngressTLS{{SecretName: "web-tls"}},
-		DefaultBackend: &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web", Port: networkingv1.ServiceBackendPort{Number: 80}}},
+		DefaultBackend: &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web",
+			Port: networkingv1.ServiceBackendPort{Number: 80}}},
 	}}
 	_, err = home.NetworkingV1().Ingresses(s.ns).Create(s.ctx, local, metav1.CreateOptions{})
 	s.must(err)
@@ -36,12 +38,14 @@ func TestIngressFollows(t *testing.T) {
 	createAsTenant := func(name, class string) error {
 		forged := local.DeepCopy()
 		forged.Name, forged.Spec.IngressClassName = name, &class
-		_, err := s.asTenant().NetworkingV1().Ingresses(remote).Create(s.ctx, forged, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		_, err := s.asTenant().NetworkingV1().Ingresses(remote).Create(s.ctx, forged,
+			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		return err
 	}
 	// RBAC takes a moment to propagate
 	s.eventually(shortTimeout, "a tenant without a class cannot create an Ingress", func(context.Context) error {
-		if err := createAsTenant("forged", "served"); err == nil || !strings.Contains(err.Error(), "does not allow Ingresses for this tenant") {
+		if err := createAsTenant("forged", "served"); err == nil ||
+			!strings.Contains(err.Error(), "does not allow Ingresses for this tenant") {
 			return fmt.Errorf("not rejected with the expected message: %v", err)
 		}
 		return nil
@@ -89,12 +93,14 @@ func TestIngressFollows(t *testing.T) {
 func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 	s.Helper()
 	externalName := func(externalName string) *corev1.Service {
-		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: externalName}, Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "db.example.com"}}
+		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: externalName},
+			Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "db.example.com"}}
 	}
 	ingressTo := func(name, service string) *networkingv1.Ingress {
 		return &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: networkingv1.IngressSpec{
 			IngressClassName: &class,
-			DefaultBackend:   &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: service, Port: networkingv1.ServiceBackendPort{Number: 80}}},
+			DefaultBackend: &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: service,
+				Port: networkingv1.ServiceBackendPort{Number: 80}}},
 		}}
 	}
 	tenant := s.asTenant()
@@ -102,7 +108,8 @@ func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 	s.must(err)
 	// admission must observe the Service first
 	s.eventually(shortTimeout, "an Ingress to an ExternalName Service is rejected", func(ctx context.Context) error {
-		_, err := tenant.NetworkingV1().Ingresses(remote).Create(ctx, ingressTo("late", "db"), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		_, err := tenant.NetworkingV1().Ingresses(remote).Create(ctx, ingressTo("late", "db"),
+			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if err == nil || !strings.Contains(err.Error(), "must not route to a Service of type ExternalName") {
 			return fmt.Errorf("not rejected with the expected message: %w", err)
 		}
@@ -112,7 +119,8 @@ func (s *scenario) expectNoExternalNameBackends(remote, class string) {
 	_, err = spillwayd.NetworkingV1().Ingresses(remote).Create(s.ctx, ingressTo("early", "cache"), metav1.CreateOptions{})
 	s.must(err)
 	s.eventually(shortTimeout, "an ExternalName Service behind an Ingress is rejected", func(ctx context.Context) error {
-		_, err := tenant.CoreV1().Services(remote).Create(ctx, externalName("cache"), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		_, err := tenant.CoreV1().Services(remote).Create(ctx, externalName("cache"),
+			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if err == nil || !strings.Contains(err.Error(), "that is an Ingress backend must not be of type ExternalName") {
 			return fmt.Errorf("not rejected with the expected message: %w", err)
 		}

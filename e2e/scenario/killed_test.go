@@ -113,7 +113,8 @@ func (s *scenario) checkSettled(ctx context.Context, deletedByTest map[string]bo
 			return err
 		}
 		if job.Status.Succeeded != jobCompletions || job.Status.CompletionTime == nil {
-			return fmt.Errorf("job %s: %d of %d pods have succeeded, %d failed", job.Name, job.Status.Succeeded, jobCompletions, job.Status.Failed)
+			return fmt.Errorf("job %s: %d of %d pods have succeeded, %d failed", job.Name, job.Status.Succeeded,
+				jobCompletions, job.Status.Failed)
 		}
 	}
 	pods, err := s.listPods(ctx)
@@ -269,7 +270,8 @@ func (s *scenario) expectValidHistory(local, remote *podRecorder, deletedByTest 
 		}
 	}
 	if steady != steadyPods || workers != jobCount*jobCompletions {
-		s.Errorf("there were %d pods of Deployment steady and %d of Jobs, want %d and %d", steady, workers, steadyPods, jobCount*jobCompletions)
+		s.Errorf("there were %d pods of Deployment steady and %d of Jobs, want %d and %d", steady, workers, steadyPods,
+			jobCount*jobCompletions)
 	}
 	ran := map[types.UID]podRecord{}
 	for _, record := range remote.snapshot() {

@@ -73,7 +73,8 @@ func (s *scenario) awaitMigrationMessage(migration, substring string) {
 func (s *scenario) testScaledToZero() {
 	history := s.trackPods()
 	s.runAtHome("night", 4, "10m")
-	s.migrateWorkloads("night", selectDeployment("night"), v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100}})
+	s.migrateWorkloads("night", selectDeployment("night"),
+		v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100}})
 	s.setSoak("night", time.Hour) // hold the first step until the pods are gone
 	s.awaitMigrationMessage("night", "step 1 of 2")
 	s.must(s.scale("night", 0))
@@ -96,9 +97,11 @@ func (s *scenario) testScaledToZero() {
 func (s *scenario) testScaledDown() {
 	history := s.trackPods()
 	s.runAtHome("canary", 8, "10m")
-	_, err := s.migrations().Create(s.ctx, &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "canary", Namespace: s.ns}, Spec: v1alpha1.MigrationSpec{
-		Workloads: selectDeployment("canary"), To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100}, Gate: v1alpha1.MigrationGate{Soak: &metav1.Duration{Duration: time.Hour}},
-	}}, metav1.CreateOptions{})
+	_, err := s.migrations().Create(s.ctx,
+		&v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "canary", Namespace: s.ns}, Spec: v1alpha1.MigrationSpec{
+			Workloads: selectDeployment("canary"), To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100},
+			Gate: v1alpha1.MigrationGate{Soak: &metav1.Duration{Duration: time.Hour}},
+		}}, metav1.CreateOptions{})
 	s.must(err)
 	s.awaitPlacement(history, "canary", 6, 2)
 	s.must(s.scale("canary", 4))

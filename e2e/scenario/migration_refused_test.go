@@ -50,7 +50,8 @@ func TestRefusedMigrations(t *testing.T) {
 			[]string{"deployment/site", "--to", west, "--http", "http://127.0.0.1:1/ready"}, []string{"127.0.0.1:1"}},
 		{"gate-prometheus", v1alpha1.MigrationSpec{Workloads: deployment("site"), To: toWest,
 			Gate: v1alpha1.MigrationGate{Prometheus: &v1alpha1.PrometheusGate{URL: "http://127.0.0.1:1", Query: "up", Min: "1"}}},
-			[]string{"deployment/site", "--to", west, "--prometheus", "http://127.0.0.1:1", "--query", "up", "--min", "1"}, []string{"127.0.0.1:1"}},
+			[]string{"deployment/site", "--to", west, "--prometheus", "http://127.0.0.1:1", "--query", "up", "--min", "1"},
+			[]string{"127.0.0.1:1"}},
 		{"gate-job", v1alpha1.MigrationSpec{Workloads: deployment("site"), To: toWest,
 			Gate: v1alpha1.MigrationGate{Job: &v1alpha1.JobGate{FromCronJob: "smoke"}}},
 			[]string{"deployment/site", "--to", west, "--job", "smoke"}, []string{"smoke"}},
@@ -111,7 +112,8 @@ func (s *scenario) expectCLIRefuses(args, want []string) {
 // expectControllerRefuses creates a Migration and waits until its status reports the refusal and the reason.
 func (s *scenario) expectControllerRefuses(name string, spec v1alpha1.MigrationSpec, want []string) {
 	s.Helper()
-	_, err := s.migrations().Create(s.ctx, &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
+	_, err := s.migrations().Create(s.ctx,
+		&v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
 	s.must(err)
 	var m *v1alpha1.Migration
 	s.eventually(shortTimeout, "Migration "+name+" is refused", func(ctx context.Context) (err error) {
@@ -156,7 +158,8 @@ func (s *scenario) expectInvalidStepsRefused() {
 	for _, steps := range [][]int32{{50, 10, 100}, {10, 50}, {50, 50, 100}} {
 		_, err := s.migrations().Create(s.ctx, &v1alpha1.Migration{
 			ObjectMeta: metav1.ObjectMeta{Name: "steps", Namespace: s.ns},
-			Spec:       v1alpha1.MigrationSpec{Workloads: selectWorkload(v1alpha1.WorkloadDeployment, "site"), To: v1alpha1.Destination{Peer: west}, Steps: steps},
+			Spec: v1alpha1.MigrationSpec{Workloads: selectWorkload(v1alpha1.WorkloadDeployment, "site"),
+				To: v1alpha1.Destination{Peer: west}, Steps: steps},
 		}, metav1.CreateOptions{})
 		if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "steps must increase and end at 100") {
 			s.Errorf("steps %v: got %v, want an error that steps must increase and end at 100", steps, err)

@@ -36,7 +36,8 @@ func TestMigrationWithHPAAndGitOps(t *testing.T) {
 	s.createQueueHPA("worker")
 	s.startGitOps("worker")
 
-	s.migrateWorkloads("there", selectDeployment("worker"), v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100}})
+	s.migrateWorkloads("there", selectDeployment("worker"),
+		v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: west}, Steps: []int32{25, 100}})
 	s.setSoak("there", time.Hour)
 	s.awaitPlacement(history, "worker", 3, 1)
 	queue.Set(8)
@@ -58,7 +59,8 @@ func TestMigrationWithHPAAndGitOps(t *testing.T) {
 // setSoak sets the soak time of a Migration's steps.
 func (s *scenario) setSoak(migration string, d time.Duration) {
 	s.Helper()
-	_, err := s.migrations().Patch(s.ctx, migration, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"gate":{"soak":%q}}}`, d), metav1.PatchOptions{})
+	_, err := s.migrations().Patch(s.ctx, migration, types.MergePatchType,
+		fmt.Appendf(nil, `{"spec":{"gate":{"soak":%q}}}`, d), metav1.PatchOptions{})
 	s.must(err)
 }
 
@@ -107,7 +109,8 @@ func (s *scenario) startGitOps(name string) {
 	go func() {
 		defer close(done)
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
-			_, err := deployments.Patch(ctx, name, types.ApplyPatchType, manifest, metav1.PatchOptions{FieldManager: "git", Force: ptr.To(true)})
+			_, err := deployments.Patch(ctx, name, types.ApplyPatchType, manifest,
+				metav1.PatchOptions{FieldManager: "git", Force: ptr.To(true)})
 			if err != nil && ctx.Err() == nil {
 				s.Errorf("apply Deployment %s: %v", name, err)
 			}

@@ -36,7 +36,8 @@ func (s *scenario) testLoadBalancerTargetsPods() {
 			"apiVersion: elbv2.k8s.aws/v1beta1\nkind: TargetGroupBinding\nmetadata: {name: site}\nspec: {targetType: ip, serviceRef: {name: site}}"},
 	} {
 		s.eventually(shortTimeout, "apply "+object.path, func(ctx context.Context) error {
-			return api.Patch(types.ApplyPatchType).AbsPath(object.path).Param("fieldManager", "test").Body([]byte(object.body)).Do(ctx).Error()
+			return api.Patch(types.ApplyPatchType).AbsPath(object.path).Param("fieldManager",
+				"test").Body([]byte(object.body)).Do(ctx).Error()
 		})
 	}
 	s.eventually(shortTimeout, "discovery has the CRD", func(ctx context.Context) error {
@@ -45,7 +46,8 @@ func (s *scenario) testLoadBalancerTargetsPods() {
 	s.createStrictPolicy("site", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
 	want := []string{"targetgroupbinding site", "--allow-unreachable"}
 	s.expectCLIRefuses([]string{"deployment/site", "--to", west}, want)
-	s.expectControllerRefuses("ip-targets", v1alpha1.MigrationSpec{Workloads: selectWorkload(v1alpha1.WorkloadDeployment, "site"), To: v1alpha1.Destination{Peer: west}}, want)
+	s.expectControllerRefuses("ip-targets",
+		v1alpha1.MigrationSpec{Workloads: selectWorkload(v1alpha1.WorkloadDeployment, "site"), To: v1alpha1.Destination{Peer: west}}, want)
 
 	if r := s.spillway(s.ctx, "migrate", "deployment/site", "--to", west, "-n", s.ns, "--context", east,
 		"--name", "allowed", "--soak", "0s", "--max-concurrent", "3", "--allow-unreachable"); r.code != 0 {

@@ -88,7 +88,8 @@ func (s *scenario) testPeeringCopied(cluster *testCluster, name string) {
 			if err != nil {
 				return err
 			}
-			if c := meta.FindStatusCondition(current.Status.Conditions, v1alpha1.ConditionReady); c == nil || c.Reason != v1alpha1.ReasonDuplicate {
+			if c := meta.FindStatusCondition(current.Status.Conditions, v1alpha1.ConditionReady); c == nil ||
+				c.Reason != v1alpha1.ReasonDuplicate {
 				return fmt.Errorf("Ready is %+v", c)
 			}
 			return nil
@@ -105,14 +106,16 @@ func (s *scenario) testPeeringCopied(cluster *testCluster, name string) {
 // in the provider.
 func (s *scenario) testHomeRestoredWithoutNamespace() {
 	home, provider := s.consumer.Kube.CoreV1(), s.provider.Kube.CoreV1()
-	recent := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "young", Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
+	recent := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "young",
+		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	_, err := home.Namespaces().Create(s.ctx, recent, metav1.CreateOptions{})
 	s.must(err)
 	remote := s.awaitTenantNamespace(recent.Name)
 	_, err = provider.PersistentVolumeClaims(remote).Create(s.ctx, &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: "data", Labels: map[string]string{v1alpha1.LabelOrigin: s.consumer.id}, Annotations: map[string]string{
-			v1alpha1.AnnotationOriginNamespace: recent.Name, v1alpha1.AnnotationOriginUID: "00000000-0000-0000-0000-000000000000",
-		}},
+		ObjectMeta: metav1.ObjectMeta{Name: "data", Labels: map[string]string{v1alpha1.LabelOrigin: s.consumer.id},
+			Annotations: map[string]string{
+				v1alpha1.AnnotationOriginNamespace: recent.Name, v1alpha1.AnnotationOriginUID: "00000000-0000-0000-0000-000000000000",
+			}},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			Resources:   corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
@@ -141,7 +144,8 @@ func (s *scenario) testHomeRestoredWithoutNamespace() {
 		if err != nil {
 			return err
 		}
-		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTenantReady); c == nil || !strings.Contains(c.Message, remote) {
+		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTenantReady); c == nil ||
+			!strings.Contains(c.Message, remote) {
 			return fmt.Errorf("TenantReady is %+v", c)
 		}
 		return nil

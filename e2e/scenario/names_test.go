@@ -19,7 +19,8 @@ import (
 func TestNamespaceNames(t *testing.T) {
 	s := newScenario(t)
 	taken, free := s.ns, "acme-"+rand.String(5)
-	_, err := s.provider.Kube.CoreV1().Namespaces().Create(s.ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: taken}}, metav1.CreateOptions{})
+	_, err := s.provider.Kube.CoreV1().Namespaces().Create(s.ctx,
+		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: taken}}, metav1.CreateOptions{})
 	s.must(err)
 	s.Cleanup(func() {
 		s.must(s.provider.Kube.CoreV1().Namespaces().Delete(s.ctx, taken, metav1.DeleteOptions{}))
@@ -27,7 +28,8 @@ func TestNamespaceNames(t *testing.T) {
 	chosen := func(name string) v1alpha1.RemoteNamespace {
 		return v1alpha1.RemoteNamespace{Naming: v1alpha1.RemoteNamingChosen, Name: name}
 	}
-	s.expectTenantNamespaceName("the provider does not let tenants choose", chosen(free), func(remote string) bool { return remote != free })
+	s.expectTenantNamespaceName("the provider does not let tenants choose", chosen(free),
+		func(remote string) bool { return remote != free })
 	if r := s.spillway(s.ctx, peerArgs("--same-namespaces")...); r.code != 0 {
 		t.Fatalf("peer: %s", r)
 	}
@@ -37,10 +39,13 @@ func TestNamespaceNames(t *testing.T) {
 		}
 	})
 	s.expectTenantNamespaceName("a free name", chosen(free), func(remote string) bool { return remote == free })
-	s.expectTenantNamespaceName("a name that is taken", chosen(taken), func(remote string) bool { return remote != taken && remote != s.ns })
+	s.expectTenantNamespaceName("a name that is taken", chosen(taken),
+		func(remote string) bool { return remote != taken && remote != s.ns })
 	s.expectTenantNamespaceName("a reserved name", chosen("kube-guests"), func(remote string) bool { return remote != "kube-guests" })
-	s.expectTenantNamespaceName("a suffix although the name is free", v1alpha1.RemoteNamespace{Naming: v1alpha1.RemoteNamingSuffixed}, func(remote string) bool { return remote != s.ns })
-	s.expectTenantNamespaceName("the same name as at home", v1alpha1.RemoteNamespace{Naming: v1alpha1.RemoteNamingSameIfFree}, func(remote string) bool { return remote == s.ns })
+	s.expectTenantNamespaceName("a suffix although the name is free",
+		v1alpha1.RemoteNamespace{Naming: v1alpha1.RemoteNamingSuffixed}, func(remote string) bool { return remote != s.ns })
+	s.expectTenantNamespaceName("the same name as at home",
+		v1alpha1.RemoteNamespace{Naming: v1alpha1.RemoteNamingSameIfFree}, func(remote string) bool { return remote == s.ns })
 }
 
 // expectTenantNamespaceName creates a namespace and a policy with the given naming, and waits for a tenant namespace

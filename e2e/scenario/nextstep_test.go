@@ -39,7 +39,8 @@ func (s *scenario) expectStatusWait() {
 		wait   string
 		code   int
 	}{
-		{nil, longTimeout.String(), 0}, {[]string{"cordon", west, "--context", east}, "3s", 1}, {[]string{"uncordon", west, "--context", east}, longTimeout.String(), 0},
+		{nil, longTimeout.String(), 0}, {[]string{"cordon", west, "--context", east}, "3s", 1},
+		{[]string{"uncordon", west, "--context", east}, longTimeout.String(), 0},
 	} {
 		if step.before != nil {
 			if r := s.spillway(s.ctx, step.before...); r.code != 0 {

@@ -54,7 +54,8 @@ func TestBurstKinds(t *testing.T) {
 	s.createManualReturnPolicy("bounded", v1alpha1.Burst{Threshold: &v1alpha1.BurstThreshold{Pods: ptr.To[int32](2)}})
 	s.createManualReturnPolicy("set", v1alpha1.Burst{})
 	s.createManualReturnPolicy("work", v1alpha1.Burst{})
-	s.createManualReturnPolicy("patient", v1alpha1.Burst{ClusterAutoscaler: v1alpha1.AutoscalerFirst, AutoscalerWait: &metav1.Duration{Duration: time.Hour}})
+	s.createManualReturnPolicy("patient",
+		v1alpha1.Burst{ClusterAutoscaler: v1alpha1.AutoscalerFirst, AutoscalerWait: &metav1.Duration{Duration: time.Hour}})
 
 	s.createSizedDeployment("bounded", 5, "10m")
 	s.awaitPlacement(history, "bounded", 2, 3)
@@ -157,7 +158,8 @@ func (s *scenario) createLongRunningJob(name string, pods int32) {
 
 func (s *scenario) suspendJob(job string, suspend bool) {
 	s.Helper()
-	_, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Patch(s.ctx, job, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"suspend":%t}}`, suspend), metav1.PatchOptions{})
+	_, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Patch(s.ctx, job, types.MergePatchType,
+		fmt.Appendf(nil, `{"spec":{"suspend":%t}}`, suspend), metav1.PatchOptions{})
 	s.must(err)
 }
 
@@ -169,12 +171,14 @@ func TestMigrationKinds(t *testing.T) {
 	var errorRate atomic.Int32
 	prometheus := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = io.WriteString(w, fmt.Sprintf(`{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"%d"]}]}}`, errorRate.Load()))
+		_, _ = io.WriteString(w, fmt.Sprintf(`{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"%d"]}]}}`,
+			errorRate.Load()))
 	}))
 	t.Cleanup(prometheus.Close)
 	front := map[string]string{"tier": "front"}
 	s.runAtHome("site", 4, "10m")
-	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Patch(s.ctx, "site", types.MergePatchType, []byte(`{"metadata":{"labels":{"tier":"front"}}}`), metav1.PatchOptions{})
+	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Patch(s.ctx, "site", types.MergePatchType,
+		[]byte(`{"metadata":{"labels":{"tier":"front"}}}`), metav1.PatchOptions{})
 	s.must(err)
 	s.createCronJob("smoke", nil)
 	report := s.createCronJob("report", front)
@@ -217,7 +221,8 @@ func TestMigrationKinds(t *testing.T) {
 func (s *scenario) migrateWorkloads(name string, choice v1alpha1.WorkloadChoice, spec v1alpha1.MigrationSpec) {
 	s.Helper()
 	spec.Workloads, spec.Gate.Soak = choice, &metav1.Duration{Duration: time.Second}
-	_, err := s.migrations().Create(s.ctx, &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
+	_, err := s.migrations().Create(s.ctx,
+		&v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
 	s.must(err)
 }
 

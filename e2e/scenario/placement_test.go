@@ -110,7 +110,8 @@ func (s *scenario) createStrictPolicy(app string, spec v1alpha1.OffloadPolicySpe
 	spec.PodSelector, spec.FailurePolicy = metav1.LabelSelector{MatchLabels: map[string]string{"app": app}}, v1alpha1.FailurePolicyFail
 	spec.Peers = []v1alpha1.PeerChoice{{Name: west}}
 	client := s.policies()
-	_, err := client.Create(s.ctx, &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: app, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
+	_, err := client.Create(s.ctx,
+		&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: app, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
 	s.must(err)
 	s.eventually(shortTimeout, "the policy is observed", func(ctx context.Context) error {
 		p, err := client.Get(ctx, app, getOptions())
@@ -125,7 +126,8 @@ func (s *scenario) createStrictPolicy(app string, spec v1alpha1.OffloadPolicySpe
 func (s *scenario) createBallast() {
 	s.Helper()
 	s.createSizedDeployment("ballast", len(s.realNodes()), "29900m") // no two fit on one node
-	s.eventually(shortTimeout, "the ballast runs", func(ctx context.Context) error { return s.checkReplicas(ctx, "ballast", int32(len(s.realNodes()))) })
+	s.eventually(shortTimeout, "the ballast runs",
+		func(ctx context.Context) error { return s.checkReplicas(ctx, "ballast", int32(len(s.realNodes()))) })
 }
 
 // realNodes returns the names of home's nodes, without virtual nodes.
@@ -184,7 +186,8 @@ func (s *scenario) migrate(name string, spec v1alpha1.MigrationSpec) {
 		spec.Workloads.Names = []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "site"}}
 	}
 	spec.Gate.Soak = &metav1.Duration{Duration: time.Second}
-	_, err := s.migrations().Create(s.ctx, &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
+	_, err := s.migrations().Create(s.ctx,
+		&v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
 	s.must(err)
 }
 
@@ -192,7 +195,8 @@ func (s *scenario) migrate(name string, spec v1alpha1.MigrationSpec) {
 func (s *scenario) awaitMigrationResult(name string, want v1alpha1.MigrationPhase) *v1alpha1.Migration {
 	s.Helper()
 	var m *v1alpha1.Migration
-	final := []v1alpha1.MigrationPhase{v1alpha1.MigrationRefused, v1alpha1.MigrationRolledBack, v1alpha1.MigrationCompleted, v1alpha1.MigrationPaused}
+	final := []v1alpha1.MigrationPhase{v1alpha1.MigrationRefused, v1alpha1.MigrationRolledBack,
+		v1alpha1.MigrationCompleted, v1alpha1.MigrationPaused}
 	s.eventually(longTimeout, "Migration "+name+" finishes", func(ctx context.Context) (err error) {
 		if m, err = s.migrations().Get(ctx, name, getOptions()); err != nil || slices.Contains(final, m.Status.Phase) {
 			return err
@@ -207,7 +211,8 @@ func (s *scenario) awaitMigrationResult(name string, want v1alpha1.MigrationPhas
 
 func checkPlacement(history *podhistory.Recorder, app string, home, remote int) error {
 	if h, a, others := history.CurrentCounts(app); h != home || a != remote || others > 0 {
-		return fmt.Errorf("%s has %d Ready pods at home and %d in the peer, want %d and %d; %d others are pending, starting or terminating", app, h, a, home, remote, others)
+		return fmt.Errorf("%s has %d Ready pods at home and %d in the peer, want %d and %d; %d others are pending, starting or terminating",
+			app, h, a, home, remote, others)
 	}
 	return nil
 }
@@ -225,6 +230,7 @@ func (s *scenario) awaitPlacement(history *podhistory.Recorder, app string, home
 func (s *scenario) expectTotalPods(history *podhistory.Recorder, app string, home, remote int) {
 	s.Helper()
 	if created, h, a := history.Count(app); created != home+remote || h != home || a != remote {
-		s.Errorf("%s had %d pods in total, %d at home and %d in the peer; want %d: %d and %d", app, created, h, a, home+remote, home, remote)
+		s.Errorf("%s had %d pods in total, %d at home and %d in the peer; want %d: %d and %d", app, created, h, a,
+			home+remote, home, remote)
 	}
 }

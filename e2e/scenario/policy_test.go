@@ -42,7 +42,8 @@ func (s *scenario) applyPolicy(name string, spec v1alpha1.OffloadPolicySpec) {
 	s.must(retry.RetryOnConflict(retry.DefaultBackoff, func() error { // Spillway updates the status concurrently
 		existing, err := client.Get(s.ctx, name, getOptions())
 		if apierrors.IsNotFound(err) {
-			_, err = client.Create(s.ctx, &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
+			_, err = client.Create(s.ctx,
+				&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
 		} else if err == nil {
 			existing.Spec = spec
 			_, err = client.Update(s.ctx, existing, metav1.UpdateOptions{})
@@ -146,7 +147,8 @@ func TestPolicy(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c == nil || c.Message != `unknown peer "wset"; known peers: `+west {
+		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c == nil ||
+			c.Message != `unknown peer "wset"; known peers: `+west {
 			return fmt.Errorf("%+v", c)
 		}
 		return nil
@@ -179,12 +181,14 @@ func TestPolicy(t *testing.T) {
 	}
 
 	s.createPod(s.remotePod("db", func(pod *corev1.Pod) { pod.Spec.NodeName = nodeName })) // bypasses the scheduler
-	s.eventually(shortTimeout, "a pod that must not be offloaded is refused", func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "db", "OffloadNotAllowed") })
+	s.eventually(shortTimeout, "a pod that must not be offloaded is refused",
+		func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "db", "OffloadNotAllowed") })
 	s.deletePod("db", forceDeleteOptions())
 
 	tight := v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAllowed, Peers: []v1alpha1.PeerChoice{{Name: "elsewhere"}}}
 	s.applyPolicy("b-web", tight)
-	s.eventually(shortTimeout, "the policy reports the violating pods", func(ctx context.Context) error { return s.checkViolations(ctx, 3) })
+	s.eventually(shortTimeout, "the policy reports the violating pods",
+		func(ctx context.Context) error { return s.checkViolations(ctx, 3) })
 	s.awaitReadyCounts("web", 3, 0)
 	tight.Misfits = v1alpha1.MisfitsEvict
 	s.applyPolicy("b-web", tight)
@@ -309,13 +313,14 @@ func TestRecreateAfter(t *testing.T) {
 	s.Cleanup(func() { s.must(link.Restore()) })
 	cut := time.Now()
 	s.must(link.Cut(lab.Blackhole))
-	framework.Consistently(s, timeout-probeInterval-time.Since(cut), "no pod is recreated before the timeout", func(ctx context.Context) error {
-		current, err := s.getPod(ctx, "db-0")
-		if err == nil && current.UID != before.UID {
-			err = fmt.Errorf("db-0 was recreated %s after the link was cut", time.Since(cut).Round(time.Second))
-		}
-		return err
-	})
+	framework.Consistently(s, timeout-probeInterval-time.Since(cut), "no pod is recreated before the timeout",
+		func(ctx context.Context) error {
+			current, err := s.getPod(ctx, "db-0")
+			if err == nil && current.UID != before.UID {
+				err = fmt.Errorf("db-0 was recreated %s after the link was cut", time.Since(cut).Round(time.Second))
+			}
+			return err
+		})
 	s.awaitReadyCounts("web", 0, 2)
 	s.awaitReadyCounts("db", 0, 1)
 	s.Logf("pods were recreated %s after the link was cut", time.Since(cut).Round(time.Second))

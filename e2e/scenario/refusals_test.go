@@ -74,7 +74,8 @@ func rejectionCases() []rejectionCase {
 			mutate: func(pod *corev1.Pod) { pod.Labels["monday"] = "yes" },
 			setup:  func(s *scenario, remote string) { s.denyMondays(remote) },
 			fix: func(s *scenario, _ string) {
-				s.must(s.provider.Kube.AdmissionregistrationV1().ValidatingAdmissionPolicyBindings().Delete(s.ctx, "monday", metav1.DeleteOptions{}))
+				s.must(s.provider.Kube.AdmissionregistrationV1().ValidatingAdmissionPolicyBindings().Delete(s.ctx,
+					"monday", metav1.DeleteOptions{}))
 			},
 		},
 		{
@@ -102,7 +103,8 @@ func (s *scenario) denyMondays(namespace string) {
 			MatchConstraints: &admissionregistrationv1.MatchResources{ResourceRules: []admissionregistrationv1.NamedRuleWithOperations{{
 				RuleWithOperations: admissionregistrationv1.RuleWithOperations{
 					Operations: []admissionregistrationv1.OperationType{admissionregistrationv1.Create},
-					Rule:       admissionregistrationv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"pods"}},
+					Rule: admissionregistrationv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"},
+						Resources: []string{"pods"}},
 				}}}},
 			Validations: []admissionregistrationv1.Validation{{
 				Expression: "!has(object.metadata.labels) || !('monday' in object.metadata.labels)", Message: "not on a Monday"}},
@@ -161,7 +163,8 @@ func TestRefusals(t *testing.T) {
 		s.createPod(s.remotePod(r.name, r.mutate))
 	}
 	for _, r := range rows {
-		s.eventually(shortTimeout, r.name+": the rejection is reported", func(ctx context.Context) error { return s.checkRejectionReported(ctx, r) })
+		s.eventually(shortTimeout, r.name+": the rejection is reported",
+			func(ctx context.Context) error { return s.checkRejectionReported(ctx, r) })
 	}
 	s.createConflictingService(remote)
 	framework.Sleep(s, observationWindow())
@@ -265,7 +268,8 @@ func TestPermanentRejection(t *testing.T) {
 	s.createSizedDeploymentWith("barred", 2, "100m", func(spec *corev1.PodSpec) {
 		spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 		spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{
-			{Weight: 100, Preference: corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpExists}}}},
+			{Weight: 100, Preference: corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer,
+				Operator: corev1.NodeSelectorOpExists}}}},
 		}}}
 	})
 	s.eventually(longTimeout, "the pods run at home", func(context.Context) error { return checkPlacement(history, "barred", 2, 0) })
@@ -287,12 +291,14 @@ func TestProviderWebhookUnavailable(t *testing.T) {
 	_, err := hooks.Create(s.ctx, &admissionregistrationv1.ValidatingWebhookConfiguration{
 		ObjectMeta: metav1.ObjectMeta{Name: "policy-engine"},
 		Webhooks: []admissionregistrationv1.ValidatingWebhook{{
-			Name: "pods.policy.example", AdmissionReviewVersions: []string{"v1"}, SideEffects: ptr.To(admissionregistrationv1.SideEffectClassNone),
+			Name: "pods.policy.example", AdmissionReviewVersions: []string{"v1"},
+			SideEffects:    ptr.To(admissionregistrationv1.SideEffectClassNone),
 			FailurePolicy:  ptr.To(admissionregistrationv1.Fail),
 			ObjectSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"try": "webhook"}},
 			Rules: []admissionregistrationv1.RuleWithOperations{{
 				Operations: []admissionregistrationv1.OperationType{admissionregistrationv1.Create},
-				Rule:       admissionregistrationv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"pods", "configmaps"}},
+				Rule: admissionregistrationv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"},
+					Resources: []string{"pods", "configmaps"}},
 			}},
 			ClientConfig: admissionregistrationv1.WebhookClientConfig{Service: &admissionregistrationv1.ServiceReference{Namespace: "policy", Name: "engine"}},
 		}},

@@ -44,7 +44,8 @@ type admissionCluster struct{ *framework.ClusterClients }
 // like package residency, and rejects no other pod.
 func TestResidencyAdmission(t *testing.T) {
 	t.Parallel()
-	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "home", Simulated: []lab.NodeGroup{{Count: 2}}}}, Progress: os.Stderr})
+	l, err := lab.Up(t.Context(), lab.Options{Clusters: []lab.ClusterOptions{{Name: "home", Simulated: []lab.NodeGroup{{Count: 2}}}},
+		Progress: os.Stderr})
 	noError(t, err)
 	t.Cleanup(func() { noError(t, l.Down(context.WithoutCancel(t.Context()))) })
 	cluster, err := framework.NewClusterClients(t.Context(), l.Clusters()[0], userAgent)
@@ -111,16 +112,19 @@ func borrowingPeering(name, node string, labels map[string]string) *v1alpha1.Pee
 }
 
 func podOnNode(node string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.PodSpec{NodeName: node, Containers: remoteSpec().Containers}}
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"},
+		Spec: corev1.PodSpec{NodeName: node, Containers: remoteSpec().Containers}}
 }
 
-// bind makes a dry-run binding through a resource. Admission comes before the lookup of the pod, so NotFound means admitted.
+// bind makes a dry-run binding through a resource. Admission comes before the lookup of the pod, so NotFound means
+// admitted.
 func (c admissionCluster) bind(ctx context.Context, resource, namespace, node string) error {
 	// The name can be that of a DaemonSet's pod, which exempts only the scheduler.
 	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: "web-x7k2p"}, Target: corev1.ObjectReference{Kind: "Node", Name: node}}
 	var err error
 	if resource == "bindings" {
-		err = c.Kube.CoreV1().RESTClient().Post().Namespace(namespace).Resource(resource).Param("dryRun", metav1.DryRunAll).Body(binding).Do(ctx).Error()
+		err = c.Kube.CoreV1().RESTClient().Post().Namespace(namespace).Resource(resource).Param("dryRun",
+			metav1.DryRunAll).Body(binding).Do(ctx).Error()
 	} else {
 		err = c.Kube.CoreV1().Pods(namespace).Bind(ctx, binding, dryRunCreate())
 	}
@@ -182,14 +186,16 @@ func (c admissionCluster) testNamespaces(t *testing.T) {
 	})
 }
 
-// testTypeChecking runs the check that writes status.typeChecking. The lab's controller manager has that controller switched off.
+// testTypeChecking runs the check that writes status.typeChecking. The lab's controller manager has that controller
+// switched off.
 func (c admissionCluster) testTypeChecking(t *testing.T) {
 	schemas := &resolver.ClientDiscoveryResolver{Discovery: c.Kube.Discovery()}
 	framework.Eventually(t, shortTimeout, "the schema of Peerings is published", func(context.Context) error {
 		_, err := schemas.ResolveSchema(v1alpha1.PeeringResource.GroupVersion().WithKind("Peering"))
 		return err
 	})
-	checker := validating.TypeChecker{SchemaResolver: schemas, RestMapper: restmapper.NewDeferredDiscoveryRESTMapper(memory.NewMemCacheClient(c.Kube.Discovery()))}
+	checker := validating.TypeChecker{SchemaResolver: schemas,
+		RestMapper: restmapper.NewDeferredDiscoveryRESTMapper(memory.NewMemCacheClient(c.Kube.Discovery()))}
 	for _, name := range []string{"spillway-residency-selector", "spillway-residency-pods"} {
 		policy, err := c.Kube.AdmissionregistrationV1().ValidatingAdmissionPolicies().Get(t.Context(), name, getOptions())
 		noError(t, err)
@@ -203,24 +209,29 @@ func (c admissionCluster) testTypeChecking(t *testing.T) {
 func (c admissionCluster) createPeerings(t *testing.T) {
 	t.Helper()
 	sharing := func(name string) *v1alpha1.Peering {
-		return &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{ClusterID: name, Share: &v1alpha1.Share{}}}
+		return &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name},
+			Spec: v1alpha1.PeeringSpec{ClusterID: name, Share: &v1alpha1.Share{}}}
 	}
 	for _, p := range append(generatedPeerings(), borrowingPeering("eu", "", map[string]string{"region": "eu"}),
-		borrowingPeering("us", usNode, map[string]string{"region": "us"}), borrowingPeering("unlabelled", "", nil), sharing("tenant"), sharing("former")) {
+		borrowingPeering("us", usNode, map[string]string{"region": "us"}), borrowingPeering("unlabelled", "", nil),
+		sharing("tenant"), sharing("former")) {
 		_, err := c.Peerings.Create(t.Context(), p, metav1.CreateOptions{})
 		noError(t, err)
 	}
-	_, err := c.Peerings.Patch(t.Context(), "former", types.MergePatchType, []byte(`{"status":{"nodes":[{"name":"former-1"},{"name":"former-2"}]}}`),
+	_, err := c.Peerings.Patch(t.Context(), "former", types.MergePatchType,
+		[]byte(`{"status":{"nodes":[{"name":"former-1"},{"name":"former-2"}]}}`),
 		metav1.PatchOptions{}, "status")
 	noError(t, err)
-	framework.Eventually(t, longTimeout, "the policy knows the Peerings", func(ctx context.Context) error { return c.place(ctx, "eu", "former-2", deniedExcluded) })
+	framework.Eventually(t, longTimeout, "the policy knows the Peerings",
+		func(ctx context.Context) error { return c.place(ctx, "eu", "former-2", deniedExcluded) })
 }
 
 func (c admissionCluster) testPlacement(t *testing.T) {
 	for name, row := range map[string]struct{ namespace, node, want string }{
-		"no rule":                               {"free", usNode, ""},
-		"a Peering that matches":                {"eu", "spillway-eu", ""},
-		"a Peering that does not match":         {"eu", usNode, "namespace eu may not use peer us" + deniedExcluded + ` spillway.dev/peer-selector="region=eu"`},
+		"no rule":                {"free", usNode, ""},
+		"a Peering that matches": {"eu", "spillway-eu", ""},
+		"a Peering that does not match": {"eu", usNode,
+			"namespace eu may not use peer us" + deniedExcluded + ` spillway.dev/peer-selector="region=eu"`},
 		"a Peering without labels":              {"eu", "spillway-unlabelled", deniedExcluded},
 		"a node that only the status lists":     {"eu", "former-1", deniedExcluded},
 		"the default name of a renamed node":    {"eu", "spillway-us", ""},

@@ -60,7 +60,8 @@ func generatedNamespaces() []*corev1.Namespace {
 	longest := strings.Repeat("!a,", residency.MaxSelectorBytes/3-1) + "!abc"
 	selectors := []string{
 		"", " ", "region=eu\n", "region in ()", "region in (eu,)", "region,", longest, longest + " ", strings.Repeat("é", 100_000),
-		"!" + a(63), "!" + a(64), "region!=" + a(63), "region!=" + a(64), "!" + a(253) + "/b", "!" + a(254) + "/b", "region," + a(127) + "." + a(126) + "/b",
+		"!" + a(63), "!" + a(64), "region!=" + a(63), "region!=" + a(64), "!" + a(253) + "/b", "!" + a(254) + "/b",
+		"region," + a(127) + "." + a(126) + "/b",
 		"region notin (" + strings.Repeat("a,", 500) + "eu)",
 	}
 	g := selectorGenerator{rand.New(rand.NewPCG(1, 1))}
@@ -105,7 +106,8 @@ func (c admissionCluster) testGenerated(t *testing.T, namespaces []*corev1.Names
 		for _, p := range generatedPeerings() {
 			verdict := residency.Check(ns, p).Verdict
 			seen[verdict]++
-			if err := deniedWith(c.bind(t.Context(), "pods/binding", ns.Name, v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)), messages[verdict]); err != nil {
+			if err := deniedWith(c.bind(t.Context(), "pods/binding", ns.Name, v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)),
+				messages[verdict]); err != nil {
 				t.Errorf("selector %.200q and labels %v: %v", selector, p.Labels, err)
 			}
 		}

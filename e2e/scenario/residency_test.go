@@ -73,7 +73,8 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 
 func (s *scenario) labelPeering(name, region string) {
 	s.Helper()
-	_, err := s.consumer.Peerings.Patch(s.ctx, name, types.MergePatchType, fmt.Appendf(nil, `{"metadata":{"labels":{"region":%q}}}`, region), metav1.PatchOptions{})
+	_, err := s.consumer.Peerings.Patch(s.ctx, name, types.MergePatchType,
+		fmt.Appendf(nil, `{"metadata":{"labels":{"region":%q}}}`, region), metav1.PatchOptions{})
 	s.must(err)
 }
 
@@ -88,7 +89,8 @@ func withPullSecret(secret string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) { pod.Spec.ImagePullSecrets = []corev1.LocalObjectReference{{Name: secret}} }
 }
 
-// awaitCopies waits until a provider has exactly these Secrets and Services of the namespace, and the packet filter agrees.
+// awaitCopies waits until a provider has exactly these Secrets and Services of the namespace, and the packet filter
+// agrees.
 func (s *scenario) awaitCopies(cluster *testCluster, want ...string) {
 	s.Helper()
 	s.eventually(shortTimeout, fmt.Sprintf("%s has %v", cluster.Name(), want), func(ctx context.Context) error {
@@ -131,7 +133,8 @@ func (s *scenario) awaitNode(name string) (node string) {
 func (s *scenario) awaitExcluded(peer string) {
 	s.Helper()
 	s.eventually(shortTimeout, "new pods are kept off "+peer, func(ctx context.Context) error {
-		pod, err := s.consumer.Kube.CoreV1().Pods(s.ns).Create(ctx, s.remotePod("probe", withoutPlacement), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		pod, err := s.consumer.Kube.CoreV1().Pods(s.ns).Create(ctx, s.remotePod("probe", withoutPlacement),
+			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		if err == nil && pod.Annotations[v1alpha1.AnnotationExcludedPeers] != peer {
 			return fmt.Errorf("annotations: %v", pod.Annotations)
 		}
@@ -140,20 +143,25 @@ func (s *scenario) awaitExcluded(peer string) {
 }
 
 func (s *scenario) testPolicyNamesOnePeer() {
-	s.applyPolicy("all", v1alpha1.OffloadPolicySpec{Peers: []v1alpha1.PeerChoice{{Name: west}}, Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll}})
+	s.applyPolicy("all", v1alpha1.OffloadPolicySpec{Peers: []v1alpha1.PeerChoice{{Name: west}},
+		Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll}})
 	s.createPod(s.remotePod("web", withoutPlacement, withPullSecret("key")))
-	s.createPod(s.remotePod("forced", withPullSecret("key"), func(pod *corev1.Pod) { pod.Spec.NodeName, pod.Spec.NodeSelector = "spillway-"+south, nil }))
+	s.createPod(s.remotePod("forced", withPullSecret("key"),
+		func(pod *corev1.Pod) { pod.Spec.NodeName, pod.Spec.NodeSelector = "spillway-"+south, nil }))
 	s.awaitRunning("web")
-	s.eventually(shortTimeout, "the other pod is refused", func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "forced", "OffloadNotAllowed") })
+	s.eventually(shortTimeout, "the other pod is refused",
+		func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "forced", "OffloadNotAllowed") })
 	s.awaitCopies(s.provider, "key", "unused", "web")
 	s.awaitCopies(s.extraProviders[0])
 	namespaces, err := s.extraProviders[0].Kube.CoreV1().Namespaces().List(s.ctx, metav1.ListOptions{})
 	s.must(err)
-	if slices.ContainsFunc(namespaces.Items, func(ns corev1.Namespace) bool { return ns.Annotations[v1alpha1.AnnotationOriginNamespace] == s.ns }) {
+	if slices.ContainsFunc(namespaces.Items,
+		func(ns corev1.Namespace) bool { return ns.Annotations[v1alpha1.AnnotationOriginNamespace] == s.ns }) {
 		s.Errorf("%s has a tenant namespace for %s", south, s.ns)
 	}
 	s.deletePod("forced", metav1.DeleteOptions{})
-	s.eventually(shortTimeout, "a pod without a tenant namespace is deleted", func(ctx context.Context) error { return s.checkPodGone(ctx, "forced") })
+	s.eventually(shortTimeout, "a pod without a tenant namespace is deleted",
+		func(ctx context.Context) error { return s.checkPodGone(ctx, "forced") })
 }
 
 func (s *scenario) testDisabledSecret() {
@@ -161,7 +169,8 @@ func (s *scenario) testDisabledSecret() {
 	if node := s.awaitNode("private"); strings.HasPrefix(node, "spillway-") {
 		s.Errorf("the pod runs on %s", node)
 	}
-	s.eventually(shortTimeout, "an Event gives the reason", func(ctx context.Context) error { return s.checkHasEvent(ctx, "private", "KeptAtHome") })
+	s.eventually(shortTimeout, "an Event gives the reason",
+		func(ctx context.Context) error { return s.checkHasEvent(ctx, "private", "KeptAtHome") })
 }
 
 func (s *scenario) testRuleOverridesPolicy() {
@@ -173,7 +182,8 @@ func (s *scenario) testRuleOverridesPolicy() {
 	s.awaitCopies(s.extraProviders[0])
 	s.eventually(shortTimeout, "admission refuses spec.nodeName", func(ctx context.Context) error {
 		pod := s.remotePod("forced", func(pod *corev1.Pod) { pod.Spec.NodeName = "spillway-" + south })
-		if _, err := s.consumer.Kube.CoreV1().Pods(s.ns).Create(ctx, pod, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); !apierrors.IsForbidden(err) {
+		if _, err := s.consumer.Kube.CoreV1().Pods(s.ns).Create(ctx, pod,
+			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); !apierrors.IsForbidden(err) {
 			return fmt.Errorf("the API server answers %v", err)
 		}
 		return nil
@@ -188,9 +198,11 @@ func (s *scenario) testRuleWithoutSpillwayd() {
 	pod := s.remotePod("unsteered-x7k2p", withoutPlacement, func(pod *corev1.Pod) {
 		pod.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
 		pod.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
-			PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{{Weight: 100, Preference: corev1.NodeSelectorTerm{
-				MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpIn, Values: []string{south}}},
-			}}},
+			PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{{Weight: 100,
+				Preference: corev1.NodeSelectorTerm{
+					MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer,
+						Operator: corev1.NodeSelectorOpIn, Values: []string{south}}},
+				}}},
 		}}
 	})
 	s.createPod(pod)
@@ -218,7 +230,8 @@ func (s *scenario) testTightenedRule() {
 	s.awaitCopies(s.provider, "key", "web")
 	s.awaitCopies(s.extraProviders[0], "key", "unused", "web")
 	s.awaitViolations("pod web", "secret key", "service web")
-	if r := s.spillway(s.ctx, "status", "--context", east); !strings.Contains(r.stdout, "namespace "+s.ns+" violates a data residency rule with 1 running pod") {
+	if r := s.spillway(s.ctx, "status", "--context", east); !strings.Contains(r.stdout,
+		"namespace "+s.ns+" violates a data residency rule with 1 running pod") {
 		s.Errorf("status does not report the violation: %s", r)
 	}
 	s.must(s.checkTwinUntouched(s.ctx, twin))

@@ -86,7 +86,8 @@ func TestFullQuotaBlocksReturn(t *testing.T) {
 	quotas := s.consumer.Kube.CoreV1().ResourceQuotas(s.ns)
 	quota, err := quotas.Create(s.ctx, &corev1.ResourceQuota{
 		ObjectMeta: metav1.ObjectMeta{Name: "small"},
-		Spec:       corev1.ResourceQuotaSpec{Hard: corev1.ResourceList{corev1.ResourcePods: *resource.NewQuantity(homeCapacity+remote, resource.DecimalSI)}},
+		Spec: corev1.ResourceQuotaSpec{Hard: corev1.ResourceList{corev1.ResourcePods: *resource.NewQuantity(homeCapacity+
+			remote, resource.DecimalSI)}},
 	}, metav1.CreateOptions{})
 	s.must(err)
 	s.eventually(shortTimeout, "the quota counts the pods", func(ctx context.Context) error {
@@ -103,14 +104,16 @@ func TestFullQuotaBlocksReturn(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionComingHome); c == nil || !strings.Contains(c.Message, "ResourceQuota small") {
+		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionComingHome); c == nil ||
+			!strings.Contains(c.Message, "ResourceQuota small") {
 			return fmt.Errorf("its condition is %v", c)
 		}
 		return nil
 	})
 	s.must(checkPlacement(history, "peak", homeCapacity, remote))
 
-	_, err = quotas.Patch(s.ctx, quota.Name, types.MergePatchType, fmt.Appendf(nil, `{"spec":{"hard":{"pods":"%d"}}}`, homeCapacity+remote+1), metav1.PatchOptions{})
+	_, err = quotas.Patch(s.ctx, quota.Name, types.MergePatchType,
+		fmt.Appendf(nil, `{"spec":{"hard":{"pods":"%d"}}}`, homeCapacity+remote+1), metav1.PatchOptions{})
 	s.must(err)
 	s.awaitPlacement(history, "peak", homeCapacity+remote, 0)
 	if minReady := history.MinReady("peak"); minReady < homeCapacity+remote {
@@ -139,7 +142,8 @@ func (s *scenario) rejectPods(app string) {
 	s.Cleanup(func() { s.must(api.ValidatingAdmissionPolicies().Delete(s.ctx, name, metav1.DeleteOptions{})) })
 	_, err = api.ValidatingAdmissionPolicyBindings().Create(s.ctx, &admissionv1.ValidatingAdmissionPolicyBinding{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: name, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
+		Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: name,
+			ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
 	}, metav1.CreateOptions{})
 	s.must(err)
 	s.Cleanup(func() { s.must(api.ValidatingAdmissionPolicyBindings().Delete(s.ctx, name, metav1.DeleteOptions{})) })

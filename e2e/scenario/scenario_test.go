@@ -80,7 +80,8 @@ func (s *scenario) describeGuardPods() string {
 	var b strings.Builder
 	for _, pod := range list.Items {
 		terms, _ := json.Marshal(pod.Spec.Affinity)
-		fmt.Fprintf(&b, "%s on %s, created %s, %s: %s\n", pod.Name, pod.Spec.NodeName, pod.CreationTimestamp.UTC().Format(time.TimeOnly), pod.Status.Phase, terms)
+		fmt.Fprintf(&b, "%s on %s, created %s, %s: %s\n", pod.Name, pod.Spec.NodeName,
+			pod.CreationTimestamp.UTC().Format(time.TimeOnly), pod.Status.Phase, terms)
 	}
 	return b.String()
 }

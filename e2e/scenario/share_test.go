@@ -46,7 +46,8 @@ func TestShareIsKept(t *testing.T) {
 	tenant, remaining := s.asTenant(), namespaces
 	s.eventually(shortTimeout, "the tenant has permissions in all namespaces", func(ctx context.Context) error {
 		for ; len(remaining) > 0; remaining = remaining[1:] {
-			_, err := tenant.CoreV1().Pods(remaining[0]).Create(ctx, tenantPod("small", 1), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+			_, err := tenant.CoreV1().Pods(remaining[0]).Create(ctx, tenantPod("small", 1),
+				metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 			if err != nil {
 				return err
 			}
@@ -54,8 +55,10 @@ func TestShareIsKept(t *testing.T) {
 		return nil
 	})
 	s.eventually(shortTimeout, "the API server calls the share webhook", func(ctx context.Context) error {
-		_, err := tenant.CoreV1().Pods(namespaces[0]).Create(ctx, tenantPod("large", sharedCPUs+1), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
-		if err == nil || !strings.Contains(err.Error(), "denied the request: exceeded quota: spillway, requested: requests.cpu=17, used: requests.cpu=0, limited: requests.cpu=16") {
+		_, err := tenant.CoreV1().Pods(namespaces[0]).Create(ctx, tenantPod("large", sharedCPUs+1),
+			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		if err == nil || !strings.Contains(err.Error(),
+			"denied the request: exceeded quota: spillway, requested: requests.cpu=17, used: requests.cpu=0, limited: requests.cpu=16") {
 			return fmt.Errorf("unexpected response: %w", err)
 		}
 		return nil
@@ -116,7 +119,8 @@ func (s *scenario) createManyNamespaces() []string {
 	}
 	s.Cleanup(func() {
 		for _, namespace := range remote {
-			if err := s.provider.Kube.CoreV1().Pods(namespace).DeleteCollection(s.ctx, forceDeleteOptions(), metav1.ListOptions{}); err != nil {
+			if err := s.provider.Kube.CoreV1().Pods(namespace).DeleteCollection(s.ctx, forceDeleteOptions(),
+				metav1.ListOptions{}); err != nil {
 				s.Errorf("delete the pods in %s: %v", namespace, err)
 			}
 		}

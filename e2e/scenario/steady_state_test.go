@@ -32,7 +32,8 @@ func TestReflectedObjectsAtRest(t *testing.T) {
 	for i := range perKind {
 		s.awaitRunning(fmt.Sprintf("o-%d", i))
 	}
-	s.eventually(shortTimeout, "all objects are reflected", func(ctx context.Context) error { return s.checkReflected(ctx, remote, perKind) })
+	s.eventually(shortTimeout, "all objects are reflected",
+		func(ctx context.Context) error { return s.checkReflected(ctx, remote, perKind) })
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
 	framework.Sleep(s, framework.ShortOrLong(10*time.Second, 10*time.Minute))
 	s.expectNoReflectionWrites("at rest", atProvider, atConsumer)
@@ -77,18 +78,21 @@ func (s *scenario) expectNoReflectionWrites(when string, counted ...*writeCounte
 func (s *scenario) createReflectedObjects(name string) {
 	s.Helper()
 	meta, home := metav1.ObjectMeta{Name: name, Namespace: s.ns}, s.consumer.Kube
-	_, err := home.CoreV1().ConfigMaps(s.ns).Create(s.ctx, &corev1.ConfigMap{ObjectMeta: meta, Data: map[string]string{"k": "v"}}, metav1.CreateOptions{})
+	_, err := home.CoreV1().ConfigMaps(s.ns).Create(s.ctx,
+		&corev1.ConfigMap{ObjectMeta: meta, Data: map[string]string{"k": "v"}}, metav1.CreateOptions{})
 	s.must(err)
-	_, err = home.CoreV1().Secrets(s.ns).Create(s.ctx, &corev1.Secret{ObjectMeta: meta, StringData: map[string]string{"k": "v"}}, metav1.CreateOptions{})
+	_, err = home.CoreV1().Secrets(s.ns).Create(s.ctx,
+		&corev1.Secret{ObjectMeta: meta, StringData: map[string]string{"k": "v"}}, metav1.CreateOptions{})
 	s.must(err)
 	_, err = home.CoreV1().Services(s.ns).Create(s.ctx, &corev1.Service{ObjectMeta: meta, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": name}, Ports: []corev1.ServicePort{{Port: 80, TargetPort: intstr.FromString("web")}},
 	}}, metav1.CreateOptions{})
 	s.must(err)
-	_, err = home.NetworkingV1().NetworkPolicies(s.ns).Create(s.ctx, &networkingv1.NetworkPolicy{ObjectMeta: meta, Spec: networkingv1.NetworkPolicySpec{
-		PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": name}},
-		Ingress:     []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{{NamespaceSelector: &metav1.LabelSelector{}}}}},
-	}}, metav1.CreateOptions{})
+	_, err = home.NetworkingV1().NetworkPolicies(s.ns).Create(s.ctx,
+		&networkingv1.NetworkPolicy{ObjectMeta: meta, Spec: networkingv1.NetworkPolicySpec{
+			PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": name}},
+			Ingress:     []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{{NamespaceSelector: &metav1.LabelSelector{}}}}},
+		}}, metav1.CreateOptions{})
 	s.must(err)
 	s.createPod(s.remotePod(name, func(pod *corev1.Pod) {
 		pod.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{
@@ -117,7 +121,8 @@ func (s *scenario) checkReflected(ctx context.Context, remote string, perKind in
 	if err != nil {
 		return err
 	}
-	counts := map[string]int{"configmaps": len(configs.Items), "secrets": len(secrets.Items), "services": len(services.Items), "networkpolicies": len(policies.Items)}
+	counts := map[string]int{"configmaps": len(configs.Items), "secrets": len(secrets.Items),
+		"services": len(services.Items), "networkpolicies": len(policies.Items)}
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {
 		if counts[kind] != perKind {
 			return fmt.Errorf("%d %s, want %d", counts[kind], kind, perKind)

@@ -20,9 +20,11 @@ import (
 // steeringModes returns the policies under which a pod may run at home or in the peer.
 func steeringModes() map[string]v1alpha1.OffloadPolicySpec {
 	return map[string]v1alpha1.OffloadPolicySpec{
-		"Allowed":   {When: v1alpha1.OffloadAllowed},
-		"Burst":     {When: v1alpha1.OffloadBurst, Burst: &v1alpha1.Burst{After: &metav1.Duration{Duration: time.Second}}},
-		"threshold": {When: v1alpha1.OffloadBurst, Burst: &v1alpha1.Burst{After: &metav1.Duration{Duration: time.Second}, Threshold: &v1alpha1.BurstThreshold{Pods: new(int32(0))}}},
+		"Allowed": {When: v1alpha1.OffloadAllowed},
+		"Burst":   {When: v1alpha1.OffloadBurst, Burst: &v1alpha1.Burst{After: &metav1.Duration{Duration: time.Second}}},
+		"threshold": {When: v1alpha1.OffloadBurst,
+			Burst: &v1alpha1.Burst{After: &metav1.Duration{Duration: time.Second},
+				Threshold: &v1alpha1.BurstThreshold{Pods: new(int32(0))}}},
 	}
 }
 
@@ -121,7 +123,8 @@ func mountingPVC(name string) func(*corev1.Pod) {
 // preferringPeer makes the scheduler choose the virtual node whenever it may.
 func preferringPeer(pod *corev1.Pod) {
 	pod.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{{
-		Weight: 100, Preference: corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpExists}}},
+		Weight: 100, Preference: corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: v1alpha1.LabelPeer,
+			Operator: corev1.NodeSelectorOpExists}}},
 	}}}}
 }
 
@@ -153,7 +156,8 @@ func (s *scenario) createSharedPVC(name string) {
 	s.Helper()
 	meta := metav1.ObjectMeta{Name: s.ns + "-" + name}
 	classes, pvs := s.consumer.Kube.StorageV1().StorageClasses(), s.consumer.Kube.CoreV1().PersistentVolumes()
-	_, err := classes.Create(s.ctx, &storagev1.StorageClass{ObjectMeta: meta, Provisioner: "kubernetes.io/no-provisioner"}, metav1.CreateOptions{})
+	_, err := classes.Create(s.ctx, &storagev1.StorageClass{ObjectMeta: meta, Provisioner: "kubernetes.io/no-provisioner"},
+		metav1.CreateOptions{})
 	s.must(err)
 	s.Cleanup(func() { s.must(classes.Delete(s.ctx, meta.Name, metav1.DeleteOptions{})) })
 	_, err = pvs.Create(s.ctx, &corev1.PersistentVolume{ObjectMeta: meta, Spec: corev1.PersistentVolumeSpec{
@@ -168,7 +172,8 @@ func (s *scenario) createSharedPVC(name string) {
 
 func (s *scenario) awaitEvent(pod, reason string) {
 	s.Helper()
-	s.eventually(shortTimeout, "pod "+pod+" has an Event "+reason, func(ctx context.Context) error { return s.checkHasEvent(ctx, pod, reason) })
+	s.eventually(shortTimeout, "pod "+pod+" has an Event "+reason,
+		func(ctx context.Context) error { return s.checkHasEvent(ctx, pod, reason) })
 }
 
 func (s *scenario) awaitBound(name, node string) {

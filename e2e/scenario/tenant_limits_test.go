@@ -99,7 +99,8 @@ func (s *scenario) testEndpointsAreRestricted(remote string) {
 	create := func(kind discoveryv1.AddressType, address string) func(context.Context) error {
 		return func(ctx context.Context) error {
 			_, err := client.Create(ctx, &discoveryv1.EndpointSlice{
-				ObjectMeta: metav1.ObjectMeta{Name: "web"}, AddressType: kind, Endpoints: []discoveryv1.Endpoint{{Addresses: []string{address}}},
+				ObjectMeta: metav1.ObjectMeta{Name: "web"}, AddressType: kind,
+				Endpoints: []discoveryv1.Endpoint{{Addresses: []string{address}}},
 			}, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 			return err
 		}

@@ -29,7 +29,8 @@ func TestTenantNamespaceDeleted(t *testing.T) {
 	s.eventually(shortTimeout, "the rejection is reported", func(ctx context.Context) error {
 		return s.checkRejectionReported(ctx, rejectionCase{name: "meanwhile", reason: "RefusedByProvider", message: "being terminated"})
 	})
-	_, err = provider.ConfigMaps(remote).Patch(s.ctx, "holds", types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
+	_, err = provider.ConfigMaps(remote).Patch(s.ctx, "holds", types.MergePatchType,
+		[]byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
 	s.must(err)
 	s.eventually(longTimeout, "both pods run in the recreated namespace", func(ctx context.Context) error {
 		for _, name := range []string{"before", "meanwhile"} {

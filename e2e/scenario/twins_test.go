@@ -191,7 +191,8 @@ func (s *scenario) fakeTwin(name, origin string) *corev1.Pod {
 				v1alpha1.AnnotationOriginUID: "00000000-0000-0000-0000-000000000000", v1alpha1.AnnotationOriginNamespace: s.ns,
 			},
 		},
-		Spec: corev1.PodSpec{Containers: remoteSpec().Containers, PriorityClassName: v1alpha1.TenantPriorityClass, AutomountServiceAccountToken: new(false)},
+		Spec: corev1.PodSpec{Containers: remoteSpec().Containers, PriorityClassName: v1alpha1.TenantPriorityClass,
+			AutomountServiceAccountToken: new(false)},
 	}
 }
 

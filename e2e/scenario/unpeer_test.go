@@ -121,13 +121,15 @@ func TestUnpeerWithVolumes(t *testing.T) {
 	s.deleteVolume("deleted", deleted)
 
 	s.must(s.provider.Link().Cut(lab.Refuse))
-	if r := s.spillway(s.ctx, "unpeer", "--context", east, west, "--force"); r.code != 0 || !strings.Contains(r.stdout+r.stderr, "given up") {
+	if r := s.spillway(s.ctx, "unpeer", "--context", east, west, "--force"); r.code != 0 ||
+		!strings.Contains(r.stdout+r.stderr, "given up") {
 		t.Fatalf("unpeer --force: %s", r)
 	}
 	s.deleteVolume("abandoned", abandoned)
 	s.restoreProvider()
 	// The command has reached the provider through the context that bypasses the link.
-	if twin, err := s.provider.Kube.CoreV1().PersistentVolumeClaims(remote).Get(s.ctx, "abandoned", getOptions()); err != nil || twin.DeletionTimestamp != nil {
+	if twin, err := s.provider.Kube.CoreV1().PersistentVolumeClaims(remote).Get(s.ctx, "abandoned",
+		getOptions()); err != nil || twin.DeletionTimestamp != nil {
 		t.Errorf("the twin PVC of an abandoned volume was deleted (%v)", err)
 	}
 	if r := s.spillway(s.ctx, "unpeer", "--context", west, east); r.code != 0 {
@@ -135,14 +137,16 @@ func TestUnpeerWithVolumes(t *testing.T) {
 	}
 }
 
-// createRemoteVolume creates a PVC with a pod that places it in the provider, and returns the name of its PersistentVolume.
+// createRemoteVolume creates a PVC with a pod that places it in the provider, and returns the name of its
+// PersistentVolume.
 func (s *scenario) createRemoteVolume(name string) (volume string) {
 	s.Helper()
 	pvcs := s.consumer.Kube.CoreV1().PersistentVolumeClaims(s.ns)
-	_, err := pvcs.Create(s.ctx, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PersistentVolumeClaimSpec{
-		StorageClassName: ptr.To("spillway"), AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
-		Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
-	}}, metav1.CreateOptions{})
+	_, err := pvcs.Create(s.ctx, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name},
+		Spec: corev1.PersistentVolumeClaimSpec{
+			StorageClassName: ptr.To("spillway"), AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
+			Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}},
+		}}, metav1.CreateOptions{})
 	s.must(err)
 	s.createPod(s.remotePod(name, func(pod *corev1.Pod) {
 		pod.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
@@ -183,7 +187,8 @@ func (s *scenario) awaitBlockedOnVolumes(reason string) {
 		if err != nil {
 			return err
 		}
-		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c == nil || c.Reason != reason || !strings.Contains(c.Message, s.ns+"/abandoned") {
+		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c == nil || c.Reason != reason ||
+			!strings.Contains(c.Message, s.ns+"/abandoned") {
 			return fmt.Errorf("its Ready condition is %+v", c)
 		}
 		return nil
@@ -196,7 +201,8 @@ func TestUnpeerWrongPeeringName(t *testing.T) {
 	s := newScenario(t)
 	s.createPod(s.remotePod("bare"))
 	s.awaitRunning("bare")
-	_, err := s.consumer.Peerings.Patch(s.ctx, west, types.MergePatchType, []byte(`{"spec":{"api":{"peeringName":"mistyped"}}}`), metav1.PatchOptions{})
+	_, err := s.consumer.Peerings.Patch(s.ctx, west, types.MergePatchType,
+		[]byte(`{"spec":{"api":{"peeringName":"mistyped"}}}`), metav1.PatchOptions{})
 	s.must(err)
 	if r := s.spillway(s.ctx, "unpeer", "--context", east, west); r.code != 0 {
 		t.Fatalf("unpeer: %s", r)

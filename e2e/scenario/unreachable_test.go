@@ -26,7 +26,8 @@ func TestProviderUnreachable(t *testing.T) {
 		s.withT(t).testOutage("lost", lab.Blackhole, framework.ShortOrLong(15*time.Second, 20*time.Second), nil)
 	})
 	t.Run("RefusedAndRestarted", func(t *testing.T) {
-		s.withT(t).testOutage("refused", lab.Refuse, framework.ShortOrLong(15*time.Second, time.Minute), func() { s.must(s.consumer.spillwayd.Restart()) })
+		s.withT(t).testOutage("refused", lab.Refuse, framework.ShortOrLong(15*time.Second, time.Minute),
+			func() { s.must(s.consumer.spillwayd.Restart()) })
 	})
 }
 
@@ -55,7 +56,8 @@ func (s *scenario) testOutage(prefix string, mode lab.CutMode, duration time.Dur
 			if err != nil {
 				return err
 			}
-			if diff := cmp.Diff(before[name].Status, current.Status); diff != "" || current.UID != before[name].UID || current.DeletionTimestamp != nil {
+			if diff := cmp.Diff(before[name].Status, current.Status); diff != "" || current.UID != before[name].UID ||
+				current.DeletionTimestamp != nil {
 				return fmt.Errorf("pod %s changed (-before +now):\n%s", name, diff)
 			}
 		}
@@ -94,7 +96,8 @@ func (s *scenario) testOutage(prefix string, mode lab.CutMode, duration time.Dur
 	s.must(link.Restore())
 	s.eventually(shortTimeout, "the node is Ready", func(ctx context.Context) error { return s.checkNodeReady(ctx, corev1.ConditionTrue) })
 	s.eventually(shortTimeout, "the deleted pods and their twins are gone", func(ctx context.Context) error {
-		return errors.Join(s.checkPodGone(ctx, graceful), s.checkTwinGone(ctx, twinBefore[graceful]), s.checkTwinGone(ctx, twinBefore[forced]))
+		return errors.Join(s.checkPodGone(ctx, graceful), s.checkTwinGone(ctx, twinBefore[graceful]),
+			s.checkTwinGone(ctx, twinBefore[forced]))
 	})
 	s.awaitRunning(prefix + "-early")
 	s.awaitRunning(prefix + "-late")
@@ -113,7 +116,8 @@ func (s *scenario) expectNoTaintEviction(name string) {
 	s.Helper()
 	s.eventually(shortTimeout, "the node has a NoExecute taint", func(ctx context.Context) error {
 		node, err := s.getVirtualNode(ctx)
-		if err == nil && !slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
+		if err == nil && !slices.ContainsFunc(node.Spec.Taints,
+			func(t corev1.Taint) bool { return t.Effect == corev1.TaintEffectNoExecute }) {
 			err = fmt.Errorf("it has %v", node.Spec.Taints)
 		}
 		return err

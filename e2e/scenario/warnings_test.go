@@ -40,7 +40,8 @@ func TestWarningEventReflection(t *testing.T) {
 		}
 		found := 0
 		for _, e := range all {
-			if e.Reason == reason && strings.Contains(e.Message, substring) && e.Type == corev1.EventTypeWarning && e.ReportingInstance == nodeName {
+			if e.Reason == reason && strings.Contains(e.Message, substring) && e.Type == corev1.EventTypeWarning &&
+				e.ReportingInstance == nodeName {
 				found++
 			}
 		}
@@ -67,12 +68,14 @@ func TestWarningEventReflection(t *testing.T) {
 	createEvent("stuck.1", corev1.EventTypeNormal, "Mounted")
 	createEvent("stuck.2", corev1.EventTypeWarning, "FailedMount")
 	message := fmt.Sprintf("volume of pod stuck_%s(%s)", s.ns, twin.UID)
-	s.eventually(shortTimeout, "the kubelet's Event is reflected", func(ctx context.Context) error { return checkSingle(ctx, "FailedMount", message) })
+	s.eventually(shortTimeout, "the kubelet's Event is reflected",
+		func(ctx context.Context) error { return checkSingle(ctx, "FailedMount", message) })
 
 	before, err := listReflected(s.ctx)
 	s.must(err)
 	s.must(s.consumer.spillwayd.Restart())
-	_, err = s.provider.Kube.CoreV1().Events(remote).Patch(s.ctx, "stuck.2", types.MergePatchType, []byte(`{"count":7}`), metav1.PatchOptions{})
+	_, err = s.provider.Kube.CoreV1().Events(remote).Patch(s.ctx, "stuck.2", types.MergePatchType, []byte(`{"count":7}`),
+		metav1.PatchOptions{})
 	s.must(err)
 	s.eventually(shortTimeout, "the count is updated after a restart", func(ctx context.Context) error {
 		all, err := listReflected(ctx)

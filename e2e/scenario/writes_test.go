@@ -149,7 +149,8 @@ func (s *scenario) expectPodLifecycleWrites(pods int64) {
 	s.must(err)
 	s.Logf("writes for %d pods: provider %v, consumer %v", pods, remote, home)
 	s.expectWrites(withoutResync(remote), "provider", map[string]int64{"create pods": pods, "delete pods": pods})
-	s.expectWritesAtMost(home, "consumer", map[string]int64{"patch pods/status": 2 * pods, "delete pods": pods, "apply configmaps": maxInventoryWrites(start)})
+	s.expectWritesAtMost(home, "consumer",
+		map[string]int64{"patch pods/status": 2 * pods, "delete pods": pods, "apply configmaps": maxInventoryWrites(start)})
 }
 
 // maxInventoryWrites returns the write budget of the inventory since a time: one write every three seconds, regardless

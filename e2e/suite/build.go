@@ -46,7 +46,8 @@ func (r *runner) compileAll(ctx context.Context, packages []testPackage) ([]test
 
 // listPackages returns the packages that have tests and declare their requirements.
 func listPackages(ctx context.Context, patterns []string) ([]testPackage, error) {
-	cmd := exec.CommandContext(ctx, "go", append([]string{"list", privilegedTag, "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles"}, patterns...)...)
+	cmd := exec.CommandContext(ctx, "go",
+		append([]string{"list", privilegedTag, "-json=ImportPath,Dir,GoFiles,TestGoFiles,XTestGoFiles"}, patterns...)...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -60,7 +60,8 @@ func (o *testResult) output() string {
 // lastMessage returns the last line that the test or subtest of this name logged.
 func (o *testResult) lastMessage(name string) string {
 	for _, p := range slices.Backward(o.chunks) {
-		if line := strings.TrimSpace(p.text); p.name == name && line != "" && !strings.HasPrefix(line, "---") && !strings.HasPrefix(line, "===") {
+		if line := strings.TrimSpace(p.text); p.name == name && line != "" && !strings.HasPrefix(line, "---") &&
+			!strings.HasPrefix(line, "===") {
 			return line
 		}
 	}

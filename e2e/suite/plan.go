@@ -30,12 +30,15 @@ func (p testPackage) name() string {
 	return p.path + " " + strings.Join(p.only, ",")
 }
 
-// longFormCores is the factor by which a package needs more cores in its long form, which has more pods and the race detector.
+// longFormCores is the factor by which a package needs more cores in its long form, which has more pods and the race
+// detector.
 const longFormCores = 1.3
 
-// plan returns the packages of a tier in the order in which they start: the users of the shared pair, which cannot overlap, then the longest.
+// plan returns the packages of a tier in the order in which they start: the users of the shared pair, which cannot
+// overlap, then the longest.
 func plan(packages []testPackage, tier string, long bool) []testPackage {
-	packages = slices.DeleteFunc(slices.Clone(packages), func(p testPackage) bool { return tier != tierAll && p.main != (tier == tierMain) })
+	packages = slices.DeleteFunc(slices.Clone(packages),
+		func(p testPackage) bool { return tier != tierAll && p.main != (tier == tierMain) })
 	rank := func(p testPackage) int {
 		if p.pair {
 			return 0

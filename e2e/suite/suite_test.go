@@ -26,7 +26,8 @@ func TestParseNeeds(t *testing.T) {
 			t.Errorf("%s: got %+v, %v, want %+v", text, got, err, want)
 		}
 	}
-	for text, want := range map[string]string{"cpus=1": "valid keys are", "memory=lots": "memory=lots", "pair=of socks": "for one without", "takes=4": "takes=4", "main pair": "real nodes"} {
+	for text, want := range map[string]string{"cpus=1": "valid keys are", "memory=lots": "memory=lots",
+		"pair=of socks": "for one without", "takes=4": "takes=4", "main pair": "real nodes"} {
 		if _, err := parseNeeds(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error containing %q", text, err, want)
 		}
@@ -65,14 +66,16 @@ func TestReadRequirements_FromAnyFile(t *testing.T) {
 		}
 	}
 	p := testPackage{requirements: all[0]}
-	if p.tests, err = p.selectTests([]string{"TestA", "TestB", "TestBoth"}, "TestB$/One"); err != nil || p.pattern("TestB$/One") != "^(TestB)$/One" {
+	if p.tests, err = p.selectTests([]string{"TestA", "TestB", "TestBoth"}, "TestB$/One"); err != nil ||
+		p.pattern("TestB$/One") != "^(TestB)$/One" {
 		t.Errorf("one part of a test: %s, %v", p.pattern("TestB$/One"), err)
 	}
 }
 
 // TestPlan checks that each package is in exactly one of the tiers main and e2e.
 func TestPlan(t *testing.T) {
-	packages := []testPackage{{path: "a", requirements: requirements{cores: 1}}, {path: "b", requirements: requirements{main: true}}, {path: "c", requirements: requirements{pair: true}}}
+	packages := []testPackage{{path: "a", requirements: requirements{cores: 1}},
+		{path: "b", requirements: requirements{main: true}}, {path: "c", requirements: requirements{pair: true}}}
 	for tier, want := range map[string]string{tierMain: "b", tierE2E: "ca", tierAll: "cab"} {
 		got := ""
 		for _, p := range plan(packages, tier, false) {
@@ -94,7 +97,8 @@ func TestSkipError(t *testing.T) {
 {"Action":"output","Test":"TestA/C","Output":"    a_test.go:9: something else\n"}
 {"Action":"skip","Test":"TestA/B"}`
 	var clean, skipped result
-	if err := errors.Join(clean.read(strings.NewReader(passes), io.Discard), skipped.read(strings.NewReader(skips+passes), io.Discard)); err != nil {
+	if err := errors.Join(clean.read(strings.NewReader(passes), io.Discard),
+		skipped.read(strings.NewReader(skips+passes), io.Discard)); err != nil {
 		t.Fatal(err)
 	}
 	if err := clean.skipError(); err != nil {
@@ -111,7 +115,8 @@ func TestNextRunnable(t *testing.T) {
 	waiting := []testPackage{
 		pkg("small", requirements{cores: 0.2, takes: time.Second}),
 		pkg("long", requirements{cores: 1.2, takes: 4 * time.Minute}), pkg("greedy", requirements{cores: 5, takes: 3 * time.Minute}),
-		pkg("large", requirements{cores: 0.1, memory: 9, takes: 2 * time.Minute}), pkg("wide", requirements{cores: 0.1, memory: 9, takes: 2 * time.Minute}),
+		pkg("large", requirements{cores: 0.1, memory: 9, takes: 2 * time.Minute}),
+		pkg("wide", requirements{cores: 0.1, memory: 9, takes: 2 * time.Minute}),
 	}
 	waiting = plan(waiting, tierAll, false)
 	var steps []string
@@ -191,7 +196,8 @@ func TestRead(t *testing.T) {
 	rep := newReporter(&out)
 	rep.packageDone(r)
 	err := rep.summarize([]result{r}, []string{"e2e/y"})
-	for _, want := range []string{"TestC was skipped: c_test.go:7: needs root", "it is wrong", "panic: no", "1 passed, 2 failed, 1 skipped\n", "waiting for     2s  e2e/x TestA"} {
+	for _, want := range []string{"TestC was skipped: c_test.go:7: needs root", "it is wrong", "panic: no",
+		"1 passed, 2 failed, 1 skipped\n", "waiting for     2s  e2e/x TestA"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("output lacks %q:\n%s", want, out.String())
 		}

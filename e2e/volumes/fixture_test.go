@@ -138,8 +138,9 @@ func (f *fixture) patchPV(name, patch string) {
 func (f *fixture) newPod(name, where, pvc string, args ...string) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, TerminationGracePeriodSeconds: new(int64(1)),
-		NodeSelector: map[string]map[string]string{home: framework.NodeSelector(f.Node), peer: framework.NodeSelector(framework.VirtualNode)}[where],
-		Tolerations:  []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
+		NodeSelector: map[string]map[string]string{home: framework.NodeSelector(f.Node),
+			peer: framework.NodeSelector(framework.VirtualNode)}[where],
+		Tolerations: []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}},
 		Containers: []corev1.Container{{
 			Name: "app", Image: "spillway.dev/lab/app:v1", ImagePullPolicy: corev1.PullNever, Args: args,
 			VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},
@@ -202,7 +203,8 @@ func (f *fixture) read(where, pvc string) {
 func (f *fixture) awaitEvent(name, reason, text string) {
 	f.Helper()
 	framework.Eventually(f, timeout, fmt.Sprintf("%s gets an Event %s with %q", name, reason, text), func(ctx context.Context) error {
-		events, err := f.Home.CoreV1().Events(f.namespace).List(ctx, metav1.ListOptions{FieldSelector: "involvedObject.name=" + name + ",reason=" + reason})
+		events, err := f.Home.CoreV1().Events(f.namespace).List(ctx,
+			metav1.ListOptions{FieldSelector: "involvedObject.name=" + name + ",reason=" + reason})
 		if err != nil {
 			return err
 		}

@@ -33,7 +33,8 @@ func TestClone(t *testing.T) {
 			f.createPVC("copy", "", spillwayClass+", dataSource: {kind: PersistentVolumeClaim, name: original}")
 			f.read(reader, "copy")
 
-			f.createPVC("restored", "", spillwayClass+", dataSource: {apiGroup: snapshot.storage.k8s.io, kind: VolumeSnapshot, name: daily}")
+			f.createPVC("restored", "",
+				spillwayClass+", dataSource: {apiGroup: snapshot.storage.k8s.io, kind: VolumeSnapshot, name: daily}")
 			f.startReader(where, "restored")
 			f.awaitEvent("restored", "ProvisioningFailed", "VolumeSnapshot daily")
 			if volume := f.pvc("restored").Spec.VolumeName; volume != "" {

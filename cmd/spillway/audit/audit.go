@@ -111,7 +111,8 @@ func gather(ctx context.Context, opts options) (report, error) {
 		return r, nil
 	}
 	in := input{flags: c.Flags}
-	if alive, reason, err := cluster.ControllerAlive(ctx, c, false); err == nil && !alive { // an auditor may lack the permission to read Leases
+	// an auditor may lack the permission to read Leases
+	if alive, reason, err := cluster.ControllerAlive(ctx, c, false); err == nil && !alive {
 		in.controllerDown = reason
 	}
 	for i := range all {

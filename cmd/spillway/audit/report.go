@@ -90,7 +90,8 @@ func reportPeer(in input, namespace string) peerReport {
 		r.warn(action, "there is no inventory, because %s", reason)
 	case err != nil:
 		r.Inventory, inventory = stateUnreadable, residency.Inventory{}
-		r.warn(in.controllerLogs(), "%s in ConfigMap %s/%s is not an inventory: %v", residency.InventoryKey, v1alpha1.SystemNamespace, v1alpha1.InventoryPrefix+p.Name, err)
+		r.warn(in.controllerLogs(), "%s in ConfigMap %s/%s is not an inventory: %v", residency.InventoryKey,
+			v1alpha1.SystemNamespace, v1alpha1.InventoryPrefix+p.Name, err)
 	case reason != "":
 		r.Inventory = stateStale
 		r.warn(action, "the inventory of %s may be stale, because %s", inventory.ChangedAt.UTC().Format(time.RFC3339), reason)
@@ -144,12 +145,15 @@ func (r *peerReport) addNamespace(in input, ns residency.NamespaceInventory) {
 func (in input) staleReason() (reason, action string) {
 	p := in.peering
 	if in.controllerDown != "" {
-		return "no controller is running (" + in.controllerDown + ")", "Check its pods: " + in.flags.Kubectl("-n", v1alpha1.SystemNamespace, "get pods")
+		return "no controller is running (" + in.controllerDown + ")", "Check its pods: " +
+			in.flags.Kubectl("-n", v1alpha1.SystemNamespace, "get pods")
 	}
 	for _, conditionType := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady} {
 		c := meta.FindStatusCondition(p.Status.Conditions, conditionType)
-		if c != nil && c.Status != metav1.ConditionTrue && (c.Type == v1alpha1.ConditionAuthenticated || c.Reason == v1alpha1.ReasonUnreachable) {
-			return fmt.Sprintf("the controller cannot reach the peer (%s is %s: %s)", c.Type, c.Status, c.Reason), "For the cause and its fix: " + in.flags.Spillway("status", "peering/"+p.Name)
+		if c != nil && c.Status != metav1.ConditionTrue &&
+			(c.Type == v1alpha1.ConditionAuthenticated || c.Reason == v1alpha1.ReasonUnreachable) {
+			return fmt.Sprintf("the controller cannot reach the peer (%s is %s: %s)", c.Type, c.Status,
+				c.Reason), "For the cause and its fix: " + in.flags.Spillway("status", "peering/"+p.Name)
 		}
 	}
 	if in.isOlderController() {
@@ -165,7 +169,8 @@ func (in input) missingReason() (reason, action string) {
 	return "the controller has not written it yet", "Repeat the command in a few seconds. " + in.controllerLogs()
 }
 
-// isOlderController reports whether a controller without inventories wrote the status. Later ones set status.openServices.
+// isOlderController reports whether a controller without inventories wrote the status. Later ones set
+// status.openServices.
 func (in input) isOlderController() bool {
 	p := in.peering
 	return p.Spec.Borrow != nil && len(p.Status.Nodes) > 0 && p.Status.OpenServices == ""
@@ -174,7 +179,8 @@ func (in input) isOlderController() bool {
 // remedy returns the suggested action for removing forbidden objects of a kind from the peer.
 func (in input) remedy(namespace string, kind residency.Kind) string {
 	if kind == residency.PersistentVolumeClaim {
-		return "Spillway never deletes a PVC. Copy its data elsewhere, then delete it in this cluster. To list the PVCs: " + in.flags.Kubectl("-n", namespace, "get pvc")
+		return "Spillway never deletes a PVC. Copy its data elsewhere, then delete it in this cluster. To list the PVCs: " +
+			in.flags.Kubectl("-n", namespace, "get pvc")
 	}
 	if kind == residency.Namespace { // the rule is invalid
 		return "Correct the selector: " + in.flags.Kubectl("annotate namespace", namespace, "--overwrite", residency.Annotation+"=SELECTOR")

@@ -21,7 +21,8 @@ func (r report) print(w io.Writer, opts options) error {
 		fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", r.Context, peerings.HowToPeer(r.ref))
 		return nil
 	case len(r.Peers) == 0:
-		fmt.Fprintf(w, "The cluster of context %s does not borrow from %s, so it has nothing there.\n", r.Context, cmp.Or(opts.peer, "any peer"))
+		fmt.Fprintf(w, "The cluster of context %s does not borrow from %s, so it has nothing there.\n", r.Context,
+			cmp.Or(opts.peer, "any peer"))
 		return nil
 	}
 	var table strings.Builder
@@ -38,7 +39,8 @@ func (r report) print(w io.Writer, opts options) error {
 			paragraphs = append(paragraphs, fmt.Sprintf("%s is in peer %s.\n", what, p.Name))
 		}
 		for _, warning := range p.Warnings {
-			paragraphs = append(paragraphs, fmt.Sprintf("%s: %s\n  → %s\n", p.Name, console.Sentence(oneLine(warning.Message)), console.Sentence(warning.Action)))
+			paragraphs = append(paragraphs,
+				fmt.Sprintf("%s: %s\n  → %s\n", p.Name, console.Sentence(oneLine(warning.Message)), console.Sentence(warning.Action)))
 		}
 		paragraphs = append(paragraphs, p.describeViolations()...)
 	}

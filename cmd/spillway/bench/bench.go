@@ -86,7 +86,8 @@ The pods use Spillway's own image, unless you specify another with --image.`,
 	flags := network.Flags()
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &opts.local, nil)
-	flags.StringVar(&opts.image, "image", "", "image of the pods; must accept the arguments of spillwayd (default: this cluster's spillwayd image)")
+	flags.StringVar(&opts.image, "image", "",
+		"image of the pods; must accept the arguments of spillwayd (default: this cluster's spillwayd image)")
 	flags.DurationVar(&opts.duration, "duration", 5*time.Second, "duration of each throughput test")
 	flags.IntVar(&opts.count, "count", 1000, "number of round trips for each of TCP and UDP")
 	flags.DurationVar(&opts.timeout, "timeout", 3*time.Minute, "time limit for the whole benchmark")
@@ -182,7 +183,8 @@ func (r *runner) findPeering(ctx context.Context) (*v1alpha1.Peering, error) {
 	if err := cluster.Probe(ctx, r.home); err != nil {
 		return nil, err
 	}
-	permissions := []cluster.Permission{{Verb: "create", Resource: "namespaces"}, {Verb: "delete", Resource: "namespaces"}, {Verb: "create", Resource: "pods"},
+	permissions := []cluster.Permission{{Verb: "create", Resource: "namespaces"},
+		{Verb: "delete", Resource: "namespaces"}, {Verb: "create", Resource: "pods"},
 		{Verb: "watch", Resource: "pods"}}
 	if err := cluster.CheckPermissions(ctx, r.home, permissions); err != nil {
 		return nil, err
@@ -275,7 +277,8 @@ func (r *runner) measure(ctx context.Context) error {
 
 // print writes r as a table.
 func (r Result) print(w io.Writer) error {
-	fmt.Fprintf(w, "\nFrom a pod on %s to one on %s (through the tunnel) and to one on %s (beside it):\n\n", r.Tunnel.Client, r.Tunnel.Server, r.Beside.Server)
+	fmt.Fprintf(w, "\nFrom a pod on %s to one on %s (through the tunnel) and to one on %s (beside it):\n\n",
+		r.Tunnel.Client, r.Tunnel.Server, r.Beside.Server)
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(table, "\tTUNNEL\tBESIDE\tRATIO")
 	for _, line := range []struct {

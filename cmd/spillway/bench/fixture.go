@@ -60,8 +60,9 @@ func NewFixture(ctx context.Context, c *cluster.Cluster, peering *v1alpha1.Peeri
 		f.image = found
 	}
 	created, err := c.Kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
-		Name:   NamespacePrefix + fmt.Sprintf("%x", time.Now().UnixNano()&0xffffffff),
-		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled, cluster.LabelManagedBy: cluster.ManagedBy, v1alpha1.LabelBench: "network"},
+		Name: NamespacePrefix + fmt.Sprintf("%x", time.Now().UnixNano()&0xffffffff),
+		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled,
+			cluster.LabelManagedBy: cluster.ManagedBy, v1alpha1.LabelBench: "network"},
 	}}, metav1.CreateOptions{})
 	if err != nil {
 		return f, cluster.WrapError(c, "create a temporary namespace", err)
@@ -127,7 +128,8 @@ func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
 		Containers: []corev1.Container{{
 			Name: "netbench", Image: f.image, Args: append([]string{"netbench"}, opts.args...),
 			TerminationMessagePolicy: corev1.TerminationMessageFallbackToLogsOnError,
-			SecurityContext:          &corev1.SecurityContext{AllowPrivilegeEscalation: &no, Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}},
+			SecurityContext: &corev1.SecurityContext{AllowPrivilegeEscalation: &no,
+				Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}},
 		}},
 		Affinity: &corev1.Affinity{},
 	}
@@ -153,7 +155,8 @@ func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
 // Services.
 func (f *Fixture) createService(ctx context.Context) error {
 	_, err := f.home.Kube.CoreV1().Services(f.namespace).Create(ctx, &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: localServer, Namespace: f.namespace, Labels: map[string]string{cluster.LabelManagedBy: cluster.ManagedBy}},
+		ObjectMeta: metav1.ObjectMeta{Name: localServer, Namespace: f.namespace,
+			Labels: map[string]string{cluster.LabelManagedBy: cluster.ManagedBy}},
 		Spec: corev1.ServiceSpec{Selector: map[string]string{v1alpha1.LabelBench: localServer}, ClusterIP: corev1.ClusterIPNone,
 			Ports: []corev1.ServicePort{{Port: benchPort}}},
 	}, metav1.CreateOptions{})
@@ -170,7 +173,8 @@ func (f *Fixture) waitForRunning(ctx context.Context, name string) (*corev1.Pod,
 // measure runs a client pod against address and returns its results and the pod. The results are passed in the
 // termination message, because the logs of a pod in a peer may be unavailable.
 func (f *Fixture) measure(ctx context.Context, opts podOptions, address netip.Addr) (netbench.Measurements, *corev1.Pod, error) {
-	opts.args = append([]string{"run", "--target", netip.AddrPortFrom(address, benchPort).String(), "--message", corev1.TerminationMessagePathDefault},
+	opts.args = append([]string{"run", "--target", netip.AddrPortFrom(address, benchPort).String(), "--message",
+		corev1.TerminationMessagePathDefault},
 		opts.args...)
 	if err := f.createPod(ctx, opts); err != nil {
 		return netbench.Measurements{}, nil, err
@@ -187,7 +191,8 @@ func (f *Fixture) measure(ctx context.Context, opts podOptions, address netip.Ad
 	}
 	var result netbench.Measurements
 	if pod.Status.Phase != corev1.PodSucceeded || json.Unmarshal([]byte(message), &result) != nil {
-		return netbench.Measurements{}, pod, console.Problemf("Check the tunnel: "+f.home.Flags.Spillway("doctor", f.peering.Name)+".", "pod %s on node %s returned no results: %s",
+		return netbench.Measurements{}, pod, console.Problemf("Check the tunnel: "+
+			f.home.Flags.Spillway("doctor", f.peering.Name)+".", "pod %s on node %s returned no results: %s",
 			opts.name, console.OrDash(pod.Spec.NodeName), console.OrDash(message))
 	}
 	return result, pod, nil
@@ -196,19 +201,21 @@ func (f *Fixture) measure(ctx context.Context, opts podOptions, address netip.Ad
 // waitForPod waits until done returns true. On a timeout, the error describes the pod's state.
 func (f *Fixture) waitForPod(ctx context.Context, name string, done func(*corev1.Pod) bool) (*corev1.Pod, error) {
 	var last *corev1.Pod
-	err := cluster.WatchUntil(ctx, cluster.NamespacedPodSource(f.home, f.namespace), cluster.ByName(name), func(pods map[string]*corev1.Pod) bool {
-		if pod := pods[f.namespace+"/"+name]; pod != nil {
-			last = pod
-			f.steps.Progress("pod %s is %s", name, describeStatus(pod))
-			return done(pod)
-		}
-		return false
-	})
+	err := cluster.WatchUntil(ctx, cluster.NamespacedPodSource(f.home, f.namespace), cluster.ByName(name),
+		func(pods map[string]*corev1.Pod) bool {
+			if pod := pods[f.namespace+"/"+name]; pod != nil {
+				last = pod
+				f.steps.Progress("pod %s is %s", name, describeStatus(pod))
+				return done(pod)
+			}
+			return false
+		})
 	switch {
 	case err == nil:
 		return last, nil
 	case errors.Is(err, context.DeadlineExceeded) && last != nil:
-		return last, console.Problemf("Fix the cause, or increase --timeout.", "timed out waiting for pod %s; it is %s", name, describeStatus(last))
+		return last, console.Problemf("Fix the cause, or increase --timeout.", "timed out waiting for pod %s; it is %s",
+			name, describeStatus(last))
 	}
 	return last, cluster.WrapError(f.home, "watch pod "+name, err)
 }
@@ -250,9 +257,11 @@ func (f *Fixture) Cleanup(ctx context.Context) error {
 	}
 	err := f.home.Kube.CoreV1().Namespaces().Delete(ctx, f.namespace, metav1.DeleteOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
-		return console.Problemf("Delete it manually: "+command, "the temporary namespace %s could not be deleted: %s", f.namespace, cluster.StatusMessage(err))
+		return console.Problemf("Delete it manually: "+command, "the temporary namespace %s could not be deleted: %s",
+			f.namespace, cluster.StatusMessage(err))
 	}
-	err = cluster.WatchUntil(ctx, namespaceSource(f.home), cluster.ByName(f.namespace), func(found map[string]*corev1.Namespace) bool { return len(found) == 0 })
+	err = cluster.WatchUntil(ctx, namespaceSource(f.home), cluster.ByName(f.namespace),
+		func(found map[string]*corev1.Namespace) bool { return len(found) == 0 })
 	if err != nil {
 		return console.Problemf("It disappears once its pods have terminated. To check: "+f.home.Ref().Kubectl("get all -n", f.namespace),
 			"the temporary namespace %s is still terminating", f.namespace)
@@ -267,7 +276,8 @@ func namespaceSource(c *cluster.Cluster) cluster.Source[*corev1.Namespace] {
 func podIP(pod *corev1.Pod) (netip.Addr, error) {
 	address, err := netip.ParseAddr(pod.Status.PodIP)
 	if err != nil {
-		return address, console.Problemf("Check the pod's events.", "pod %s/%s terminated before it could be measured (%s)", pod.Namespace, pod.Name, describeStatus(pod))
+		return address, console.Problemf("Check the pod's events.",
+			"pod %s/%s terminated before it could be measured (%s)", pod.Namespace, pod.Name, describeStatus(pod))
 	}
 	return address, nil
 }
@@ -318,7 +328,8 @@ func (f *Fixture) CheckConnectivity(ctx context.Context) *Connectivity {
 		result.OutboundError = err.Error()
 	}
 	result.OutboundRTTMicros = mapped.TCP.MedianMicros
-	if _, _, err := f.measure(ctx, podOptions{name: "far-client", args: shortRun, remote: true}, aliasInPeer(f.peering, serverIPs[localServer])); err != nil {
+	if _, _, err := f.measure(ctx, podOptions{name: "far-client", args: shortRun, remote: true},
+		aliasInPeer(f.peering, serverIPs[localServer])); err != nil {
 		result.InboundError = err.Error()
 	}
 	return result

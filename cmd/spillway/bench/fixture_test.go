@@ -12,7 +12,8 @@ import (
 func TestFixture_PodPlacement(t *testing.T) {
 	f := &Fixture{peering: &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}}, image: "x", namespace: "n"}
 	remote := f.newPod(podOptions{name: "far", remote: true}).Spec
-	if remote.NodeSelector[v1alpha1.LabelPeer] != "cloud" || len(remote.Tolerations) != 1 || remote.Tolerations[0].Key != v1alpha1.TaintVirtualNode {
+	if remote.NodeSelector[v1alpha1.LabelPeer] != "cloud" || len(remote.Tolerations) != 1 ||
+		remote.Tolerations[0].Key != v1alpha1.TaintVirtualNode {
 		t.Errorf("remote pod: %+v", remote)
 	}
 	local := f.newPod(podOptions{name: "near"}).Spec
@@ -26,7 +27,8 @@ func TestFixture_PodPlacement(t *testing.T) {
 
 func TestAliasInPeer(t *testing.T) {
 	p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Remote: &v1alpha1.ClusterNetwork{Aliases: []v1alpha1.Alias{
-		{Range: "10.244.0.0/16", As: "100.71.0.0/16"}, {Range: "10.9.0.0/20", As: "100.72.16.0/20"}, {Range: "fd00:1::/48", As: "fd00:2::/48"},
+		{Range: "10.244.0.0/16", As: "100.71.0.0/16"}, {Range: "10.9.0.0/20", As: "100.72.16.0/20"},
+		{Range: "fd00:1::/48", As: "fd00:2::/48"},
 	}}}}}
 	for in, want := range map[string]string{
 		"10.244.3.7": "100.71.3.7", "10.9.14.255": "100.72.30.255", "fd00:1:0:5::9": "fd00:2:0:5::9", "192.0.2.1": "192.0.2.1",

@@ -24,7 +24,8 @@ func inClusterKubeconfig(config func() (*rest.Config, error)) *clientcmdapi.Conf
 	raw := clientcmdapi.NewConfig()
 	raw.Clusters[inClusterContext] = &clientcmdapi.Cluster{Server: restConfig.Host, CertificateAuthority: restConfig.CAFile}
 	raw.AuthInfos[inClusterContext] = &clientcmdapi.AuthInfo{TokenFile: restConfig.BearerTokenFile}
-	raw.Contexts[inClusterContext] = &clientcmdapi.Context{Cluster: inClusterContext, AuthInfo: inClusterContext, Namespace: strings.TrimSpace(string(namespace))}
+	raw.Contexts[inClusterContext] = &clientcmdapi.Context{Cluster: inClusterContext, AuthInfo: inClusterContext,
+		Namespace: strings.TrimSpace(string(namespace))}
 	raw.CurrentContext = inClusterContext
 	return raw
 }

@@ -36,10 +36,12 @@ func TestDetectLoginProxy(t *testing.T) {
 			t.Errorf("%s: %v", server, got)
 		}
 	}
-	if detectLoginProxy(&clientcmdapi.Cluster{Server: "https://teleport.example:443", TLSServerName: "kube-teleport-proxy-alpn.teleport.example"}) == "" {
+	if detectLoginProxy(&clientcmdapi.Cluster{Server: "https://teleport.example:443",
+		TLSServerName: "kube-teleport-proxy-alpn.teleport.example"}) == "" {
 		t.Error("Teleport is not recognized")
 	}
-	if why := detectLoginProxy(&clientcmdapi.Cluster{Server: "https://192.0.2.1", TLSServerName: "api.internal.shop.k8s.local"}); why != "" {
+	if why := detectLoginProxy(&clientcmdapi.Cluster{Server: "https://192.0.2.1",
+		TLSServerName: "api.internal.shop.k8s.local"}); why != "" {
 		t.Errorf("kops is mistaken for a login proxy: %s", why)
 	}
 }

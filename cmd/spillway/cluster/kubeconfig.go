@@ -161,7 +161,8 @@ func OpenContext(raw *clientcmdapi.Config, ref KubeconfigRef, role string) (*Clu
 	if err != nil {
 		return nil, console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
-	c := &Cluster{Role: role, Context: name, Flags: ref, Server: entry.Server, CABundle: ca, Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
+	c := &Cluster{Role: role, Context: name, Flags: ref, Server: entry.Server, CABundle: ca,
+		Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
 	c.LoginProxyReason, c.TLSServerName, c.HasProxyURL = detectLoginProxy(entry), entry.TLSServerName, entry.ProxyURL != ""
 	return c, c.Connect(config)
 }
@@ -181,7 +182,8 @@ func detectLoginProxy(entry *clientcmdapi.Cluster) string {
 	if u, err := url.Parse(entry.Server); err == nil && strings.Trim(u.Path, "/") != "" {
 		return "its address has the path " + u.Path
 	}
-	if name := entry.TLSServerName; strings.HasPrefix(name, "kube-teleport-proxy-alpn.") || strings.HasSuffix(name, ".teleport.cluster.local") {
+	if name := entry.TLSServerName; strings.HasPrefix(name, "kube-teleport-proxy-alpn.") ||
+		strings.HasSuffix(name, ".teleport.cluster.local") {
 		return "its certificate is for " + name
 	}
 	return ""
@@ -223,8 +225,9 @@ func ContextsOf(raw *clientcmdapi.Config, server string, ca []byte) []string {
 	return byCA
 }
 
-// MatchContexts returns the contexts of raw with this server URL, those that also have the CA first, and the other contexts
-// with the CA. Clusters can share either, as all profiles of minikube share one CA: only the cluster ID is proof.
+// MatchContexts returns the contexts of raw with this server URL, those that also have the CA first, and the other
+// contexts with the CA. Clusters can share either, as all profiles of minikube share one CA: only the cluster ID is
+// proof.
 func MatchContexts(raw *clientcmdapi.Config, server string, ca []byte) (byServer, byCA []string) {
 	var both []string
 	for _, name := range contextNames(raw) {

@@ -40,7 +40,8 @@ func Probe(ctx context.Context, c *Cluster) error {
 	}
 	var list metav1.APIResourceList
 	if err := json.Unmarshal(data, &list); err != nil {
-		return console.Problemf("Check the server address in the kubeconfig.", "%s at %s does not answer like an API server: %s", c.Title(), c.Server, err)
+		return console.Problemf("Check the server address in the kubeconfig.",
+			"%s at %s does not answer like an API server: %s", c.Title(), c.Server, err)
 	}
 	for _, resource := range list.APIResources {
 		if resource.Name == v1alpha1.PeeringResource.Resource {

@@ -15,7 +15,8 @@ func TestKubeconfigRef(t *testing.T) {
 		{cloud.ControllerLogs(), "kubectl --context cloud --kubeconfig /r -n spillway-system logs deploy/spillway-controller"},
 		{home.SpillwayWithRemote(cloud, "peer"),
 			"spillway peer --context home --kubeconfig '/my files/c' --remote-context cloud --remote-kubeconfig /r"},
-		{cloud.SpillwayWithRemote(cloud.WithContext("edge"), "peer"), "spillway peer --context cloud --kubeconfig /r --remote-context edge"},
+		{cloud.SpillwayWithRemote(cloud.WithContext("edge"), "peer"),
+			"spillway peer --context cloud --kubeconfig /r --remote-context edge"},
 	} {
 		if row.got != row.want {
 			t.Errorf("got %q, want %q", row.got, row.want)

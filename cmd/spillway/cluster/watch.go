@@ -63,7 +63,8 @@ func WatchUntil[T object](ctx context.Context, source Source[T], selector metav1
 }
 
 // listAndWatch lists, then watches until condition is true (done) or the watch closes.
-func listAndWatch[T object](ctx context.Context, source Source[T], selector metav1.ListOptions, condition func(map[string]T) bool) (done bool, err error) {
+func listAndWatch[T object](ctx context.Context, source Source[T], selector metav1.ListOptions,
+	condition func(map[string]T) bool) (done bool, err error) {
 	items, version, err := source.List(ctx, selector)
 	if err != nil {
 		return false, err

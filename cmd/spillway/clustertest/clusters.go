@@ -66,8 +66,10 @@ func (p *Clusters) RunControllers(t *testing.T) {
 // AddGateways adds a gateway node to each cluster, whose agent reports no routes.
 func (p *Clusters) AddGateways() {
 	for _, s := range []*Server{p.Home, p.Cloud} {
-		s.Put("/api/v1/nodes/gate", map[string]any{"metadata": map[string]any{"name": "gate", "labels": map[string]any{v1alpha1.LabelGateway: ""}}})
-		s.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/"+v1alpha1.RoutesLease, Stored(v1alpha1.SystemNamespace, v1alpha1.RoutesLease, nil, nil))
+		s.Put("/api/v1/nodes/gate",
+			map[string]any{"metadata": map[string]any{"name": "gate", "labels": map[string]any{v1alpha1.LabelGateway: ""}}})
+		s.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/"+v1alpha1.RoutesLease,
+			Stored(v1alpha1.SystemNamespace, v1alpha1.RoutesLease, nil, nil))
 	}
 }
 

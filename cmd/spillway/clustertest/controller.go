@@ -47,13 +47,15 @@ func (k *Controller) Run(t *testing.T) {
 	}
 	var group sync.WaitGroup
 	group.Go(func() {
-		_ = cluster.WatchUntil(ctx, cluster.PeeringSource(c), metav1.ListOptions{}, func(map[string]*v1alpha1.Peering) bool { enqueue(); return false })
+		_ = cluster.WatchUntil(ctx, cluster.PeeringSource(c), metav1.ListOptions{},
+			func(map[string]*v1alpha1.Peering) bool { enqueue(); return false })
 	})
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, secretSource(c), metav1.ListOptions{}, func(map[string]*corev1.Secret) bool { enqueue(); return false })
 	})
 	group.Go(func() {
-		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{}, func(map[string]*corev1.Pod) bool { enqueue(); return false })
+		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{},
+			func(map[string]*corev1.Pod) bool { enqueue(); return false })
 	})
 	group.Go(func() {
 		for {
@@ -75,7 +77,8 @@ func (k *Controller) Run(t *testing.T) {
 func createLease(ctx context.Context, t *testing.T, c *cluster.Cluster) {
 	holder, seconds := "test", int32(3600)
 	now := metav1.NewMicroTime(time.Now())
-	_, err := c.Kube.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.SystemNamespace}}, metav1.CreateOptions{})
+	_, err := c.Kube.CoreV1().Namespaces().Create(ctx,
+		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.SystemNamespace}}, metav1.CreateOptions{})
 	if err == nil || apierrors.IsAlreadyExists(err) {
 		_, err = c.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Create(ctx, &coordinationv1.Lease{
 			ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.ControllerLease, Namespace: v1alpha1.SystemNamespace},
@@ -263,7 +266,8 @@ func (k *Controller) finalize(ctx context.Context, p *v1alpha1.Peering) error {
 			return err
 		}
 		for _, pod := range pods.Items {
-			if err := k.C.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name, metav1.DeleteOptions{GracePeriodSeconds: new(int64)}); err != nil {
+			if err := k.C.Kube.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name,
+				metav1.DeleteOptions{GracePeriodSeconds: new(int64)}); err != nil {
 				return err
 			}
 		}

@@ -39,12 +39,15 @@ func Ago(d time.Duration) metav1.Time { return metav1.NewTime(time.Unix(1_800_00
 
 // Migrated returns a three-step Migration of web to cloud that is in its second step, with change applied.
 func Migrated(change func(*v1alpha1.Migration)) *v1alpha1.Migration {
-	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-to-cloud", CreationTimestamp: Ago(10 * time.Minute)}}
+	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-to-cloud",
+		CreationTimestamp: Ago(10 * time.Minute)}}
 	m.Spec.To, m.Spec.Steps = v1alpha1.Destination{Peer: "cloud"}, []int32{10, 50, 100}
 	stepTime := Ago(time.Minute)
 	m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationGating, Step: 2, Share: 50, StepTime: &stepTime,
-		Message: "step 2 of 3 (50%): 6 of 6 pods are Ready in cloud, 13 of 13 in total; they soak for 1m0s", Detail: "6 of 6 pods are Ready in cloud, 13 of 13 in total; they soak for 1m0s",
-		Conditions: []metav1.Condition{{Type: v1alpha1.ConditionGateHolds, Status: metav1.ConditionTrue, Reason: "Holds", Message: "0 of 60 requests failed, p99 was 12ms"}},
+		Message: "step 2 of 3 (50%): 6 of 6 pods are Ready in cloud, 13 of 13 in total; they soak for 1m0s",
+		Detail:  "6 of 6 pods are Ready in cloud, 13 of 13 in total; they soak for 1m0s",
+		Conditions: []metav1.Condition{{Type: v1alpha1.ConditionGateHolds, Status: metav1.ConditionTrue,
+			Reason: "Holds", Message: "0 of 60 requests failed, p99 was 12ms"}},
 		Workloads: []v1alpha1.MigratedWorkload{
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, Replicas: 10, Moved: 5},
 			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "queue"}, From: "west", Replicas: 3, Moved: 1}}}

@@ -124,7 +124,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Path == "/apis/spillway.dev/v1alpha1" && !s.NoCRDs:
 		WriteJSON(w, metav1.APIResourceList{APIResources: []metav1.APIResource{{Name: "peerings"}}})
-	case r.URL.Path == "/apis/spillway.dev/v1alpha1", r.URL.Path == "/apis/about.k8s.io", s.NoMCS && strings.HasPrefix(r.URL.Path, "/apis/multicluster.x-k8s.io/"):
+	case r.URL.Path == "/apis/spillway.dev/v1alpha1", r.URL.Path == "/apis/about.k8s.io",
+		s.NoMCS && strings.HasPrefix(r.URL.Path, "/apis/multicluster.x-k8s.io/"):
 		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, "the server could not find the requested resource")
 	case r.URL.Path == "/apis/cilium.io/v2": // discovery, if a test has stored it
 		s.get(w, path)
@@ -320,7 +321,8 @@ func (s *Server) evict(w http.ResponseWriter, path string) {
 	case !exists:
 		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
 	case s.BlockEviction != nil && s.BlockEviction(path[strings.LastIndex(path, "/")+1:], s.evicted):
-		writeError(w, http.StatusTooManyRequests, metav1.StatusReasonTooManyRequests, "Cannot evict pod as it would violate the pod's disruption budget.")
+		writeError(w, http.StatusTooManyRequests, metav1.StatusReasonTooManyRequests,
+			"Cannot evict pod as it would violate the pod's disruption budget.")
 	default:
 		s.evicted++
 		s.writes = append(s.writes, "EVICT "+path)
@@ -342,7 +344,8 @@ func (s *Server) write(w http.ResponseWriter, r *http.Request, path string, isSt
 		path += "/" + body["metadata"].(map[string]any)["name"].(string)
 	}
 	old, exists := s.objects[path]
-	if !exists && (r.Method == http.MethodDelete || r.Method == http.MethodPut || r.Header.Get("Content-Type") == "application/merge-patch+json") {
+	if !exists && (r.Method == http.MethodDelete || r.Method == http.MethodPut ||
+		r.Header.Get("Content-Type") == "application/merge-patch+json") {
 		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
 		return
 	}
@@ -467,6 +470,7 @@ func (s *Server) Report(t *testing.T, r report.Node, ready bool, labels map[stri
 	}
 	object["metadata"] = map[string]any{"name": r.Node}
 	s.Put(fmt.Sprintf("/api/v1/nodes/%s:9640/proxy/report", r.Node), object)
-	status := map[string]any{"conditions": []any{map[string]any{"type": "Ready", "status": map[bool]string{true: "True", false: "False"}[ready]}}}
+	status := map[string]any{"conditions": []any{map[string]any{"type": "Ready",
+		"status": map[bool]string{true: "True", false: "False"}[ready]}}}
 	s.Put("/api/v1/nodes/"+r.Node, map[string]any{"metadata": map[string]any{"name": r.Node, "labels": labels}, "status": status})
 }

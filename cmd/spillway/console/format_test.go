@@ -14,7 +14,8 @@ func TestTruncate(t *testing.T) {
 }
 
 func TestByteCount(t *testing.T) {
-	for n, want := range map[int64]string{0: "0B", 1023: "1023B", 1 << 10: "1.0KiB", 5 << 20: "5.0MiB", 1 << 40: "1.0TiB", 3 << 40: "3.0TiB"} {
+	for n, want := range map[int64]string{0: "0B", 1023: "1023B", 1 << 10: "1.0KiB", 5 << 20: "5.0MiB",
+		1 << 40: "1.0TiB", 3 << 40: "3.0TiB"} {
 		if got := ByteCount(n); got != want {
 			t.Errorf("ByteCount(%d) = %s, want %s", n, got, want)
 		}

@@ -42,15 +42,18 @@ func (a *agentClient) ensureToken(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	expiration := int64(tokenExpirationSeconds)
-	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{Audiences: []string{report.Audience}, ExpirationSeconds: &expiration}}
-	response, err := a.cluster.Kube.CoreV1().ServiceAccounts(cluster.NodeNamespace).CreateToken(ctx, report.Reader, request, metav1.CreateOptions{})
+	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{Audiences: []string{report.Audience},
+		ExpirationSeconds: &expiration}}
+	response, err := a.cluster.Kube.CoreV1().ServiceAccounts(cluster.NodeNamespace).CreateToken(ctx, report.Reader,
+		request, metav1.CreateOptions{})
 	switch {
 	case err == nil:
 		a.token = response.Status.Token
 	case apierrors.IsForbidden(err):
 		a.tokenError = fmt.Sprintf("you may not create serviceaccounts/token for %s in namespace %s", report.Reader, cluster.NodeNamespace)
 	default:
-		a.tokenError = fmt.Sprintf("cannot create a token for ServiceAccount %s/%s: %s", cluster.NodeNamespace, report.Reader, cluster.StatusMessage(err))
+		a.tokenError = fmt.Sprintf("cannot create a token for ServiceAccount %s/%s: %s", cluster.NodeNamespace,
+			report.Reader, cluster.StatusMessage(err))
 	}
 }
 

@@ -106,10 +106,12 @@ func checkPeerings(snap snapshot) finding {
 		case s.peering == nil:
 			return failed("Peer them: spillway peer with both contexts.", "%s has no Peering for the other cluster", s.context)
 		case mode == v1alpha1.TunnelModeOff:
-			return failed("Enable the tunnel: spillway peer --tunnel Tunnel with both contexts (a node of each cluster must be labelled "+v1alpha1.LabelGateway+").",
+			return failed("Enable the tunnel: spillway peer --tunnel Tunnel with both contexts (a node of each cluster must be labelled "+
+				v1alpha1.LabelGateway+").",
 				"%s: the tunnel is Off, so pods cannot be reached across clusters", s.context)
 		case mode != snap.mode():
-			return failed("Choose one mode for both: spillway peer --tunnel with both contexts.", "the clusters do not agree: %s has mode %s, %s has %s",
+			return failed("Choose one mode for both: spillway peer --tunnel with both contexts.",
+				"the clusters do not agree: %s has mode %s, %s has %s",
 				snap.clusters[0].context, snap.mode(), s.context, mode)
 		case s.peering.DeletionTimestamp != nil:
 			return failed("Wait until it is gone, then peer again.", "%s: the Peering %s is being removed", s.context, s.peering.Name)
@@ -124,7 +126,8 @@ func checkPeerings(snap snapshot) finding {
 func checkControllers(snap snapshot) finding {
 	for _, s := range snap.clusters {
 		if s.controllerDown != "" {
-			return failed("Check it: "+s.ref().Kubectl("-n", v1alpha1.SystemNamespace, "get deploy,pods")+"; logs deploy/spillway-controller.",
+			return failed("Check it: "+s.ref().Kubectl("-n", v1alpha1.SystemNamespace, "get deploy,pods")+
+				"; logs deploy/spillway-controller.",
 				"%s: no spillwayd controller is running: %s", s.context, s.controllerDown)
 		}
 	}
@@ -150,7 +153,8 @@ func checkNetworks(snap snapshot) finding {
 			return failed(peerings.NewKeysAdvice(s.flags), "%s rejects the peer's keys: %s", s.context, up.Message)
 		}
 		if up != nil && up.Reason == v1alpha1.ReasonRangesRefused {
-			return failed("Correct the peer's CIDRs, then run spillway peer again.", "%s rejects the peer's CIDRs: %s", s.context, up.Message)
+			return failed("Correct the peer's CIDRs, then run spillway peer again.", "%s rejects the peer's CIDRs: %s",
+				s.context, up.Message)
 		}
 	}
 	a, b, ok := snap.pair()
@@ -176,7 +180,8 @@ func checkAgents(snap snapshot) finding {
 			case n.unauthorized:
 				return failed(fmt.Sprintf("Ask an administrator of that cluster for permission to create serviceaccounts/token for %s in namespace %s. If there "+
 					"is no such ServiceAccount, %s creates it.",
-					report.Reader, cluster.NodeNamespace, s.ref().Spillway("upgrade")), "%s: the agent of %s requires authentication, and %s", s.context, n.name, n.reportError)
+					report.Reader, cluster.NodeNamespace, s.ref().Spillway("upgrade")),
+					"%s: the agent of %s requires authentication, and %s", s.context, n.name, n.reportError)
 			case n.ready:
 				unresponsive = append(unresponsive, fmt.Sprintf("%s (%s)", n.name, n.reportError))
 			default:
@@ -186,7 +191,8 @@ func checkAgents(snap snapshot) finding {
 		if len(unresponsive) > 0 {
 			return failed(fmt.Sprintf("Check the DaemonSet: %s. The API server must reach TCP %d of the nodes, and you "+
 				"need permission to get nodes/proxy.",
-				s.ref().Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), cluster.AgentPort), "%s: no response from the agent of %s", s.context, console.JoinMessages(unresponsive))
+				s.ref().Kubectl("-n", cluster.NodeNamespace, "get pods -o wide"), cluster.AgentPort),
+				"%s: no response from the agent of %s", s.context, console.JoinMessages(unresponsive))
 		}
 	}
 	if notReady > 0 {
@@ -257,7 +263,8 @@ func checkPodNetwork(snap snapshot) finding {
 		if s.peering != nil && s.peering.Status.Tunnel != nil {
 			source = podnet.Source(s.peering.Status.Tunnel.PodSource)
 		}
-		details = append(details, fmt.Sprintf("%s: %s, %s", s.context, cmp.Or(s.cni, "unknown"), podnetwork.DescribeSource(source))+describeUpstreamDNS(s.peering))
+		details = append(details, fmt.Sprintf("%s: %s, %s", s.context, cmp.Or(s.cni, "unknown"),
+			podnetwork.DescribeSource(source))+describeUpstreamDNS(s.peering))
 	}
 	return passed("%s", strings.Join(details, "; "))
 }
@@ -291,7 +298,8 @@ func checkGateways(snap snapshot) finding {
 				return failed("Check that the nodes of that cluster reach each other (the gateways' membership, TCP and UDP) and the API server; the Lease decides the holder.",
 					"%s: slot %d is held by %s and %s", s.context, slot, holders[0].name, holders[1].name)
 			case !holders[0].ready:
-				return failed("Bring the node back, or label another as gateway.", "%s: node %s, which holds slot %d, is not Ready", s.context, holders[0].name, slot)
+				return failed("Bring the node back, or label another as gateway.",
+					"%s: node %s, which holds slot %d, is not Ready", s.context, holders[0].name, slot)
 			}
 			details = append(details, fmt.Sprintf("%s: slot %d on %s", s.context, slot, holders[0].name))
 		}

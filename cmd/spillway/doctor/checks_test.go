@@ -34,16 +34,19 @@ func healthySnapshot() snapshot {
 		p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: peer}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 		p.Spec.Tunnel = &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Remote: other.DeepCopy(), Aliases: own.DeepCopy().Aliases}
 		p.Status.Tunnel = &v1alpha1.TunnelStatus{Local: own.DeepCopy()}
-		p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonTunnelUp}}
+		p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionTrue,
+			Reason: v1alpha1.ReasonTunnelUp}}
 		s := clusterState{context: context, peering: p, cni: "kindnet (DaemonSet kindnet)"}
 		for i := range 2 {
 			r := &report.Node{Node: fmt.Sprintf("%s-%d", context, i), Gateway: i == 0, MTU: 1420,
-				Samples: []report.Path{{Peer: peer, Remote: "100.99.0.1", Up: true}, {Peer: peer, Remote: "100.99.0.2", Up: true}, {Peer: "third", Remote: "100.98.0.1"}}}
+				Samples: []report.Path{{Peer: peer, Remote: "100.99.0.1", Up: true},
+					{Peer: peer, Remote: "100.99.0.2", Up: true}, {Peer: "third", Remote: "100.98.0.1"}}}
 			if i == 0 {
 				r.Slots, r.Kernel = []int{0}, context == "home"
 				r.Tunnel.Links = []string{"ip link add spillway0 type wireguard mtu 1420"}
 				r.Tunnel.Peers = []report.Peer{{Peer: peer, PublicKey: "key-of-" + peer}}
-				r.Paths = []report.Path{{Peer: peer, Up: true, Ever: true, Transport: "UDP", Endpoint: other.Gateways[0].Endpoints[0], RTTMicros: 12300,
+				r.Paths = []report.Path{{Peer: peer, Up: true, Ever: true, Transport: "UDP",
+					Endpoint: other.Gateways[0].Endpoints[0], RTTMicros: 12300,
 					MTU: 1420, RxBytes: 5000, TxBytes: 6000, HandshakeUnix: now.Unix() - 30}}
 			}
 			s.nodes = append(s.nodes, nodeState{name: r.Node, ready: true, gateway: i == 0, report: r})
@@ -67,7 +70,8 @@ func checkCases() map[string]func(*snapshot) {
 		"a healthy pair":      func(*snapshot) {},
 		"one healthy cluster": func(snap *snapshot) { snap.clusters = snap.clusters[:1] },
 		"a provider's DNS": func(snap *snapshot) {
-			snap.clusters[cloud].peering.Status.Tenant = &v1alpha1.Tenant{DNS: &v1alpha1.TenantDNS{Upstream: []string{"10.43.0.10:53", "169.254.20.10:53"}}}
+			snap.clusters[cloud].peering.Status.Tenant = &v1alpha1.Tenant{DNS: &v1alpha1.TenantDNS{Upstream: []string{"10.43.0.10:53",
+				"169.254.20.10:53"}}}
 		},
 		"no remote Peering": func(snap *snapshot) { snap.clusters[cloud].peering = nil },
 		"tunnel off":        func(snap *snapshot) { tunnel(snap, home).Mode = v1alpha1.TunnelModeOff },
@@ -125,7 +129,8 @@ func checkCases() map[string]func(*snapshot) {
 			snap.clusters[home].nodes[1].report.Tunnel.Missing = []string{"ip route add 100.64.0.0/16 via 192.0.2.1 dev spillway-vx onlink table 5380 proto 83"}
 		},
 		"CIDR overlaps local nodes": func(snap *snapshot) {
-			snap.clusters[home].nodes[1].report.Tunnel.LeftOut = []report.ExcludedCIDR{{Peer: "cloud", Range: netip.MustParsePrefix("192.0.2.0/24"),
+			snap.clusters[home].nodes[1].report.Tunnel.LeftOut = []report.ExcludedCIDR{{Peer: "cloud",
+				Range: netip.MustParsePrefix("192.0.2.0/24"),
 				Holds: netip.MustParseAddr("192.0.2.2")}}
 		},
 		"key of another Peering": func(snap *snapshot) {
@@ -188,7 +193,8 @@ func forwardPolicyCases() map[string]func(*snapshot) {
 	drop := func(snap *snapshot, nodes ...int) {
 		for _, i := range nodes {
 			snap.clusters[1].nodes[i].report.ForwardDrops = []report.ForwardDrop{{
-				Chain: "iptables FORWARD", Commands: []string{"iptables -A FORWARD -i cni-spill+ -j ACCEPT", "iptables -A FORWARD -o cni-spill+ -j ACCEPT"},
+				Chain:    "iptables FORWARD",
+				Commands: []string{"iptables -A FORWARD -i cni-spill+ -j ACCEPT", "iptables -A FORWARD -o cni-spill+ -j ACCEPT"},
 			}}
 		}
 	}

@@ -74,7 +74,8 @@ can omit NAME if there is only one Peering, or if --remote-context identifies it
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &opts.local, &opts.remote)
 	flags.BoolVar(&opts.pods, "pods", false, "also start a small pod here and one in the peer, and test the connection between them")
-	flags.StringVar(&opts.image, "image", "", "image of those pods; must accept the arguments of spillwayd (default: this cluster's spillwayd image)")
+	flags.StringVar(&opts.image, "image", "",
+		"image of those pods; must accept the arguments of spillwayd (default: this cluster's spillwayd image)")
 	flags.DurationVar(&opts.timeout, "timeout", 2*time.Minute, "time limit for all checks")
 	flags.StringVarP(&opts.format, "output", "o", "", "print json or yaml")
 	return cmd

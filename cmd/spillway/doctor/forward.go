@@ -10,8 +10,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// checkForwardPolicy reports nodes whose firewall drops forwarded packets by default. Most network plug-ins accept the packets of a node's
-// own pods, so the check only fails for a gateway that forwards for other nodes, or if packets are being lost.
+// checkForwardPolicy reports nodes whose firewall drops forwarded packets by default. Most network plug-ins accept the
+// packets of a node's own pods, so the check only fails for a gateway that forwards for other nodes, or if packets are
+// being lost.
 func checkForwardPolicy(snap snapshot) finding {
 	if snap.hasNoReports() {
 		return skipped("no agent responded")
@@ -34,7 +35,8 @@ func checkForwardPolicy(snap snapshot) finding {
 	case len(found) == 0:
 		return passed("no agent reports a DROP policy for Spillway's links")
 	case onGateway || snap.losesForwardedPackets():
-		return failed("Accept Spillway's links: "+fix+". Add the rules to the firewall's configuration too, so that they survive a reboot.", "%s", message)
+		return failed("Accept Spillway's links: "+fix+
+			". Add the rules to the firewall's configuration too, so that they survive a reboot.", "%s", message)
 	}
 	return passed("%s. If pods there cannot reach the peer, %s", message, fix)
 }

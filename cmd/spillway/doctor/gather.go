@@ -65,7 +65,8 @@ func newNodeState(n *corev1.Node) nodeState {
 func (snap snapshot) hasPathDown() bool {
 	for _, s := range snap.clusters {
 		for _, n := range s.nodes {
-			if n.report != nil && slices.ContainsFunc(n.report.Paths, func(p report.Path) bool { return p.Peer == s.peering.Name && !p.Up }) {
+			if n.report != nil && slices.ContainsFunc(n.report.Paths,
+				func(p report.Path) bool { return p.Peer == s.peering.Name && !p.Up }) {
 				return true
 			}
 		}

@@ -53,7 +53,8 @@ func checkKeys(snap snapshot) finding {
 func checkEndpoints(snap snapshot) finding {
 	var details []string
 	for slot := range snap.slotCount() {
-		if !hasEndpoint(peerings.LocalNetwork(snap.clusters[0].peering), slot) && !hasEndpoint(peerings.RemoteNetwork(snap.clusters[0].peering), slot) {
+		if !hasEndpoint(peerings.LocalNetwork(snap.clusters[0].peering), slot) &&
+			!hasEndpoint(peerings.RemoteNetwork(snap.clusters[0].peering), slot) {
 			return failed("Give one of them an endpoint: spillway peer --endpoint or --remote-endpoint HOST:PORT.",
 				"slot %d: neither cluster can be reached by the other", slot)
 		}
@@ -68,7 +69,8 @@ func checkEndpoints(snap snapshot) finding {
 		if f := snap.checkDirection(slot, local, remote); f.outcome == hopFailed {
 			return f
 		}
-		details = append(details, fmt.Sprintf("slot %d: %s over %s, %s in, %s out", slot, console.OrDash(local.Endpoint), console.OrDash(local.Transport),
+		details = append(details, fmt.Sprintf("slot %d: %s over %s, %s in, %s out", slot, console.OrDash(local.Endpoint),
+			console.OrDash(local.Transport),
 			console.ByteCount(int64(local.RxBytes)), console.ByteCount(int64(local.TxBytes))))
 	}
 	if len(details) == 0 {
@@ -78,7 +80,8 @@ func checkEndpoints(snap snapshot) finding {
 }
 
 func hasEndpoint(network *v1alpha1.ClusterNetwork, slot int) bool {
-	return network != nil && slot < len(network.Gateways) && len(network.Gateways[slot].Endpoints)+len(network.Gateways[slot].TLSEndpoints) > 0
+	return network != nil && slot < len(network.Gateways) &&
+		len(network.Gateways[slot].Endpoints)+len(network.Gateways[slot].TLSEndpoints) > 0
 }
 
 // checkDirection compares what each end sends with what the other receives. remote is nil if only one cluster was
@@ -107,10 +110,12 @@ func (snap snapshot) checkDirection(slot int, local, remote *report.Path) findin
 	remoteName = snap.clusters[1].context
 	switch {
 	case local.TxBytes == 0 && remote.TxBytes == 0:
-		return failed("Check the endpoints of both ("+snap.clusters[0].flags.Spillway("status -o yaml")+") and the agents' logs on the gateways.",
+		return failed("Check the endpoints of both ("+snap.clusters[0].flags.Spillway("status -o yaml")+
+			") and the agents' logs on the gateways.",
 			"slot %d: neither %s nor %s sends anything", slot, localName, remoteName)
 	case local.TxBytes > 0 && remote.RxBytes == 0 && remote.TxBytes > 0 && local.RxBytes == 0:
-		return failed(firewallAdvice(remoteName, local.Endpoint)+" "+firewallAdvice(localName, remote.Endpoint)+" One of the two is enough.", "slot %d: both clusters send and neither receives", slot)
+		return failed(firewallAdvice(remoteName, local.Endpoint)+" "+firewallAdvice(localName, remote.Endpoint)+
+			" One of the two is enough.", "slot %d: both clusters send and neither receives", slot)
 	case local.TxBytes > 0 && remote.RxBytes == 0:
 		return snap.oneWayLoss(slot, snap.clusters[0], snap.clusters[1], firewallAdvice(remoteName, local.Endpoint))
 	case remote.TxBytes > 0 && local.RxBytes == 0:
@@ -233,7 +238,8 @@ func checkRoutes(snap snapshot) finding {
 			t := n.report.Tunnel
 			switch {
 			case len(n.report.Slots) > 0 && len(t.Links) == 0:
-				return failed("Check the log of that node's agent; it retries automatically.", "%s: node %s holds a slot and has no tunnel device", s.context, n.name)
+				return failed("Check the log of that node's agent; it retries automatically.",
+					"%s: node %s holds a slot and has no tunnel device", s.context, n.name)
 			case len(t.Missing) > 0:
 				return failed("The agent restores it within seconds. If it disappears again, another program on that node removes it (a network manager, another CNI, a "+
 					"firewall service): configure it to ignore Spillway's devices, tables and routes.",
@@ -242,7 +248,8 @@ func checkRoutes(snap snapshot) finding {
 				excluded := t.LeftOut[0]
 				return failed(fmt.Sprintf("Correct the entry with as: %s in spec.tunnel.aliases of the Peering %s, or remove it so that another CIDR is chosen.",
 					excluded.Range, excluded.Peer),
-					"%s: nothing is sent to %s of %s, because it contains %s, one of the cluster's own machines", s.context, excluded.Range, excluded.Peer, excluded.Holds)
+					"%s: nothing is sent to %s of %s, because it contains %s, one of the cluster's own machines",
+					s.context, excluded.Range, excluded.Peer, excluded.Holds)
 			}
 			repairs += t.Repairs
 		}
@@ -262,8 +269,9 @@ func checkTranslation(snap snapshot) finding {
 	var details []string
 	for _, s := range snap.clusters {
 		if n := s.rejectedPackets(report.ByFilter); n > 0 {
-			details = append(details, fmt.Sprintf("%s rejected %d packets from the peer, which may reach only offloaded pods and the endpoints of Services they use",
-				s.context, n))
+			details = append(details,
+				fmt.Sprintf("%s rejected %d packets from the peer, which may reach only offloaded pods and the endpoints of Services they use",
+					s.context, n))
 		}
 	}
 	if len(details) == 0 {
@@ -288,19 +296,22 @@ func checkPaths(snap snapshot) finding {
 				return failed("The path between the clusters loses packets: inspect it with mtr from one gateway to the other's endpoint.",
 					"%s, slot %d: %d%% of the probes are lost", s.context, slot, path.LossPercent)
 			}
-			details = append(details, fmt.Sprintf("%s: %s, %d%% lost", s.context, console.Milliseconds(time.Duration(path.RTTMicros)*time.Microsecond), path.LossPercent))
+			details = append(details, fmt.Sprintf("%s: %s, %d%% lost", s.context,
+				console.Milliseconds(time.Duration(path.RTTMicros)*time.Microsecond), path.LossPercent))
 		}
 		up := meta.FindStatusCondition(s.peering.Status.Conditions, v1alpha1.ConditionTunnelUp)
 		if up != nil && up.Reason == v1alpha1.ReasonPodsUnreached {
 			return failed("Check the peer's nodes for a FORWARD chain that drops packets (with --remote-context, doctor finds a DROP policy there), "+
-				"for a firewall between them, and for the settings of their network plug-in.", "%s: TunnelUp is %s (%s): %s", s.context, up.Status, up.Reason, up.Message)
+				"for a firewall between them, and for the settings of their network plug-in.",
+				"%s: TunnelUp is %s (%s): %s", s.context, up.Status, up.Reason, up.Message)
 		}
 		if up == nil || up.Status != "True" {
 			details := "there is no condition TunnelUp"
 			if up != nil {
 				details = fmt.Sprintf("TunnelUp is %s (%s): %s", up.Status, up.Reason, up.Message)
 			}
-			return failed("Solve the problem in the message. If all earlier checks passed, check the controller's log.", "%s: %s", s.context, details)
+			return failed("Solve the problem in the message. If all earlier checks passed, check the controller's log.",
+				"%s: %s", s.context, details)
 		}
 	}
 	if len(details) == 0 {

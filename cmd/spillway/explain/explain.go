@@ -111,11 +111,13 @@ func (o *options) complete(args []string) error {
 		return console.Usagef(usageHint, "%q cannot be the name of a %s", o.name, o.kind)
 	}
 	if o.namespace != "" && len(validation.IsDNS1123Label(o.namespace)) > 0 {
-		return console.Usagef("Use lower-case letters, digits and hyphens.", "--namespace %q cannot be the name of a namespace", o.namespace)
+		return console.Usagef("Use lower-case letters, digits and hyphens.",
+			"--namespace %q cannot be the name of a namespace", o.namespace)
 	}
 	o.hasRemote = o.remote != cluster.KubeconfigRef{}
 	if o.hasRemote && o.kind == kindService {
-		return console.Usagef("To see the Service from the other cluster, select that cluster with --context.", "--remote-context is for pods only")
+		return console.Usagef("To see the Service from the other cluster, select that cluster with --context.",
+			"--remote-context is for pods only")
 	}
 	o.remote = cluster.RemoteRef(o.local, o.remote)
 	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)

@@ -47,19 +47,24 @@ func offloadedPodFacts() podFacts {
 	node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	p := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"},
 		Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}, API: &v1alpha1.APIEndpoint{Server: "https://203.0.113.7:6443"}}}
-	for _, kind := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionTunnelUp, v1alpha1.ConditionNodeReady, v1alpha1.ConditionReady} {
+	for _, kind := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionTunnelUp,
+		v1alpha1.ConditionNodeReady, v1alpha1.ConditionReady} {
 		p.Status.Conditions = append(p.Status.Conditions, metav1.Condition{Type: kind, Status: metav1.ConditionTrue})
 	}
-	f := podFacts{now: clustertest.Ago(0).Time, context: "home", pod: pod, node: node, peering: &p, providers: []v1alpha1.Peering{p}, peeringsListed: true,
-		virtualNodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}}}},
-		namespace:    &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}},
+	f := podFacts{now: clustertest.Ago(0).Time, context: "home", pod: pod, node: node, peering: &p,
+		providers: []v1alpha1.Peering{p}, peeringsListed: true,
+		virtualNodes: []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud",
+			Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}}}},
+		namespace: &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop",
+			Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}},
 		dependencies: podDependencies(&pod.Spec), twin: twinFacts{inspected: true, context: "cloud", namespace: "shop-1f2e3d4c", pod: twin}}
 	for i := range f.dependencies {
 		f.dependencies[i].Home, f.dependencies[i].Provider = PresenceFound, PresenceFound
 	}
 	f.related = []Dependency{{Kind: kindService, Name: "web", Home: PresenceFound, Provider: PresenceFound},
 		{Kind: KindSecret, Name: "spillway-token-uid-web-0", Home: presenceMissing, Provider: PresenceFound}}
-	f.twin.events = []corev1.Event{{Reason: "Started", Message: "Started container web", LastTimestamp: clustertest.Ago(time.Hour), Count: 1}}
+	f.twin.events = []corev1.Event{{Reason: "Started", Message: "Started container web",
+		LastTimestamp: clustertest.Ago(time.Hour), Count: 1}}
 	return f
 }
 
@@ -76,7 +81,8 @@ func (f *podFacts) unbind() {
 func (f *podFacts) setNotStarted(reason, message string) {
 	f.pod.Status = corev1.PodStatus{Phase: corev1.PodPending}
 	if reason != "" {
-		setPodCondition(f.pod, corev1.PodCondition{Type: conditionOffloaded, Status: corev1.ConditionFalse, Reason: reason, Message: message,
+		setPodCondition(f.pod, corev1.PodCondition{Type: conditionOffloaded, Status: corev1.ConditionFalse,
+			Reason: reason, Message: message,
 			LastTransitionTime: clustertest.Ago(time.Minute)})
 		f.events = []corev1.Event{{Reason: reason, Message: message, LastTimestamp: clustertest.Ago(50 * time.Second), Count: 3}}
 	}
@@ -129,7 +135,8 @@ func (f *podFacts) losePeer() {
 	f.node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown,
 		LastTransitionTime: clustertest.Ago(3 * time.Minute)}}
 	p := f.peering
-	p.Status.Conditions[2] = metav1.Condition{Type: v1alpha1.ConditionNodeReady, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonUnreachable,
+	p.Status.Conditions[2] = metav1.Condition{Type: v1alpha1.ConditionNodeReady, Status: metav1.ConditionFalse,
+		Reason: v1alpha1.ReasonUnreachable,
 		Message: "https://203.0.113.7:6443 has not responded for 3m0s: the state of the pods there is unknown, and they are left unchanged: " +
 			"dial tcp 203.0.113.7:6443: i/o timeout"}
 	p.Status.Conditions[3] = p.Status.Conditions[2]
@@ -141,7 +148,8 @@ const quotaMessage = `spillway-cloud: pods "web-0" is forbidden: exceeded quota:
 
 // setUnschedulable sets the PodScheduled condition to False with the scheduler's message.
 func (f *podFacts) setUnschedulable(message string) {
-	setPodCondition(f.pod, corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: "Unschedulable", Message: message,
+	setPodCondition(f.pod, corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionFalse,
+		Reason: "Unschedulable", Message: message,
 		LastTransitionTime: clustertest.Ago(4 * time.Minute)})
 }
 
@@ -213,7 +221,8 @@ func podCases() map[string]func(*podFacts) {
 		},
 		"lost, to be recreated elsewhere": func(f *podFacts) {
 			f.losePeer()
-			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, OnPeerLost: v1alpha1.PeerLost{Action: v1alpha1.PeerLostRecreateAfter}})
+			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways,
+				OnPeerLost: v1alpha1.PeerLost{Action: v1alpha1.PeerLostRecreateAfter}})
 		},
 		"local, not peered": func(f *podFacts) { f.bindToRealNode(); f.providers, f.virtualNodes = nil, nil },
 		"pending": func(f *podFacts) {
@@ -232,7 +241,8 @@ func podCases() map[string]func(*podFacts) {
 		},
 		"refused by quota": func(f *podFacts) { f.setNotStarted(reasonRefused, quotaMessage) },
 		"refused by pod security": func(f *podFacts) {
-			f.setNotStarted(reasonRefused, `spillway-cloud: pods "web-0" is forbidden: violates PodSecurity "baseline:latest": host namespaces (hostNetwork=true)`)
+			f.setNotStarted(reasonRefused,
+				`spillway-cloud: pods "web-0" is forbidden: violates PodSecurity "baseline:latest": host namespaces (hostNetwork=true)`)
 		},
 		"refused by a webhook": func(f *podFacts) {
 			f.setNotStarted(reasonRefused, `spillway-cloud: admission webhook "rules.example.org" denied the request: no latest tags`)
@@ -243,13 +253,15 @@ func podCases() map[string]func(*podFacts) {
 		"twin unschedulable": func(f *podFacts) { f.setTwinUnschedulable() },
 		"namespace not labelled": func(f *podFacts) {
 			f.namespace.Labels = nil
-			f.setNotStarted(reasonNotAllowed, "namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled, "+
-				"or create an OffloadPolicy in it")
+			f.setNotStarted(reasonNotAllowed,
+				"namespace shop does not allow offloading: kubectl label namespace shop spillway.dev/offload=enabled, "+
+					"or create an OffloadPolicy in it")
 		},
 		"of a DaemonSet": func(f *podFacts) {
 			yes := true
 			f.pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: "agent", Controller: &yes}}
-			f.setNotStarted(reasonNotAllowed, "pods of DaemonSets run on real nodes only: let DaemonSet agent select nodes without the label type=virtual-kubelet")
+			f.setNotStarted(reasonNotAllowed,
+				"pods of DaemonSets run on real nodes only: let DaemonSet agent select nodes without the label type=virtual-kubelet")
 		},
 		"peer lost": func(f *podFacts) { f.losePeer(); f.clearProviderPresence() },
 		"peer lost, being deleted": func(f *podFacts) {
@@ -260,7 +272,8 @@ func podCases() map[string]func(*podFacts) {
 		},
 		"controller down": func(f *podFacts) { f.controllerDown = "the Lease spillway-system/spillwayd was last renewed 90s ago" },
 		"Peering gone": func(f *podFacts) {
-			f.peering, f.providers, f.twin = nil, nil, twinFacts{inspected: true, context: "cloud", errMessage: "no Peering of this cluster identifies the provider."}
+			f.peering, f.providers, f.twin = nil, nil, twinFacts{inspected: true, context: "cloud",
+				errMessage: "no Peering of this cluster identifies the provider."}
 			f.clearProviderPresence()
 		},
 		"Peerings not read": func(f *podFacts) {
@@ -286,7 +299,8 @@ func podCases() map[string]func(*podFacts) {
 			f.twin.events = append(f.twin.events,
 				corev1.Event{Type: corev1.EventTypeWarning, Reason: "Unhealthy", Message: "Readiness probe failed: 503",
 					LastTimestamp: clustertest.Ago(20 * time.Minute), Count: 2},
-				corev1.Event{Type: corev1.EventTypeWarning, Reason: "BackOff", Message: "Back-off restarting failed container web in pod web-0_shop-1f2e3d4c",
+				corev1.Event{Type: corev1.EventTypeWarning, Reason: "BackOff",
+					Message:       "Back-off restarting failed container web in pod web-0_shop-1f2e3d4c",
 					LastTimestamp: clustertest.Ago(5 * time.Minute), Count: 9})
 			f.events = []corev1.Event{f.providerEvent("BackOff", "Back-off restarting failed container web in pod web-0_shop")}
 		},
@@ -300,7 +314,8 @@ func podCases() map[string]func(*podFacts) {
 			f.setWaiting("CrashLoopBackOff", "back-off 40s restarting failed container")
 			f.pod.Status.Phase = corev1.PodRunning
 			f.pod.Status.ContainerStatuses[0].RestartCount = 4
-			f.pod.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: 137, Reason: "OOMKilled",
+			f.pod.Status.ContainerStatuses[0].LastTerminationState.Terminated = &corev1.ContainerStateTerminated{ExitCode: 137,
+				Reason:     "OOMKilled",
 				FinishedAt: clustertest.Ago(20 * time.Second)}
 		},
 		"no tenant namespace":   func(f *podFacts) { f.setNotStarted("", ""); f.twin.namespace = "" },
@@ -323,8 +338,9 @@ func podCases() map[string]func(*podFacts) {
 		"succeeded":        func(f *podFacts) { f.pod.Status = corev1.PodStatus{Phase: corev1.PodSucceeded} },
 		"deleted by the provider": func(f *podFacts) {
 			f.pod.Status = corev1.PodStatus{Phase: corev1.PodFailed}
-			setPodCondition(f.pod, corev1.PodCondition{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByProvider",
-				Message: "the pod was deleted in the cluster that ran it", LastTransitionTime: clustertest.Ago(time.Minute)})
+			setPodCondition(f.pod,
+				corev1.PodCondition{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: "DeletionByProvider",
+					Message: "the pod was deleted in the cluster that ran it", LastTransitionTime: clustertest.Ago(time.Minute)})
 			f.twin.pod = nil
 		},
 	}
@@ -338,7 +354,8 @@ func (f *podFacts) setTwinUnschedulable() {
 
 // providerEvent returns the copy at home of a Warning Event of the twin.
 func (f *podFacts) providerEvent(reason, message string) corev1.Event {
-	return corev1.Event{Type: corev1.EventTypeWarning, Reason: reason, Message: message, LastTimestamp: clustertest.Ago(5 * time.Minute), Count: 9,
+	return corev1.Event{Type: corev1.EventTypeWarning, Reason: reason, Message: message,
+		LastTimestamp: clustertest.Ago(5 * time.Minute), Count: 9,
 		ReportingController: "spillway", ReportingInstance: f.pod.Spec.NodeName}
 }
 
@@ -381,7 +398,8 @@ func TestPodReport(t *testing.T) {
 		f := offloadedPodFacts()
 		cases[name](&f)
 		text := renderPodReport(t, f)
-		if !slices.Contains([]string{"offloaded and running", "local", "pending", "refused by quota", "peer lost", "namespace not labelled"}, name) {
+		if !slices.Contains([]string{"offloaded and running", "local", "pending", "refused by quota", "peer lost",
+			"namespace not labelled"}, name) {
 			text = linesNotIn(text, baseline)
 		}
 		got[name] = text

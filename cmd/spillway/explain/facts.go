@@ -144,7 +144,8 @@ func (f podFacts) namespaceAllowsOffload() (allowed, known bool) {
 // namespaceClosedReason returns why no pod of the namespace may be offloaded, or "" if some may.
 func (f podFacts) namespaceClosedReason() string {
 	if _, labelled := f.namespace.Labels[v1alpha1.LabelOffload]; f.policies.Len() == 0 && !labelled {
-		return fmt.Sprintf("namespace %s does not allow offloading (no label %s=%s, no OffloadPolicy)", f.namespace.Name, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
+		return fmt.Sprintf("namespace %s does not allow offloading (no label %s=%s, no OffloadPolicy)",
+			f.namespace.Name, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
 	}
 	return f.policies.ClosedReason(f.namespace)
 }

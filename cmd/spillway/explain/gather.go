@@ -277,7 +277,8 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 		return err
 	}
 	if c.ID != f.peering.Spec.ClusterID {
-		return console.Problemf("Specify the context of the peer.", "%s is not the cluster that Peering %q refers to", c.Title(), f.peering.Name)
+		return console.Problemf("Specify the context of the peer.", "%s is not the cluster that Peering %q refers to",
+			c.Title(), f.peering.Name)
 	}
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {

@@ -65,7 +65,8 @@ func TestPodDependencies(t *testing.T) {
 		}
 		got = append(got, text)
 	}
-	want := []string{"ConfigMap/a", "ConfigMap/c", "PersistentVolumeClaim/data", "Secret/csi", "Secret/o?", "Secret/p", "Secret/pull?", "Secret/s", "Secret/share"}
+	want := []string{"ConfigMap/a", "ConfigMap/c", "PersistentVolumeClaim/data", "Secret/csi", "Secret/o?", "Secret/p",
+		"Secret/pull?", "Secret/s", "Secret/share"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

@@ -72,6 +72,7 @@ func (s PodReport) printHiddenServices(text *strings.Builder) {
 			writeField(text, "", "%s", m.Why)
 			continue
 		}
-		writeField(text, "", "to share it: %s", s.flags.WithContext(s.Context).Kubectl("label namespace", m.Namespace, v1alpha1.LabelOffload+"="+v1alpha1.OffloadServices))
+		writeField(text, "", "to share it: %s", s.flags.WithContext(s.Context).Kubectl("label namespace", m.Namespace,
+			v1alpha1.LabelOffload+"="+v1alpha1.OffloadServices))
 	}
 }

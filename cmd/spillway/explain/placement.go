@@ -87,14 +87,16 @@ func moveMessage(pod *corev1.Pod) string {
 	if to == placement.Home {
 		to = peerings.Home
 	}
-	return fmt.Sprintf("ReplicaSet %s creates a replacement at %s; this pod serves until the replacement is Ready (%s)", m.Controller, to, m.Why)
+	return fmt.Sprintf("ReplicaSet %s creates a replacement at %s; this pod serves until the replacement is Ready (%s)",
+		m.Controller, to, m.Why)
 }
 
 // burstWaitMessage describes what must happen before the pod overflows or tries the next peer. It returns "" unless the
 // pod is unschedulable and can burst.
 func (f podFacts) burstWaitMessage(attempts []burstAttempt) string {
 	policy := f.policies.For(f.pod.Labels)
-	if f.pod.Spec.NodeName != "" || policy == nil || policy.Spec.When != v1alpha1.OffloadBurst || len(f.pod.Spec.SchedulingGates) > 0 || f.volumes.HomeOnly() {
+	if f.pod.Spec.NodeName != "" || policy == nil || policy.Spec.When != v1alpha1.OffloadBurst ||
+		len(f.pod.Spec.SchedulingGates) > 0 || f.volumes.HomeOnly() {
 		return ""
 	}
 	after := defaultBurstAfter

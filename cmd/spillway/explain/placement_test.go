@@ -35,7 +35,8 @@ func placementLines(t *testing.T, change func(*podFacts)) string {
 }
 
 func TestPodReport_Placement(t *testing.T) {
-	moving, err := json.Marshal(placement.Moving{Controller: "web-7", Hash: "7", To: placement.Home, Why: "there is capacity at home", At: clustertest.Ago(0).Time})
+	moving, err := json.Marshal(placement.Moving{Controller: "web-7", Hash: "7", To: placement.Home,
+		Why: "there is capacity at home", At: clustertest.Ago(0).Time})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +48,8 @@ func TestPodReport_Placement(t *testing.T) {
 			f.events = []corev1.Event{{Source: corev1.EventSource{Component: "spillway"}, Reason: "Waits", Message: "west has no capacity",
 				LastTimestamp: clustertest.Ago(5 * time.Second)},
 				{Source: corev1.EventSource{Component: "spillway"}, Reason: "Older",
-					LastTimestamp: clustertest.Ago(time.Hour)}, {Source: corev1.EventSource{Component: "default-scheduler"}, Reason: "FailedScheduling"}}
+					LastTimestamp: clustertest.Ago(time.Hour)},
+				{Source: corev1.EventSource{Component: "default-scheduler"}, Reason: "FailedScheduling"}}
 		}),
 		"explain, sent twice": placementLines(t, func(f *podFacts) {
 			f.pod.Annotations[v1alpha1.AnnotationBurst] = "west=" + clustertest.Ago(30*time.Second).UTC().Format(time.RFC3339) +

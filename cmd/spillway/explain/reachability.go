@@ -28,7 +28,8 @@ func loadNetwork(ctx context.Context, c *cluster.Cluster, namespace string) (net
 	return network, network.Incomplete()
 }
 
-// checkTraffic checks the pod against its peer. A pod at home is checked against all peers, since a Migration may send it to any.
+// checkTraffic checks the pod against its peer. A pod at home is checked against all peers, since a Migration may send
+// it to any.
 func (f podFacts) checkTraffic(ctx context.Context, c *cluster.Cluster) trafficReport {
 	peers := []string{f.peerName()} // the name is empty if the user may read neither nodes nor Peerings
 	if f.peerName() == "" && f.peeringsListed {

@@ -30,7 +30,8 @@ func (f *podFacts) gatherRelated(ctx context.Context, c *cluster.Cluster) error 
 		f.related = selectingServices(f.pod, services.Items)
 	}
 	if mountsToken(&f.pod.Spec) {
-		f.related = append(f.related, Dependency{Kind: KindSecret, Name: tokenSecretName(f.pod), Home: presenceMissing, Provider: presenceUnknown})
+		f.related = append(f.related,
+			Dependency{Kind: KindSecret, Name: tokenSecretName(f.pod), Home: presenceMissing, Provider: presenceUnknown})
 	}
 	return nil
 }

@@ -17,7 +17,8 @@ func TestSelectingServices(t *testing.T) {
 		service("web", map[string]string{"app": "web"}), service("db", map[string]string{"app": "db"}), service("elsewhere", nil),
 		service("both", map[string]string{"app": "web", "tier": "front"}),
 	})
-	want := []Dependency{{kindService, "both", false, PresenceFound, presenceUnknown}, {kindService, "web", false, PresenceFound, presenceUnknown}}
+	want := []Dependency{{kindService, "both", false, PresenceFound, presenceUnknown},
+		{kindService, "web", false, PresenceFound, presenceUnknown}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
@@ -25,7 +26,8 @@ func TestSelectingServices(t *testing.T) {
 
 func TestMountsToken(t *testing.T) {
 	volume := func(sources ...corev1.VolumeProjection) *corev1.PodSpec {
-		return &corev1.PodSpec{Volumes: []corev1.Volume{{}, {VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: sources}}}}}
+		return &corev1.PodSpec{Volumes: []corev1.Volume{{},
+			{VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: sources}}}}}
 	}
 	for name, row := range map[string]struct {
 		spec *corev1.PodSpec
@@ -33,7 +35,8 @@ func TestMountsToken(t *testing.T) {
 	}{
 		"no volumes":       {&corev1.PodSpec{}, false},
 		"projected Secret": {volume(corev1.VolumeProjection{Secret: &corev1.SecretProjection{}}), false},
-		"projected token":  {volume(corev1.VolumeProjection{}, corev1.VolumeProjection{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{}}), true},
+		"projected token": {volume(corev1.VolumeProjection{},
+			corev1.VolumeProjection{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{}}), true},
 	} {
 		if got := mountsToken(row.spec); got != row.want {
 			t.Errorf("%s: mountsToken() = %v, want %v", name, got, row.want)

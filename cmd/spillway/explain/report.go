@@ -115,7 +115,8 @@ type timelineEntry struct {
 func newPodReport(f podFacts) PodReport {
 	v := diagnosePod(f)
 	s := PodReport{Command: "explain", OK: v.ok, Context: f.context, flags: f.flags, Namespace: f.pod.Namespace, Name: f.pod.Name,
-		Verdict: console.Sentence(fmt.Sprintf("Pod %s/%s %s", f.pod.Namespace, f.pod.Name, v.text)), Where: newLocation(f), Dependencies: f.dependencies, Related: f.related}
+		Verdict: console.Sentence(fmt.Sprintf("Pod %s/%s %s", f.pod.Namespace, f.pod.Name, v.text)),
+		Where:   newLocation(f), Dependencies: f.dependencies, Related: f.related}
 	for _, next := range append(v.advice, f.pvcAdvice()...) {
 		s.Next = append(s.Next, strings.TrimSpace(next))
 	}
@@ -182,7 +183,8 @@ func newLocation(f podFacts) location {
 }
 
 func newTwin(f podFacts) *Twin {
-	t := &Twin{Context: f.twin.context, Namespace: f.twin.namespace, Name: f.pod.Name, State: string(presenceUnknown), Why: f.twin.errMessage}
+	t := &Twin{Context: f.twin.context, Namespace: f.twin.namespace, Name: f.pod.Name, State: string(presenceUnknown),
+		Why: f.twin.errMessage}
 	switch {
 	case !f.twin.inspected:
 		t.Why = "to see it, specify the provider: --remote-context " + cmp.Or(f.twin.suggestedContext, "CONTEXT")
@@ -206,7 +208,8 @@ func newTwin(f podFacts) *Twin {
 
 func newPeeringStatus(p *v1alpha1.Peering) peeringStatus {
 	h := peeringStatus{Name: p.Name, Conditions: []peeringCondition{}}
-	for _, kind := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionTunnelUp, v1alpha1.ConditionNodeReady, v1alpha1.ConditionReady} {
+	for _, kind := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionTunnelUp,
+		v1alpha1.ConditionNodeReady, v1alpha1.ConditionReady} {
 		c := peerings.Condition(p, kind)
 		switch {
 		case c != nil && c.Status == metav1.ConditionTrue:
@@ -228,7 +231,8 @@ func timeline(f podFacts) []timelineEntry {
 	if f.twin.pod != nil {
 		all = append(all, conditionEntries(f.twin.pod, "provider's condition ")...)
 		if c := translate.Condition(f.twin.pod.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
-			all = append(all, timelineEntry{At: console.TimeOf(c.LastTransitionTime), Source: "provider's condition PodScheduled", Reason: c.Reason, Message: c.Message})
+			all = append(all, timelineEntry{At: console.TimeOf(c.LastTransitionTime),
+				Source: "provider's condition PodScheduled", Reason: c.Reason, Message: c.Message})
 		}
 	}
 	var list []timelineEntry
@@ -267,7 +271,8 @@ func conditionEntries(pod *corev1.Pod, source string) []timelineEntry {
 			continue
 		}
 		if c.Status == bad && (c.Reason != "" || c.Message != "") && c.Reason != "PodCompleted" {
-			list = append(list, timelineEntry{At: console.TimeOf(c.LastTransitionTime), Source: source + string(c.Type), Reason: c.Reason, Message: c.Message})
+			list = append(list, timelineEntry{At: console.TimeOf(c.LastTransitionTime), Source: source + string(c.Type),
+				Reason: c.Reason, Message: c.Message})
 		}
 	}
 	return list
@@ -284,7 +289,8 @@ func containerEntries(pod *corev1.Pod) []timelineEntry {
 		for _, terminated := range []*corev1.ContainerStateTerminated{c.State.Terminated, c.LastTerminationState.Terminated} {
 			if terminated != nil && terminated.ExitCode != 0 {
 				list = append(list, timelineEntry{At: console.TimeOf(terminated.FinishedAt), Source: source, Reason: terminated.Reason,
-					Message: strings.TrimSpace(fmt.Sprintf("exit code %d %s", terminated.ExitCode, terminated.Message)), Count: c.RestartCount})
+					Message: strings.TrimSpace(fmt.Sprintf("exit code %d %s", terminated.ExitCode, terminated.Message)),
+					Count:   c.RestartCount})
 			}
 		}
 	}

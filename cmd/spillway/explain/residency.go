@@ -30,7 +30,8 @@ func (f podFacts) keptByObject() string {
 		return why
 	}
 	if _, kept := f.pod.Labels[v1alpha1.LabelKeptAtHome]; kept && f.peerName() == "" && f.keptByVolume() == "" {
-		return "when it was created, it needed an object that may not leave; its annotation says: " + f.pod.Annotations[v1alpha1.AnnotationPlacement]
+		return "when it was created, it needed an object that may not leave; its annotation says: " +
+			f.pod.Annotations[v1alpha1.AnnotationPlacement]
 	}
 	return ""
 }
@@ -83,7 +84,8 @@ func (f podFacts) exclusionAdvice() []string {
 		next = append(next, "A data residency rule applies: "+console.Sentence(m))
 	}
 	if excluded := f.pod.Annotations[v1alpha1.AnnotationExcludedPeers]; len(next) == 0 && excluded != "" {
-		next = append(next, fmt.Sprintf("When it was created, the annotation %s of its namespace excluded these peers: %s.", residency.Annotation, excluded))
+		next = append(next, fmt.Sprintf("When it was created, the annotation %s of its namespace excluded these peers: %s.",
+			residency.Annotation, excluded))
 	}
 	if rule := peerings.UncheckedRule(f.namespace); rule != "" && !f.peeringsListed {
 		next = append(next, console.Sentence(rule))
@@ -124,7 +126,8 @@ func diagnoseResidencyViolation(f podFacts) *verdict {
 			advice: []string{"A cluster administrator corrects the annotation: " + f.ref().Kubectl("edit namespace", f.pod.Namespace)}}
 	}
 	return &verdict{text: fmt.Sprintf("is in the peer %s in violation of a data residency rule: %s", f.peerName(), why), advice: []string{
-		"Its copied objects stay there until it terminates. To move it: " + f.kubectl("delete pod", f.pod.Name) + "; spillway migrate moves a whole workload.",
+		"Its copied objects stay there until it terminates. To move it: " + f.kubectl("delete pod", f.pod.Name) +
+			"; spillway migrate moves a whole workload.",
 		change,
 	}}
 }

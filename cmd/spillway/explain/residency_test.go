@@ -19,7 +19,8 @@ func explainWithResidency(selector, secret string, change func(*podFacts)) strin
 		f.namespace.Annotations = map[string]string{residency.Annotation: selector}
 	}
 	change(&f)
-	f.policies = f.policies.Restrict(f.namespace, cluster.Pointers(f.providers), func(_ residency.Kind, name string) bool { return name == secret })
+	f.policies = f.policies.Restrict(f.namespace, cluster.Pointers(f.providers),
+		func(_ residency.Kind, name string) bool { return name == secret })
 	v := diagnosePod(f)
 	return strings.Join(append([]string{v.text}, v.advice...), "\n") + "\n"
 }

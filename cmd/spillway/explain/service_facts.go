@@ -69,7 +69,8 @@ func (f serviceFacts) deliveries() []peerDelivery {
 			s.advice = f.exchangeAdvice(p)
 		case !clusterset.IsExportedTo(to, p.Name):
 			s.Message = "does not get it: the annotation " + v1alpha1.AnnotationExportTo + " of the ServiceExport names only " + to
-			known := slices.DeleteFunc(strings.Split(strings.ReplaceAll(to, " ", ""), ","), func(name string) bool { return peerings.Find(f.clusters.Peerings, name) == nil })
+			known := slices.DeleteFunc(strings.Split(strings.ReplaceAll(to, " ", ""), ","),
+				func(name string) bool { return peerings.Find(f.clusters.Peerings, name) == nil })
 			s.advice = "To export it to " + p.Name + ", too: " + f.exportCommand() + " --to " + strings.Join(append(known, p.Name), ",")
 		default:
 			s = f.deliveryTo(p)
@@ -245,12 +246,14 @@ func (f serviceFacts) noEndpointsReason(name string) (reason, advice string) {
 	p := peerings.Find(f.clusters.Peerings, name)
 	switch {
 	case name == exchanged.Here && f.service != nil && len(f.service.Spec.Selector) > 0:
-		return "none of its pods is Ready", "To see the pods of this cluster: " + f.kubectl("get pods -l "+labels.Set(f.service.Spec.Selector).String())
+		return "none of its pods is Ready", "To see the pods of this cluster: " +
+			f.kubectl("get pods -l "+labels.Set(f.service.Spec.Selector).String())
 	case p == nil:
 		return "none of its pods is Ready", ""
 	}
 	if up := peerings.Condition(p, v1alpha1.ConditionTunnelUp); up != nil && up.Status != metav1.ConditionTrue {
 		return "the tunnel to it is not up", peerings.Advise(f.flags, p, *up)
 	}
-	return "none of its pods is Ready", "To see why no pod is Ready in" + name + ": " + f.peerRef(p).Spillway("explain", "service/"+f.name, "-n", f.namespace)
+	return "none of its pods is Ready", "To see why no pod is Ready in" + name + ": " +
+		f.peerRef(p).Spillway("explain", "service/"+f.name, "-n", f.namespace)
 }

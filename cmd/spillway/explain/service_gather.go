@@ -130,7 +130,8 @@ func (f *serviceFacts) readExportAndImport(ctx context.Context, c *cluster.Clust
 		return nil
 	}
 	f.serviceImport = &imports.Items[0]
-	endpoints, err := c.Kube.DiscoveryV1().EndpointSlices(f.namespace).List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelServiceName + "=" + f.name})
+	endpoints, err := c.Kube.DiscoveryV1().EndpointSlices(f.namespace).List(ctx,
+		metav1.ListOptions{LabelSelector: mcs.LabelServiceName + "=" + f.name})
 	if err != nil {
 		return cluster.WrapError(c, "list the EndpointSlices of ServiceImport "+f.name, err)
 	}
@@ -142,9 +143,10 @@ func (f *serviceFacts) readExportAndImport(ctx context.Context, c *cluster.Clust
 // their cause, so they count only while a condition confirms a failure, or if the user may not read Peerings.
 func (f *serviceFacts) readImportError(ctx context.Context, c *cluster.Cluster) error {
 	export := f.exportCondition(mcs.ServiceExportConditionReady)
-	failing := export != nil && export.Reason == string(mcs.ServiceExportReasonFailed) || slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool {
-		return meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionServicesExchanged)
-	})
+	failing := export != nil && export.Reason == string(mcs.ServiceExportReasonFailed) ||
+		slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool {
+			return meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionServicesExchanged)
+		})
 	if f.exchangeDisabled || f.serviceImport != nil || !failing && !f.clusters.PeeringsForbidden {
 		return nil
 	}
@@ -155,14 +157,16 @@ func (f *serviceFacts) readImportError(ctx context.Context, c *cluster.Cluster) 
 		return cluster.WrapError(c, "list Events", err)
 	}
 	if events != nil && len(events.Items) > 0 {
-		f.importError = slices.MaxFunc(events.Items, func(a, b corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) }).Message
+		f.importError = slices.MaxFunc(events.Items,
+			func(a, b corev1.Event) int { return a.LastTimestamp.Compare(b.LastTimestamp.Time) }).Message
 	}
 	return nil
 }
 
 // notFoundError returns the error for a Service that is neither local nor imported, with suggestions.
 func (f serviceFacts) notFoundError(ctx context.Context, c *cluster.Cluster) error {
-	message := fmt.Sprintf("there is no Service %q in namespace %q of %s, and no other cluster exports one to it", f.name, f.namespace, c.Title())
+	message := fmt.Sprintf("there is no Service %q in namespace %q of %s, and no other cluster exports one to it",
+		f.name, f.namespace, c.Title())
 	var otherNamespaces, siblings []string
 	if list, err := c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, cluster.ByName(f.name)); err == nil { // only for a hint
 		for i := range list.Items {

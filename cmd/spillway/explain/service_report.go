@@ -54,9 +54,11 @@ type importState struct {
 func newServiceReport(f serviceFacts) ServiceReport {
 	v := diagnoseService(f)
 	s := ServiceReport{Command: "explain", OK: v.ok, Context: f.context, Namespace: f.namespace, Name: f.name,
-		Verdict: console.Sentence(fmt.Sprintf("Service %s/%s %s", f.namespace, f.name, v.text)), Export: f.exportState(), LocalName: f.describeLocalName()}
+		Verdict: console.Sentence(fmt.Sprintf("Service %s/%s %s", f.namespace, f.name, v.text)), Export: f.exportState(),
+		LocalName: f.describeLocalName()}
 	if f.serviceImport != nil {
-		s.Import = &importState{Domain: exchanged.Domain(f.namespace, f.name), IPs: f.serviceImport.Spec.IPs, Headless: f.serviceImport.Spec.Type == mcs.Headless, Clusters: f.exporters()}
+		s.Import = &importState{Domain: exchanged.Domain(f.namespace, f.name), IPs: f.serviceImport.Spec.IPs,
+			Headless: f.serviceImport.Spec.Type == mcs.Headless, Clusters: f.exporters()}
 	}
 	s.Next, s.Warnings = f.advice(v), f.warnings()
 	s.OK = s.OK && len(s.Warnings) == 0
@@ -90,7 +92,8 @@ func (f serviceFacts) exportState() exportState {
 	if f.export == nil {
 		return exportState{}
 	}
-	e := exportState{Exists: true, Implied: f.isImplied(), Refusal: f.invalidExportMessage(), Conflict: f.conflictMessage(), Peers: f.deliveries()}
+	e := exportState{Exists: true, Implied: f.isImplied(), Refusal: f.invalidExportMessage(),
+		Conflict: f.conflictMessage(), Peers: f.deliveries()}
 	if ready := f.exportCondition(mcs.ServiceExportConditionReady); ready != nil && f.clusters.PeeringsForbidden {
 		e.Message = ready.Message
 	}

@@ -22,13 +22,16 @@ import (
 // peer west exchanges a different namespace.
 func exportedServiceFacts() serviceFacts {
 	objectMeta := metav1.ObjectMeta{Namespace: "shop", Name: "web"}
-	f := serviceFacts{context: "home", namespace: "shop", name: "web", readyEndpoints: 2, contexts: map[string]string{"cloud": "cloud-admin"}}
-	f.service = &corev1.Service{ObjectMeta: objectMeta, Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, Selector: map[string]string{"app": "web"}}}
+	f := serviceFacts{context: "home", namespace: "shop", name: "web", readyEndpoints: 2,
+		contexts: map[string]string{"cloud": "cloud-admin"}}
+	f.service = &corev1.Service{ObjectMeta: objectMeta,
+		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, Selector: map[string]string{"app": "web"}}}
 	f.export = &mcs.ServiceExport{ObjectMeta: objectMeta}
 	f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionTrue, "")
 	f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, "exported to cloud")
 	f.setDelivery("cloud", v1alpha1.ReasonExportDelivered, "")
-	f.serviceImport = &mcs.ServiceImport{ObjectMeta: objectMeta, Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}}}
+	f.serviceImport = &mcs.ServiceImport{ObjectMeta: objectMeta,
+		Spec: mcs.ServiceImportSpec{Type: mcs.ClusterSetIP, IPs: []string{"10.96.0.9"}}}
 	f.serviceImport.Labels = map[string]string{v1alpha1.LabelExchange: v1alpha1.ExchangeImport}
 	f.clusters = exchanged.Clusters{LocalID: "id-home", Peerings: []v1alpha1.Peering{newPeering("cloud", "shop"), newPeering("west", "db")}}
 	f.addExporter("id-home", 2)
@@ -143,13 +146,15 @@ func serviceCases() map[string]func(*serviceFacts) {
 		},
 		"ServiceExport without a Service": func(f *serviceFacts) {
 			f.service, f.serviceImport, f.readyEndpoints = nil, nil, 0
-			f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionFalse, "there is no Service web in this namespace: it will be exported once it exists")
+			f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionFalse,
+				"there is no Service web in this namespace: it will be exported once it exists")
 			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "there is nothing to export")
 		},
 		"ServiceExport without a Service, others export": func(f *serviceFacts) {
 			f.service, f.readyEndpoints = nil, 0
 			f.setExporters(map[string]int{"id-cloud": 1})
-			f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionFalse, "there is no Service web in this namespace: it will be exported once it exists")
+			f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionFalse,
+				"there is no Service web in this namespace: it will be exported once it exists")
 		},
 		"new": func(f *serviceFacts) {
 			f.serviceImport, f.export.Status.Conditions = nil, nil
@@ -161,7 +166,8 @@ func serviceCases() map[string]func(*serviceFacts) {
 		"for no peer": func(f *serviceFacts) {
 			f.clusters.Peerings = f.clusters.Peerings[1:]
 			f.setExporters(map[string]int{"id-home": 2})
-			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not exported to any peer: list the namespace shop in spec.services.namespaces of a Peering")
+			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse,
+				"not exported to any peer: list the namespace shop in spec.services.namespaces of a Peering")
 		},
 		"for one peer": func(f *serviceFacts) {
 			f.clusters.Peerings = append(f.clusters.Peerings, newPeering("north", "*"))
@@ -176,7 +182,8 @@ func serviceCases() map[string]func(*serviceFacts) {
 		},
 		"not delivered yet": func(f *serviceFacts) {
 			f.clusters.Peerings = append(f.clusters.Peerings, newPeering("north", "*"), newPeering("south", "*"))
-			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "not known yet to north: the peer has not responded yet; south: being sent")
+			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse,
+				"not known yet to north: the peer has not responded yet; south: being sent")
 			f.setDelivery("north", v1alpha1.ReasonExportSendFailed, "the peer has not responded yet")
 			f.setDelivery("south", v1alpha1.ReasonExportPending, "being sent")
 		},
@@ -199,7 +206,8 @@ func serviceCases() map[string]func(*serviceFacts) {
 		"pods of one cluster not ready": func(f *serviceFacts) { f.setExporters(map[string]int{"id-home": 2, "id-cloud": 0}) },
 		"tunnel down": func(f *serviceFacts) {
 			f.setExporters(map[string]int{"id-home": 2, "id-cloud": 0})
-			f.clusters.Peerings[0].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonNoHandshake}}
+			f.clusters.Peerings[0].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp,
+				Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonNoHandshake}}
 		},
 		"no pod ready": func(f *serviceFacts) {
 			f.readyEndpoints = 0
@@ -207,7 +215,8 @@ func serviceCases() map[string]func(*serviceFacts) {
 		},
 		"unsupported IP family": func(f *serviceFacts) {
 			f.serviceImport.Spec.IPs = nil
-			f.serviceImport.Status.Conditions = []metav1.Condition{{Type: string(mcs.ServiceImportConditionReady), Status: metav1.ConditionFalse,
+			f.serviceImport.Status.Conditions = []metav1.Condition{{Type: string(mcs.ServiceImportConditionReady),
+				Status:  metav1.ConditionFalse,
 				Message: "the exported Service has only the IP families [IPv6], which this cluster does not support for Services"}}
 		},
 		"headless": func(f *serviceFacts) { f.serviceImport.Spec.Type, f.serviceImport.Spec.IPs = mcs.Headless, nil },
@@ -245,8 +254,10 @@ func serviceCases() map[string]func(*serviceFacts) {
 		"only exporter unreachable": func(f *serviceFacts) {
 			f.service, f.export, f.readyEndpoints = nil, nil, 0
 			f.setExporters(map[string]int{"id-cloud": 0})
-			f.serviceImport.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionFalse, Reason: "ExportersUnreachable"}}
-			f.clusters.Peerings[0].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonNoHandshake}}
+			f.serviceImport.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionFalse,
+				Reason: "ExportersUnreachable"}}
+			f.clusters.Peerings[0].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp,
+				Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonNoHandshake}}
 		},
 		"import refused": func(f *serviceFacts) {
 			f.removeExport()
@@ -285,7 +296,8 @@ func TestServiceReport(t *testing.T) {
 	for name, change := range serviceCases() {
 		f := exportedServiceFacts()
 		change(&f)
-		if got[name] = render(f); !slices.Contains([]string{"exported", "not exported", "only in another cluster", "namespace missing there"}, name) {
+		if got[name] = render(f); !slices.Contains([]string{"exported", "not exported", "only in another cluster",
+			"namespace missing there"}, name) {
 			got[name] = linesNotIn(got[name], baseline)
 		}
 	}

@@ -18,7 +18,8 @@ import (
 
 // diagnoseService returns the verdict of the first rule that applies.
 func diagnoseService(f serviceFacts) verdict {
-	for _, rule := range []func(serviceFacts) *verdict{diagnoseExchangeDisabled, diagnoseTenantNamespace, diagnoseNotImported, diagnoseImportNotReady, diagnoseNodeLocal, diagnoseNoEndpoints} {
+	for _, rule := range []func(serviceFacts) *verdict{diagnoseExchangeDisabled, diagnoseTenantNamespace,
+		diagnoseNotImported, diagnoseImportNotReady, diagnoseNodeLocal, diagnoseNoEndpoints} {
 		if v := rule(f); v != nil {
 			return *v
 		}
@@ -53,7 +54,8 @@ func diagnoseNotImported(f serviceFacts) *verdict {
 		return nil
 	}
 	if f.importError != "" {
-		return &verdict{text: "is not imported: " + f.importError, advice: []string{"Raise the quota or change the admission policy that rejects it. Spillway retries automatically."}}
+		return &verdict{text: "is not imported: " + f.importError,
+			advice: []string{"Raise the quota or change the admission policy that rejects it. Spillway retries automatically."}}
 	}
 	if f.export == nil {
 		return diagnoseNotExported(f)
@@ -62,9 +64,11 @@ func diagnoseNotImported(f serviceFacts) *verdict {
 	case f.invalidExportMessage() != "":
 		return &verdict{text: "is not exported: " + f.invalidExportMessage(), advice: []string{f.unexportAdvice()}}
 	case f.controllerDown != "":
-		return &verdict{text: "is not exported yet: no spillwayd controller is running here: " + f.controllerDown, advice: []string{f.logsCommand()}}
+		return &verdict{text: "is not exported yet: no spillwayd controller is running here: " + f.controllerDown,
+			advice: []string{f.logsCommand()}}
 	}
-	return &verdict{text: "is not exported yet: the controller has not created a ServiceImport for its ServiceExport", advice: []string{"Wait a few seconds. If this persists: " + f.logsCommand()}}
+	return &verdict{text: "is not exported yet: the controller has not created a ServiceImport for its ServiceExport",
+		advice: []string{"Wait a few seconds. If this persists: " + f.logsCommand()}}
 }
 
 // diagnoseNotExported returns the verdict for a Service with neither a ServiceImport nor a ServiceExport.
@@ -76,7 +80,8 @@ func diagnoseNotExported(f serviceFacts) *verdict {
 	case requested && f.isExchangedWithAnyPeer():
 		return &verdict{text: "is not exported yet: the controller has not created the ServiceExport that its labels or annotations request", advice: wait}
 	case requested:
-		return &verdict{text: "is not exported: its labels or annotations request an export, but no Peering exchanges Services of its namespace", advice: f.setupAdvice()}
+		return &verdict{text: "is not exported: its labels or annotations request an export, but no Peering exchanges Services of its namespace",
+			advice: f.setupAdvice()}
 	}
 	return &verdict{text: "is not exported: there is no ServiceExport for it", ok: true, advice: f.setupAdvice()}
 }
@@ -93,7 +98,8 @@ func (f serviceFacts) unexportableReason() string {
 // isExchangedWithAnyPeer reports whether any Peering exchanges the Services of the namespace. It assumes so if the user
 // may not read Peerings.
 func (f serviceFacts) isExchangedWithAnyPeer() bool {
-	return f.clusters.PeeringsForbidden || slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool { return f.isExchangedWith(&p) })
+	return f.clusters.PeeringsForbidden ||
+		slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool { return f.isExchangedWith(&p) })
 }
 
 // diagnoseImportNotReady applies if the ServiceImport has no address that this cluster can use.
@@ -102,7 +108,8 @@ func diagnoseImportNotReady(f serviceFacts) *verdict {
 	if c == nil || c.Status != metav1.ConditionFalse {
 		return nil
 	}
-	if slices.Contains([]string{clusterset.ReasonTrafficPolicyLocal, clusterset.ReasonExportersUnreachable, clusterset.ReasonNoReadyEndpoints}, c.Reason) {
+	if slices.Contains([]string{clusterset.ReasonTrafficPolicyLocal, clusterset.ReasonExportersUnreachable,
+		clusterset.ReasonNoReadyEndpoints}, c.Reason) {
 		return nil // the following rules give details
 	}
 	return &verdict{text: "cannot be used here: " + cmp.Or(c.Message, c.Reason)}
@@ -118,8 +125,9 @@ func diagnoseNodeLocal(f serviceFacts) *verdict {
 		text = "is available only on the nodes of this cluster that run one of its pods"
 	}
 	return &verdict{
-		text:   text + ": it is exported with internalTrafficPolicy: Local, which never routes to another cluster",
-		advice: []string{"In each cluster that exports it: " + f.flags.Kubectl("-n", f.namespace, "patch service", f.name) + ` -p '{"spec":{"internalTrafficPolicy":"Cluster"}}'`},
+		text: text + ": it is exported with internalTrafficPolicy: Local, which never routes to another cluster",
+		advice: []string{"In each cluster that exports it: " + f.flags.Kubectl("-n", f.namespace, "patch service", f.name) +
+			` -p '{"spec":{"internalTrafficPolicy":"Cluster"}}'`},
 	}
 }
 
@@ -130,7 +138,8 @@ func diagnoseNoEndpoints(f serviceFacts) *verdict {
 		return nil
 	}
 	if len(all) == 0 {
-		return &verdict{text: "is not available yet: its ServiceImport lists no cluster that exports it", advice: []string{"Wait a few seconds. If this persists: " + f.logsCommand()}}
+		return &verdict{text: "is not available yet: its ServiceImport lists no cluster that exports it",
+			advice: []string{"Wait a few seconds. If this persists: " + f.logsCommand()}}
 	}
 	var names []string
 	for _, a := range all {
@@ -171,17 +180,20 @@ func (f serviceFacts) firstProblem() (problem string, next []string) {
 	switch {
 	case f.isForeignImport() && !f.exchangeDisabled:
 		return "another controller manages its ServiceImport, so Spillway does not update it",
-			[]string{"Let only one controller manage ServiceImports. To disable this in Spillway: " + f.ref().Spillway("upgrade") + " --set services.enabled=false"}
+			[]string{"Let only one controller manage ServiceImports. To disable this in Spillway: " +
+				f.ref().Spillway("upgrade") + " --set services.enabled=false"}
 	case f.controllerDown != "" && !f.isForeignImport():
 		return "changes have no effect, because no spillwayd controller is running here: " + f.controllerDown, []string{f.logsCommand()}
 	case f.invalidExportMessage() != "":
 		return "not by this cluster: " + f.invalidExportMessage(), []string{f.unexportAdvice()}
-	case f.export != nil && !f.isForeignImport() && !f.clusters.PeeringsForbidden && !slices.ContainsFunc(deliveries, func(s peerDelivery) bool { return s.expected }):
+	case f.export != nil && !f.isForeignImport() && !f.clusters.PeeringsForbidden &&
+		!slices.ContainsFunc(deliveries, func(s peerDelivery) bool { return s.expected }):
 		return "no peer gets it from this cluster", f.setupAdvice()
 	case undelivered >= 0:
 		return deliveries[undelivered].Peer + " " + deliveries[undelivered].Message, nil
 	case f.conflictMessage() != "":
-		return "the clusters that export it disagree", []string{"Change the Service in one of the clusters, so that they agree.", f.unexportAdvice()}
+		return "the clusters that export it disagree", []string{"Change the Service in one of the clusters, so that they agree.",
+			f.unexportAdvice()}
 	case notReady >= 0:
 		return "not by " + clusterName(exporters[notReady].Cluster) + ": " + exporters[notReady].Reason, nil
 	}
@@ -197,7 +209,8 @@ func (f serviceFacts) setupAdvice() []string {
 	switch all := f.clusters.Peerings; {
 	case f.isExchangedWithAnyPeer(), f.isForeignImport():
 	case len(all) == 0:
-		next = append(next, "To peer this cluster with another: "+f.ref().Spillway("peer")+" --remote-context OTHER --services "+f.namespace)
+		next = append(next, "To peer this cluster with another: "+f.ref().Spillway("peer")+
+			" --remote-context OTHER --services "+f.namespace)
 	case f.export == nil || f.exchangeDisabled: // otherwise each peer's delivery carries this advice
 		for i := range all {
 			next = append(next, f.exchangeAdvice(&all[i]))

@@ -52,10 +52,12 @@ func (s PodReport) printLocation(text *strings.Builder) {
 		writeField(text, "policy", "OffloadPolicy %s governs the pod: %s", w.Policy, w.PolicyWhen)
 	}
 	if len(w.Unreadable) > 0 {
-		writeField(text, "unreadable", "OffloadPolicy %s, which may apply to this pod: see %s", strings.Join(w.Unreadable, ", "), s.flags.Spillway("status"))
+		writeField(text, "unreadable", "OffloadPolicy %s, which may apply to this pod: see %s",
+			strings.Join(w.Unreadable, ", "), s.flags.Spillway("status"))
 	}
 	if w.Migration != "" {
-		writeField(text, "migration", "Migration %s places new pods of its workload: %s, with a share of %d %%", w.Migration, w.MigrationPhase, w.Share)
+		writeField(text, "migration", "Migration %s places new pods of its workload: %s, with a share of %d %%",
+			w.Migration, w.MigrationPhase, w.Share)
 	}
 	if w.PlacementReason != "" {
 		writeField(text, "placed", "%s", w.PlacementReason)

@@ -17,7 +17,8 @@ func TestToleratesVirtualNode(t *testing.T) {
 		virtual    []corev1.Node
 		want       bool
 	}{
-		"any value":                      {corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}, west, true},
+		"any value": {corev1.Toleration{Key: v1alpha1.TaintVirtualNode,
+			Operator: corev1.TolerationOpExists}, west, true},
 		"every taint":                    {corev1.Toleration{Operator: corev1.TolerationOpExists}, west, true},
 		"every taint, no node known":     {corev1.Toleration{Operator: corev1.TolerationOpExists}, nil, true},
 		"value of the peer":              {corev1.Toleration{Key: v1alpha1.TaintVirtualNode, Value: "west"}, west, true},
@@ -29,7 +30,8 @@ func TestToleratesVirtualNode(t *testing.T) {
 		"another taint, and no node is known": {corev1.Toleration{Key: "guests", Operator: corev1.TolerationOpExists}, nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := podFacts{pod: &corev1.Pod{Spec: corev1.PodSpec{Tolerations: []corev1.Toleration{row.toleration}}}, virtualNodes: row.virtual}
+			f := podFacts{pod: &corev1.Pod{Spec: corev1.PodSpec{Tolerations: []corev1.Toleration{row.toleration}}},
+				virtualNodes: row.virtual}
 			if got := f.toleratesVirtualNode(); got != row.want {
 				t.Errorf("toleratesVirtualNode() = %v, want %v", got, row.want)
 			}

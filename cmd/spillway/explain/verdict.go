@@ -26,7 +26,8 @@ type verdict struct {
 // diagnosePod returns the verdict of the first rule that applies. Causes are ordered before their symptoms.
 func diagnosePod(f podFacts) verdict {
 	for _, rule := range []func(podFacts) *verdict{
-		diagnoseTerminal, diagnoseVolumes, diagnoseUnscheduled, diagnoseNodeGone, diagnoseLocal, diagnoseResidencyBlocked, diagnoseNotAllowed, diagnosePeerLost, diagnoseTerminating, diagnoseControllerDown,
+		diagnoseTerminal, diagnoseVolumes, diagnoseUnscheduled, diagnoseNodeGone, diagnoseLocal,
+		diagnoseResidencyBlocked, diagnoseNotAllowed, diagnosePeerLost, diagnoseTerminating, diagnoseControllerDown,
 		diagnoseResidencyViolation, diagnoseRejected, diagnoseDependencies, diagnoseContainers, diagnoseMissingTwin,
 	} {
 		if v := rule(f); v != nil {
@@ -84,7 +85,8 @@ func diagnoseUnscheduled(f podFacts) *verdict {
 	v := &verdict{text: "has no node yet", advice: f.schedulingAdvice()}
 	if c := translate.Condition(f.pod.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		v.text += ": the scheduler finds none that fits"
-		v.advice = append(v.advice, "The scheduler's message below says why each node was rejected. To see what the peers offer: "+f.ref().Spillway("status"))
+		v.advice = append(v.advice,
+			"The scheduler's message below says why each node was rejected. To see what the peers offer: "+f.ref().Spillway("status"))
 	} else {
 		v.text += ": the scheduler has not processed it"
 		v.advice = append(v.advice, "Wait a moment; if this persists, check that the pod's scheduler is running: "+schedulerName(f.pod))
@@ -121,7 +123,8 @@ func (f podFacts) schedulingAdvice() []string {
 	next := append(f.constraintAdvice(), f.exclusionAdvice()...)
 	if p := f.policies.For(f.pod.Labels); p != nil {
 		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c != nil && c.Status == metav1.ConditionFalse {
-			next = append(next, fmt.Sprintf("OffloadPolicy %s %s Correct it: %s", p.Name, console.Sentence(c.Message), f.kubectl("edit", "offloadpolicy "+p.Name)))
+			next = append(next, fmt.Sprintf("OffloadPolicy %s %s Correct it: %s", p.Name, console.Sentence(c.Message),
+				f.kubectl("edit", "offloadpolicy "+p.Name)))
 		}
 	}
 	if why := f.keptByPolicy(); why != "" {

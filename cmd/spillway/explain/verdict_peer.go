@@ -38,7 +38,8 @@ func diagnoseNotAllowed(f podFacts) *verdict {
 	if owner := metav1.GetControllerOf(f.pod); owner != nil && owner.Kind == "DaemonSet" {
 		return v // the condition's message says what to change
 	}
-	v.advice = append(v.advice, fmt.Sprintf("To keep it here: remove the toleration of %s from the pod's template, then %s", v1alpha1.TaintVirtualNode,
+	v.advice = append(v.advice, fmt.Sprintf("To keep it here: remove the toleration of %s from the pod's template, then %s",
+		v1alpha1.TaintVirtualNode,
 		f.kubectl("delete pod", f.pod.Name)))
 	return v
 }
@@ -57,7 +58,8 @@ func diagnosePeerLost(f podFacts) *verdict {
 			return nil
 		}
 		if ready != nil && !ready.LastTransitionTime.IsZero() {
-			since = fmt.Sprintf(" (node %s has not been Ready for %s)", f.node.Name, duration.HumanDuration(f.now.Sub(ready.LastTransitionTime.Time)))
+			since = fmt.Sprintf(" (node %s has not been Ready for %s)", f.node.Name,
+				duration.HumanDuration(f.now.Sub(ready.LastTransitionTime.Time)))
 		}
 	} else if f.peering != nil && peerings.IsConditionTrue(f.peering, v1alpha1.ConditionNodeReady) {
 		return nil
@@ -69,7 +71,8 @@ func diagnosePeerLost(f podFacts) *verdict {
 		return v
 	}
 	if after := f.policyVerdict().RecreateAfter; after > 0 {
-		v.text += fmt.Sprintf("; OffloadPolicy %s recreates it elsewhere once the peer has been unreachable for %s", f.policyVerdict().Policy, after)
+		v.text += fmt.Sprintf("; OffloadPolicy %s recreates it elsewhere once the peer has been unreachable for %s",
+			f.policyVerdict().Policy, after)
 	}
 	why, advice := peerings.ExplainNotReady(f.flags, f.peering, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 	v.advice = []string{console.Sentence(why) + " " + advice}
@@ -88,7 +91,8 @@ func diagnoseTerminating(f podFacts) *verdict {
 	if f.pod.DeletionTimestamp == nil {
 		return nil
 	}
-	v := &verdict{text: "is being deleted; it is removed when its twin in the peer " + f.peerName() + " has terminated", ok: f.now.Before(f.pod.DeletionTimestamp.Time)}
+	v := &verdict{text: "is being deleted; it is removed when its twin in the peer " + f.peerName() + " has terminated",
+		ok: f.now.Before(f.pod.DeletionTimestamp.Time)}
 	if !v.ok {
 		v.text += fmt.Sprintf(", which was due %s ago", duration.HumanDuration(f.now.Sub(f.pod.DeletionTimestamp.Time)))
 		v.advice = []string{"Check for finalizers here and at the provider, and check the twin's node."}
@@ -104,7 +108,8 @@ func diagnoseControllerDown(f podFacts) *verdict {
 	if f.controllerDown == "" {
 		return nil
 	}
-	return &verdict{text: fmt.Sprintf("belongs to the peer %s, but no spillwayd controller is running here: %s", f.peerName(), f.controllerDown),
+	return &verdict{text: fmt.Sprintf("belongs to the peer %s, but no spillwayd controller is running here: %s",
+		f.peerName(), f.controllerDown),
 		advice: []string{f.controllerAdvice()}}
 }
 
@@ -119,7 +124,8 @@ func diagnoseRejected(f podFacts) *verdict {
 	switch c.Reason {
 	case reasonUnschedulable:
 		return &verdict{text: fmt.Sprintf("has a twin in the peer %s for which the scheduler there finds no node: %s", peer, message),
-			advice: []string{"Ask the provider which of its nodes have capacity and which taints they have; " + f.flags.Spillway("status") + " shows the total that it offers. The twin starts " +
+			advice: []string{"Ask the provider which of its nodes have capacity and which taints they have; " +
+				f.flags.Spillway("status") + " shows the total that it offers. The twin starts " +
 				"automatically when there is capacity."}}
 	case reasonVolumeLost, reasonVolumeUnavailable:
 		return &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message)}
@@ -127,7 +133,8 @@ func diagnoseRejected(f podFacts) *verdict {
 		return &verdict{text: fmt.Sprintf("cannot be created in the peer %s: %s", peer, message),
 			advice: []string{"Another object in the tenant namespace has this name; ask the provider to delete it, or rename yours. " + retryNote}}
 	}
-	return &verdict{text: fmt.Sprintf("was refused by the peer %s: %s", peer, message), advice: []string{rejectionAdvice(peer, message) + " " + retryNote}}
+	return &verdict{text: fmt.Sprintf("was refused by the peer %s: %s", peer, message),
+		advice: []string{rejectionAdvice(peer, message) + " " + retryNote}}
 }
 
 // rejectionAdvice returns advice for an admission error of the provider's API server. All admission errors share one
@@ -158,7 +165,8 @@ func diagnoseDependencies(f podFacts) *verdict {
 			return &verdict{text: "waits for " + object + ", which does not exist in namespace " + f.pod.Namespace,
 				advice: []string{"Create " + object + ": it follows the pod, which then starts automatically."}}
 		case n.Provider == PresenceForeign:
-			return &verdict{text: fmt.Sprintf("needs %s, but the namespace %s of the provider has a different object of that name", object, f.twin.namespace),
+			return &verdict{text: fmt.Sprintf("needs %s, but the namespace %s of the provider has a different object of that name",
+				object, f.twin.namespace),
 				advice: []string{"Ask the provider to delete it, or rename yours."}}
 		case n.Home == PresenceFound && n.Provider == presenceMissing && f.twin.pod == nil && n.Kind == kindPVC:
 			return &verdict{text: fmt.Sprintf("waits for %s to reach the peer %s", object, f.peerName()),
@@ -212,7 +220,8 @@ func diagnoseMissingTwin(f podFacts) *verdict {
 		return nil
 	case f.twin.namespace == "":
 		return &verdict{text: fmt.Sprintf("waits for the peer %s to create a namespace for %s", f.peerName(), f.pod.Namespace),
-			advice: []string{"Wait a few seconds; if this persists, check the Peering there: " + f.twin.flags.WithContext(f.twin.context).Spillway("status")}}
+			advice: []string{"Wait a few seconds; if this persists, check the Peering there: " +
+				f.twin.flags.WithContext(f.twin.context).Spillway("status")}}
 	case f.twin.foreign:
 		return &verdict{text: fmt.Sprintf("has no twin yet: the pod %s/%s already exists in the provider", f.twin.namespace, f.pod.Name),
 			advice: []string{"The twin of an earlier pod of this name must terminate first. If Spillway did not create that pod, ask the provider to delete it."}}

@@ -48,7 +48,8 @@ func listPVCWarnings(ctx context.Context, c *cluster.Cluster, namespace, name st
 		return nil, err
 	}
 	selector := fields.Set{"involvedObject.uid": string(pvcs.Items[0].UID), "type": corev1.EventTypeWarning}
-	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(namespace).List(ctx, metav1.ListOptions{FieldSelector: selector.String()}))
+	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(namespace).List(ctx,
+		metav1.ListOptions{FieldSelector: selector.String()}))
 	if events == nil {
 		return nil, err
 	}
@@ -107,7 +108,8 @@ func diagnoseVolumes(f podFacts) *verdict {
 // keptByVolume returns a message that names the PVC that keeps the pod at home although a policy or Migration selects
 // it, or "" if none does.
 func (f podFacts) keptByVolume() string {
-	if _, migrates := f.migrationPlacement(); !f.volumes.HomeOnly() || f.keptByPolicy() != "" || !migrates && f.policies.For(f.pod.Labels) == nil {
+	if _, migrates := f.migrationPlacement(); !f.volumes.HomeOnly() || f.keptByPolicy() != "" ||
+		!migrates && f.policies.For(f.pod.Labels) == nil {
 		return ""
 	}
 	return f.volumes.Message

@@ -20,12 +20,15 @@ import (
 // read volumes.
 func explainWithPVC(when v1alpha1.OffloadWhen, pvc string, change func(*podFacts)) string {
 	s := &volumes.Snapshot{
-		Classes: []*storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner}, {ObjectMeta: metav1.ObjectMeta{Name: "nfs"}}},
-		PVs:     []*corev1.PersistentVolume{{ObjectMeta: metav1.ObjectMeta{Name: "pv", Labels: map[string]string{v1alpha1.LabelPeer: "edge"}}}},
+		Classes: []*storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "spillway"},
+			Provisioner: v1alpha1.VolumeProvisioner}, {ObjectMeta: metav1.ObjectMeta{Name: "nfs"}}},
+		PVs: []*corev1.PersistentVolume{{ObjectMeta: metav1.ObjectMeta{Name: "pv",
+			Labels: map[string]string{v1alpha1.LabelPeer: "edge"}}}},
 	}
 	for name, spec := range map[string]corev1.PersistentVolumeClaimSpec{
 		"uploads": {StorageClassName: new("nfs")}, "source": {VolumeName: "pv"}, "new": {StorageClassName: new("spillway")},
-		"copy": {StorageClassName: new("spillway"), DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "source"}},
+		"copy": {StorageClassName: new("spillway"),
+			DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "source"}},
 	} {
 		s.PVCs = append(s.PVCs, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: spec})
 	}
@@ -52,7 +55,8 @@ func TestPodReport_Volumes(t *testing.T) {
 		"Always, ordinary class, bound": explainWithPVC(always, "uploads", bound),
 		"Always, volumes may not be read": explainWithPVC(always, "", func(f *podFacts) {
 			gated(f)
-			f.events = []corev1.Event{{Source: corev1.EventSource{Component: "spillway"}, Reason: placement.ReasonPVCCannotFollow, Message: "PVC uploads cannot follow"}}
+			f.events = []corev1.Event{{Source: corev1.EventSource{Component: "spillway"},
+				Reason: placement.ReasonPVCCannotFollow, Message: "PVC uploads cannot follow"}}
 		}),
 		"the twin PVC is lost": explainWithPVC(always, "new", func(f *podFacts) {
 			bound(f)
@@ -70,7 +74,8 @@ func TestPodReport_Volumes(t *testing.T) {
 			pvc := corev1.ObjectReference{Name: "new"}
 			f.pvcWarnings = []corev1.Event{
 				{InvolvedObject: pvc, Reason: "Old", LastTimestamp: clustertest.Ago(time.Hour)},
-				{InvolvedObject: pvc, Reason: "ProvisioningFailed", Message: `storageclass "fsat" not found`, LastTimestamp: clustertest.Ago(time.Minute)},
+				{InvolvedObject: pvc, Reason: "ProvisioningFailed", Message: `storageclass "fsat" not found`,
+					LastTimestamp: clustertest.Ago(time.Minute)},
 				{InvolvedObject: pvc, Reason: "Older", LastTimestamp: clustertest.Ago(2 * time.Hour)},
 			}
 		}),

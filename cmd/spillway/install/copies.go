@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// A legacy controller is one that does not set status.openServices. It copies every open namespace to every peer, and keeps no inventory, so
-// this file derives its copies from the objects at home.
+// A legacy controller is one that does not set status.openServices. It copies every open namespace to every peer, and
+// keeps no inventory, so this file derives its copies from the objects at home.
 
 // obsoleteCopy is an object that a legacy controller has copied to a peer, and that its successor removes.
 type obsoleteCopy struct {
@@ -25,7 +25,8 @@ type obsoleteCopy struct {
 	Namespace string         `json:"namespace"`
 	Kind      residency.Kind `json:"kind"`
 	Name      string         `json:"name"`
-	// IfIngresses is true if the copy exists only in a peer that serves this cluster's Ingresses. Only the peer records whether it does.
+	// IfIngresses is true if the copy exists only in a peer that serves this cluster's Ingresses. Only the peer records
+	// whether it does.
 	IfIngresses bool `json:"ifPeerServesIngresses,omitempty"`
 }
 
@@ -72,7 +73,8 @@ func obsoleteCopies(peers []legacyPeer, namespaces map[string]*homeNamespace) []
 		}
 	}
 	slices.SortFunc(out, func(a, b obsoleteCopy) int {
-		return cmp.Or(cmp.Compare(a.Peer, b.Peer), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(a.Peer, b.Peer), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Kind, b.Kind),
+			cmp.Compare(a.Name, b.Name))
 	})
 	return out
 }
@@ -228,5 +230,6 @@ func (t *tenantNamespace) addIngresses(copies map[objectRef]bool) {
 // hasEndpointsToCopy reports whether an EndpointSlice has endpoints that the peer's own controller does not find.
 func (t *tenantNamespace) hasEndpointsToCopy(slice *discoveryv1.EndpointSlice) bool {
 	elsewhere := func(e discoveryv1.Endpoint) bool { return e.NodeName == nil || *e.NodeName != t.peer.node.Name }
-	return slice.Labels[discoveryv1.LabelServiceName] != "" && !translate.IsAPIServerSlice(slice) && slices.ContainsFunc(slice.Endpoints, elsewhere)
+	return slice.Labels[discoveryv1.LabelServiceName] != "" && !translate.IsAPIServerSlice(slice) &&
+		slices.ContainsFunc(slice.Endpoints, elsewhere)
 }

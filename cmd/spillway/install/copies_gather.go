@@ -108,7 +108,8 @@ func readNamespaces(ctx context.Context, c *cluster.Cluster, peers []legacyPeer)
 			relevant = relevant || len(peer.pods[ns.Name]) > 0 || peer.volumes[ns.Name]
 		}
 		if relevant {
-			namespaces[ns.Name] = &homeNamespace{Namespace: ns, policies: policies[ns.Name], migrations: migrations[ns.Name], objects: map[objectRef]objectFlags{}}
+			namespaces[ns.Name] = &homeNamespace{Namespace: ns, policies: policies[ns.Name],
+				migrations: migrations[ns.Name], objects: map[objectRef]objectFlags{}}
 		}
 	})
 	return namespaces, err
@@ -131,19 +132,21 @@ func readObjects(ctx context.Context, c *cluster.Cluster, namespaces map[string]
 		{residency.Service, corev1.SchemeGroupVersion.WithResource("services"), ""},
 		{residency.NetworkPolicy, networkingv1.SchemeGroupVersion.WithResource("networkpolicies"), ""},
 	} {
-		if err := forEach(ctx, source.resource.Resource, client.Resource(source.resource).List, metav1.ListOptions{FieldSelector: source.fields}, func(o *metav1.PartialObjectMetadata) {
-			if ns := namespaces[o.Namespace]; ns != nil {
-				ns.objects[objectRef{source.kind, o.Name}] = flagsOf(source.kind, o)
-			}
-		}); err != nil {
+		if err := forEach(ctx, source.resource.Resource, client.Resource(source.resource).List,
+			metav1.ListOptions{FieldSelector: source.fields}, func(o *metav1.PartialObjectMetadata) {
+				if ns := namespaces[o.Namespace]; ns != nil {
+					ns.objects[objectRef{source.kind, o.Name}] = flagsOf(source.kind, o)
+				}
+			}); err != nil {
 			return err
 		}
 	}
-	if err := forEach(ctx, "endpointslices", c.Kube.DiscoveryV1().EndpointSlices("").List, metav1.ListOptions{}, func(o *discoveryv1.EndpointSlice) {
-		if ns := namespaces[o.Namespace]; ns != nil {
-			ns.slices = append(ns.slices, o)
-		}
-	}); err != nil {
+	if err := forEach(ctx, "endpointslices", c.Kube.DiscoveryV1().EndpointSlices("").List, metav1.ListOptions{},
+		func(o *discoveryv1.EndpointSlice) {
+			if ns := namespaces[o.Namespace]; ns != nil {
+				ns.slices = append(ns.slices, o)
+			}
+		}); err != nil {
 		return err
 	}
 	return forEach(ctx, "ingresses", c.Kube.NetworkingV1().Ingresses("").List, metav1.ListOptions{}, func(o *networkingv1.Ingress) {

@@ -44,7 +44,8 @@ func (i *installRun) reportObsoleteCopies(ctx context.Context) {
 		count = "up to " + count
 	}
 	if !i.options.dryRun {
-		i.steps.Note("the upgrade removes %s from peers that may not have them; afterwards, `%s` lists what remains", count, i.home.Flags.Spillway("audit"))
+		i.steps.Note("the upgrade removes %s from peers that may not have them; afterwards, `%s` lists what remains",
+			count, i.home.Flags.Spillway("audit"))
 		return
 	}
 	i.steps.Note("the upgrade would remove %s from peers that may not have them; running pods keep what they use:", count)

@@ -23,7 +23,8 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// shop is the peer edge and a namespace whose policy names only the peer cloud. It has a Service, a NetworkPolicy and two Secrets.
+// shop is the peer edge and a namespace whose policy names only the peer cloud. It has a Service, a NetworkPolicy and
+// two Secrets.
 type shop struct {
 	edge       legacyPeer
 	ns         *homeNamespace
@@ -34,11 +35,13 @@ func newShop() *shop {
 	peering := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "edge"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 	peering.Status.Nodes = []v1alpha1.VirtualNode{{Name: "spillway-edge"}}
 	peering.Spec.Tunnel = &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-edge", Labels: map[string]string{v1alpha1.LabelPeer: "edge", corev1.LabelArchStable: "amd64"}}}
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-edge",
+		Labels: map[string]string{v1alpha1.LabelPeer: "edge", corev1.LabelArchStable: "amd64"}}}
 	ns := &homeNamespace{
 		Namespace: &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{}}},
 		policies:  []*v1alpha1.OffloadPolicy{{Spec: v1alpha1.OffloadPolicySpec{Peers: []v1alpha1.PeerChoice{{Name: "cloud"}}}}},
-		objects:   map[objectRef]objectFlags{{residency.Service, "web"}: {}, {residency.NetworkPolicy, "deny"}: {}, {residency.Secret, "db"}: {}, {residency.Secret, "tls"}: {}},
+		objects: map[objectRef]objectFlags{{residency.Service, "web"}: {}, {residency.NetworkPolicy, "deny"}: {},
+			{residency.Secret, "db"}: {}, {residency.Secret, "tls"}: {}},
 	}
 	return &shop{legacyPeer{peering, node, map[string][]*corev1.Pod{}, map[string]bool{}}, ns, map[string]*homeNamespace{"shop": ns}}
 }
@@ -52,7 +55,8 @@ func (s *shop) label(value string)                { s.ns.Labels[v1alpha1.LabelOf
 func (s *shop) bind(phase corev1.PodPhase, secrets ...string) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", UID: "u"}, Status: corev1.PodStatus{Phase: phase}}
 	for _, name := range secrets {
-		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: name}}})
+		pod.Spec.Volumes = append(pod.Spec.Volumes,
+			corev1.Volume{VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: name}}})
 	}
 	s.edge.pods["shop"] = append(s.edge.pods["shop"], pod)
 	return pod
@@ -83,20 +87,24 @@ func TestObsoleteCopies(t *testing.T) {
 		"the label for Services":        {func(s *shop) { s.label(v1alpha1.OffloadServices); s.addIngress() }, ""},
 		"a terminating namespace":       {func(s *shop) { s.ns.DeletionTimestamp = &metav1.Time{} }, ""},
 		"an active peer keeps Services": {(*shop).activateEdge, "networkpolicy/deny"},
-		"None was never copied":         {func(s *shop) { s.spec().Reflect.Services = v1alpha1.ReflectNone }, "namespace/shop networkpolicy/deny"},
+		"None was never copied": {func(s *shop) { s.spec().Reflect.Services = v1alpha1.ReflectNone },
+			"namespace/shop networkpolicy/deny"},
 		"All went to every peer, without ServiceAccount tokens": {func(s *shop) {
 			s.copyAllSecrets()
 			s.ns.objects[objectRef{residency.Secret, "tls"}] = objectFlags{onlyIfWanted: true}
 		}, withDB},
-		"the label allows pods, but not All":  {func(s *shop) { s.label(v1alpha1.OffloadEnabled); s.copyAllSecrets() }, "secret/db secret/tls"},
-		"an Ingress and its key":              {(*shop).addIngress, "ingress/www? namespace/shop networkpolicy/deny secret/tls? service/web"},
+		"the label allows pods, but not All": {func(s *shop) { s.label(v1alpha1.OffloadEnabled); s.copyAllSecrets() },
+			"secret/db secret/tls"},
+		"an Ingress and its key": {(*shop).addIngress,
+			"ingress/www? namespace/shop networkpolicy/deny secret/tls? service/web"},
 		"a refused pod in a closed namespace": {func(s *shop) { s.label(v1alpha1.OffloadDisabled); s.bind(corev1.PodPending, "db", "absent") }, withDB},
 		"a pod that no policy selects, and its token": {func(s *shop) {
 			s.allowEdge()
 			s.spec().PodSelector.MatchLabels = map[string]string{"app": "other"}
 			pod := s.bind(corev1.PodPending, "db")
-			pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
-				Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}}}}}})
+			pod.Spec.Volumes = append(pod.Spec.Volumes,
+				corev1.Volume{VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
+					Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}}}}}})
 		}, "secret/db token/" + translate.TokenSecretName("u")},
 		"a running pod keeps what it uses":         {func(s *shop) { s.copyAllSecrets(); s.bind(corev1.PodRunning, "db") }, "secret/tls"},
 		"an Ingress of running pods keeps its key": {func(s *shop) { s.addIngress(); s.bind(corev1.PodRunning) }, ""},
@@ -105,11 +113,14 @@ func TestObsoleteCopies(t *testing.T) {
 			s.namespaces["batch"].Annotations = map[string]string{residency.Annotation: "region=eu"}
 		}, "namespace/batch " + everything},
 		"an unschedulable twin keeps what it uses": {func(s *shop) {
-			s.bind(corev1.PodPending, "db").Status.Conditions = []corev1.PodCondition{{Type: v1alpha1.PodConditionOffloaded, Reason: translate.ReasonUnschedulable}}
+			s.bind(corev1.PodPending, "db").Status.Conditions = []corev1.PodCondition{{Type: v1alpha1.PodConditionOffloaded,
+				Reason: translate.ReasonUnschedulable}}
 		}, ""},
 		"a terminated pod keeps nothing": {func(s *shop) { s.bind(corev1.PodSucceeded, "db").Status.StartTime = &metav1.Time{} }, withDB},
 		"a DaemonSet's pod uses nothing": {func(s *shop) {
-			s.bind(corev1.PodRunning, "db").OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(&metav1.ObjectMeta{}, corev1.SchemeGroupVersion.WithKind("DaemonSet"))}
+			s.bind(corev1.PodRunning,
+				"db").OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(&metav1.ObjectMeta{},
+				corev1.SchemeGroupVersion.WithKind("DaemonSet"))}
 		}, everything},
 		"a volume keeps the tenant namespace": {func(s *shop) { s.edge.volumes["shop"] = true }, "networkpolicy/deny service/web"},
 		"a waiting pod needs a disabled Secret": {func(s *shop) {
@@ -145,11 +156,13 @@ func TestCopiesTable_SummarizesALongList(t *testing.T) {
 	var copies []obsoleteCopy
 	for n := range maxCopyRows + 2 {
 		ns := fmt.Sprintf("ns-%02d", n)
-		copies = append(copies, obsoleteCopy{"edge", ns, residency.Secret, "a", false}, obsoleteCopy{"edge", ns, residency.Secret, "b", false},
+		copies = append(copies, obsoleteCopy{"edge", ns, residency.Secret, "a", false},
+			obsoleteCopy{"edge", ns, residency.Secret, "b", false},
 			obsoleteCopy{"edge", ns, residency.Service, "web", false})
 	}
 	got := copiesTable(copies)
-	want := []string{"PEER   NAMESPACE   COPIES", "edge   ns-00       secret: 2, service: 1", "edge   ns-29       secret: 2, service: 1", "and 2 more", "For every name, add -o json."}
+	want := []string{"PEER   NAMESPACE   COPIES", "edge   ns-00       secret: 2, service: 1",
+		"edge   ns-29       secret: 2, service: 1", "and 2 more", "For every name, add -o json."}
 	if diff := cmp.Diff(want, slices.Concat(got[:2], got[maxCopyRows:])); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
@@ -160,7 +173,8 @@ func legacyHome(t *testing.T, openServices string) *clustertest.Clusters {
 	c := clustertest.New(t)
 	type object = map[string]any
 	c.Home.Put("/apis/spillway.dev/v1alpha1/peerings/edge", clustertest.Stored("", "edge", nil, object{
-		"spec": object{"borrow": object{}}, "status": object{"openServices": openServices, "nodes": []any{object{"name": "spillway-edge"}}}}))
+		"spec":   object{"borrow": object{}},
+		"status": object{"openServices": openServices, "nodes": []any{object{"name": "spillway-edge"}}}}))
 	c.Home.Put("/api/v1/nodes/spillway-edge", clustertest.Stored("", "spillway-edge", object{v1alpha1.LabelPeer: "edge"}, nil))
 	c.Home.Put("/api/v1/namespaces/shop", clustertest.Stored("", "shop", nil, nil))
 	c.Home.Put("/api/v1/namespaces/shop/secrets/db", clustertest.Stored("shop", "db", nil, nil))
@@ -176,7 +190,8 @@ func TestReportObsoleteCopies(t *testing.T) {
 		copies               int
 		want                 string
 	}{
-		"a dry run lists them": {dryRun: true, copies: 2, want: `  the upgrade would remove 2 copies from peers that may not have them; running pods keep what they use:
+		"a dry run lists them": {dryRun: true, copies: 2,
+			want: `  the upgrade would remove 2 copies from peers that may not have them; running pods keep what they use:
     PEER   NAMESPACE   KIND        NAME
     edge   shop        namespace   shop
     edge   shop        secret      db
@@ -192,17 +207,20 @@ func TestReportObsoleteCopies(t *testing.T) {
 			c.Home.Deny(test.denied)
 			var out strings.Builder
 			run := &installRun{options: installOptions{dryRun: test.dryRun, timeout: time.Hour}, home: c.Open(t, "home"),
-				steps: console.NewSteps(console.Terminal{Out: &out}, ""), current: &release.Release{Chart: &chart.Chart{Metadata: &chart.Metadata{}}}}
+				steps:   console.NewSteps(console.Terminal{Out: &out}, ""),
+				current: &release.Release{Chart: &chart.Chart{Metadata: &chart.Metadata{}}}}
 			run.home.Flags = cluster.KubeconfigRef{} // keeps the temporary path out of the suggested command
 			run.reportObsoleteCopies(t.Context())
 			if diff := cmp.Diff(test.want, out.String()); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
-			if result := run.result(); len(result.ObsoleteCopies) != test.copies || (result.ObsoleteCopiesError != "") != strings.Contains(test.want, "cannot list") {
+			if result := run.result(); len(result.ObsoleteCopies) != test.copies ||
+				(result.ObsoleteCopiesError != "") != strings.Contains(test.want, "cannot list") {
 				t.Errorf("result: %+v", result)
 			}
 			for _, path := range c.Home.Reads() {
-				if (strings.Contains(path, "/secrets") || strings.Contains(path, "/configmaps")) && !strings.HasSuffix(path, " (metadata)") {
+				if (strings.Contains(path, "/secrets") || strings.Contains(path, "/configmaps")) &&
+					!strings.HasSuffix(path, " (metadata)") {
 					t.Errorf("read the contents of %s", path)
 				}
 			}

@@ -24,7 +24,8 @@ func corefileWords(line string) []string {
 	return strings.Fields(line)
 }
 
-// parseCorefile parses the conventional layout, in which "{" ends a line and "}" has its own. It returns nil for any other layout.
+// parseCorefile parses the conventional layout, in which "{" ends a line and "}" has its own. It returns nil for any
+// other layout.
 func parseCorefile(text string) directives {
 	var root directive
 	open := []*directive{&root}
@@ -68,7 +69,8 @@ func (ds directives) get(name string) directive {
 
 func (ds directives) has(name string) bool { return ds.get(name).words != nil }
 
-// address returns the first zone and port of a server block. Both are empty for a snippet, or a protocol other than plain DNS.
+// address returns the first zone and port of a server block. Both are empty for a snippet, or a protocol other than
+// plain DNS.
 func (d directive) address() (zone, port string) {
 	address := strings.TrimSuffix(strings.TrimPrefix(d.words[0], "dns://"), ",")
 	if strings.Contains(address, "://") || strings.HasPrefix(address, "(") {
@@ -78,7 +80,8 @@ func (d directive) address() (zone, port string) {
 	return cmp.Or(strings.TrimSuffix(zone, "."), "."), port
 }
 
-// mentionsClusterset reports whether a configuration names the zone outside of comments. CoreDNS does not start if a zone is defined twice.
+// mentionsClusterset reports whether a configuration names the zone outside of comments. CoreDNS does not start if a
+// zone is defined twice.
 func mentionsClusterset(text string) bool {
 	for line := range strings.Lines(strings.ToLower(text)) {
 		if strings.Contains(strings.Join(corefileWords(line), " "), clusterset.Domain) {
@@ -88,7 +91,8 @@ func mentionsClusterset(text string) bool {
 	return false
 }
 
-// clustersetBlock returns a server block for the zone that listens where sibling does. Another port or address may be taken or privileged.
+// clustersetBlock returns a server block for the zone that listens where sibling does. Another port or address may be
+// taken or privileged.
 func clustersetBlock(sibling directive, plugin string, options ...string) string {
 	_, port := sibling.address()
 	var b strings.Builder
@@ -117,8 +121,8 @@ func (d directive) options() (lines []string) {
 	return lines
 }
 
-// withoutSharedMulticluster removes the zone and the option multicluster from each kubernetes plugin that also serves other zones.
-// It works line by line, so that the layout of the rest of the file does not matter.
+// withoutSharedMulticluster removes the zone and the option multicluster from each kubernetes plugin that also serves
+// other zones. It works line by line, so that the layout of the rest of the file does not matter.
 func withoutSharedMulticluster(corefile string) string {
 	zoneArgument := regexp.MustCompile(`[ \t]+` + regexp.QuoteMeta(clusterset.Domain) + `([ \t])`)
 	var lines []string
@@ -140,7 +144,8 @@ func withoutSharedMulticluster(corefile string) string {
 }
 
 // requiresServiceImports reports whether CoreDNS depends on listing ServiceImports for more than the zone of exported
-// Services. The only safe place for the option multicluster is a server block for that zone alone, without the plugin ready.
+// Services. The only safe place for the option multicluster is a server block for that zone alone, without the plugin
+// ready.
 func requiresServiceImports(corefile string) bool {
 	uses := 0
 	for line := range strings.Lines(corefile) {

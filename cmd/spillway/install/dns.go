@@ -34,8 +34,9 @@ func ClustersetConfigMaps(ctx context.Context, c *cluster.Cluster) (names []stri
 // nodeLocalDNSNames are the names of NodeLocal DNSCache's ConfigMap in Kubernetes' manifest and in Kubespray.
 func nodeLocalDNSNames() []string { return []string{"node-local-dns", "nodelocaldns"} }
 
-// DetachCoreDNS removes the option multicluster from the main server block, where earlier versions put it. With it, no new pod of CoreDNS
-// becomes ready without the chart's RBAC. Running pods have synced their caches, and need no restart.
+// DetachCoreDNS removes the option multicluster from the main server block, where earlier versions put it. With it, no
+// new pod of CoreDNS becomes ready without the chart's RBAC. Running pods have synced their caches, and need no
+// restart.
 //
 // It returns an error and changes nothing if a Corefile would still depend on that RBAC. Distributions such as RKE2 keep
 // theirs under another name and restore it, so it is checked but not edited.
@@ -94,7 +95,8 @@ func (i *installRun) configureDNS(ctx context.Context) error {
 		i.steps.Note("Exported Services do not resolve here yet: CoreDNS does not serve %s. Run this again with --edit-coredns, or change its configuration yourself: docs/services.md#names",
 			clusterset.Domain)
 	default:
-		if err := i.steps.Run("CoreDNS answers names under "+clusterset.Domain, func() (string, error) { return i.editDNS(ctx, edit, dns.deployment) }); err != nil {
+		if err := i.steps.Run("CoreDNS answers names under "+clusterset.Domain,
+			func() (string, error) { return i.editDNS(ctx, edit, dns.deployment) }); err != nil {
 			return err
 		}
 	}
@@ -116,8 +118,9 @@ func (i *installRun) readCoreDNS(ctx context.Context) (dns coreDNS, err error) {
 	return dns, err
 }
 
-// checkNodeLocalDNS warns if NodeLocal DNSCache keeps the zone's queries from CoreDNS. It does not edit the cache's configuration: all nodes
-// load it at once, and a node has no second replica that would answer while a restart tests it.
+// checkNodeLocalDNS warns if NodeLocal DNSCache keeps the zone's queries from CoreDNS. It does not edit the cache's
+// configuration: all nodes load it at once, and a node has no second replica that would answer while a restart tests
+// it.
 func (i *installRun) checkNodeLocalDNS(ctx context.Context) {
 	for _, name := range nodeLocalDNSNames() {
 		config, err := i.home.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, name, metav1.GetOptions{})
@@ -128,7 +131,8 @@ func (i *installRun) checkNodeLocalDNS(ctx context.Context) {
 		if !missing {
 			continue
 		}
-		i.steps.Warned("NodeLocal DNSCache", "it does not forward "+clusterset.Domain+" to CoreDNS, so pods cannot resolve exported Services")
+		i.steps.Warned("NodeLocal DNSCache",
+			"it does not forward "+clusterset.Domain+" to CoreDNS, so pods cannot resolve exported Services")
 		i.steps.Note("Add a server block for the zone to its Corefile (docs/services.md#nodelocal-dnscache): %s",
 			i.home.Ref().Kubectl("-n kube-system edit configmap", name))
 		for line := range strings.Lines(block) {
@@ -174,7 +178,8 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 	revertCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.RequestTimeout)
 	defer cancel()
 	if revertErr := i.revertDNS(revertCtx, edit); revertErr != nil {
-		return "", console.Problemf("Restore its previous configuration: "+i.home.Flags.Kubectl("edit configmap", config.Name, "-n kube-system"),
+		return "", console.Problemf("Restore its previous configuration: "+
+			i.home.Flags.Kubectl("edit configmap", config.Name, "-n kube-system"),
 			"CoreDNS does not work with its new configuration (%s), and the change could not be reverted: %s", err, revertErr)
 	}
 	return "", console.Problemf("See why in the logs of its pods: "+i.home.Flags.Kubectl("logs -n kube-system deployment/coredns"),
@@ -188,7 +193,8 @@ func (i *installRun) revertDNS(ctx context.Context, edit *dnsEdit) error {
 	}
 	patch, err := json.Marshal(map[string]any{"data": data})
 	if err == nil {
-		_, err = i.home.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Patch(ctx, edit.configMap.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+		_, err = i.home.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Patch(ctx, edit.configMap.Name,
+			types.MergePatchType, patch, metav1.PatchOptions{})
 	}
 	if err != nil {
 		return cluster.WrapError(i.home, "write ConfigMap "+edit.configMap.Name, err)
@@ -197,8 +203,10 @@ func (i *installRun) revertDNS(ctx context.Context, edit *dnsEdit) error {
 }
 
 func (i *installRun) restartDNS(ctx context.Context) error {
-	patch := fmt.Appendf(nil, `{"spec":{"template":{"metadata":{"annotations":{"kubectl.kubernetes.io/restartedAt":%q}}}}}`, time.Now().Format(time.RFC3339Nano))
-	_, err := i.home.Kube.AppsV1().Deployments(metav1.NamespaceSystem).Patch(ctx, dnsName, types.StrategicMergePatchType, patch, metav1.PatchOptions{})
+	patch := fmt.Appendf(nil, `{"spec":{"template":{"metadata":{"annotations":{"kubectl.kubernetes.io/restartedAt":%q}}}}}`,
+		time.Now().Format(time.RFC3339Nano))
+	_, err := i.home.Kube.AppsV1().Deployments(metav1.NamespaceSystem).Patch(ctx, dnsName, types.StrategicMergePatchType,
+		patch, metav1.PatchOptions{})
 	return cluster.WrapError(i.home, "restart Deployment "+dnsName, err)
 }
 
@@ -209,7 +217,8 @@ func (i *installRun) waitForDNSRollout(ctx context.Context, before *appsv1.Deplo
 	for {
 		latest, err := i.home.Kube.AppsV1().Deployments(before.Namespace).Get(ctx, before.Name, metav1.GetOptions{})
 		if err == nil && latest.Status.ObservedGeneration >= latest.Generation && latest.Generation > before.Generation &&
-			latest.Status.UpdatedReplicas == latest.Status.Replicas && latest.Status.AvailableReplicas == latest.Status.Replicas && latest.Status.Replicas > 0 {
+			latest.Status.UpdatedReplicas == latest.Status.Replicas &&
+			latest.Status.AvailableReplicas == latest.Status.Replicas && latest.Status.Replicas > 0 {
 			return nil
 		}
 		select {

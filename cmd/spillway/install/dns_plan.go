@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// minMulticlusterVersion is the first version of CoreDNS that reads ServiceImports. Older ones forward queries to the agents.
+	// minMulticlusterVersion is the first version of CoreDNS that reads ServiceImports. Older ones forward queries to
+	// the agents.
 	minMulticlusterVersion = "1.12.2"
 
 	dnsName     = "coredns" // of its Deployment, ConfigMap and ServiceAccount
@@ -40,10 +41,11 @@ type dnsEdit struct {
 	restart    bool
 }
 
-// plan returns the edit that makes CoreDNS serve the zone, or nil if it does already. The error says why no lasting edit is safe.
+// plan returns the edit that makes CoreDNS serve the zone, or nil if it does already. The error says why no lasting
+// edit is safe.
 //
-// The zone always gets its own server block, without the plugin ready. In the main block, the option multicluster would keep
-// new pods of CoreDNS unready once the ServiceImport CRD or the permission to list it is gone.
+// The zone always gets its own server block, without the plugin ready. In the main block, the option multicluster would
+// keep new pods of CoreDNS unready once the ServiceImport CRD or the permission to list it is gone.
 func (c coreDNS) plan(agentAddress string) (*dnsEdit, error) {
 	corefile := c.config.Data[corefileKey]
 	servers := parseCorefile(corefile)
@@ -54,7 +56,8 @@ func (c coreDNS) plan(agentAddress string) (*dnsEdit, error) {
 	})
 	switch {
 	case importsCustom && mentionsClusterset(corefile):
-		return nil, fmt.Errorf("the zone is in the ConfigMap %s, which the distribution may restore, and belongs in %s", dnsName, customDNSName)
+		return nil, fmt.Errorf("the zone is in the ConfigMap %s, which the distribution may restore, and belongs in %s",
+			dnsName, customDNSName)
 	case mentionsClusterset(corefile), c.mountsCustom() && configuresClusterset(c.custom):
 		return nil, nil
 	case main < 0:
@@ -63,7 +66,8 @@ func (c coreDNS) plan(agentAddress string) (*dnsEdit, error) {
 		return nil, fmt.Errorf("the add-on manager restores the ConfigMap %s", dnsName)
 	}
 	server := servers[main]
-	// A restart proves the configuration, but may stop a single replica before its successor runs. Unknown imports need the proof.
+	// A restart proves the configuration, but may stop a single replica before its successor runs. Unknown imports need
+	// the proof.
 	replicas := c.deployment.Spec.Replicas
 	restart := replicas != nil && *replicas > 1 || !server.block.has("reload") || importsOther
 	// The limit bounds the memory that queries take while no agent answers.
@@ -73,12 +77,14 @@ func (c coreDNS) plan(agentAddress string) (*dnsEdit, error) {
 	}
 	if c.readsServiceImports(server.block.get("kubernetes")) {
 		// The selector keeps this second instance of the plugin from caching all Services and EndpointSlices again.
-		block = clustersetBlock(server, "kubernetes "+clusterset.Domain, "multicluster "+clusterset.Domain, "labels "+v1alpha1.LabelExchange)
+		block = clustersetBlock(server, "kubernetes "+clusterset.Domain, "multicluster "+clusterset.Domain,
+			"labels "+v1alpha1.LabelExchange)
 	}
 	return &dnsEdit{c.config, corefileKey, strings.TrimRight(corefile, "\r\n") + "\n" + block, restart}, nil
 }
 
-// imports reports whether the Corefile imports server blocks from the custom ConfigMap, and whether it does from elsewhere.
+// imports reports whether the Corefile imports server blocks from the custom ConfigMap, and whether it does from
+// elsewhere.
 func (c coreDNS) imports(servers directives) (custom, other bool) {
 	for _, d := range servers {
 		switch {
@@ -98,7 +104,8 @@ func (c coreDNS) mountsCustom() bool {
 	})
 }
 
-// readsServiceImports reports whether CoreDNS has the option multicluster, and uses the ServiceAccount that the chart authorizes.
+// readsServiceImports reports whether CoreDNS has the option multicluster, and uses the ServiceAccount that the chart
+// authorizes.
 func (c coreDNS) readsServiceImports(plugin directive) bool {
 	pod := c.deployment.Spec.Template.Spec
 	return len(pod.Containers) > 0 && supportsMulticluster(pod.Containers[0].Image) &&
@@ -117,8 +124,9 @@ func configuresClusterset(config *corev1.ConfigMap) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(config.Data)), mentionsClusterset)
 }
 
-// nodeLocalBlock returns the server block with which NodeLocal DNSCache forwards the zone to the cluster's DNS, as it does the reverse zone.
-// missing is false if the cache forwards the zone already. The block is empty if the Corefile is not recognized.
+// nodeLocalBlock returns the server block with which NodeLocal DNSCache forwards the zone to the cluster's DNS, as it
+// does the reverse zone. missing is false if the cache forwards the zone already. The block is empty if the Corefile is
+// not recognized.
 func nodeLocalBlock(corefile string) (block string, missing bool) {
 	if mentionsClusterset(corefile) {
 		return "", false

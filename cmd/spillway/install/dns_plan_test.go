@@ -21,12 +21,14 @@ const (
 	multiclusterBlock = "clusterset.local:53 {\n    errors\n    kubernetes clusterset.local {\n        multicluster clusterset.local\n        labels spillway.dev/exchange\n    }\n}\n"
 
 	nodeLocalPlugins  = "    bind 169.254.20.10 10.96.0.10\n    forward . __PILLAR__CLUSTER__DNS__ {\n        force_tcp\n    }\n"
-	nodeLocalCorefile = "cluster.local:53 {\n" + nodeLocalPlugins + "    health 169.254.20.10:8080\n    }\nin-addr.arpa:53 {\n    loop\n" + nodeLocalPlugins +
+	nodeLocalCorefile = "cluster.local:53 {\n" + nodeLocalPlugins +
+		"    health 169.254.20.10:8080\n    }\nin-addr.arpa:53 {\n    loop\n" + nodeLocalPlugins +
 		"    }\n.:53 {\n    bind 169.254.20.10 10.96.0.10\n    forward . __PILLAR__UPSTREAM__SERVERS__\n    }\n"
 )
 
 func dnsConfigMap(name, key, value string) *corev1.ConfigMap {
-	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: name, ResourceVersion: "1"}, Data: map[string]string{key: value}}
+	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: name, ResourceVersion: "1"},
+		Data: map[string]string{key: value}}
 }
 
 func newCoreDNS(corefile string, replicas int32) coreDNS {
@@ -49,26 +51,30 @@ func TestCoreDNSPlan(t *testing.T) {
 		change   func(coreDNS)
 		want     string // the ConfigMap and what is appended to it, or the start of the error
 	}{
-		"kubeadm":                  {plainCorefile, nil, "coredns " + multiclusterBlock},
-		"CRLF":                     {strings.ReplaceAll(plainCorefile, "\n", "\r\n"), nil, "coredns " + multiclusterBlock},
-		"the zone in a comment":    {"# clusterset.local {\n" + plainCorefile, nil, "coredns " + multiclusterBlock},
-		"an old version":           {plainCorefile, func(c coreDNS) { c.deployment.Spec.Template.Spec.Containers[0].Image = "coredns:1.11.3" }, "coredns " + forwardBlock},
-		"another ServiceAccount":   {plainCorefile, func(c coreDNS) { c.deployment.Spec.Template.Spec.ServiceAccountName = "dns" }, "coredns " + forwardBlock},
-		"a kubeconfig":             {with("ttl 30", "kubeconfig /etc/config"), nil, "coredns " + forwardBlock},
-		"another port":             {with(".:53", "dns://.:8053"), nil, "coredns " + strings.Replace(multiclusterBlock, ":53", ":8053", 1)},
-		"the default port":         {with(".:53", "."), nil, "coredns " + strings.Replace(multiclusterBlock, ":53", "", 1)},
-		"a bind address":           {with("ready", "bind {$POD_IP}"), nil, "coredns " + strings.Replace(multiclusterBlock, "errors", "errors\n    bind {$POD_IP}", 1)},
-		"k3s":                      {k3sCorefile, nil, "coredns-custom " + forwardBlock},
-		"AKS":                      {aksCorefile, managed, "coredns-custom " + forwardBlock},
-		"an import without volume": {k3sCorefile, func(c coreDNS) { c.deployment.Spec.Template.Spec.Volumes = nil }, "coredns " + multiclusterBlock},
-		"the user's custom block":  {k3sCorefile, func(c coreDNS) { c.custom.Data["mine.server"] = "ClusterSet.local. {\n}" }, "no edit"},
-		"an earlier edit":          {with("arpa {", "arpa clusterset.local {\nmulticluster clusterset.local"), nil, "no edit"},
-		"an earlier edit on k3s":   {k3sCorefile + forwardBlock, nil, "the zone is in the ConfigMap coredns"},
-		"managed without import":   {plainCorefile, managed, "the add-on manager restores"},
-		"an unclosed block":        {with("reload\n}", "reload"), nil, "the layout"},
-		"a stray brace":            {plainCorefile + "}\n", nil, "the layout"},
-		"a server without braces":  {".:53\nkubernetes cluster.local\n", nil, "the layout"},
-		"no Corefile":              {"", nil, "the layout"},
+		"kubeadm":               {plainCorefile, nil, "coredns " + multiclusterBlock},
+		"CRLF":                  {strings.ReplaceAll(plainCorefile, "\n", "\r\n"), nil, "coredns " + multiclusterBlock},
+		"the zone in a comment": {"# clusterset.local {\n" + plainCorefile, nil, "coredns " + multiclusterBlock},
+		"an old version": {plainCorefile,
+			func(c coreDNS) { c.deployment.Spec.Template.Spec.Containers[0].Image = "coredns:1.11.3" }, "coredns " + forwardBlock},
+		"another ServiceAccount": {plainCorefile,
+			func(c coreDNS) { c.deployment.Spec.Template.Spec.ServiceAccountName = "dns" }, "coredns " + forwardBlock},
+		"a kubeconfig":     {with("ttl 30", "kubeconfig /etc/config"), nil, "coredns " + forwardBlock},
+		"another port":     {with(".:53", "dns://.:8053"), nil, "coredns " + strings.Replace(multiclusterBlock, ":53", ":8053", 1)},
+		"the default port": {with(".:53", "."), nil, "coredns " + strings.Replace(multiclusterBlock, ":53", "", 1)},
+		"a bind address": {with("ready", "bind {$POD_IP}"), nil,
+			"coredns " + strings.Replace(multiclusterBlock, "errors", "errors\n    bind {$POD_IP}", 1)},
+		"k3s": {k3sCorefile, nil, "coredns-custom " + forwardBlock},
+		"AKS": {aksCorefile, managed, "coredns-custom " + forwardBlock},
+		"an import without volume": {k3sCorefile, func(c coreDNS) { c.deployment.Spec.Template.Spec.Volumes = nil },
+			"coredns " + multiclusterBlock},
+		"the user's custom block": {k3sCorefile, func(c coreDNS) { c.custom.Data["mine.server"] = "ClusterSet.local. {\n}" }, "no edit"},
+		"an earlier edit":         {with("arpa {", "arpa clusterset.local {\nmulticluster clusterset.local"), nil, "no edit"},
+		"an earlier edit on k3s":  {k3sCorefile + forwardBlock, nil, "the zone is in the ConfigMap coredns"},
+		"managed without import":  {plainCorefile, managed, "the add-on manager restores"},
+		"an unclosed block":       {with("reload\n}", "reload"), nil, "the layout"},
+		"a stray brace":           {plainCorefile + "}\n", nil, "the layout"},
+		"a server without braces": {".:53\nkubernetes cluster.local\n", nil, "the layout"},
+		"no Corefile":             {"", nil, "the layout"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCoreDNS(row.corefile, 2)

@@ -21,7 +21,8 @@ func newDNSRun(objects ...runtime.Object) (*installRun, *strings.Builder) {
 	out := &strings.Builder{}
 	return &installRun{
 		options: installOptions{editDNS: true}, values: map[string]any{"services": map[string]any{"enabled": true}},
-		home: &cluster.Cluster{Context: "home", Kube: fake.NewClientset(objects...)}, steps: console.NewSteps(console.Terminal{Out: out, Err: out}, ""),
+		home:  &cluster.Cluster{Context: "home", Kube: fake.NewClientset(objects...)},
+		steps: console.NewSteps(console.Terminal{Out: out, Err: out}, ""),
 	}, out
 }
 

@@ -78,7 +78,8 @@ func namedGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 	for _, name := range requested {
 		node := byName[name]
 		if node == nil {
-			return nil, console.Problemf("There are: "+console.OrDash(strings.Join(known, ", "))+".", "--gateway-nodes: node %q does not exist", name)
+			return nil, console.Problemf("There are: "+console.OrDash(strings.Join(known, ", "))+".",
+				"--gateway-nodes: node %q does not exist", name)
 		}
 		if reason := ineligibleReason(node); reason != "" && reason != reasonNotReady {
 			return nil, console.Problemf("Choose another node.", "node %s cannot be a gateway: %s", name, reason)

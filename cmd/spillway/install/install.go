@@ -92,7 +92,8 @@ new ones. If no node has the label spillway.dev/gateway, it chooses up to two no
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &options.local, nil)
 	addReleaseFlags(flags, &options)
-	flags.StringSliceVar(&options.gatewayNodes, "gateway-nodes", nil, "nodes to label as gateways of the tunnel (default: up to two when none is labelled)")
+	flags.StringSliceVar(&options.gatewayNodes, "gateway-nodes", nil,
+		"nodes to label as gateways of the tunnel (default: up to two when none is labelled)")
 	flags.BoolVar(&options.noTunnel, "no-tunnel", false,
 		"install no agents on the nodes: pods of two clusters cannot reach each other, unless their networks are already connected")
 	return cmd
@@ -100,7 +101,8 @@ new ones. If no node has the label spillway.dev/gateway, it chooses up to two no
 
 // addReleaseFlags registers the flags that install and upgrade share.
 func addReleaseFlags(flags *pflag.FlagSet, options *installOptions) {
-	flags.StringArrayVarP(&options.values.files, "values", "f", nil, "YAML file with values of the chart (may be given several times; - reads stdin)")
+	flags.StringArrayVarP(&options.values.files, "values", "f", nil,
+		"YAML file with values of the chart (may be given several times; - reads stdin)")
 	flags.StringArrayVar(&options.values.set, "set", nil, "one value of the chart, PATH=VALUE (may be given several times)")
 	flags.BoolVar(&options.values.reset, "reset-values", false, "ignore the values of the release, and use only those that you give now")
 	flags.StringVar(&options.chart, "chart", "", "directory or archive of Spillway's chart (default: the embedded chart)")
@@ -108,7 +110,8 @@ func addReleaseFlags(flags *pflag.FlagSet, options *installOptions) {
 	flags.BoolVar(&options.skipPreflight, "skip-preflight", false, "do not check the cluster first")
 	flags.BoolVar(&options.force, "force", false, "continue even if versions are skipped, or if another installation seems to be running")
 	console.WaitVar(flags, &options.noWait)
-	flags.BoolVar(&options.editDNS, "edit-coredns", false, "with services.enabled: let CoreDNS answer names under clusterset.local, and restart it")
+	flags.BoolVar(&options.editDNS, "edit-coredns", false,
+		"with services.enabled: let CoreDNS answer names under clusterset.local, and restart it")
 	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
 	flags.StringVarP(&options.format, "output", "o", "",
 		"print one object at the end, as json or yaml (the steps then go to stderr); with --dry-run, yaml prints the manifests")
@@ -162,8 +165,9 @@ func runInstall(ctx context.Context, term console.Terminal, options installOptio
 }
 
 func (i *installRun) result() installResult {
-	result := installResult{Command: i.options.command, DryRun: i.options.dryRun, Cluster: cluster.SideOf(i.home, ""), Preflight: i.findings,
-		Gateways: i.gateways, Objects: i.planned, Revision: i.revision, ObsoleteCopies: i.obsolete, ObsoleteCopiesError: i.obsoleteError}
+	result := installResult{Command: i.options.command, DryRun: i.options.dryRun, Cluster: cluster.SideOf(i.home, ""),
+		Preflight: i.findings,
+		Gateways:  i.gateways, Objects: i.planned, Revision: i.revision, ObsoleteCopies: i.obsolete, ObsoleteCopiesError: i.obsoleteError}
 	if i.chart != nil {
 		result.Version = i.chart.Metadata.Version
 	}
@@ -182,7 +186,8 @@ func (i *installRun) run(ctx context.Context) (err error) {
 	if err := i.open(); err != nil {
 		return err
 	}
-	if err := i.steps.Run("the API server answers", func() (string, error) { return i.home.Server, ProbeAPIServer(ctx, i.home) }); err != nil {
+	if err := i.steps.Run("the API server answers",
+		func() (string, error) { return i.home.Server, ProbeAPIServer(ctx, i.home) }); err != nil {
 		return err
 	}
 	if i.current, err = i.helm.Last(); err != nil {
@@ -321,7 +326,8 @@ func (i *installRun) isUpToDate(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if next.Manifest != i.current.Manifest || next.Chart.Metadata.Version != i.current.Chart.Metadata.Version || !equalValues(next.Config, i.current.Config) {
+	if next.Manifest != i.current.Manifest || next.Chart.Metadata.Version != i.current.Chart.Metadata.Version ||
+		!equalValues(next.Config, i.current.Config) {
 		return false, nil
 	}
 	missing, err := i.helm.missingObjects(i.current.Manifest)

@@ -26,9 +26,11 @@ func TestPickGateways(t *testing.T) {
 		want      string // separated by spaces
 		wantErr   string // part of the error
 	}{
-		"two of three workers":               {[]corev1.Node{clustertest.RealNode("c"), clustertest.RealNode("a"), clustertest.RealNode("b")}, nil, "a b", ""},
-		"workers before control-plane nodes": {[]corev1.Node{clustertest.RealNode("a", controlPlane), clustertest.RealNode("b")}, nil, "b", ""},
-		"a cluster of one node":              {[]corev1.Node{clustertest.RealNode("a", controlPlane)}, nil, "a", ""},
+		"two of three workers": {[]corev1.Node{clustertest.RealNode("c"), clustertest.RealNode("a"),
+			clustertest.RealNode("b")}, nil, "a b", ""},
+		"workers before control-plane nodes": {[]corev1.Node{clustertest.RealNode("a", controlPlane),
+			clustertest.RealNode("b")}, nil, "b", ""},
+		"a cluster of one node": {[]corev1.Node{clustertest.RealNode("a", controlPlane)}, nil, "a", ""},
 		"skips ineligible nodes": {[]corev1.Node{clustertest.RealNode("a", clustertest.NotReady), clustertest.RealNode("b", cordoned),
 			clustertest.RealNode("v", clustertest.Labelled(v1alpha1.LabelPeer, "x")), clustertest.RealNode("d")}, nil, "d", ""},
 		"a gateway exists": {[]corev1.Node{clustertest.RealNode("a"), clustertest.RealNode("b", gateway)}, nil, "", ""},
@@ -39,7 +41,8 @@ func TestPickGateways(t *testing.T) {
 			[]string{"c", "b"}, "c", ""},
 		"named, not Ready yet": {[]corev1.Node{clustertest.RealNode("a", clustertest.NotReady)}, []string{"a"}, "a", ""},
 		"named, unknown":       {[]corev1.Node{clustertest.RealNode("a")}, []string{"x"}, "", `node "x" does not exist. There are: a.`},
-		"named, virtual":       {[]corev1.Node{clustertest.RealNode("v", clustertest.Labelled(v1alpha1.LabelPeer, "x"))}, []string{"v"}, "", "does not exist"},
+		"named, virtual": {[]corev1.Node{clustertest.RealNode("v", clustertest.Labelled(v1alpha1.LabelPeer, "x"))},
+			[]string{"v"}, "", "does not exist"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := pickGateways(row.nodes, row.requested)
@@ -94,8 +97,9 @@ func TestCheckValues(t *testing.T) {
 		"an unknown name":     {map[string]any{"controller": map[string]any{"replica": 3}}, []string{"controller: ", "replica"}},
 		"an unknown top name": {map[string]any{"nodes": 3}, []string{"(top level): ", "nodes"}},
 		"out of range":        {map[string]any{"network": map[string]any{"port": 700000}}, []string{"network.port: "}},
-		"in a list":           {map[string]any{"network": map[string]any{"podRanges": []any{"10.0.0.0/8", 5}}}, []string{"network.podRanges[1]: "}},
-		"not in the enum":     {map[string]any{"image": map[string]any{"pullPolicy": "Sometimes"}}, []string{"image.pullPolicy: "}},
+		"in a list": {map[string]any{"network": map[string]any{"podRanges": []any{"10.0.0.0/8", 5}}},
+			[]string{"network.podRanges[1]: "}},
+		"not in the enum": {map[string]any{"image": map[string]any{"pullPolicy": "Sometimes"}}, []string{"image.pullPolicy: "}},
 		"two at once": {map[string]any{"node": map[string]any{"enabled": 1}, "image": map[string]any{"tag": 5}},
 			[]string{"2 values", "node.enabled: ", "image.tag: "}},
 	} {
@@ -150,7 +154,8 @@ func TestRollout(t *testing.T) {
 		return corev1.Pod{Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
 			Name: "c", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason, Message: message}}}}}}
 	}
-	unschedulable := corev1.Pod{Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse,
+	unschedulable := corev1.Pod{Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodScheduled,
+		Status: corev1.ConditionFalse,
 		Reason: corev1.PodReasonUnschedulable, Message: "0/3 nodes are available"}}}}
 	probed := corev1.Pod{Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{Name: "c",
 		State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}}}}}
@@ -164,12 +169,15 @@ func TestRollout(t *testing.T) {
 		"an old replica is left":  {deploymentRollout(deployment(2, 3, 2, 3), nil), false, "controller 2 of 2 ready"},
 		"image pull fails": {deploymentRollout(deployment(2, 2, 2, 1), []corev1.Pod{waiting("ImagePullBackOff", "not found")}), false,
 			"controller 1 of 2 ready (ImagePullBackOff: not found)"},
-		"still starting": {deploymentRollout(deployment(2, 2, 2, 1), []corev1.Pod{waiting("ContainerCreating", "")}), false, "controller 1 of 2 ready"},
+		"still starting": {deploymentRollout(deployment(2, 2, 2, 1), []corev1.Pod{waiting("ContainerCreating", "")}),
+			false, "controller 1 of 2 ready"},
 		"unschedulable": {deploymentRollout(deployment(2, 2, 2, 0), []corev1.Pod{unschedulable, unschedulable}), false,
 			"controller 0 of 2 ready (Unschedulable: 0/3 nodes are available)"},
-		"readiness probe fails": {deploymentRollout(deployment(2, 2, 2, 0), []corev1.Pod{probed}), false, "controller 0 of 2 ready (container c is running but not ready)"},
+		"readiness probe fails": {deploymentRollout(deployment(2, 2, 2, 0), []corev1.Pod{probed}), false,
+			"controller 0 of 2 ready (container c is running but not ready)"},
 		"agents": {daemonSetRollout(&appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Generation: 1}, Status: appsv1.DaemonSetStatus{
-			ObservedGeneration: 1, DesiredNumberScheduled: 4, NumberReady: 4, UpdatedNumberScheduled: 3}}, nil), false, "agents 3 of 4 ready"},
+			ObservedGeneration: 1, DesiredNumberScheduled: 4, NumberReady: 4, UpdatedNumberScheduled: 3}}, nil), false,
+			"agents 3 of 4 ready"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if row.got.isComplete() != row.done || row.got.String() != row.want {
@@ -184,7 +192,8 @@ func TestPickRevision(t *testing.T) {
 		return &release.Release{Version: version, Info: &release.Info{Status: status}, Chart: &chart.Chart{}, Config: values}
 	}
 	cleaning := map[string]any{"node": map[string]any{"clean": true}}
-	history := []*release.Release{at(1, release.StatusSuperseded, nil), at(2, release.StatusSuperseded, nil), at(3, release.StatusFailed, nil),
+	history := []*release.Release{at(1, release.StatusSuperseded, nil), at(2, release.StatusSuperseded, nil),
+		at(3, release.StatusFailed, nil),
 		at(4, release.StatusSuperseded, cleaning), at(5, release.StatusDeployed, nil)}
 	for name, row := range map[string]struct {
 		current, requested, want int
@@ -214,7 +223,8 @@ func TestPickRevision_AfterFailure(t *testing.T) {
 	at := func(version int, status release.Status) *release.Release {
 		return &release.Release{Version: version, Info: &release.Info{Status: status}, Chart: &chart.Chart{}}
 	}
-	got, err := pickRevision([]*release.Release{at(1, release.StatusSuperseded), at(2, release.StatusDeployed), at(3, release.StatusFailed)}, 3, 0)
+	got, err := pickRevision([]*release.Release{at(1, release.StatusSuperseded), at(2, release.StatusDeployed),
+		at(3, release.StatusFailed)}, 3, 0)
 	if err != nil || got.Version != 2 {
 		t.Errorf("got %v, %v; want revision 2", got, err)
 	}

@@ -37,7 +37,8 @@ func (i *installRun) ensureNamespace(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", cluster.WrapError(i.home, "read namespace "+v1alpha1.SystemNamespace, err)
 	case existing.DeletionTimestamp != nil:
-		return "", console.Problemf("Wait until it is gone, then run the same command again.", "the namespace %s is being deleted", existing.Name)
+		return "", console.Problemf("Wait until it is gone, then run the same command again.",
+			"the namespace %s is being deleted", existing.Name)
 	}
 	patch := namespacePatch(existing)
 	if patch == nil {
@@ -88,7 +89,8 @@ func (h *Helm) Unlock(current *release.Release, force bool) error {
 	}
 	if age := h.cluster.Clock.Now().Sub(current.Info.LastDeployed.Time); age < releaseLockTimeout && !force {
 		return console.Problemf("Wait for it to finish. If it was interrupted, repeat the command with --force.",
-			"another installation is in progress in %s: revision %d has been %s for %s", h.cluster.Title(), current.Version, current.Info.Status, age.Round(time.Second))
+			"another installation is in progress in %s: revision %d has been %s for %s", h.cluster.Title(),
+			current.Version, current.Info.Status, age.Round(time.Second))
 	}
 	current.SetStatus(release.StatusFailed, "interrupted")
 	return cluster.WrapError(h.cluster, "mark the interrupted release", h.Config.Releases.Update(current))

@@ -152,11 +152,13 @@ func checkUpgradePath(ref cluster.KubeconfigRef, from, to string) error {
 	old, errOld := semver.ParseSemantic(from)
 	target, errNew := semver.ParseSemantic(to)
 	if errOld != nil || errNew != nil {
-		return console.Problemf("Repeat the command with --force if you know that they are compatible.", "versions %q and %q cannot be compared", from, to)
+		return console.Problemf("Repeat the command with --force if you know that they are compatible.",
+			"versions %q and %q cannot be compared", from, to)
 	}
 	switch {
 	case target.LessThan(old):
-		return console.Problemf("Use a newer spillway CLI, or roll back with: "+ref.Spillway("rollback")+". To downgrade anyway, use --force.",
+		return console.Problemf("Use a newer spillway CLI, or roll back with: "+ref.Spillway("rollback")+
+			". To downgrade anyway, use --force.",
 			"version %s is installed, which is newer than %s", from, to)
 	case target.Major() == old.Major() && target.Minor() > old.Minor()+1, target.Major() > old.Major()+1:
 		return console.Problemf(fmt.Sprintf("Upgrade to %d.%d first, with the spillway CLI of that version. To skip it anyway, use --force.",
@@ -172,7 +174,8 @@ func (i *installRun) withRollbackHint(err error) error {
 	if err == nil || i.current == nil || !i.steps.Changed || !errors.As(err, &p) {
 		return err
 	}
-	hint := fmt.Sprintf("To roll back to revision %d (version %s): %s.", i.current.Version, i.current.Chart.Metadata.Version, i.home.Ref().Spillway("rollback"))
+	hint := fmt.Sprintf("To roll back to revision %d (version %s): %s.", i.current.Version,
+		i.current.Chart.Metadata.Version, i.home.Ref().Spillway("rollback"))
 	return &console.Problem{Message: p.Message, Action: strings.TrimSpace(console.Sentence(p.Action) + " " + hint), Cause: err}
 }
 

@@ -57,7 +57,8 @@ type usedPort struct {
 
 // runChecks returns the finding of each preflight check, most important first.
 func runChecks(f clusterState) []console.Finding {
-	checks := []func(clusterState) console.Finding{checkKubernetesVersion, checkPermissions, checkRelease, checkNamespaces, checkNodes, checkSigner}
+	checks := []func(clusterState) console.Finding{checkKubernetesVersion, checkPermissions, checkRelease,
+		checkNamespaces, checkNodes, checkSigner}
 	if f.withAgents {
 		checks = append(checks, checkKernels, checkCapacity, checkPodNetwork, checkCIDRs, checkPorts)
 	}
@@ -98,11 +99,14 @@ func checkKubernetesVersion(f clusterState) console.Finding {
 	v, err := semver.ParseGeneric(f.version)
 	switch {
 	case err != nil:
-		return console.Warn(check, fmt.Sprintf("Spillway needs 1.%d or newer.", minMinorVersion), "cannot parse the API server's version %q", f.version)
+		return console.Warn(check, fmt.Sprintf("Spillway needs 1.%d or newer.", minMinorVersion),
+			"cannot parse the API server's version %q", f.version)
 	case v.Major() < 1 || v.Major() == 1 && v.Minor() < minMinorVersion:
-		return console.Fail(check, fmt.Sprintf("Upgrade the cluster to 1.%d or newer.", minMinorVersion), "Kubernetes %s is too old", f.version)
+		return console.Fail(check, fmt.Sprintf("Upgrade the cluster to 1.%d or newer.", minMinorVersion),
+			"Kubernetes %s is too old", f.version)
 	case v.Major() > 1 || v.Minor() > maxTestedMinorVersion:
-		return console.Warn(check, "Check for a newer version of Spillway.", "Kubernetes %s is newer than this Spillway was tested with (1.%d to 1.%d)",
+		return console.Warn(check, "Check for a newer version of Spillway.",
+			"Kubernetes %s is newer than this Spillway was tested with (1.%d to 1.%d)",
 			f.version, minMinorVersion, maxTestedMinorVersion)
 	}
 	return console.Pass(check, "%s", f.version)
@@ -110,7 +114,8 @@ func checkKubernetesVersion(f clusterState) console.Finding {
 
 func checkPermissions(f clusterState) console.Finding {
 	if len(f.missingPermissions) > 0 {
-		return console.Fail("rights", "Ask an administrator for these permissions (cluster-admin has them all), or use a context that has them.", "you may not %s",
+		return console.Fail("rights",
+			"Ask an administrator for these permissions (cluster-admin has them all), or use a context that has them.", "you may not %s",
 			strings.Join(f.missingPermissions, "; "))
 	}
 	return console.Pass("rights", "you may create everything in the chart")
@@ -120,10 +125,12 @@ func checkRelease(f clusterState) console.Finding {
 	const check = "release"
 	switch {
 	case len(f.otherReleases) > 0:
-		return console.Fail(check, "Remove it with helm uninstall; a cluster can have only one installation, in "+v1alpha1.SystemNamespace+".",
+		return console.Fail(check,
+			"Remove it with helm uninstall; a cluster can have only one installation, in "+v1alpha1.SystemNamespace+".",
 			"Spillway is installed elsewhere: %s", strings.Join(f.otherReleases, ", "))
 	case f.releaseStatus == "" && len(f.leftovers) > 0:
-		return console.Warn(check, "The release adopts them.", "there is no release, but Spillway objects exist: %s", console.JoinMessages(f.leftovers))
+		return console.Warn(check, "The release adopts them.", "there is no release, but Spillway objects exist: %s",
+			console.JoinMessages(f.leftovers))
 	case f.releaseStatus == "":
 		return console.Pass(check, "none yet")
 	case f.releaseStatus != "deployed":
@@ -140,13 +147,15 @@ func checkNamespaces(f clusterState) console.Finding {
 		switch {
 		case !exists:
 		case namespace.DeletionTimestamp != nil:
-			return console.Fail(check, "Wait until it is gone; `"+f.flags.Kubectl("get namespace", name, "-o yaml")+"` shows what blocks the deletion.",
+			return console.Fail(check,
+				"Wait until it is gone; `"+f.flags.Kubectl("get namespace", name, "-o yaml")+"` shows what blocks the deletion.",
 				"the namespace %s is being deleted", name)
 		case name == cluster.NodeNamespace && f.withAgents && level != "" && level != "privileged":
 			return console.Fail(check, "Remove the label: "+f.flags.Kubectl("label namespace", name, labelEnforce+"-")+".",
 				"the namespace %s admits pods of level %s only, and the agents need the host network", name, level)
 		case name == v1alpha1.SystemNamespace && level != "" && level != levelRestricted:
-			return console.Warn(check, "To restrict it: "+f.flags.Kubectl("label --overwrite namespace", name, labelEnforce+"="+levelRestricted)+".",
+			return console.Warn(check,
+				"To restrict it: "+f.flags.Kubectl("label --overwrite namespace", name, labelEnforce+"="+levelRestricted)+".",
 				"the namespace %s admits pods of level %s", name, level)
 		}
 	}
@@ -174,10 +183,12 @@ func checkNodes(f clusterState) console.Finding {
 		return console.Warn(check, "The installation continues, but Spillway's pods cannot start until one is.",
 			"no Linux node with architecture amd64 or arm64 is Ready")
 	case len(unsupported) > 0:
-		return console.Warn(check, "Spillway's pods cannot start there: exclude these nodes with node.nodeSelector and controller.nodeSelector.",
+		return console.Warn(check,
+			"Spillway's pods cannot start there: exclude these nodes with node.nodeSelector and controller.nodeSelector.",
 			"the image is for amd64 and arm64, but there are %s", console.JoinMessages(unsupported))
 	case len(notReady) > 0:
-		return console.Warn(check, "Install may wait for them; --no-wait does not.", "%s not Ready: %s", console.Plural(len(notReady), "node"), console.JoinMessages(notReady))
+		return console.Warn(check, "Install may wait for them; --no-wait does not.", "%s not Ready: %s",
+			console.Plural(len(notReady), "node"), console.JoinMessages(notReady))
 	case len(ready) == 1:
 		return console.Warn(check, "Both replicas of the controller run on it: if it fails, there is no failover.", "one node is Ready")
 	}

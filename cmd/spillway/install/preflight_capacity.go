@@ -56,7 +56,8 @@ func signerOf(all ...map[string]any) (signer string) {
 func (g *collector) readPods(ctx context.Context) error {
 	used := map[string]corev1.ResourceList{}
 	podIPs := map[string][]netip.Addr{}
-	for options := (metav1.ListOptions{Limit: podPageSize, FieldSelector: "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed"}); ; {
+	for options := (metav1.ListOptions{Limit: podPageSize,
+		FieldSelector: "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed"}); ; {
 		list, err := g.cluster.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, options)
 		if err != nil {
 			return err
@@ -113,7 +114,8 @@ func checkCapacity(f clusterState) console.Finding {
 	cpu, memory := f.agentRequests[corev1.ResourceCPU], f.agentRequests[corev1.ResourceMemory]
 	return console.Warn(check, "Agents do not preempt pods, and without an agent a node's pods cannot reach peers. Free some capacity, or lower the agents' requests "+
 		"(node.resources.requests).",
-		"%s no capacity for an agent, which requests %s of CPU and %s of memory: %s", countWithVerb(len(full), "node"), cpu.String(), memory.String(), console.JoinMessages(full))
+		"%s no capacity for an agent, which requests %s of CPU and %s of memory: %s", countWithVerb(len(full), "node"),
+		cpu.String(), memory.String(), console.JoinMessages(full))
 }
 
 func countWithVerb(n int, noun string) string {

@@ -12,7 +12,8 @@ import (
 
 func resourceList(cpu, memory, pods string) corev1.ResourceList {
 	return corev1.ResourceList{
-		corev1.ResourceCPU: resource.MustParse(cpu), corev1.ResourceMemory: resource.MustParse(memory), corev1.ResourcePods: resource.MustParse(pods),
+		corev1.ResourceCPU: resource.MustParse(cpu), corev1.ResourceMemory: resource.MustParse(memory),
+		corev1.ResourcePods: resource.MustParse(pods),
 	}
 }
 
@@ -23,9 +24,10 @@ func TestCheckCapacity(t *testing.T) {
 		release string
 		want    string // part of the message
 	}{
-		"empty":                       {nil, "", "every node has capacity"},
-		"just enough":                 {resourceList("1980m", "4056Mi", "109"), "", "every node has capacity"},
-		"no CPU":                      {resourceList("1990m", "1Gi", "20"), "", "1 node has no capacity for an agent, which requests 20m of CPU and 40Mi of memory: a"},
+		"empty":       {nil, "", "every node has capacity"},
+		"just enough": {resourceList("1980m", "4056Mi", "109"), "", "every node has capacity"},
+		"no CPU": {resourceList("1990m", "1Gi", "20"), "",
+			"1 node has no capacity for an agent, which requests 20m of CPU and 40Mi of memory: a"},
 		"no memory":                   {resourceList("1", "4Gi", "20"), "", "1 node has no capacity"},
 		"at the pod limit":            {resourceList("1", "1Gi", "110"), "", "1 node has no capacity"},
 		"full, but already installed": {resourceList("2", "4Gi", "110"), "deployed", "already installed"},

@@ -50,7 +50,8 @@ func (i *installRun) preflight(ctx context.Context) error {
 	if len(problems) == 0 {
 		return nil
 	}
-	return console.Problemf("Correct this, or repeat the command with --skip-preflight.", "%s failed the preflight checks:\n  - %s", i.home.Title(),
+	return console.Problemf("Correct this, or repeat the command with --skip-preflight.",
+		"%s failed the preflight checks:\n  - %s", i.home.Title(),
 		strings.Join(problems, "\n  - "))
 }
 
@@ -59,17 +60,20 @@ func (i *installRun) preflight(ctx context.Context) error {
 func (i *installRun) collectState(ctx context.Context) (clusterState, error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
-	g := &collector{cluster: i.home, finder: podnet.NewFinder(func() {}), state: clusterState{withAgents: !i.options.noTunnel && agentsEnabled(i.values), ports: agentPorts(i.values, i.current),
-		agentRequests: agentRequests(i.chart.Values, i.values),
-		namespaces:    map[string]corev1.Namespace{}}}
+	g := &collector{cluster: i.home, finder: podnet.NewFinder(func() {}),
+		state: clusterState{withAgents: !i.options.noTunnel && agentsEnabled(i.values), ports: agentPorts(i.values, i.current),
+			agentRequests: agentRequests(i.chart.Values, i.values),
+			namespaces:    map[string]corev1.Namespace{}}}
 	g.state.signer = signerOf(i.chart.Values, i.values)
 	g.state.flags = i.home.Flags
 	if i.current != nil {
 		g.state.releaseStatus, g.state.revision, g.state.chartVersion = string(i.current.Info.Status), i.current.Version, i.current.Chart.Metadata.Version
 	}
 	reads := map[string]func(context.Context) error{
-		"read the version": g.readVersion, "check your permissions": g.readPermissions, "list nodes": g.readNodes, "list DaemonSets": g.readDaemonSets,
-		"list Services": g.readServices, "list ServiceCIDRs": g.readServiceCIDRs, "read namespaces": g.readNamespaces, "look for leftovers": g.readLeftovers,
+		"read the version": g.readVersion, "check your permissions": g.readPermissions, "list nodes": g.readNodes,
+		"list DaemonSets": g.readDaemonSets,
+		"list Services":   g.readServices, "list ServiceCIDRs": g.readServiceCIDRs, "read namespaces": g.readNamespaces,
+		"look for leftovers":      g.readLeftovers,
 		"look for other releases": g.readOtherReleases, "list pods": g.readPods,
 	}
 	var group sync.WaitGroup
@@ -96,7 +100,8 @@ func (f *clusterState) applyValues(values map[string]any) {
 	}
 	f.configuredPodCIDRs = configuredCIDRs(values, "podRanges")
 	pools := []netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("240.0.0.0/4")}
-	f.podCIDRs, f.serviceCIDRs, f.aliasPools = cidrs("podRanges", f.podCIDRs), cidrs("serviceRanges", f.serviceCIDRs), cidrs("aliasPools", pools)
+	f.podCIDRs, f.serviceCIDRs, f.aliasPools = cidrs("podRanges", f.podCIDRs), cidrs("serviceRanges",
+		f.serviceCIDRs), cidrs("aliasPools", pools)
 }
 
 // configuredCIDRs parses the value network.NAME.
@@ -334,8 +339,10 @@ func (g *collector) readLeftovers(ctx context.Context) error {
 	for _, known := range []struct{ path, name string }{
 		{"/apis/" + v1alpha1.GroupVersion.String(), "CRDs"},
 		{"/apis/rbac.authorization.k8s.io/v1/clusterroles/spillwayd", "ClusterRole spillwayd"},
-		{"/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/" + v1alpha1.WebhookName, "MutatingWebhookConfiguration " + v1alpha1.WebhookName},
-		{"/apis/apps/v1/namespaces/" + v1alpha1.SystemNamespace + "/deployments/" + cluster.ControllerName, "Deployment " + cluster.ControllerName},
+		{"/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/" + v1alpha1.WebhookName,
+			"MutatingWebhookConfiguration " + v1alpha1.WebhookName},
+		{"/apis/apps/v1/namespaces/" + v1alpha1.SystemNamespace + "/deployments/" + cluster.ControllerName,
+			"Deployment " + cluster.ControllerName},
 	} {
 		_, err := g.cluster.Get(ctx, known.path)
 		if apierrors.IsNotFound(err) {
@@ -351,7 +358,8 @@ func (g *collector) readLeftovers(ctx context.Context) error {
 
 // readOtherReleases looks for releases of Spillway under another name or in another namespace.
 func (g *collector) readOtherReleases(ctx context.Context) error {
-	list, err := g.cluster.Kube.AppsV1().Deployments(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=" + ReleaseName})
+	list, err := g.cluster.Kube.AppsV1().Deployments(metav1.NamespaceAll).List(ctx,
+		metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=" + ReleaseName})
 	if err != nil {
 		return err
 	}

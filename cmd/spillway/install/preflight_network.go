@@ -48,8 +48,10 @@ func checkKernels(f clusterState) console.Finding {
 	}
 	switch {
 	case len(noWireGuard) > 0:
-		return console.Warn(check, "Upgrade these nodes to Linux "+minKernel+" or newer, or keep the agents off them with node.nodeSelector.",
-			"Linux before %s has no WireGuard in the kernel, and maybe not all of nftables: %s", minWireGuardKernel, console.JoinMessages(noWireGuard))
+		return console.Warn(check,
+			"Upgrade these nodes to Linux "+minKernel+" or newer, or keep the agents off them with node.nodeSelector.",
+			"Linux before %s has no WireGuard in the kernel, and maybe not all of nftables: %s", minWireGuardKernel,
+			console.JoinMessages(noWireGuard))
 	case len(old) > 0:
 		return console.Warn(check, "Upgrade these nodes, or keep the agents off them with node.nodeSelector.",
 			"Linux before %s may lack nftables features that the agents need: %s", minKernel, console.JoinMessages(old))
@@ -88,7 +90,8 @@ func checkPodNetwork(f clusterState) console.Finding {
 	case f.obstacle.Message != "":
 		return console.Warn(check, f.obstacle.Fix, "%s", f.obstacle.Message)
 	case name == "":
-		return console.Warn(check, "After you have peered, "+f.flags.Spillway("doctor")+" checks the path hop by hop.", "no known network plug-in was recognised; %s", how)
+		return console.Warn(check, "After you have peered, "+f.flags.Spillway("doctor")+" checks the path hop by hop.",
+			"no known network plug-in was recognised; %s", how)
 	default:
 		return console.Pass(check, "%s; %s", name, how)
 	}
@@ -114,18 +117,22 @@ func checkCIDRs(f clusterState) console.Finding {
 	for _, own := range slices.Concat(f.podCIDRs, f.serviceCIDRs) {
 		for _, pool := range f.aliasPools {
 			if own.Overlaps(pool) {
-				return console.Warn(check, "If the CIDRs of peers will overlap, set other pools in network.aliasPools. Aliases use only the free part of a pool.",
+				return console.Warn(check,
+					"If the CIDRs of peers will overlap, set other pools in network.aliasPools. Aliases use only the free part of a pool.",
 					"the CIDR %s overlaps with %s, from which peers with overlapping CIDRs get an alias", own, pool)
 			}
 		}
 	}
 	if len(f.serviceCIDRs) == 0 {
-		return console.Warn(check, "Spillway reads it from the ServiceCIDR API. If that is unavailable, set network.serviceRanges.", "the Service CIDR was not found")
+		return console.Warn(check,
+			"Spillway reads it from the ServiceCIDR API. If that is unavailable, set network.serviceRanges.",
+			"the Service CIDR was not found")
 	}
 	return console.Pass(check, "pods %s; Services %s", joinPrefixes(firstCIDRs(f.podCIDRs)), joinPrefixes(f.serviceCIDRs))
 }
 
-// checkConfiguredPodCIDRs compares network.podRanges, which replaces the detected CIDRs, with the IPs of the pods on real nodes.
+// checkConfiguredPodCIDRs compares network.podRanges, which replaces the detected CIDRs, with the IPs of the pods on
+// real nodes.
 func checkConfiguredPodCIDRs(check string, f clusterState) (finding console.Finding, found bool) {
 	var ips []netip.Addr
 	for _, node := range cluster.RealNodes(f.nodes) {
@@ -222,7 +229,8 @@ func checkPorts(f clusterState) console.Finding {
 	var conflicts []string
 	for _, port := range slices.Concat(f.hostPorts, f.nodePorts) {
 		if purpose, needed := f.ports[port.number]; needed {
-			conflicts = append(conflicts, fmt.Sprintf("%s uses %d/%s (%s)", port.owner, port.number, cmp.Or(port.protocol, corev1.ProtocolTCP), purpose))
+			conflicts = append(conflicts,
+				fmt.Sprintf("%s uses %d/%s (%s)", port.owner, port.number, cmp.Or(port.protocol, corev1.ProtocolTCP), purpose))
 		}
 	}
 	if len(conflicts) > 0 {

@@ -20,7 +20,8 @@ func TestCheckCIDRs_ConfiguredPodCIDRs(t *testing.T) {
 		return corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: ip}, Spec: corev1.PodSpec{NodeName: node, HostNetwork: hostNetwork},
 			Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: ip}}}}
 	}
-	pods := []corev1.Pod{pod("a", "10.224.0.4", true), pod("virtual", "10.225.0.9", false), pod("a", "10.244.0.5", false), pod("b", "10.244.1.5", false)}
+	pods := []corev1.Pod{pod("a", "10.224.0.4", true), pod("virtual", "10.225.0.9", false),
+		pod("a", "10.244.0.5", false), pod("b", "10.244.1.5", false)}
 	wrong := map[string]any{"network": map[string]any{"podRanges": []any{"10.224.0.0/12"}}}
 	chart, err := charts.Load()
 	if err != nil {
@@ -49,7 +50,8 @@ func TestCheckCIDRs_ConfiguredPodCIDRs(t *testing.T) {
 			if err := checkValues(chart, values); err != nil {
 				t.Fatal(err)
 			}
-			g := &collector{cluster: &cluster.Cluster{Kube: fake.NewClientset(&corev1.PodList{Items: row.pods})}, finder: podnet.NewFinder(func() {}), state: healthyState()}
+			g := &collector{cluster: &cluster.Cluster{Kube: fake.NewClientset(&corev1.PodList{Items: row.pods})},
+				finder: podnet.NewFinder(func() {}), state: healthyState()}
 			g.state.nodes = append(g.state.nodes, clustertest.RealNode("virtual", clustertest.Labelled(v1alpha1.LabelPeer, "west")))
 			if err := g.readPods(t.Context()); err != nil {
 				t.Fatal(err)

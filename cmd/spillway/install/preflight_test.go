@@ -21,7 +21,8 @@ import (
 // healthyState returns a state that passes all checks.
 func healthyState() clusterState {
 	return clusterState{
-		version: "v1.36.3", signer: "kubernetes.io/kubelet-serving", withAgents: true, cniDaemonSets: []string{"kube-flannel-ds"}, ports: agentPorts(nil, nil), agentRequests: resourceList("20m", "40Mi", "1"),
+		version: "v1.36.3", signer: "kubernetes.io/kubelet-serving", withAgents: true,
+		cniDaemonSets: []string{"kube-flannel-ds"}, ports: agentPorts(nil, nil), agentRequests: resourceList("20m", "40Mi", "1"),
 		nodes:        []corev1.Node{clustertest.RealNode("a"), clustertest.RealNode("b")},
 		podCIDRs:     []netip.Prefix{netip.MustParsePrefix("10.244.0.0/24")},
 		serviceCIDRs: []netip.Prefix{netip.MustParsePrefix("10.96.0.0/12")},
@@ -45,20 +46,27 @@ func TestRunChecks(t *testing.T) {
 		"the oldest": {func(f *clusterState) { f.version = "v1.31.0-eks-1" }, "Kubernetes", console.LevelOK, nil},
 		"EKS with the default signer": {func(f *clusterState) { f.version = "v1.34.1-eks-1" }, "certificates", console.LevelWarning,
 			[]string{"--set controller.kubelet.signer=beta.eks.amazonaws.com/app-serving"}},
-		"EKS with its own signer": {func(f *clusterState) { f.version, f.signer = "v1.34.1-eks-1", eksSigner }, "certificates", console.LevelOK, nil},
+		"EKS with its own signer": {func(f *clusterState) { f.version, f.signer = "v1.34.1-eks-1", eksSigner },
+			"certificates", console.LevelOK, nil},
 		"too old": {func(f *clusterState) { f.version = "v1.30.9+k3s1" }, "Kubernetes", console.LevelProblem,
 			[]string{"v1.30.9+k3s1 is too old", "Upgrade the cluster to 1.31"}},
-		"newer than tested":  {func(f *clusterState) { f.version = "v1.38.0" }, "Kubernetes", console.LevelWarning, []string{"newer than", "1.31 to 1.37"}},
+		"newer than tested": {func(f *clusterState) { f.version = "v1.38.0" }, "Kubernetes", console.LevelWarning,
+			[]string{"newer than", "1.31 to 1.37"}},
 		"an invalid version": {func(f *clusterState) { f.version = "main" }, "Kubernetes", console.LevelWarning, []string{`"main"`}},
-		"missing permissions": {func(f *clusterState) { f.missingPermissions = []string{"create clusterroles"} }, "rights", console.LevelProblem,
+		"missing permissions": {func(f *clusterState) { f.missingPermissions = []string{"create clusterroles"} },
+			"rights", console.LevelProblem,
 			[]string{"may not create clusterroles", "administrator"}},
-		"a release": {func(f *clusterState) { f.releaseStatus, f.revision, f.chartVersion = "deployed", 3, "0.2.0" }, "release", console.LevelOK,
+		"a release": {func(f *clusterState) { f.releaseStatus, f.revision, f.chartVersion = "deployed", 3, "0.2.0" },
+			"release", console.LevelOK,
 			[]string{"0.2.0", "revision 3"}},
 		"a failed release": {func(f *clusterState) { f.releaseStatus, f.revision = "failed", 3 }, "release", console.LevelWarning,
 			[]string{"revision 3 of the release is failed"}},
-		"another release":        {func(f *clusterState) { f.otherReleases = []string{"prod/sw"} }, "release", console.LevelProblem, []string{"prod/sw", "helm uninstall"}},
-		"leftovers":              {func(f *clusterState) { f.leftovers = []string{"CRDs"} }, "release", console.LevelWarning, []string{"CRDs", "adopts"}},
-		"objects of the release": {func(f *clusterState) { f.leftovers, f.releaseStatus = []string{"CRDs"}, "deployed" }, "release", console.LevelOK, nil},
+		"another release": {func(f *clusterState) { f.otherReleases = []string{"prod/sw"} }, "release",
+			console.LevelProblem, []string{"prod/sw", "helm uninstall"}},
+		"leftovers": {func(f *clusterState) { f.leftovers = []string{"CRDs"} }, "release",
+			console.LevelWarning, []string{"CRDs", "adopts"}},
+		"objects of the release": {func(f *clusterState) { f.leftovers, f.releaseStatus = []string{"CRDs"}, "deployed" },
+			"release", console.LevelOK, nil},
 		"a baseline agent namespace": {func(f *clusterState) {
 			f.namespaces[cluster.NodeNamespace] = namespaceOf(cluster.NodeNamespace, "baseline")
 		}, "namespaces",
@@ -74,7 +82,8 @@ func TestRunChecks(t *testing.T) {
 		}, "namespaces", console.LevelProblem, []string{"being deleted"}},
 		"no nodes": {func(f *clusterState) { f.nodes = nil }, "nodes", console.LevelWarning, []string{"no Linux node"}},
 		"one node": {func(f *clusterState) { f.nodes = f.nodes[:1] }, "nodes", console.LevelWarning, []string{"one node"}},
-		"a NotReady node": {func(f *clusterState) { f.nodes = append(f.nodes, clustertest.RealNode("c", clustertest.NotReady)) }, "nodes", console.LevelWarning,
+		"a NotReady node": {func(f *clusterState) { f.nodes = append(f.nodes, clustertest.RealNode("c", clustertest.NotReady)) },
+			"nodes", console.LevelWarning,
 			[]string{"1 node not Ready: c"}},
 		"virtual nodes": {func(f *clusterState) {
 			f.nodes = append(f.nodes, clustertest.RealNode("v", clustertest.NotReady, clustertest.Labelled(v1alpha1.LabelPeer, "west")))
@@ -96,29 +105,40 @@ func TestRunChecks(t *testing.T) {
 		"no kernel version": {func(f *clusterState) { f.nodes = []corev1.Node{clustertest.RealNode("a", clustertest.Kernel(""))} }, "kernels",
 			console.LevelWarning, []string{"1 node does not report"}},
 		"Flannel": {func(*clusterState) {}, "pod network", console.LevelOK, []string{"Flannel"}},
-		"Calico": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"calico-node"}, podnet.Calico }, "pod network", console.LevelOK,
+		"Calico": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"calico-node"}, podnet.Calico },
+			"pod network", console.LevelOK,
 			[]string{"Calico (DaemonSet calico-node)", "BlockAffinities"}},
 		"Cilium with BPF host routing": {func(f *clusterState) {
-			f.cniDaemonSets, f.obstacle = []string{"cilium", "cilium-envoy"}, podnetwork.Obstacle{Message: "Cilium leads packets past", Fix: "Set it."}
+			f.cniDaemonSets, f.obstacle = []string{"cilium",
+				"cilium-envoy"}, podnetwork.Obstacle{Message: "Cilium leads packets past", Fix: "Set it."}
 		}, "pod network", console.LevelWarning, []string{"past", "Set it."}},
-		"GKE Dataplane V2": {func(f *clusterState) { f.cniDaemonSets = []string{"anetd", "netd"} }, "pod network", console.LevelOK, []string{"GKE Dataplane V2"}},
-		"EKS": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"aws-node"}, podnet.Pods }, "pod network", console.LevelOK,
+		"GKE Dataplane V2": {func(f *clusterState) { f.cniDaemonSets = []string{"anetd", "netd"} }, "pod network",
+			console.LevelOK, []string{"GKE Dataplane V2"}},
+		"EKS": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"aws-node"}, podnet.Pods },
+			"pod network", console.LevelOK,
 			[]string{"VPC", "pod IPs from the pods' status"}},
-		"an unknown CNI":   {func(f *clusterState) { f.cniDaemonSets = []string{"my-net"} }, "pod network", console.LevelWarning, []string{"no known network plug-in", "podCIDRs"}},
-		"valid CIDRs":      {func(*clusterState) {}, "ranges", console.LevelOK, []string{"pods 10.244.0.0/24; Services 10.96.0.0/12"}},
-		"no pod CIDRs":     {func(f *clusterState) { f.podCIDRs = nil }, "ranges", console.LevelWarning, []string{"network.podRanges"}},
-		"no Service CIDRs": {func(f *clusterState) { f.serviceCIDRs = nil }, "ranges", console.LevelWarning, []string{"network.serviceRanges"}},
-		"pods overlap Services": {func(f *clusterState) { f.serviceCIDRs = []netip.Prefix{prefix("10.0.0.0/8")} }, "ranges", console.LevelProblem,
+		"an unknown CNI": {func(f *clusterState) { f.cniDaemonSets = []string{"my-net"} }, "pod network",
+			console.LevelWarning, []string{"no known network plug-in", "podCIDRs"}},
+		"valid CIDRs":  {func(*clusterState) {}, "ranges", console.LevelOK, []string{"pods 10.244.0.0/24; Services 10.96.0.0/12"}},
+		"no pod CIDRs": {func(f *clusterState) { f.podCIDRs = nil }, "ranges", console.LevelWarning, []string{"network.podRanges"}},
+		"no Service CIDRs": {func(f *clusterState) { f.serviceCIDRs = nil }, "ranges", console.LevelWarning,
+			[]string{"network.serviceRanges"}},
+		"pods overlap Services": {func(f *clusterState) { f.serviceCIDRs = []netip.Prefix{prefix("10.0.0.0/8")} },
+			"ranges", console.LevelProblem,
 			[]string{"10.244.0.0/24 overlaps with the Service CIDR 10.0.0.0/8"}},
-		"pods overlap an alias pool": {func(f *clusterState) { f.podCIDRs = []netip.Prefix{prefix("100.64.1.0/24")} }, "ranges", console.LevelWarning,
+		"pods overlap an alias pool": {func(f *clusterState) { f.podCIDRs = []netip.Prefix{prefix("100.64.1.0/24")} },
+			"ranges", console.LevelWarning,
 			[]string{"100.64.1.0/24 overlaps with 100.64.0.0/10", "network.aliasPools"}},
 		"free ports": {func(*clusterState) {}, "ports", console.LevelOK, []string{"5380, 7947, 9640, 51840"}},
 		"a NodePort conflict": {func(f *clusterState) { f.nodePorts = []usedPort{{51840, corev1.ProtocolUDP, "Service vpn/wg"}} }, "ports",
 			console.LevelProblem, []string{"Service vpn/wg uses 51840/UDP (the tunnel)", "network.port"}},
-		"a host port conflict": {func(f *clusterState) { f.hostPorts = []usedPort{{9640, "", "DaemonSet mon/exp"}} }, "ports", console.LevelProblem,
+		"a host port conflict": {func(f *clusterState) { f.hostPorts = []usedPort{{9640, "", "DaemonSet mon/exp"}} },
+			"ports", console.LevelProblem,
 			[]string{"DaemonSet mon/exp uses 9640/TCP"}},
-		"a port we do not need": {func(f *clusterState) { f.nodePorts = []usedPort{{30080, "", "Service a/b"}} }, "ports", console.LevelOK, nil},
-		"a forbidden request": {func(f *clusterState) { f.skipped = []string{"you may not list nodes, so that is not checked"} }, "view", console.LevelWarning,
+		"a port we do not need": {func(f *clusterState) { f.nodePorts = []usedPort{{30080, "", "Service a/b"}} },
+			"ports", console.LevelOK, nil},
+		"a forbidden request": {func(f *clusterState) { f.skipped = []string{"you may not list nodes, so that is not checked"} },
+			"view", console.LevelWarning,
 			[]string{"may not list nodes"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -166,10 +186,12 @@ func TestRunChecks_HealthyCluster(t *testing.T) {
 func TestApplyValues_OverridesDetectedCIDRs(t *testing.T) {
 	f := healthyState()
 	f.applyValues(map[string]any{"network": map[string]any{"podRanges": []any{"10.1.0.0/16"}, "aliasPools": []any{"198.18.0.0/15"}}})
-	if got := joinPrefixes(f.podCIDRs) + " " + joinPrefixes(f.serviceCIDRs) + " " + joinPrefixes(f.aliasPools); got != "10.1.0.0/16 10.96.0.0/12 198.18.0.0/15" {
+	if got := joinPrefixes(f.podCIDRs) + " " + joinPrefixes(f.serviceCIDRs) + " " +
+		joinPrefixes(f.aliasPools); got != "10.1.0.0/16 10.96.0.0/12 198.18.0.0/15" {
 		t.Error(got)
 	}
-	ports := agentPorts(map[string]any{"network": map[string]any{"port": int64(4000), "gateways": 2.0}, "node": map[string]any{"httpPort": int64(99)}}, nil)
+	ports := agentPorts(map[string]any{"network": map[string]any{"port": int64(4000), "gateways": 2.0},
+		"node": map[string]any{"httpPort": int64(99)}}, nil)
 	for _, number := range []int32{4000, 4001, 99, 7947, 5380} {
 		if ports[number] == "" {
 			t.Errorf("port %d is not needed: %v", number, ports)

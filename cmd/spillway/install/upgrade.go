@@ -106,7 +106,8 @@ func (i *installRun) runRollback(ctx context.Context, revision int) (err error) 
 	if i.helm, err = NewHelm(i.home); err != nil {
 		return err
 	}
-	if err := i.steps.Run("the API server answers", func() (string, error) { return i.home.Server, ProbeAPIServer(ctx, i.home) }); err != nil {
+	if err := i.steps.Run("the API server answers",
+		func() (string, error) { return i.home.Server, ProbeAPIServer(ctx, i.home) }); err != nil {
 		return err
 	}
 	if i.current, err = i.helm.Last(); err != nil {
@@ -131,7 +132,8 @@ func (i *installRun) runRollback(ctx context.Context, revision int) (err error) 
 		return err
 	}
 	if i.options.dryRun {
-		i.steps.Headline("Would roll back to revision %d, version %s. This was a dry run: nothing was changed.", target.Version, target.Chart.Metadata.Version)
+		i.steps.Headline("Would roll back to revision %d, version %s. This was a dry run: nothing was changed.",
+			target.Version, target.Chart.Metadata.Version)
 		return nil
 	}
 	return i.rollBackTo(ctx, target)
@@ -146,7 +148,8 @@ func (i *installRun) rollBackTo(ctx context.Context, target *release.Release) er
 		r := action.NewRollback(i.helm.Config)
 		r.Version, r.MaxHistory, r.Timeout = target.Version, maxHistory, HelmTimeout(ctx)
 		i.revision = i.current.Version + 1
-		return fmt.Sprintf("revision %d, version %s", target.Version, target.Chart.Metadata.Version), i.helm.WrapError("roll the release back", r.Run(ReleaseName))
+		return fmt.Sprintf("revision %d, version %s", target.Version,
+			target.Chart.Metadata.Version), i.helm.WrapError("roll the release back", r.Run(ReleaseName))
 	})
 	if err != nil || i.options.noWait {
 		return err
@@ -168,7 +171,8 @@ func pickRevision(history []*release.Release, current, requested int) (*release.
 		case requested != 0 && r.Version == requested:
 			return r, nil
 		// Helm calls a release superseded only when the next one has succeeded.
-		case requested == 0 && (r.Info.Status == release.StatusSuperseded || r.Info.Status == release.StatusDeployed) && !IsCleaning(r.Config) &&
+		case requested == 0 && (r.Info.Status == release.StatusSuperseded || r.Info.Status == release.StatusDeployed) &&
+			!IsCleaning(r.Config) &&
 			(best == nil || r.Version > best.Version):
 			best = r
 		}

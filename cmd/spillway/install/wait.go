@@ -46,10 +46,12 @@ func (r Rollout) String() string {
 
 // waitForReady waits until all of Spillway's pods are ready and a controller is the leader.
 func (i *installRun) waitForReady(ctx context.Context) error {
-	if err := WaitForRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return controllerRollout(ctx, i.home) }); err != nil {
+	if err := WaitForRollout(ctx, i.home, i.steps,
+		func(ctx context.Context) (*Rollout, error) { return controllerRollout(ctx, i.home) }); err != nil {
 		return err
 	}
-	if err := WaitForRollout(ctx, i.home, i.steps, func(ctx context.Context) (*Rollout, error) { return AgentRollout(ctx, i.home) }); err != nil {
+	if err := WaitForRollout(ctx, i.home, i.steps,
+		func(ctx context.Context) (*Rollout, error) { return AgentRollout(ctx, i.home) }); err != nil {
 		return err
 	}
 	if rollout, err := controllerRollout(ctx, i.home); err != nil || rollout == nil {
@@ -67,7 +69,8 @@ func controllerRollout(ctx context.Context, c *cluster.Cluster) (*Rollout, error
 	if err != nil {
 		return nil, err
 	}
-	pods, err := c.Kube.CoreV1().Pods(v1alpha1.SystemNamespace).List(ctx, metav1.ListOptions{LabelSelector: componentSelectorPrefix + "controller"})
+	pods, err := c.Kube.CoreV1().Pods(v1alpha1.SystemNamespace).List(ctx,
+		metav1.ListOptions{LabelSelector: componentSelectorPrefix + "controller"})
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +86,8 @@ func AgentRollout(ctx context.Context, c *cluster.Cluster) (*Rollout, error) {
 	if err != nil {
 		return nil, err
 	}
-	pods, err := c.Kube.CoreV1().Pods(cluster.NodeNamespace).List(ctx, metav1.ListOptions{LabelSelector: componentSelectorPrefix + componentAgents})
+	pods, err := c.Kube.CoreV1().Pods(cluster.NodeNamespace).List(ctx,
+		metav1.ListOptions{LabelSelector: componentSelectorPrefix + componentAgents})
 	if err != nil {
 		return nil, err
 	}
@@ -96,13 +100,15 @@ func deploymentRollout(d *appsv1.Deployment, pods []corev1.Pod) Rollout {
 		desired = int(*d.Spec.Replicas)
 	}
 	s := d.Status
-	return Rollout{component: "controller", ready: min(int(s.ReadyReplicas), int(s.UpdatedReplicas)), desired: desired, notReadyReasons: notReadyReasons(pods),
-		updated: s.ObservedGeneration >= d.Generation && s.Replicas == s.UpdatedReplicas}
+	return Rollout{component: "controller", ready: min(int(s.ReadyReplicas), int(s.UpdatedReplicas)), desired: desired,
+		notReadyReasons: notReadyReasons(pods),
+		updated:         s.ObservedGeneration >= d.Generation && s.Replicas == s.UpdatedReplicas}
 }
 
 func daemonSetRollout(d *appsv1.DaemonSet, pods []corev1.Pod) Rollout {
 	s := d.Status
-	return Rollout{component: "agents", ready: min(int(s.NumberReady), int(s.UpdatedNumberScheduled)), desired: int(s.DesiredNumberScheduled), notReadyReasons: notReadyReasons(pods),
+	return Rollout{component: "agents", ready: min(int(s.NumberReady), int(s.UpdatedNumberScheduled)),
+		desired: int(s.DesiredNumberScheduled), notReadyReasons: notReadyReasons(pods),
 		updated: s.ObservedGeneration >= d.Generation && d.Generation > 0}
 }
 

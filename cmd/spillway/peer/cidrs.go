@@ -81,7 +81,8 @@ type routeList struct {
 	cidrs []netip.Prefix
 }
 
-// routesTimeout bounds the wait for agents that have just started. If they report no routes, the peer's pod CIDRs get aliases.
+// routesTimeout bounds the wait for agents that have just started. If they report no routes, the peer's pod CIDRs get
+// aliases.
 const routesTimeout = 15 * time.Second
 
 // markNetworkPending annotates want if its cluster has yet to learn the peer's network.
@@ -91,7 +92,8 @@ func markNetworkPending(want, existing *v1alpha1.Peering) {
 	}
 }
 
-// clearNetworkPending removes the annotation from both Peerings. It has had no effect since spec.tunnel.remote was written.
+// clearNetworkPending removes the annotation from both Peerings. It has had no effect since spec.tunnel.remote was
+// written.
 func (p *peerRun) clearNetworkPending(ctx context.Context) error {
 	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:null}}}`, v1alpha1.AnnotationNetworkPending)
 	for _, e := range p.ends() {
@@ -99,7 +101,8 @@ func (p *peerRun) clearNetworkPending(ctx context.Context) error {
 			continue
 		}
 		name := (*e.peering).Name
-		got, err := e.cluster.Peerings.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
+		got, err := e.cluster.Peerings.Patch(ctx, name, types.MergePatchType, patch,
+			metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
 		if err != nil {
 			return cluster.WrapError(e.cluster, "write Peering "+name, err)
 		}
@@ -108,8 +111,8 @@ func (p *peerRun) clearNetworkPending(ctx context.Context) error {
 	return nil
 }
 
-// waitForRoutes waits for the routes of each cluster that has yet to learn the peer's network: no CIDR is known to be free
-// without them.
+// waitForRoutes waits for the routes of each cluster that has yet to learn the peer's network: no CIDR is known to be
+// free without them.
 func (p *peerRun) waitForRoutes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(routesTimeout, p.options.timeout/2))
 	defer cancel()

@@ -31,7 +31,8 @@ func (a afterRequest) RoundTrip(r *http.Request) (*http.Response, error) {
 	return a.RoundTripper.RoundTrip(r)
 }
 
-// The controller allocates aliases as soon as spec.tunnel.remote is there, so no revision may have it without acceptedRanges.
+// The controller allocates aliases as soon as spec.tunnel.remote is there, so no revision may have it without
+// acceptedRanges.
 func TestWaitForNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 	const leases = "/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases"
 	for _, late := range []string{"the routes", "the consumer's network"} {
@@ -50,7 +51,8 @@ func TestWaitForNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 			}
 			run := &peerRun{
 				options: peerOptions{timeout: time.Minute}, steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, ""),
-				consumer: p.Open(t, "home"), provider: p.Open(t, "cloud"), consumerPeering: p.Peering(t, "home", "cloud"), providerPeering: p.Peering(t, "cloud", "home"),
+				consumer: p.Open(t, "home"), provider: p.Open(t, "cloud"), consumerPeering: p.Peering(t, "home", "cloud"),
+				providerPeering: p.Peering(t, "cloud", "home"),
 			}
 			observer, first := p.Open(t, "home"), run.consumerPeering.ResourceVersion
 			var once sync.Once

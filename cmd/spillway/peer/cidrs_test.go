@@ -32,12 +32,15 @@ func TestAcceptFreeCIDRs(t *testing.T) {
 		routes        []netip.Prefix
 		want          []string
 	}{
-		"free":                     {podNetwork("10.1.0.0/16"), podNetwork("10.2.0.0/16", "10.3.0.0/16"), nil, nil, []string{"10.2.0.0/16", "10.3.0.0/16"}},
-		"overlaps a local CIDR":    {podNetwork("10.1.0.0/16"), podNetwork("10.1.128.0/17"), nil, nil, nil},
-		"a node has a route there": {podNetwork("10.1.0.0/16"), podNetwork("10.2.0.0/16"), nil, []netip.Prefix{netip.MustParsePrefix("10.2.77.0/24")}, nil},
-		"accepted already":         {podNetwork("10.1.0.0/16"), podNetwork("10.2.0.0/16"), []string{"10.2.0.0/16"}, nil, nil},
-		"a new CIDR":               {podNetwork("10.1.0.0/16"), podNetwork("10.2.0.0/16", "10.3.0.0/16"), []string{"10.2.0.0/16"}, nil, []string{"10.2.0.0/16", "10.3.0.0/16"}},
-		"local network unknown":    {nil, podNetwork("10.2.0.0/16"), nil, nil, nil},
+		"free": {podNetwork("10.1.0.0/16"), podNetwork("10.2.0.0/16", "10.3.0.0/16"), nil, nil,
+			[]string{"10.2.0.0/16", "10.3.0.0/16"}},
+		"overlaps a local CIDR": {podNetwork("10.1.0.0/16"), podNetwork("10.1.128.0/17"), nil, nil, nil},
+		"a node has a route there": {podNetwork("10.1.0.0/16"), podNetwork("10.2.0.0/16"), nil,
+			[]netip.Prefix{netip.MustParsePrefix("10.2.77.0/24")}, nil},
+		"accepted already": {podNetwork("10.1.0.0/16"), podNetwork("10.2.0.0/16"), []string{"10.2.0.0/16"}, nil, nil},
+		"a new CIDR": {podNetwork("10.1.0.0/16"), podNetwork("10.2.0.0/16", "10.3.0.0/16"),
+			[]string{"10.2.0.0/16"}, nil, []string{"10.2.0.0/16", "10.3.0.0/16"}},
+		"local network unknown": {nil, podNetwork("10.2.0.0/16"), nil, nil, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{AcceptedRanges: row.before}}}
@@ -59,7 +62,8 @@ func TestWaitForNetworks_AcceptsFreeCIDRs(t *testing.T) {
 		name, routes string
 		local        *v1alpha1.ClusterNetwork
 	}{
-		{p.Home, "cloud", `{"172.17.0.0/16":{"node":"a"}}`, podNetwork("10.1.0.0/16")}, {p.Cloud, "home", `{"10.0.0.0/12":{"node":"a"}}`, podNetwork("10.2.0.0/16")},
+		{p.Home, "cloud", `{"172.17.0.0/16":{"node":"a"}}`, podNetwork("10.1.0.0/16")},
+		{p.Cloud, "home", `{"10.0.0.0/12":{"node":"a"}}`, podNetwork("10.2.0.0/16")},
 	} {
 		peering := v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel}}}
 		peering.Name, peering.Status.Tunnel = side.name, &v1alpha1.TunnelStatus{Local: side.local}
@@ -96,7 +100,8 @@ func TestWaitForNetworks_AcceptsFreeCIDRs(t *testing.T) {
 
 func TestPrintRoutedCIDRs(t *testing.T) {
 	p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Remote: podNetwork("10.2.0.0/16"), Aliases: []v1alpha1.Alias{
-		{Range: "192.168.7.0/24", As: "100.117.64.0/24"}, {Range: "10.2.0.0/16", As: "10.2.0.0/16"}, {Range: "10.9.0.0/16", As: "10.9.0.0/16"},
+		{Range: "192.168.7.0/24", As: "100.117.64.0/24"}, {Range: "10.2.0.0/16", As: "10.2.0.0/16"},
+		{Range: "10.9.0.0/16", As: "10.9.0.0/16"},
 	}}}}
 	var out bytes.Buffer
 	run := &peerRun{steps: console.NewSteps(console.Terminal{Out: &out, Err: &out}, ""), consumer: &cluster.Cluster{Context: "home"},

@@ -116,17 +116,21 @@ func (f *peerFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &f.local, &f.remote)
-	flags.StringVar(&f.remoteServer, "remote-server", "", "address of the provider's API server for pods of this cluster (default: the one in the kubeconfig)")
+	flags.StringVar(&f.remoteServer, "remote-server", "",
+		"address of the provider's API server for pods of this cluster (default: the one in the kubeconfig)")
 	flags.StringVar(&f.name, "name", "", "name of the Peering in this cluster (default: from the remote context's name)")
 	flags.StringVar(&f.consumerName, "consumer-name", "", "name of the Peering in the provider (default: from the local context's name)")
 	flags.StringVar(&f.share, "share", "", "percentage of its free capacity that the provider shares, for example 80 (default 100)")
-	flags.StringVar(&f.shareResources, "share-resources", "", "maximum resources that the provider shares, for example cpu=32,memory=64Gi (default: no limit)")
-	flags.StringVar(&f.nodeSelector, "share-node-selector", "", "labels of the nodes the provider shares, for example pool=lend (default: all nodes)")
+	flags.StringVar(&f.shareResources, "share-resources", "",
+		"maximum resources that the provider shares, for example cpu=32,memory=64Gi (default: no limit)")
+	flags.StringVar(&f.nodeSelector, "share-node-selector", "",
+		"labels of the nodes the provider shares, for example pool=lend (default: all nodes)")
 	flags.StringVar(&f.priorityClass, "share-priority-class", "",
 		"PriorityClass of this cluster's pods at the provider, with a value below 0 so that the provider's own pods come first (default spillway-tenant)")
 	flags.StringVar(&f.maxGrace, "share-max-grace", "",
 		"maximum termination grace period of this cluster's pods at the provider, for example 10m (default: no limit)")
-	flags.StringVar(&f.podSecurity, "pod-security", "", "Pod Security level at the provider: privileged, baseline or restricted (default baseline)")
+	flags.StringVar(&f.podSecurity, "pod-security", "",
+		"Pod Security level at the provider: privileged, baseline or restricted (default baseline)")
 	flags.BoolVar(&f.sameNamespaces, "same-namespaces", false, "use the same names for namespaces at the provider, if they are free there")
 	flags.StringVar(&f.ingressClass, "ingress-class", "",
 		"Ingress class at the provider for this cluster's Ingresses, which are then copied there (default: they stay at home)")
@@ -137,7 +141,8 @@ func (f *peerFlags) register(cmd *cobra.Command) {
 	flags.StringArrayVar(&f.endpoints, "endpoint", nil,
 		"where the provider reaches this cluster's gateways: HOST:PORT (repeat it for further gateways), none if it cannot reach them, or auto (default auto)")
 	flags.StringArrayVar(&f.remoteEndpoints, "remote-endpoint", nil, "the same for the provider's gateways")
-	flags.StringVar(&f.via, "api-via", "", "how this cluster reaches the provider's API server: direct or tunnel (default: no change; for a new peering direct)")
+	flags.StringVar(&f.via, "api-via", "",
+		"how this cluster reaches the provider's API server: direct or tunnel (default: no change; for a new peering direct)")
 	flags.StringVar(&f.services, "services", "",
 		"namespaces whose exported Services both clusters use, such as shop,web, or '*' for all, or none (default: no change; for a new peering none)")
 	flags.DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait for the virtual node and the tunnel")
@@ -157,7 +162,8 @@ func (f *peerFlags) parse() (peerOptions, error) {
 	if f.timeout <= 0 {
 		return options, console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", f.timeout)
 	}
-	for _, err := range []error{console.CheckFormat(f.format, console.FormatJSON, console.FormatYAML), f.checkNames(), f.parseShare(&options), f.parseTunnel(&options)} {
+	for _, err := range []error{console.CheckFormat(f.format, console.FormatJSON, console.FormatYAML), f.checkNames(),
+		f.parseShare(&options), f.parseTunnel(&options)} {
 		if err != nil {
 			return options, err
 		}
@@ -197,7 +203,8 @@ func (f *peerFlags) checkNames() error {
 	}
 	if f.changed("remote-server") {
 		if err := checkServer("--remote-server", f.remoteServer); err != nil {
-			return console.Usagef("Give an address like https://203.0.113.7:6443.", "--remote-server %q is not an https address", f.remoteServer)
+			return console.Usagef("Give an address like https://203.0.113.7:6443.",
+				"--remote-server %q is not an https address", f.remoteServer)
 		}
 	}
 	return nil

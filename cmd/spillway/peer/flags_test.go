@@ -27,8 +27,10 @@ func TestPeerFlags_PodLimits(t *testing.T) {
 		"no limit": {flags: map[string]string{"share-max-grace": ""}, want: v1alpha1.Share{PriorityClassName: "guests"}},
 		"an invalid class": {flags: map[string]string{"share-priority-class": "Low"},
 			wantErr: `--share-priority-class "Low" cannot be the name of a PriorityClass`},
-		"a system class":   {flags: map[string]string{"share-priority-class": "system-node-critical"}, wantErr: "before the provider's own"},
-		"no unit":          {flags: map[string]string{"share-max-grace": "600"}, wantErr: `--share-max-grace "600" is not a valid grace period`},
+		"a system class": {flags: map[string]string{"share-priority-class": "system-node-critical"},
+			wantErr: "before the provider's own"},
+		"no unit": {flags: map[string]string{"share-max-grace": "600"},
+			wantErr: `--share-max-grace "600" is not a valid grace period`},
 		"zero":             {flags: map[string]string{"share-max-grace": "0s"}, wantErr: "is not a valid grace period"},
 		"part of a second": {flags: map[string]string{"share-max-grace": "1500ms"}, wantErr: "is not a valid grace period"},
 	} {

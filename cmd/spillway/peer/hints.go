@@ -62,7 +62,8 @@ func hintAdvice(nodes []corev1.Node, virtual string, ref cluster.KubeconfigRef) 
 		labelInUse = labelInUse || has
 	}
 	if labelInUse {
-		return "Some of your nodes have the label " + masterLabel + ", so other software may depend on it: use trafficDistribution: PreferSameZone in these Services instead."
+		return "Some of your nodes have the label " + masterLabel +
+			", so other software may depend on it: use trafficDistribution: PreferSameZone in these Services instead."
 	}
 	label := ref.Kubectl("label node", virtual)
 	return "To keep them, peer with --node-labels " + masterLabel + "=. To restore them later: " +

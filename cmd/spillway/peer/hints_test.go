@@ -17,13 +17,17 @@ func TestHintAdvice(t *testing.T) {
 		nodes []corev1.Node
 		want  string
 	}{
-		"no node has the label":        {[]corev1.Node{plain, virtual}, "kubectl --context home label node spillway-cloud node-role.kubernetes.io/master="},
-		"a node of the cluster has it": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled(masterLabel, "")), virtual}, "trafficDistribution"},
-		"the virtual node has it":      {[]corev1.Node{plain, clustertest.RealNode("spillway-cloud", clustertest.Labelled(masterLabel, ""))}, ""},
+		"no node has the label": {[]corev1.Node{plain, virtual},
+			"kubectl --context home label node spillway-cloud node-role.kubernetes.io/master="},
+		"a node of the cluster has it": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled(masterLabel, "")),
+			virtual}, "trafficDistribution"},
+		"the virtual node has it": {[]corev1.Node{plain,
+			clustertest.RealNode("spillway-cloud", clustertest.Labelled(masterLabel, ""))}, ""},
 		"both, as on old installations": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled(masterLabel, "")),
 			clustertest.RealNode("spillway-cloud", clustertest.Labelled(masterLabel, ""))}, ""},
 	} {
-		if got := hintAdvice(row.nodes, "spillway-cloud", cluster.KubeconfigRef{Context: "home"}); (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
+		if got := hintAdvice(row.nodes, "spillway-cloud",
+			cluster.KubeconfigRef{Context: "home"}); (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
 			t.Errorf("%s: got %q, want %q", name, got, row.want)
 		}
 	}
@@ -31,7 +35,8 @@ func TestHintAdvice(t *testing.T) {
 
 func TestCheckRouteOverlaps(t *testing.T) {
 	pods := func(cidrs ...string) func(*corev1.Node) { return func(n *corev1.Node) { n.Spec.PodCIDRs = cidrs } }
-	remoteNodes := []corev1.Node{clustertest.RealNode("a", pods("10.8.0.0/24", "fd00:8::/64")), clustertest.RealNode("b", pods("10.8.1.0/24"))}
+	remoteNodes := []corev1.Node{clustertest.RealNode("a", pods("10.8.0.0/24", "fd00:8::/64")),
+		clustertest.RealNode("b", pods("10.8.1.0/24"))}
 	for name, row := range map[string]struct {
 		routes string
 		want   string // part of the finding; empty means no finding

@@ -18,7 +18,8 @@ import (
 // value.
 func checkNodeName(name string) error {
 	if len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > validation.DNS1123LabelMaxLength {
-		return console.Usagef("Use at most 63 lower-case letters, digits, hyphens and dots.", "--node-name %q cannot be the name of a node", name)
+		return console.Usagef("Use at most 63 lower-case letters, digits, hyphens and dots.",
+			"--node-name %q cannot be the name of a node", name)
 	}
 	return nil
 }
@@ -55,7 +56,8 @@ func parseGrace(text string) (int64, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < time.Second || d%time.Second != 0 {
-		return 0, console.Usagef("Use a positive duration in whole seconds, for example 90s or 10m, or \"\" for no limit.", "--share-max-grace %q is not a valid grace period", text)
+		return 0, console.Usagef("Use a positive duration in whole seconds, for example 90s or 10m, or \"\" for no limit.",
+			"--share-max-grace %q is not a valid grace period", text)
 	}
 	return int64(d / time.Second), nil
 }
@@ -64,7 +66,8 @@ func parseGrace(text string) (int64, error) {
 func parsePercent(text string) (int32, error) {
 	n, err := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(text), "%"), 10, 32)
 	if err != nil || n < 1 || n > 100 {
-		return 0, console.Usagef("Give a whole number from 1 to 100, for example --share 80 or --share 80%.", "--share %q is not a percentage", text)
+		return 0, console.Usagef("Give a whole number from 1 to 100, for example --share 80 or --share 80%.",
+			"--share %q is not a percentage", text)
 	}
 	return int32(n), nil
 }
@@ -114,7 +117,8 @@ func parseResources(flag, text string) (corev1.ResourceList, error) {
 	for name, value := range pairs {
 		amount, err := resource.ParseQuantity(value)
 		if err != nil || amount.Sign() < 0 {
-			return nil, console.Usagef("Use Kubernetes quantities, for example cpu=8,memory=16Gi.", "%s: %q is not a valid quantity for %s", flag, value, name)
+			return nil, console.Usagef("Use Kubernetes quantities, for example cpu=8,memory=16Gi.",
+				"%s: %q is not a valid quantity for %s", flag, value, name)
 		}
 		list[corev1.ResourceName(name)] = amount
 	}
@@ -135,7 +139,8 @@ func parsePodSecurity(text string) (v1alpha1.PodSecurityLevel, error) {
 func checkServer(source, server string) error {
 	parsed, err := url.Parse(server)
 	if err != nil || parsed.Scheme != "https" || parsed.Host == "" {
-		return console.Problemf("Give an address like https://203.0.113.7:6443 with --remote-server.", "%s %q is not an https address", source, server)
+		return console.Problemf("Give an address like https://203.0.113.7:6443 with --remote-server.",
+			"%s %q is not an https address", source, server)
 	}
 	return nil
 }

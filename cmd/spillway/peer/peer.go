@@ -137,7 +137,8 @@ func (p *peerRun) probe(ctx context.Context) (string, error) {
 
 func (p *peerRun) checkPermissions(ctx context.Context) (string, error) {
 	common := append(cluster.PeeringPermissions("get", "list", "watch", "create", "patch"),
-		cluster.Permission{Verb: "get", Resource: "namespaces", Namespace: metav1.NamespaceSystem}, cluster.Permission{Verb: "list", Group: "coordination.k8s.io",
+		cluster.Permission{Verb: "get", Resource: "namespaces", Namespace: metav1.NamespaceSystem},
+		cluster.Permission{Verb: "list", Group: "coordination.k8s.io",
 			Resource: "leases", Namespace: v1alpha1.SystemNamespace},
 		cluster.Permission{Verb: "watch", Group: "coordination.k8s.io", Resource: "leases", Namespace: v1alpha1.SystemNamespace})
 	// The tenant's namespace is unknown until the provider creates it, so check access to Secrets in all namespaces.
@@ -160,7 +161,8 @@ func (p *peerRun) readClusterIDs(ctx context.Context) (string, error) {
 	}
 	if p.consumer.ID == p.provider.ID {
 		return "", console.Problemf("Name two different clusters with --context and --remote-context.",
-			"a cluster cannot be peered with itself: the contexts %q and %q are the same cluster (id %s)", p.consumer.Context, p.provider.Context, p.consumer.ID)
+			"a cluster cannot be peered with itself: the contexts %q and %q are the same cluster (id %s)",
+			p.consumer.Context, p.provider.Context, p.consumer.ID)
 	}
 	return p.consumer.ID + ", " + p.provider.ID, nil
 }
@@ -206,14 +208,17 @@ func (p *peerRun) checkExisting(ctx context.Context) (string, error) {
 // checkLoginProxy rejects a provider address that is a login proxy, which would not accept the consumer's credential.
 func (p *peerRun) checkLoginProxy() error {
 	if e := p.consumerPeering; e != nil && e.Spec.API != nil && p.options.remoteServer == "" &&
-		(meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionAuthenticated) || p.options.via == nil && e.Spec.API.Via == v1alpha1.APIViaTunnel) {
+		(meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionAuthenticated) ||
+			p.options.via == nil && e.Spec.API.Via == v1alpha1.APIViaTunnel) {
 		return nil // the existing connection is kept
 	}
-	if p.provider.LoginProxyReason == "" || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server || p.options.via != nil && *p.options.via == v1alpha1.APIViaTunnel {
+	if p.provider.LoginProxyReason == "" || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server ||
+		p.options.via != nil && *p.options.via == v1alpha1.APIViaTunnel {
 		return nil
 	}
 	return console.Problemf("Give the address of the API server itself, as pods of the consumer reach it: --remote-server https://ADDRESS:6443",
-		"%s is reached through a login proxy (%s), which does not accept the credential that the provider issues to the consumer", p.provider.Title(), p.provider.LoginProxyReason)
+		"%s is reached through a login proxy (%s), which does not accept the credential that the provider issues to the consumer",
+		p.provider.Title(), p.provider.LoginProxyReason)
 }
 
 func (p *peerRun) checkVirtualNode(ctx context.Context) error {
@@ -279,7 +284,8 @@ func (p *peerRun) waitForToken(ctx context.Context, tenant v1alpha1.Tenant) erro
 	case err == nil:
 		return nil
 	case lastErr != nil && !wait.Interrupted(err) || ctx.Err() != nil:
-		return cluster.WrapError(p.provider, fmt.Sprintf("read the Secret %s/%s with the credential", tenant.Namespace, tenant.RenewalSecretName), err)
+		return cluster.WrapError(p.provider,
+			fmt.Sprintf("read the Secret %s/%s with the credential", tenant.Namespace, tenant.RenewalSecretName), err)
 	}
 	return console.Problemf("Check that the provider's controller-manager runs (it fills such Secrets), then try again.",
 		"the Secret %s/%s in %s has no token after %s", tenant.Namespace, tenant.RenewalSecretName, p.provider.Title(), tokenTimeout)
@@ -315,7 +321,8 @@ func (p *peerRun) conditionDetail(conditionType string) string {
 
 // waitForPeering watches *peering in c and updates it until done returns true. On timeout, the error explains which of
 // the condition types is not True.
-func (p *peerRun) waitForPeering(ctx context.Context, c *cluster.Cluster, peering **v1alpha1.Peering, types []string, done func() bool) error {
+func (p *peerRun) waitForPeering(ctx context.Context, c *cluster.Cluster, peering **v1alpha1.Peering, types []string,
+	done func() bool) error {
 	name := (*peering).Name
 	gone := false
 	err := cluster.WatchUntil(ctx, cluster.PeeringSource(c), cluster.ByName(name), func(found map[string]*v1alpha1.Peering) bool {
@@ -334,12 +341,14 @@ func (p *peerRun) waitForPeering(ctx context.Context, c *cluster.Cluster, peerin
 	})
 	switch {
 	case gone:
-		return console.Problemf("Run the same command again.", "the Peering %q of %s was deleted while the command was running", name, c.Title())
+		return console.Problemf("Run the same command again.",
+			"the Peering %q of %s was deleted while the command was running", name, c.Title())
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
 		reason, action := peerings.ExplainNotReady(c.Flags, *peering, types)
-		return console.Problemf(action, "the peering is not ready after %s; in %s %s", p.options.timeout.Round(time.Second), c.Title(), reason)
+		return console.Problemf(action, "the peering is not ready after %s; in %s %s",
+			p.options.timeout.Round(time.Second), c.Title(), reason)
 	}
 	return cluster.WrapError(c, "watch Peering "+name, err)
 }
@@ -351,7 +360,8 @@ func (p *peerRun) printSummary() {
 	}
 	p.steps.Headline("%s. Pods can run on node %s now. To move those of a Deployment there:\n  %s\nAn OffloadPolicy sends new pods there: %s",
 		summary, v1alpha1.VirtualNodeOf(p.name, p.consumerPeering.Spec.Borrow),
-		p.consumer.Ref().Spillway("migrate deployment/NAME -n NAMESPACE --to", p.name), p.consumer.Ref().Kubectl("explain offloadpolicies.spec"))
+		p.consumer.Ref().Spillway("migrate deployment/NAME -n NAMESPACE --to", p.name),
+		p.consumer.Ref().Kubectl("explain offloadpolicies.spec"))
 	p.printTunnelHint()
 	if c := peerings.Condition(p.consumerPeering, v1alpha1.ConditionNodeGuarded); c != nil {
 		p.steps.Note("Warning: %s", c.Message)

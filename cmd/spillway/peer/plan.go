@@ -20,14 +20,16 @@ func checkConflict(c *cluster.Cluster, flag string, existing []v1alpha1.Peering,
 		p := &existing[i]
 		switch {
 		case p.Name == name && p.Spec.ClusterID != id:
-			return console.Problemf(fmt.Sprintf("Choose another name with %s, or remove that one first: %s %s", flag, c.Ref().Spillway("unpeer"), name),
+			return console.Problemf(fmt.Sprintf("Choose another name with %s, or remove that one first: %s %s", flag,
+				c.Ref().Spillway("unpeer"), name),
 				"%s already has a Peering %q, with another cluster (id %s, not %s)", c.Title(), name, p.Spec.ClusterID, id)
 		case p.Name != name && p.Spec.ClusterID == id:
 			return console.Problemf(fmt.Sprintf("A cluster has only one Peering per peer: use %s %s to change that one, or remove it first: %s %s",
 				flag, p.Name, c.Ref().Spillway("unpeer"), p.Name),
 				"%s is already peered with that cluster, under the name %q", c.Title(), p.Name)
 		case p.Name == name && p.DeletionTimestamp != nil:
-			return console.Problemf(fmt.Sprintf("Wait until it is gone (%s %s shows the progress), then try again.", c.Ref().Spillway("unpeer"), name),
+			return console.Problemf(fmt.Sprintf("Wait until it is gone (%s %s shows the progress), then try again.",
+				c.Ref().Spillway("unpeer"), name),
 				"the Peering %q of %s is being removed", name, c.Title())
 		}
 	}
@@ -91,7 +93,8 @@ func desiredServer(existing *v1alpha1.Peering, options peerOptions, kubeconfig s
 	switch {
 	case options.remoteServer != "":
 		return options.remoteServer
-	case existing != nil && existing.Spec.API != nil && meta.IsStatusConditionTrue(existing.Status.Conditions, v1alpha1.ConditionAuthenticated):
+	case existing != nil && existing.Spec.API != nil &&
+		meta.IsStatusConditionTrue(existing.Status.Conditions, v1alpha1.ConditionAuthenticated):
 		return existing.Spec.API.Server
 	}
 	return kubeconfig
@@ -100,7 +103,8 @@ func desiredServer(existing *v1alpha1.Peering, options peerOptions, kubeconfig s
 // desiredTLSServerName returns the name to verify server's certificate against. A working Peering keeps its own. The
 // kubeconfig's name also applies to other addresses of the API server, unless it belongs to a login proxy.
 func desiredTLSServerName(existing *v1alpha1.Peering, server string, provider *cluster.Cluster) string {
-	if existing != nil && existing.Spec.API != nil && existing.Spec.API.Server == server && existing.Spec.API.Via != v1alpha1.APIViaTunnel &&
+	if existing != nil && existing.Spec.API != nil && existing.Spec.API.Server == server &&
+		existing.Spec.API.Via != v1alpha1.APIViaTunnel &&
 		meta.IsStatusConditionTrue(existing.Status.Conditions, v1alpha1.ConditionAuthenticated) {
 		return existing.Spec.API.TLSServerName
 	}
@@ -121,14 +125,16 @@ func checkNode(ref cluster.KubeconfigRef, existing *v1alpha1.Peering, name strin
 		}
 	}
 	if node != nil && node.Labels[v1alpha1.LabelPeer] != name {
-		return console.Problemf("Choose another name with --node-name.", "there is already a node %q, and it is not the virtual node of Peering %q", wanted, name)
+		return console.Problemf("Choose another name with --node-name.",
+			"there is already a node %q, and it is not the virtual node of Peering %q", wanted, name)
 	}
 	return nil
 }
 
 // isShareUpToDate reports whether existing matches want in the fields that writeShare sets.
 func isShareUpToDate(existing *v1alpha1.Peering, want *v1alpha1.Peering) bool {
-	return existing != nil && existing.Spec.ClusterID == want.Spec.ClusterID && equality.Semantic.DeepEqual(existing.Spec.Share, want.Spec.Share) &&
+	return existing != nil && existing.Spec.ClusterID == want.Spec.ClusterID &&
+		equality.Semantic.DeepEqual(existing.Spec.Share, want.Spec.Share) &&
 		isTunnelUpToDate(existing, want.Spec.Tunnel) && equality.Semantic.DeepEqual(existing.Spec.Services, want.Spec.Services) &&
 		containsAll(existing.Annotations, want.Annotations)
 }
@@ -136,7 +142,8 @@ func isShareUpToDate(existing *v1alpha1.Peering, want *v1alpha1.Peering) bool {
 // isBorrowUpToDate reports whether existing matches want in the fields that writeBorrow sets.
 func isBorrowUpToDate(existing *v1alpha1.Peering, want *v1alpha1.Peering) bool {
 	return existing != nil && existing.Spec.ClusterID == want.Spec.ClusterID &&
-		equality.Semantic.DeepEqual(existing.Spec.API, want.Spec.API) && equality.Semantic.DeepEqual(existing.Spec.Borrow, want.Spec.Borrow) &&
+		equality.Semantic.DeepEqual(existing.Spec.API, want.Spec.API) &&
+		equality.Semantic.DeepEqual(existing.Spec.Borrow, want.Spec.Borrow) &&
 		isTunnelUpToDate(existing, want.Spec.Tunnel) && equality.Semantic.DeepEqual(existing.Spec.Services, want.Spec.Services) &&
 		containsAll(existing.Annotations, want.Annotations)
 }

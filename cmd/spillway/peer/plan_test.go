@@ -18,7 +18,8 @@ func TestDesiredShare_KeepsUnsetFields(t *testing.T) {
 		IngressClassName: "nginx",
 	}}}
 	got := desiredShare(existing, peerOptions{percent: &percent, resources: &corev1.ResourceList{}, podSecurity: &level})
-	want := &v1alpha1.Share{Percent: 50, Resources: corev1.ResourceList{}, NodeSelector: map[string]string{"pool": "lend"}, PodSecurity: level,
+	want := &v1alpha1.Share{Percent: 50, Resources: corev1.ResourceList{},
+		NodeSelector: map[string]string{"pool": "lend"}, PodSecurity: level,
 		IngressClassName: "nginx"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)

@@ -57,8 +57,8 @@ func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
 	return "none", nil
 }
 
-// proxyURLFindings warns that the kubeconfig's proxy-url is not copied. It is usually local to the user's machine, and may hold
-// the user's password.
+// proxyURLFindings warns that the kubeconfig's proxy-url is not copied. It is usually local to the user's machine, and
+// may hold the user's password.
 func (p *peerRun) proxyURLFindings() []console.Finding {
 	if !p.provider.HasProxyURL || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server ||
 		desiredVia(p.consumerPeering, p.tunnel, p.options.via) == v1alpha1.APIViaTunnel ||
@@ -66,7 +66,8 @@ func (p *peerRun) proxyURLFindings() []console.Finding {
 		return nil
 	}
 	return []console.Finding{console.Warn("proxy-url", "If its pods cannot reach that address, use --remote-server or --api-via tunnel.",
-		"context %s has a proxy-url, which %s does not use: it connects to %s directly", p.provider.Context, p.consumer.Context, p.provider.Server)}
+		"context %s has a proxy-url, which %s does not use: it connects to %s directly", p.provider.Context,
+		p.consumer.Context, p.provider.Server)}
 }
 
 func readPreflightState(ctx context.Context, c *cluster.Cluster) (g preflightState, err error) {

@@ -30,7 +30,8 @@ func parseServices(text string) ([]string, error) {
 	for name := range strings.SplitSeq(text, ",") {
 		name = strings.TrimSpace(name)
 		if name != "*" && len(validation.IsDNS1123Label(name)) > 0 {
-			return nil, console.Usagef("Give names of namespaces like shop,web, or '*' for all, or none.", "--services %q: %q is not a namespace", text, name)
+			return nil, console.Usagef("Give names of namespaces like shop,web, or '*' for all, or none.",
+				"--services %q: %q is not a namespace", text, name)
 		}
 		if !slices.Contains(out, name) {
 			out = append(out, name)
@@ -52,18 +53,21 @@ func desiredServices(existing *v1alpha1.Peering, options []string) *v1alpha1.Ser
 
 // removeServices removes spec.services for --services none. Server-side apply leaves the field if another manager also
 // owns it.
-func (p *peerRun) removeServices(ctx context.Context, c *cluster.Cluster, manager string, got *v1alpha1.Peering) (*v1alpha1.Peering, error) {
+func (p *peerRun) removeServices(ctx context.Context, c *cluster.Cluster, manager string,
+	got *v1alpha1.Peering) (*v1alpha1.Peering, error) {
 	if p.options.services == nil || len(p.options.services) > 0 || got.Spec.Services == nil {
 		return got, nil
 	}
-	got, err := c.Peerings.Patch(ctx, got.Name, types.MergePatchType, []byte(`{"spec":{"services":null}}`), metav1.PatchOptions{FieldManager: manager})
+	got, err := c.Peerings.Patch(ctx, got.Name, types.MergePatchType, []byte(`{"spec":{"services":null}}`),
+		metav1.PatchOptions{FieldManager: manager})
 	if err != nil {
 		return nil, cluster.WrapError(c, "remove spec.services from the Peering", err)
 	}
 	return got, nil
 }
 
-// exchangeTimeout bounds the wait for ServicesExchanged, which is False both while the exchange starts and when it cannot.
+// exchangeTimeout bounds the wait for ServicesExchanged, which is False both while the exchange starts and when it
+// cannot.
 const exchangeTimeout = 15 * time.Second
 
 // reportExchange shows the exchange of Services. If it does not work, that is a warning: the Peering itself does.
@@ -116,7 +120,8 @@ func (p *peerRun) exchangeFindings() []console.Finding {
 func (p *peerRun) exchangeResult() *services.Exchange {
 	exchange := services.Summarize(p.consumerPeering, nil)
 	if exchange != nil {
-		exchange.Exchanged = exchange.Exchanged && p.providerPeering != nil && peerings.IsConditionTrue(p.providerPeering, v1alpha1.ConditionServicesExchanged)
+		exchange.Exchanged = exchange.Exchanged && p.providerPeering != nil &&
+			peerings.IsConditionTrue(p.providerPeering, v1alpha1.ConditionServicesExchanged)
 	}
 	return exchange
 }

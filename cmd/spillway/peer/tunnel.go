@@ -101,7 +101,8 @@ func (p *peerRun) waitForNetworks(ctx context.Context) error {
 // and aliases takes several rounds.
 func (p *peerRun) waitForTunnelUp(ctx context.Context) error {
 	err := p.syncNetworksUntil(ctx, func() bool {
-		return peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionTunnelUp) && peerings.IsConditionTrue(p.providerPeering, v1alpha1.ConditionTunnelUp)
+		return peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionTunnelUp) &&
+			peerings.IsConditionTrue(p.providerPeering, v1alpha1.ConditionTunnelUp)
 	})
 	if err := p.recordStep("tunnel: "+v1alpha1.ConditionTunnelUp, peerings.SummarizePaths(p.consumerPeering), err); err != nil {
 		return err
@@ -182,9 +183,10 @@ func (p *peerRun) watchEnds(ctx context.Context, ends []*tunnelEnd, onChange fun
 	for _, e := range ends {
 		name := (*e.peering).Name
 		group.Go(func() {
-			err := cluster.WatchUntil(ctx, cluster.PeeringSource(e.cluster), cluster.ByName(name), func(found map[string]*v1alpha1.Peering) bool {
-				return send(event{end: e, peering: found["/"+name]})
-			})
+			err := cluster.WatchUntil(ctx, cluster.PeeringSource(e.cluster), cluster.ByName(name),
+				func(found map[string]*v1alpha1.Peering) bool {
+					return send(event{end: e, peering: found["/"+name]})
+				})
 			if err != nil {
 				send(event{end: e, err: err})
 			}
@@ -199,7 +201,8 @@ func (p *peerRun) watchEnds(ctx context.Context, ends []*tunnelEnd, onChange fun
 			case n.err != nil:
 				return wrapWatchError(n.end.cluster, *n.end.peering, n.err)
 			case n.peering == nil:
-				return console.Problemf("Run the same command again.", "the Peering %q of %s was deleted while the command was running", (*n.end.peering).Name, n.end.cluster.Title())
+				return console.Problemf("Run the same command again.",
+					"the Peering %q of %s was deleted while the command was running", (*n.end.peering).Name, n.end.cluster.Title())
 			}
 			*n.end.peering = n.peering
 			if done, err := onChange(); done || err != nil {
@@ -241,7 +244,8 @@ func (p *peerRun) syncNetwork(ctx context.Context, target, source *tunnelEnd) (s
 	if err != nil {
 		return false, fmt.Errorf("encode the network of %s: %w", source.cluster.Context, err)
 	}
-	got, err := target.cluster.Peerings.Patch(ctx, name, types.MergePatchType, data, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
+	got, err := target.cluster.Peerings.Patch(ctx, name, types.MergePatchType, data,
+		metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork})
 	switch {
 	case apierrors.IsConflict(err), apierrors.IsNotFound(err):
 		return false, nil // the watch reports the change

@@ -43,7 +43,8 @@ func parseEndpoints(flag string, texts []string) ([]string, error) {
 		return slices.DeleteFunc(slices.Clone(texts), func(s string) bool { return s == endpointAuto }), nil
 	}
 	if len(texts) > v1alpha1.MaxSlots {
-		return nil, console.Usagef(fmt.Sprintf("Give at most %d, one per gateway slot.", v1alpha1.MaxSlots), "%s is given %d times", flag, len(texts))
+		return nil, console.Usagef(fmt.Sprintf("Give at most %d, one per gateway slot.", v1alpha1.MaxSlots),
+			"%s is given %d times", flag, len(texts))
 	}
 	for _, text := range texts {
 		if !isEndpoint(text) {
@@ -90,7 +91,8 @@ type gatewayInfo struct {
 
 // chooseMode returns the requested mode, or else the existing one, or else Tunnel if both clusters have gateways. An
 // implicit Off is not written, so that the next run can choose again.
-func chooseMode(requested *v1alpha1.TunnelMode, consumerPeering, providerPeering *v1alpha1.Peering, consumer, provider gatewayInfo) tunnelDecision {
+func chooseMode(requested *v1alpha1.TunnelMode, consumerPeering, providerPeering *v1alpha1.Peering,
+	consumer, provider gatewayInfo) tunnelDecision {
 	if requested != nil {
 		return tunnelDecision{*requested, "as requested"}
 	}
@@ -150,7 +152,8 @@ func checkTunnel(j tunnelDecision, options peerOptions) error {
 		return console.Problemf("Use --tunnel Tunnel, or omit the endpoints.", "there is no tunnel for the endpoints: the tunnel is %s", j)
 	}
 	if slices.Contains(options.endpoints, endpointNone) && slices.Contains(options.remoteEndpoints, endpointNone) {
-		return console.Problemf("Give the endpoint of one of them; the other may stay none.", "both endpoints are none, so neither cluster can initiate the tunnel")
+		return console.Problemf("Give the endpoint of one of them; the other may stay none.",
+			"both endpoints are none, so neither cluster can initiate the tunnel")
 	}
 	return nil
 }
@@ -160,5 +163,6 @@ func isTunnelUpToDate(existing *v1alpha1.Peering, want *v1alpha1.Tunnel) bool {
 	if want == nil {
 		return true
 	}
-	return existing.Spec.Tunnel != nil && peerings.ModeOf(existing) == want.Mode && equality.Semantic.DeepEqual(existing.Spec.Tunnel.Endpoints, want.Endpoints)
+	return existing.Spec.Tunnel != nil && peerings.ModeOf(existing) == want.Mode &&
+		equality.Semantic.DeepEqual(existing.Spec.Tunnel.Endpoints, want.Endpoints)
 }

@@ -22,12 +22,13 @@ func TestChooseMode(t *testing.T) {
 		want               string
 		mode               v1alpha1.TunnelMode
 	}{
-		"the flag takes precedence":    {&external, with("Tunnel"), nil, gateways, gateways, "External (as requested)", "External"},
-		"the existing mode is kept":    {nil, with("Off"), with("Off"), gateways, gateways, "Off (unchanged)", "Off"},
-		"only the provider has a mode": {nil, &v1alpha1.Peering{}, with("External"), gateways, gateways, "External (unchanged)", "External"},
-		"an empty mode is Tunnel":      {nil, with(""), nil, gatewayInfo{}, gatewayInfo{}, "Tunnel (unchanged)", "Tunnel"},
-		"gateways in both":             {nil, nil, nil, gateways, gateways, "Tunnel (both clusters have gateways)", "Tunnel"},
-		"gateways in one":              {nil, nil, nil, gateways, gatewayInfo{}, "Off (no node of the provider is a gateway)", ""},
+		"the flag takes precedence": {&external, with("Tunnel"), nil, gateways, gateways, "External (as requested)", "External"},
+		"the existing mode is kept": {nil, with("Off"), with("Off"), gateways, gateways, "Off (unchanged)", "Off"},
+		"only the provider has a mode": {nil, &v1alpha1.Peering{}, with("External"), gateways, gateways,
+			"External (unchanged)", "External"},
+		"an empty mode is Tunnel": {nil, with(""), nil, gatewayInfo{}, gatewayInfo{}, "Tunnel (unchanged)", "Tunnel"},
+		"gateways in both":        {nil, nil, nil, gateways, gateways, "Tunnel (both clusters have gateways)", "Tunnel"},
+		"gateways in one":         {nil, nil, nil, gateways, gatewayInfo{}, "Off (no node of the provider is a gateway)", ""},
 		"listing nodes is forbidden": {nil, nil, nil, gatewayInfo{forbidden: true}, gateways,
 			"Off (you may not list the nodes of the consumer, so its gateways are unknown)", ""},
 	} {

@@ -30,7 +30,8 @@ func secretName(peering string) string { return "peering-" + peering }
 // writeShare writes the provider's Peering.
 func (p *peerRun) writeShare(ctx context.Context) (string, error) {
 	want := newPeering(p.consumerName, v1alpha1.PeeringSpec{
-		ClusterID: p.consumer.ID, Share: desiredShare(p.providerPeering, p.options), Tunnel: desiredTunnel(p.providerPeering, p.tunnel, p.options.remoteEndpoints),
+		ClusterID: p.consumer.ID, Share: desiredShare(p.providerPeering, p.options),
+		Tunnel:   desiredTunnel(p.providerPeering, p.tunnel, p.options.remoteEndpoints),
 		Services: desiredServices(p.providerPeering, p.options.services),
 	})
 	markNetworkPending(want, p.providerPeering)
@@ -114,7 +115,8 @@ func (p *peerRun) writeCredential(ctx context.Context) (string, error) {
 	owner := want.OwnerReferences[0]
 	config := applycorev1.Secret(want.Name, want.Namespace).WithLabels(want.Labels).WithData(want.Data).WithType(want.Type).
 		WithOwnerReferences(applymetav1.OwnerReference().WithAPIVersion(owner.APIVersion).WithKind(owner.Kind).WithName(owner.Name).WithUID(owner.UID))
-	_, err := p.consumer.Kube.CoreV1().Secrets(want.Namespace).Apply(ctx, config, metav1.ApplyOptions{FieldManager: peerings.ManagerBorrow, Force: true})
+	_, err := p.consumer.Kube.CoreV1().Secrets(want.Namespace).Apply(ctx, config,
+		metav1.ApplyOptions{FieldManager: peerings.ManagerBorrow, Force: true})
 	if err != nil {
 		return "", cluster.WrapError(p.consumer, fmt.Sprintf("write Secret %s/%s", want.Namespace, want.Name), err)
 	}

@@ -39,7 +39,8 @@ func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) 
 			v1alpha1.SystemNamespace + " with the label " + v1alpha1.LabelGuard + ": they run no container."
 	case v1alpha1.ReasonStarting:
 		if c.Type == v1alpha1.ConditionTunnelUp {
-			return "Wait a few seconds; if it persists, check the agents on the gateways: " + ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide")
+			return "Wait a few seconds; if it persists, check the agents on the gateways: " +
+				ref.Kubectl("-n", cluster.NodeNamespace, "get pods -o wide")
 		}
 		return "Wait a few seconds."
 	}
@@ -52,7 +53,8 @@ func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) 
 func adviseUnreachable(ref cluster.KubeconfigRef, server string) string {
 	advice := fmt.Sprintf("Check that the peer is running and that this cluster's spillwayd can reach %s; ", server)
 	if isLoopback(server) {
-		return advice + "inside a pod a loopback address refers to the pod itself, so set an address that pods can reach: " + ref.Spillway("peer") + " --remote-server https://ADDRESS:PORT"
+		return advice + "inside a pod a loopback address refers to the pod itself, so set an address that pods can reach: " +
+			ref.Spillway("peer") + " --remote-server https://ADDRESS:PORT"
 	}
 	return advice + "if its pods need another address, run `spillway peer` again with --remote-server."
 }

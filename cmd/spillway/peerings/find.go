@@ -134,7 +134,8 @@ func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remot
 			return nil, console.Problemf("There are: "+Names(existing)+".", "%s has no Peering %q", home.Title(), name)
 		}
 		if remote != nil && remote.ID != "" && remote.ID != found.Spec.ClusterID {
-			return nil, console.Problemf("Omit either the name or the remote context.", "the Peering %q of %s is not with the cluster of context %q", name, home.Title(), remote.Context)
+			return nil, console.Problemf("Omit either the name or the remote context.",
+				"the Peering %q of %s is not with the cluster of context %q", name, home.Title(), remote.Context)
 		}
 		return found, nil
 	}
@@ -143,7 +144,8 @@ func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remot
 			return found, nil
 		}
 		if remote.ID != "" || len(existing) > 1 {
-			return nil, console.Problemf("There are: "+Names(existing)+".", "%s is not peered with the cluster of context %q", home.Title(), remote.Context)
+			return nil, console.Problemf("There are: "+Names(existing)+".",
+				"%s is not peered with the cluster of context %q", home.Title(), remote.Context)
 		}
 	}
 	if len(existing) > 1 {
@@ -152,8 +154,8 @@ func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remot
 	return &existing[0], nil
 }
 
-// findByCluster returns the Peering with remote, or nil. If the cluster ID could not be read, it matches by server URL and
-// then by CA. Clusters can share either, so only a unique match counts.
+// findByCluster returns the Peering with remote, or nil. If the cluster ID could not be read, it matches by server URL
+// and then by CA. Clusters can share either, so only a unique match counts.
 func findByCluster(existing []v1alpha1.Peering, remote *cluster.Cluster) *v1alpha1.Peering {
 	var byServer, byCA []*v1alpha1.Peering
 	for i := range existing {

@@ -90,7 +90,8 @@ func HiddenServices(ctx context.Context, c *cluster.Cluster, targets []Target) (
 	h := &Hidden{services: map[[2]string]bool{}, reasons: map[string]string{}}
 	for i := range namespaces.Items {
 		ns := &namespaces.Items[i]
-		if reason, hidden := hiddenReason(policy.NewSet(policiesByNamespace[ns.Name], migrationsByNamespace[ns.Name]), ns, targets); hidden {
+		if reason, hidden := hiddenReason(policy.NewSet(policiesByNamespace[ns.Name], migrationsByNamespace[ns.Name]),
+			ns, targets); hidden {
 			h.reasons[ns.Name] = reason
 		}
 	}

@@ -22,18 +22,20 @@ func TestHiddenServices(t *testing.T) {
 		clusters.Home.Put("/api/v1/namespaces/"+namespace+"/services/db", clustertest.Stored(namespace, "db", nil, nil))
 	}
 	for namespace, label := range map[string]string{
-		"closed": "", "disabled": v1alpha1.OffloadDisabled, "enabled": v1alpha1.OffloadEnabled, "services": v1alpha1.OffloadServices, "steered": "", "moving": "",
+		"closed": "", "disabled": v1alpha1.OffloadDisabled, "enabled": v1alpha1.OffloadEnabled,
+		"services": v1alpha1.OffloadServices, "steered": "", "moving": "",
 	} {
 		add(namespace, label)
 	}
 	clusters.Home.Put("/apis/spillway.dev/v1alpha1/namespaces/steered/offloadpolicies/all", clustertest.Stored("steered", "all", nil,
 		map[string]any{"spec": map[string]any{"when": "Always"}}))
-	clusters.Home.Put("/apis/spillway.dev/v1alpha1/namespaces/moving/migrations/away", clustertest.Stored("moving", "away", nil, map[string]any{
-		"spec": map[string]any{"to": map[string]any{"peer": "cloud"}, "steps": []any{100}},
-		"status": map[string]any{"phase": "Moving", "step": 1, "share": 100, "workloads": []any{
-			map[string]any{"kind": "Deployment", "name": "web", "replicas": 1},
-		}},
-	}))
+	clusters.Home.Put("/apis/spillway.dev/v1alpha1/namespaces/moving/migrations/away",
+		clustertest.Stored("moving", "away", nil, map[string]any{
+			"spec": map[string]any{"to": map[string]any{"peer": "cloud"}, "steps": []any{100}},
+			"status": map[string]any{"phase": "Moving", "step": 1, "share": 100, "workloads": []any{
+				map[string]any{"kind": "Deployment", "name": "web", "replicas": 1},
+			}},
+		}))
 	home := clusters.Open(t, "home")
 	found, err := peerings.HiddenServices(t.Context(), home, nil)
 	if err != nil {

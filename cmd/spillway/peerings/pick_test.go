@@ -16,10 +16,12 @@ func TestPick_UnreachableRemoteWithSharedCA(t *testing.T) {
 	var existing []v1alpha1.Peering
 	for _, name := range []string{"one", "two"} {
 		existing = append(existing, v1alpha1.Peering{
-			ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{API: &v1alpha1.APIEndpoint{Server: "https://" + name, CABundle: ca}},
+			ObjectMeta: metav1.ObjectMeta{Name: name},
+			Spec:       v1alpha1.PeeringSpec{API: &v1alpha1.APIEndpoint{Server: "https://" + name, CABundle: ca}},
 		})
 	}
-	if got, err := Pick(&cluster.Cluster{}, existing, "", &cluster.Cluster{Server: "https://two", CABundle: ca}); err != nil || got.Name != "two" {
+	if got, err := Pick(&cluster.Cluster{}, existing, "", &cluster.Cluster{Server: "https://two", CABundle: ca}); err != nil ||
+		got.Name != "two" {
 		t.Errorf("with a known server: %v, %v", got, err)
 	}
 	if got, err := Pick(&cluster.Cluster{}, existing, "", &cluster.Cluster{Server: "https://other", CABundle: ca}); err == nil {

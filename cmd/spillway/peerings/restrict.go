@@ -20,7 +20,8 @@ const metadataList = "application/json;as=PartialObjectMetadataList;g=meta.k8s.i
 
 // Restrict applies the data residency rules of namespace to set, as the controller does. It ignores Secrets and
 // ConfigMaps that the user may not list.
-func Restrict(ctx context.Context, c *cluster.Cluster, set policy.Set, namespace *corev1.Namespace, all []v1alpha1.Peering) (policy.Set, error) {
+func Restrict(ctx context.Context, c *cluster.Cluster, set policy.Set, namespace *corev1.Namespace,
+	all []v1alpha1.Peering) (policy.Set, error) {
 	type object struct {
 		kind residency.Kind
 		name string

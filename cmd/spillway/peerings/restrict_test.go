@@ -15,7 +15,8 @@ import (
 
 func TestRestrict(t *testing.T) {
 	clusters := clustertest.New(t)
-	clusters.Home.Put("/api/v1/namespaces/shop/secrets/keys", clustertest.Stored("shop", "keys", map[string]any{v1alpha1.LabelOffload: v1alpha1.OffloadDisabled}, nil))
+	clusters.Home.Put("/api/v1/namespaces/shop/secrets/keys",
+		clustertest.Stored("shop", "keys", map[string]any{v1alpha1.LabelOffload: v1alpha1.OffloadDisabled}, nil))
 	clusters.Home.Put("/api/v1/namespaces/shop/secrets/pull", clustertest.Stored("shop", "pull", nil, nil))
 	home := clusters.Open(t, "home")
 	kept := func(secret string) bool {
@@ -49,14 +50,16 @@ func TestHiddenServices_ByPeer(t *testing.T) {
 		v1alpha1.OpenServicesAllowed: {"for-cloud": "", "for-edge": "with other peers only", "eu-only": "may not use peer cloud"},
 		v1alpha1.OpenServicesAll:     {"for-cloud": "", "for-edge": "", "eu-only": "may not use peer cloud"},
 	} {
-		cloud := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: open}}}
+		cloud := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"},
+			Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: open}}}
 		hidden, err := peerings.HiddenServices(t.Context(), clusters.Open(t, "home"), []peerings.Target{{Peering: cloud}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for namespace, reason := range want {
 			if hidden.Has("db", namespace) != (reason != "") || !strings.Contains(hidden.Reason(namespace), reason) {
-				t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace), hidden.Reason(namespace), reason)
+				t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace),
+					hidden.Reason(namespace), reason)
 			}
 		}
 	}

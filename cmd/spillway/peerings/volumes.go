@@ -29,5 +29,6 @@ func ReadVolumes(ctx context.Context, c *cluster.Cluster, namespace string, spec
 	if pvs == nil {
 		return nil, cluster.WrapError(c, "list PersistentVolumes", err)
 	}
-	return &volumes.Snapshot{PVCs: cluster.Pointers(pvcs.Items), PVs: cluster.Pointers(pvs.Items), Classes: cluster.Pointers(classes.Items)}, nil
+	return &volumes.Snapshot{PVCs: cluster.Pointers(pvcs.Items), PVs: cluster.Pointers(pvs.Items),
+		Classes: cluster.Pointers(classes.Items)}, nil
 }

@@ -24,7 +24,8 @@ func readCiliumConfig(ctx context.Context, client kubernetes.Interface) (ciliumC
 	if !apierrors.IsNotFound(err) {
 		return ciliumConfig{config}, err
 	}
-	list, listErr := client.CoreV1().ConfigMaps(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + ciliumConfigName})
+	list, listErr := client.CoreV1().ConfigMaps(metav1.NamespaceAll).List(ctx,
+		metav1.ListOptions{FieldSelector: "metadata.name=" + ciliumConfigName})
 	switch {
 	case listErr != nil:
 		return ciliumConfig{}, listErr
@@ -41,7 +42,8 @@ func (c ciliumConfig) flag(name string, byDefault bool) bool {
 	return byDefault
 }
 
-// obstacle reports eBPF host routing, which bypasses netfilter. Cilium uses it unless kube-proxy or masquerading needs iptables.
+// obstacle reports eBPF host routing, which bypasses netfilter. Cilium uses it unless kube-proxy or masquerading needs
+// iptables.
 func (c ciliumConfig) obstacle() Obstacle {
 	masquerades := func(family string) bool {
 		return c.flag("enable-"+family, true) && c.flag("enable-"+family+"-masquerade", true)
@@ -66,8 +68,8 @@ func ciliumObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 	return config.obstacle(), nil
 }
 
-// dataplaneV2Obstacle requires eBPF masquerading as well. The defaults of GKE's build of Cilium are not known, and a false obstacle
-// would stop doctor before it probes the path.
+// dataplaneV2Obstacle requires eBPF masquerading as well. The defaults of GKE's build of Cilium are not known, and a
+// false obstacle would stop doctor before it probes the path.
 func dataplaneV2Obstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 	config, err := readCiliumConfig(ctx, c.Kube)
 	if err != nil || !config.flag("enable-bpf-masquerade", false) {

@@ -33,7 +33,8 @@ func TestFind_CiliumHostRouting(t *testing.T) {
 		"GKE with eBPF masquerading": {"anetd", "kube-system", "enable-bpf-masquerade=true", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			config := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: row.namespace, Name: ciliumConfigName}, Data: map[string]string{}}
+			config := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: row.namespace, Name: ciliumConfigName},
+				Data: map[string]string{}}
 			for flag := range strings.FieldsSeq(base + row.flags) {
 				key, value, _ := strings.Cut(flag, "=")
 				config.Data[key] = value

@@ -119,12 +119,15 @@ func calicoObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 			BPFEnabled bool `json:"bpfEnabled"`
 		} `json:"spec"`
 	}
-	if err := getJSON(ctx, c.Kube, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix); err != nil || !felix.Spec.BPFEnabled {
+	if err := getJSON(ctx, c.Kube, "/apis/crd.projectcalico.org/v1/felixconfigurations/default", &felix); err != nil ||
+		!felix.Spec.BPFEnabled {
 		return Obstacle{}, err
 	}
 	return Obstacle{
 		"Calico's eBPF data plane bypasses the host's netfilter rules, which the tunnel needs",
-		"Use its standard data plane: " + c.Flags.Kubectl(`patch felixconfiguration default --type merge -p '{"spec":{"bpfEnabled":false}}'`) + ", and run kube-proxy again.",
+		"Use its standard data plane: " +
+			c.Flags.Kubectl(`patch felixconfiguration default --type merge -p '{"spec":{"bpfEnabled":false}}'`) +
+			", and run kube-proxy again.",
 	}, nil
 }
 
@@ -142,7 +145,8 @@ func ovnObstacle(ctx context.Context, c *cluster.Cluster) (Obstacle, error) {
 			} `json:"defaultNetwork"`
 		} `json:"spec"`
 	}
-	if err := getJSON(ctx, c.Kube, "/apis/operator.openshift.io/v1/networks/cluster", &network); err != nil || network.Spec.DefaultNetwork.OVN.Gateway.ViaHost {
+	if err := getJSON(ctx, c.Kube, "/apis/operator.openshift.io/v1/networks/cluster", &network); err != nil ||
+		network.Spec.DefaultNetwork.OVN.Gateway.ViaHost {
 		return Obstacle{}, err
 	}
 	return Obstacle{

@@ -25,15 +25,19 @@ func TestFind(t *testing.T) {
 		status                     int
 		want                       string // substring of the fix; empty means no obstacle
 	}{
-		"Cilium defaults":                  {"cilium", cilium, `{"data":{"kube-proxy-replacement":"true"}}`, 200, ""},
-		"Cilium with eBPF":                 {"cilium", cilium, `{"data":{"kube-proxy-replacement":"true","enable-bpf-masquerade":"true"}}`, 200, "bpf.hostLegacyRouting=true"},
-		"Cilium with legacy routing":       {"cilium", cilium, `{"data":{"kube-proxy-replacement":"true","enable-bpf-masquerade":"true","enable-host-legacy-routing":"true"}}`, 200, ""},
-		"Cilium, forbidden":                {"cilium", cilium, `{"kind":"Status","reason":"Forbidden","code":403}`, 403, ""},
-		"Calico":                           {"calico-node", felix, `{"spec":{}}`, 200, ""},
-		"Calico with eBPF":                 {"calico-node", felix, `{"spec":{"bpfEnabled":true}}`, 200, `"bpfEnabled":false`},
-		"Calico with eBPF on EKS":          {"aws-node calico-node", felix, `{"spec":{"bpfEnabled":true}}`, 200, `"bpfEnabled":false`},
-		"OpenShift":                        {"ovnkube-node", ovn, `{"spec":{"defaultNetwork":{"ovnKubernetesConfig":{}}}}`, 200, `"routingViaHost":true`},
-		"OpenShift via the host":           {"ovnkube-node", ovn, `{"spec":{"defaultNetwork":{"ovnKubernetesConfig":{"gatewayConfig":{"routingViaHost":true}}}}}`, 200, ""},
+		"Cilium defaults": {"cilium", cilium, `{"data":{"kube-proxy-replacement":"true"}}`, 200, ""},
+		"Cilium with eBPF": {"cilium", cilium,
+			`{"data":{"kube-proxy-replacement":"true","enable-bpf-masquerade":"true"}}`, 200, "bpf.hostLegacyRouting=true"},
+		"Cilium with legacy routing": {"cilium", cilium,
+			`{"data":{"kube-proxy-replacement":"true","enable-bpf-masquerade":"true","enable-host-legacy-routing":"true"}}`, 200, ""},
+		"Cilium, forbidden":       {"cilium", cilium, `{"kind":"Status","reason":"Forbidden","code":403}`, 403, ""},
+		"Calico":                  {"calico-node", felix, `{"spec":{}}`, 200, ""},
+		"Calico with eBPF":        {"calico-node", felix, `{"spec":{"bpfEnabled":true}}`, 200, `"bpfEnabled":false`},
+		"Calico with eBPF on EKS": {"aws-node calico-node", felix, `{"spec":{"bpfEnabled":true}}`, 200, `"bpfEnabled":false`},
+		"OpenShift": {"ovnkube-node", ovn, `{"spec":{"defaultNetwork":{"ovnKubernetesConfig":{}}}}`,
+			200, `"routingViaHost":true`},
+		"OpenShift via the host": {"ovnkube-node", ovn,
+			`{"spec":{"defaultNetwork":{"ovnKubernetesConfig":{"gatewayConfig":{"routingViaHost":true}}}}}`, 200, ""},
 		"OVN-Kubernetes without OpenShift": {"ovnkube-node", ovn, `{"kind":"Status","reason":"NotFound","code":404}`, 404, ""},
 		"Flannel":                          {"kube-flannel-ds", "", "", 500, ""},
 	} {

@@ -48,7 +48,8 @@ func List(ctx context.Context, c *cluster.Cluster) (*Objects, error) {
 // ImportsFrom returns the ServiceImports to which the peer of p contributes.
 func (o *Objects) ImportsFrom(p *v1alpha1.Peering) []mcs.ServiceImport {
 	return slices.DeleteFunc(slices.Clone(o.Imports), func(i mcs.ServiceImport) bool {
-		return !slices.ContainsFunc(i.Status.Clusters, func(c mcs.ClusterStatus) bool { return c.Cluster == clusterset.Name(p.Spec.ClusterID) })
+		return !slices.ContainsFunc(i.Status.Clusters,
+			func(c mcs.ClusterStatus) bool { return c.Cluster == clusterset.Name(p.Spec.ClusterID) })
 	})
 }
 
@@ -77,7 +78,8 @@ func Summarize(p *v1alpha1.Peering, objects *Objects) *Exchange {
 		e.Imports = append(e.Imports, i.Namespace+"/"+i.Name)
 	}
 	for _, export := range objects.Exports {
-		if clusterset.IncludesNamespace(e.Namespaces, export.Namespace) && clusterset.IsExportedTo(export.Annotations[v1alpha1.AnnotationExportTo], p.Name) {
+		if clusterset.IncludesNamespace(e.Namespaces, export.Namespace) &&
+			clusterset.IsExportedTo(export.Annotations[v1alpha1.AnnotationExportTo], p.Name) {
 			e.Exports = append(e.Exports, export.Namespace+"/"+export.Name)
 		}
 	}

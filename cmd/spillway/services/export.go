@@ -74,8 +74,10 @@ To choose the namespaces whose Services are exchanged, use spillway peer --servi
   # export to one peer only
   spillway export web -n shop --to cloud`,
 	})
-	cmd.Flags().StringSliceVar(&opts.to, "to", nil, "peers to export to (default: unchanged; for a new export, all that exchange its namespace)")
-	cmd.Flags().DurationVar(&opts.timeout, "timeout", 30*time.Second, "how long to wait until the peers have received the export; 0: do not wait")
+	cmd.Flags().StringSliceVar(&opts.to, "to", nil,
+		"peers to export to (default: unchanged; for a new export, all that exchange its namespace)")
+	cmd.Flags().DurationVar(&opts.timeout, "timeout", 30*time.Second,
+		"how long to wait until the peers have received the export; 0: do not wait")
 	return cmd
 }
 
@@ -92,7 +94,8 @@ func UnexportCommand(term console.Terminal) *cobra.Command {
 func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Command) *cobra.Command {
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return console.Usagef("List the Services: kubectl get services", "%s takes the name of one Service, but got %d", cmd.Name(), len(args))
+			return console.Usagef("List the Services: kubectl get services",
+				"%s takes the name of one Service, but got %d", cmd.Name(), len(args))
 		}
 		return nil
 	}
@@ -199,7 +202,8 @@ func checkPeers(ctx context.Context, c *cluster.Cluster, s *console.Steps, names
 
 // export creates or updates the ServiceExport. Without --to, an existing list of peers is kept. updated is the new
 // resource version if an existing ServiceExport was changed.
-func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports mcsclient.ServiceExportInterface, opts exportOptions) (result, updated string, err error) {
+func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports mcsclient.ServiceExportInterface,
+	opts exportOptions) (result, updated string, err error) {
 	current, err := exports.Get(ctx, opts.service, metav1.GetOptions{})
 	to := strings.Join(opts.to, ",")
 	switch {
@@ -231,7 +235,8 @@ func export(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports m
 	return console.WriteResult(updated != ""), updated, nil
 }
 
-func unexport(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports mcsclient.ServiceExportInterface, service string) (string, error) {
+func unexport(ctx context.Context, c *cluster.Cluster, s *console.Steps, exports mcsclient.ServiceExportInterface,
+	service string) (string, error) {
 	err := exports.Delete(ctx, service, metav1.DeleteOptions{})
 	if apierrors.IsNotFound(err) {
 		return "not found", nil
@@ -249,7 +254,8 @@ const statusDelay = 2 * time.Second
 
 // waitForExport polls until the export is Ready and returns its conditions. On timeout it returns the last conditions
 // and an error. updated is the resource version whose status predates this command's change, if any.
-func waitForExport(ctx context.Context, exports mcsclient.ServiceExportInterface, opts exportOptions, updated string) ([]metav1.Condition, error) {
+func waitForExport(ctx context.Context, exports mcsclient.ServiceExportInterface, opts exportOptions,
+	updated string) ([]metav1.Condition, error) {
 	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
 	outdatedUntil := time.Now().Add(min(statusDelay, opts.timeout/2))
@@ -259,8 +265,10 @@ func waitForExport(ctx context.Context, exports mcsclient.ServiceExportInterface
 		current, err := exports.Get(ctx, opts.service, metav1.GetOptions{})
 		if err == nil && (current.ResourceVersion != updated || time.Now().After(outdatedUntil)) {
 			conditions = current.Status.Conditions
-			for _, conditionType := range []mcs.ServiceExportConditionType{mcs.ServiceExportConditionReady, mcs.ServiceExportConditionValid} {
-				if condition := meta.FindStatusCondition(conditions, string(conditionType)); condition != nil && condition.Status != metav1.ConditionTrue {
+			for _, conditionType := range []mcs.ServiceExportConditionType{mcs.ServiceExportConditionReady,
+				mcs.ServiceExportConditionValid} {
+				if condition := meta.FindStatusCondition(conditions, string(conditionType)); condition != nil &&
+					condition.Status != metav1.ConditionTrue {
 					reason = condition.Message
 				} else if condition != nil && conditionType == mcs.ServiceExportConditionReady {
 					return conditions, nil
@@ -272,7 +280,8 @@ func waitForExport(ctx context.Context, exports mcsclient.ServiceExportInterface
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return nil, ctx.Err()
 			}
-			return conditions, console.Problemf("Check its status: "+opts.local.Spillway("status services"), "timed out after %s waiting for the peers to receive the export: %s", opts.timeout, reason)
+			return conditions, console.Problemf("Check its status: "+opts.local.Spillway("status services"),
+				"timed out after %s waiting for the peers to receive the export: %s", opts.timeout, reason)
 		case <-time.After(200 * time.Millisecond):
 		}
 	}

@@ -127,11 +127,13 @@ func gather(ctx context.Context, ref cluster.KubeconfigRef, namespace string) (O
 	if err != nil {
 		return Overview{}, cluster.WrapError(c, "list EndpointSlices", err)
 	}
-	return Overview{Context: c.Context, Services: buildRows(exports.Items, imports.Items, endpoints.Items, clusters), Note: note, flags: c.Flags}, nil
+	return Overview{Context: c.Context, Services: buildRows(exports.Items, imports.Items, endpoints.Items, clusters),
+		Note: note, flags: c.Flags}, nil
 }
 
 // buildRows joins exports, imports and endpoints by Service name.
-func buildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []discoveryv1.EndpointSlice, clusters exchanged.Clusters) []row {
+func buildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []discoveryv1.EndpointSlice,
+	clusters exchanged.Clusters) []row {
 	all := map[string]*row{}
 	rowFor := func(o metav1.ObjectMeta) *row {
 		key := o.Namespace + "/" + o.Name
@@ -182,7 +184,8 @@ func (r *row) addProblems(conditions []metav1.Condition) {
 
 // withoutReady drops an export's Ready condition, whose message is shown separately.
 func withoutReady(conditions []metav1.Condition) []metav1.Condition {
-	return slices.DeleteFunc(slices.Clone(conditions), func(c metav1.Condition) bool { return c.Type == string(mcs.ServiceExportConditionReady) })
+	return slices.DeleteFunc(slices.Clone(conditions),
+		func(c metav1.Condition) bool { return c.Type == string(mcs.ServiceExportConditionReady) })
 }
 
 func (o Overview) print(w io.Writer) error {
@@ -209,7 +212,8 @@ func (o Overview) printServices(w io.Writer) error {
 		for _, name := range slices.Sorted(maps.Keys(r.Ready)) {
 			ready = append(ready, fmt.Sprintf("%s %d", name, r.Ready[name]))
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", r.Namespace, r.Name, console.OrDash(address), console.OrDash(strings.Join(ready, ", ")), console.OrDash(r.Exported))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", r.Namespace, r.Name, console.OrDash(address),
+			console.OrDash(strings.Join(ready, ", ")), console.OrDash(r.Exported))
 	}
 	if err := table.Flush(); err != nil {
 		return err

@@ -41,7 +41,8 @@ func TestOverview(t *testing.T) {
 			Status: mcs.ServiceImportStatus{Clusters: []mcs.ClusterStatus{{Cluster: "id-1"}, {Cluster: "id-2"}, {Cluster: "id-3"}}},
 		}},
 		[]discoveryv1.EndpointSlice{slice("id-1", true, false), slice("id-1", true), slice("id-2", false)},
-		exchanged.Clusters{LocalID: "id-1", Peerings: []v1alpha1.Peering{{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}, Spec: v1alpha1.PeeringSpec{ClusterID: "ID_2"}}}},
+		exchanged.Clusters{LocalID: "id-1",
+			Peerings: []v1alpha1.Peering{{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}, Spec: v1alpha1.PeeringSpec{ClusterID: "ID_2"}}}},
 	)}
 	var out strings.Builder
 	if err := o.print(&out); err != nil {

@@ -51,7 +51,8 @@ func (o *Overview) addMoves(ctx context.Context, c *cluster.Cluster, peer string
 		if peer == "" || mayUsePeer(p, peer) {
 			o.addPolicy(p)
 		}
-		if o.addUnreadable(v1alpha1.OffloadPolicyKind, p); p.Spec.When == v1alpha1.OffloadBurst && v1alpha1.Unreadable(p, "") == "" && (peer == "" || mayUsePeer(p, peer)) {
+		if o.addUnreadable(v1alpha1.OffloadPolicyKind, p); p.Spec.When == v1alpha1.OffloadBurst &&
+			v1alpha1.Unreadable(p, "") == "" && (peer == "" || mayUsePeer(p, peer)) {
 			o.Bursts = append(o.Bursts, newBurstRow(p))
 		}
 	}
@@ -62,13 +63,15 @@ func (o *Overview) addMoves(ctx context.Context, c *cluster.Cluster, peer string
 
 // involvesPeer reports whether m moves a workload to or from peer.
 func involvesPeer(m *v1alpha1.Migration, peer string) bool {
-	return m.Spec.To.Peer == peer || slices.ContainsFunc(m.Status.Workloads, func(w v1alpha1.MigratedWorkload) bool { return w.From == peer })
+	return m.Spec.To.Peer == peer ||
+		slices.ContainsFunc(m.Status.Workloads, func(w v1alpha1.MigratedWorkload) bool { return w.From == peer })
 }
 
 // mayUsePeer reports whether p may send pods to peer. It compares names only, so an entry with a selector always
 // matches.
 func mayUsePeer(p *v1alpha1.OffloadPolicy, peer string) bool {
-	return len(p.Spec.Peers) == 0 || slices.ContainsFunc(p.Spec.Peers, func(c v1alpha1.PeerChoice) bool { return c.Name == peer || c.Name == "" })
+	return len(p.Spec.Peers) == 0 ||
+		slices.ContainsFunc(p.Spec.Peers, func(c v1alpha1.PeerChoice) bool { return c.Name == peer || c.Name == "" })
 }
 
 func newBurstRow(p *v1alpha1.OffloadPolicy) burstRow {

@@ -21,6 +21,7 @@ func TestOverview_PrintMoves(t *testing.T) {
 		{Type: v1alpha1.ConditionComingHome, Message: "2 pods can come home"},
 		{Type: v1alpha1.ConditionReachable, Message: "pods lose traffic in a peer"}}
 	Overview{Migrations: []migrate.Row{migrate.NewRow(clustertest.Migrated(func(*v1alpha1.Migration) {}))},
-		Bursts: []burstRow{newBurstRow(burst), newBurstRow(&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "quiet"}})}}.printMoves(&text)
+		Bursts: []burstRow{newBurstRow(burst),
+			newBurstRow(&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "quiet"}})}}.printMoves(&text)
 	golden.Compare(t, "moves", map[string]string{"overview": text.String()})
 }

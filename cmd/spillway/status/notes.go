@@ -46,11 +46,13 @@ func clusterNotes(ref cluster.KubeconfigRef, agents *corev1.Namespace) []note {
 	return []note{{
 		Message: "every node of this cluster can still read the gateway keys, so root on any node can impersonate a gateway",
 		Action: fmt.Sprintf("To generate keys that only gateways can read: %s; this interrupts the tunnels for a few seconds. "+
-			"If you reach a peer's API server only through the tunnel, then run `spillway peer` again", ref.Kubectl("-n", v1alpha1.SystemNamespace, "delete secret", v1alpha1.TunnelSecret)),
+			"If you reach a peer's API server only through the tunnel, then run `spillway peer` again",
+			ref.Kubectl("-n", v1alpha1.SystemNamespace, "delete secret", v1alpha1.TunnelSecret)),
 	}}
 }
 
-// patchHint returns the command that sets the field spec.PART.FIELD, given as "PART.FIELD", to its strict value, and how to keep the current one.
+// patchHint returns the command that sets the field spec.PART.FIELD, given as "PART.FIELD", to its strict value, and
+// how to keep the current one.
 func patchHint(ref cluster.KubeconfigRef, p *v1alpha1.Peering, path, strict, current string) string {
 	part, field, _ := strings.Cut(path, ".")
 	patch := fmt.Sprintf(`'{"spec":{%q:{%q:%q}}}'`, part, field, strict)
@@ -59,12 +61,14 @@ func patchHint(ref cluster.KubeconfigRef, p *v1alpha1.Peering, path, strict, cur
 
 // portsNotes reports a Peering that kept openPorts: All through an upgrade.
 func portsNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
-	if p.Spec.Borrow == nil || p.Spec.Borrow.OpenPorts != "" || p.Status.Tunnel == nil || p.Status.Tunnel.OpenPorts != v1alpha1.OpenPortsAll {
+	if p.Spec.Borrow == nil || p.Spec.Borrow.OpenPorts != "" || p.Status.Tunnel == nil ||
+		p.Status.Tunnel.OpenPorts != v1alpha1.OpenPortsAll {
 		return nil
 	}
 	return []note{{
 		Message: "pods in this peer can still reach every port of the pods behind your Services, not only the Service ports",
-		Action:  "To close the other ports, as for new Peerings: " + patchHint(ref, p, "borrow.openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
+		Action: "To close the other ports, as for new Peerings: " +
+			patchHint(ref, p, "borrow.openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
 	}}
 }
 
@@ -75,7 +79,8 @@ func volumesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 	}
 	return []note{{
 		Message: "pods of this tenant may still mount volumes from any server, such as NFS, with the access that your nodes have",
-		Action:  "To forbid it, as for new tenants: " + patchHint(ref, p, "share.volumes", string(v1alpha1.TenantVolumesPortable), string(v1alpha1.TenantVolumesAny)),
+		Action: "To forbid it, as for new tenants: " +
+			patchHint(ref, p, "share.volumes", string(v1alpha1.TenantVolumesPortable), string(v1alpha1.TenantVolumesAny)),
 	}}
 }
 

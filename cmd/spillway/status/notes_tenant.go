@@ -23,7 +23,8 @@ func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		out = append(out, note{
 			Message: "EndpointSlices of this tenant may still point your ingress controller at DNS names and, without a tunnel, at any address",
 			Action: "To forbid it, as for new tenants (with tunnel mode External, first set share.endpointCIDRs): " +
-				patchHint(ref, p, "share.ingressEndpoints", string(v1alpha1.IngressEndpointsRestricted), string(v1alpha1.IngressEndpointsAny)),
+				patchHint(ref, p, "share.ingressEndpoints", string(v1alpha1.IngressEndpointsRestricted),
+					string(v1alpha1.IngressEndpointsAny)),
 		})
 	}
 	return out

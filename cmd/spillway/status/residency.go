@@ -29,11 +29,13 @@ func (r peeringRow) printViolations(w io.Writer, ref cluster.KubeconfigRef) {
 		if v.Pods > 0 {
 			pods = " with " + console.Plural(int(v.Pods), "running pod")
 		}
-		fmt.Fprintf(w, "\n%s: namespace %s violates a data residency rule%s: %s\n  → %s\n", r.Name, v.Namespace, pods, console.Sentence(v.Message),
+		fmt.Fprintf(w, "\n%s: namespace %s violates a data residency rule%s: %s\n  → %s\n", r.Name, v.Namespace, pods,
+			console.Sentence(v.Message),
 			console.Sentence(v.Action))
 	}
 	if len(r.Violations) >= v1alpha1.MaxViolations {
-		fmt.Fprintf(w, "\n%s: only the first %d namespaces with violations are shown.\n  → For all: %s.\n", r.Name, v1alpha1.MaxViolations, ref.Spillway("audit", r.Name))
+		fmt.Fprintf(w, "\n%s: only the first %d namespaces with violations are shown.\n  → For all: %s.\n", r.Name,
+			v1alpha1.MaxViolations, ref.Spillway("audit", r.Name))
 	}
 }
 

@@ -92,7 +92,8 @@ type conditionProblem struct {
 // newPeeringRow summarizes p. nodes are its virtual nodes, pods the pods bound to them, and twins the peer's pods that
 // run in this cluster.
 func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev1.Node, pods, twins []corev1.Pod) peeringRow {
-	r := peeringRow{Name: p.Name, Role: peerings.RoleOf(p), Ready: "Unknown", Removing: p.DeletionTimestamp != nil, ClusterID: p.Spec.ClusterID}
+	r := peeringRow{Name: p.Name, Role: peerings.RoleOf(p), Ready: "Unknown", Removing: p.DeletionTimestamp != nil,
+		ClusterID: p.Spec.ClusterID}
 	if ready := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
 		r.Old = ready.ObservedGeneration < p.Generation
 		r.Ready = string(ready.Status)
@@ -143,7 +144,8 @@ func conditionProblems(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []conditi
 		problems = append(problems, newConditionProblem(ref, p, *ready))
 	}
 	if len(p.Status.Conditions) == 0 {
-		problems = append(problems, conditionProblem{v1alpha1.ConditionReady, string(metav1.ConditionUnknown), "NotSeen", "spillwayd has not reconciled this Peering yet",
+		problems = append(problems, conditionProblem{v1alpha1.ConditionReady, string(metav1.ConditionUnknown),
+			"NotSeen", "spillwayd has not reconciled this Peering yet",
 			"Check that spillwayd is running: " + ref.ControllerLogs()})
 	}
 	return problems
@@ -180,7 +182,8 @@ func addResources(sum, list corev1.ResourceList) {
 // print writes o as a table, followed by details and problems.
 func (o Overview) print(w io.Writer, wide bool) error {
 	if !o.ControllerAlive && o.ControllerReason != "" {
-		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): the status below may be stale.\n\n", o.Context, o.ControllerReason)
+		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): the status below may be stale.\n\n",
+			o.Context, o.ControllerReason)
 	}
 	if warning := cluster.SkewWarning(o.Version, o.ref()); warning != "" {
 		fmt.Fprintf(w, "%s\n\n", warning)
@@ -217,7 +220,8 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	o.printUnreadable(w)
 	for _, r := range o.Peerings {
 		for _, t := range r.Troubles {
-			fmt.Fprintf(w, "\n%s: %s is %s (%s): %s\n  → %s\n", r.Name, t.Condition, t.Status, t.Reason, console.Sentence(console.OrDash(t.Message)),
+			fmt.Fprintf(w, "\n%s: %s is %s (%s): %s\n  → %s\n", r.Name, t.Condition, t.Status, t.Reason,
+				console.Sentence(console.OrDash(t.Message)),
 				console.Sentence(t.Action))
 		}
 		r.printViolations(w, o.flags)

@@ -16,11 +16,14 @@ import (
 func TestOverview_Print(t *testing.T) {
 	p := &v1alpha1.Peering{
 		ObjectMeta: metav1.ObjectMeta{Name: "cloud"},
-		Spec:       v1alpha1.PeeringSpec{ClusterID: "id", API: &v1alpha1.APIEndpoint{Server: "https://127.0.0.1:6443"}, Borrow: &v1alpha1.Borrow{}},
+		Spec: v1alpha1.PeeringSpec{ClusterID: "id", API: &v1alpha1.APIEndpoint{Server: "https://127.0.0.1:6443"},
+			Borrow: &v1alpha1.Borrow{}},
 		Status: v1alpha1.PeeringStatus{Conditions: []metav1.Condition{
 			{Type: v1alpha1.ConditionAuthenticated, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonAuthenticated},
-			{Type: v1alpha1.ConditionNodeReady, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonUnreachable, Message: "no answer for 12 s"},
-			{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonUnreachable, Message: "no answer for 12 s"},
+			{Type: v1alpha1.ConditionNodeReady, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonUnreachable,
+				Message: "no answer for 12 s"},
+			{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonUnreachable,
+				Message: "no answer for 12 s"},
 		}},
 	}
 	node := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud"}}
@@ -29,7 +32,8 @@ func TestOverview_Print(t *testing.T) {
 	pod.Spec.Containers = []corev1.Container{{Resources: corev1.ResourceRequirements{Requests: corev1.ResourceList{"cpu": resource.MustParse("500m"),
 		"memory": resource.MustParse("512Mi")}}}}
 	terminal := corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodSucceeded}}
-	o := Overview{Context: "home", ControllerAlive: true, Peerings: []peeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, []corev1.Node{node}, []corev1.Pod{pod, terminal}, nil)}}
+	o := Overview{Context: "home", ControllerAlive: true,
+		Peerings: []peeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, []corev1.Node{node}, []corev1.Pod{pod, terminal}, nil)}}
 	var text strings.Builder
 	if err := o.print(&text, false); err != nil {
 		t.Fatal(err)
@@ -57,10 +61,12 @@ func TestNotes_Volumes(t *testing.T) {
 		"older spillwayd": {"", "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{Volumes: tc.spec}}}
+			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"},
+				Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{Volumes: tc.spec}}}
 			p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Volumes: tc.status}}
 			var text strings.Builder
-			o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []peeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, nil, nil, nil)}}
+			o := Overview{Context: "cloud", ControllerAlive: true,
+				Peerings: []peeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, nil, nil, nil)}}
 			if err := o.print(&text, false); err != nil {
 				t.Fatal(err)
 			}
@@ -84,7 +90,8 @@ func TestNotes_Ingresses(t *testing.T) {
 		"set explicitly":   {"nginx", v1alpha1.ExternalNamesAllowed, v1alpha1.ExternalNamesAllowed, 0},
 		"older spillwayd":  {"nginx", "", "", 0},
 	} {
-		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: tc.class, IngressExternalNames: tc.spec}}}
+		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: tc.class,
+			IngressExternalNames: tc.spec}}}
 		p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{IngressExternalNames: tc.status}}
 		if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) != tc.want {
 			t.Errorf("%s: notes %v, want %d", name, got, tc.want)
@@ -116,11 +123,13 @@ func TestNotes_GatewayKeys(t *testing.T) {
 	for readers, want := range map[string]int{"": 0, v1alpha1.KeyReadersNodes: 1} {
 		agents := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationKeyReaders: readers}}}
 		var text strings.Builder
-		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []peeringRow{{Name: "home"}}, Notes: clusterNotes(cluster.KubeconfigRef{}, agents)}
+		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []peeringRow{{Name: "home"}},
+			Notes: clusterNotes(cluster.KubeconfigRef{}, agents)}
 		if err := o.print(&text, false); err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Count(text.String(), "\n  → To generate keys that only gateways can read: kubectl -n spillway-system delete secret spillway-tunnel;"); got != want {
+		if got := strings.Count(text.String(),
+			"\n  → To generate keys that only gateways can read: kubectl -n spillway-system delete secret spillway-tunnel;"); got != want {
 			t.Errorf("readers %q: %d notes, want %d:\n%s", readers, got, want, text.String())
 		}
 	}
@@ -128,7 +137,8 @@ func TestNotes_GatewayKeys(t *testing.T) {
 
 func TestNotes_TenantWarnings(t *testing.T) {
 	p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}}}
-	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTenantReady, Status: metav1.ConditionTrue, Message: "this; is not parsed"}}
+	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTenantReady, Status: metav1.ConditionTrue,
+		Message: "this; is not parsed"}}
 	p.Status.Tenant = &v1alpha1.Tenant{Warnings: []v1alpha1.TenantWarning{{
 		Reason:  v1alpha1.ReasonNamespaceLimitExceeded,
 		Message: "the tenant does not get a, b: it may have 2 namespaces (share.maxNamespaces)",

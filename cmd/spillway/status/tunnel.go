@@ -62,7 +62,8 @@ func newTunnelRow(p *v1alpha1.Peering) *tunnelRow {
 	for _, path := range p.Status.Tunnel.Paths {
 		row := pathRow{
 			Slot: path.Slot, Node: path.Node, Up: path.Up, Reason: path.Reason, Transport: path.Transport, Endpoint: path.Endpoint,
-			LossPercent: path.LossPercent, MTU: path.MTU, ReceivedBytes: path.ReceivedBytes, SentBytes: path.SentBytes, Since: console.TimeOf(path.LastChangeTime),
+			LossPercent: path.LossPercent, MTU: path.MTU, ReceivedBytes: path.ReceivedBytes, SentBytes: path.SentBytes,
+			Since: console.TimeOf(path.LastChangeTime),
 		}
 		if path.RTT != nil {
 			row.RTTMicros = path.RTT.Microseconds()
@@ -130,7 +131,8 @@ func (p pathRow) cells() []string {
 	if p.Since != nil {
 		since = duration.HumanDuration(time.Since(*p.Since))
 	}
-	return []string{fmt.Sprint(p.Slot), p.Node, up, console.OrDash(p.Transport), console.OrDash(p.Endpoint), rtt, fmt.Sprintf("%d%%", p.LossPercent), mtu,
+	return []string{fmt.Sprint(p.Slot), p.Node, up, console.OrDash(p.Transport), console.OrDash(p.Endpoint), rtt,
+		fmt.Sprintf("%d%%", p.LossPercent), mtu,
 		console.ByteCount(p.ReceivedBytes), console.ByteCount(p.SentBytes), since}
 }
 

@@ -15,7 +15,8 @@ import (
 func TestOverview_PrintTunnels(t *testing.T) {
 	rtt := metav1.Duration{Duration: 12345 * time.Microsecond}
 	peering := func(name string, up metav1.ConditionStatus, tunnel *v1alpha1.Tunnel) *v1alpha1.Peering {
-		p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}, Tunnel: tunnel}}
+		p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name},
+			Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}, Tunnel: tunnel}}
 		p.Status.Conditions = []metav1.Condition{
 			{Type: v1alpha1.ConditionTunnelUp, Status: up, Reason: v1alpha1.ReasonNoHandshake, Message: "no handshake has completed"},
 			{Type: v1alpha1.ConditionReady, Status: up, Reason: v1alpha1.ReasonNoHandshake, Message: "no handshake has completed"},
@@ -27,7 +28,8 @@ func TestOverview_PrintTunnels(t *testing.T) {
 		Remote:  &v1alpha1.ClusterNetwork{Aliases: []v1alpha1.Alias{{Range: "10.244.0.0/16", As: "100.71.0.0/16"}}},
 	})
 	good.Status.Tunnel = &v1alpha1.TunnelStatus{Paths: []v1alpha1.TunnelPath{
-		{Slot: 0, Node: "gate-1", Up: true, Transport: "UDP", Endpoint: "198.51.100.7:51820", RTT: &rtt, MTU: 1420, ReceivedBytes: 3 << 30, SentBytes: 900},
+		{Slot: 0, Node: "gate-1", Up: true, Transport: "UDP", Endpoint: "198.51.100.7:51820", RTT: &rtt, MTU: 1420,
+			ReceivedBytes: 3 << 30, SentBytes: 900},
 		{Slot: 1, Node: "gate-2", Reason: v1alpha1.ReasonProbesLost, LossPercent: 100},
 	}}
 	bad := peering("west", metav1.ConditionFalse, &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel})
@@ -52,7 +54,8 @@ cloud: its CIDRs are aliased in this cluster: 10.244.0.0/16 → 100.64.0.0/16
 cloud: this cluster's CIDRs are aliased in the peer: 10.244.0.0/16 → 100.71.0.0/16
 
 west: TunnelUp is False (NoHandshake): no handshake has completed.
-  → Open UDP 51820 (or TCP 51820) to the gateways of one of the clusters. ` + "`spillway doctor west --remote-context PEER` checks each hop and reports the one that fails." + `
+  → Open UDP 51820 (or TCP 51820) to the gateways of one of the clusters. ` +
+		"`spillway doctor west --remote-context PEER` checks each hop and reports the one that fails." + `
 `
 	if diff := cmp.Diff(want, text.String()); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)

@@ -87,7 +87,8 @@ func countNotReadyNodes(ctx context.Context, c *cluster.Cluster) (notReady int32
 		return 0
 	}
 	for i := range nodes.Items {
-		if _, ready := nodeutil.GetNodeCondition(&nodes.Items[i].Status, corev1.NodeReady); ready == nil || ready.Status != corev1.ConditionTrue {
+		if _, ready := nodeutil.GetNodeCondition(&nodes.Items[i].Status, corev1.NodeReady); ready == nil ||
+			ready.Status != corev1.ConditionTrue {
 			notReady++
 		}
 	}
@@ -117,7 +118,8 @@ func componentsNotReady(ctx context.Context, c *cluster.Cluster) (reason, action
 	if agents != nil {
 		notReady := countNotReadyNodes(ctx, c)
 		for _, d := range agents.Items {
-			if s := d.Status; d.Name == cluster.AgentName && (s.NumberReady+notReady < s.DesiredNumberScheduled || s.ObservedGeneration < d.Generation) {
+			if s := d.Status; d.Name == cluster.AgentName &&
+				(s.NumberReady+notReady < s.DesiredNumberScheduled || s.ObservedGeneration < d.Generation) {
 				return fmt.Sprintf("%d of %d agents are ready", s.NumberReady, s.DesiredNumberScheduled), listPods(cluster.NodeNamespace)
 			}
 		}

@@ -25,7 +25,8 @@ type exchangedKind struct{ name, group, plural string }
 func exchangedKinds() []exchangedKind {
 	mcsPath := "/apis/" + mcs.GroupVersion.String()
 	return []exchangedKind{
-		{mcs.ServiceExportKindName, mcsPath, mcs.ServiceExportPluralName}, {mcs.ServiceImportKindName, mcsPath, mcs.ServiceImportPluralName},
+		{mcs.ServiceExportKindName, mcsPath, mcs.ServiceExportPluralName},
+		{mcs.ServiceImportKindName, mcsPath, mcs.ServiceImportPluralName},
 		{"Service", "/api/v1", "services"}, {"EndpointSlice", "/apis/discovery.k8s.io/v1", "endpointslices"},
 		{"DNSEndpoint", "/apis/" + clusterset.DNSEndpoints().GroupVersion().String(), clusterset.DNSEndpoints().Resource},
 	}
@@ -71,12 +72,14 @@ func (u *uninstallRun) recordExchangeLeftovers(ctx context.Context) {
 			u.home.Ref().Kubectl("-n kube-system edit configmap", name))
 	}
 	if len(u.found.mcsCRDs) > 0 {
-		u.leftovers = append(u.leftovers, "The CRDs ServiceExport and ServiceImport stay, with your own ServiceExports: other programs may use them. "+
-			"To delete them all: "+u.home.Ref().Kubectl("delete crd", strings.Join(u.found.mcsCRDs, " ")))
+		u.leftovers = append(u.leftovers,
+			"The CRDs ServiceExport and ServiceImport stay, with your own ServiceExports: other programs may use them. "+
+				"To delete them all: "+u.home.Ref().Kubectl("delete crd", strings.Join(u.found.mcsCRDs, " ")))
 	}
 }
 
-// authorizesCoreDNS reports whether CoreDNS reads ServiceImports with the chart's RBAC. If not, its zone is another program's.
+// authorizesCoreDNS reports whether CoreDNS reads ServiceImports with the chart's RBAC. If not, its zone is another
+// program's.
 func (t inventory) authorizesCoreDNS() bool {
 	return slices.ContainsFunc(t.chart, func(info *resource.Info) bool { return info.Name == dnsRoleName })
 }

@@ -31,7 +31,8 @@ func TestDeleteExchangedObjects(t *testing.T) {
 		"/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/derived-4": v1alpha1.ExchangeImport,
 	}
 	theirs := []string{
-		mcsPath + "shop/serviceexports/web", "/api/v1/namespaces/shop/services/web", "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/web-x",
+		mcsPath + "shop/serviceexports/web", "/api/v1/namespaces/shop/services/web",
+		"/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/web-x",
 		mcsPath + "store/serviceimports/of-another-program",
 	}
 	for name, noMCS := range map[string]bool{"with the CRDs": false, "without the CRDs": true} {
@@ -59,7 +60,8 @@ func TestDeleteExchangedObjects(t *testing.T) {
 			p.Home.NoMCS = noMCS
 
 			u := &uninstallRun{home: p.Open(t, "home"), steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, "")}
-			for _, find := range []func() error{func() error { return u.findCRDs(t.Context(), &u.found) }, func() error { return u.findExchangedObjects(t.Context(), &u.found) }} {
+			for _, find := range []func() error{func() error { return u.findCRDs(t.Context(), &u.found) },
+				func() error { return u.findExchangedObjects(t.Context(), &u.found) }} {
 				if err := find(); err != nil {
 					t.Fatal(err)
 				}

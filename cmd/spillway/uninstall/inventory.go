@@ -26,8 +26,10 @@ import (
 const (
 	controllerUser = "system:serviceaccount:" + v1alpha1.SystemNamespace + ":spillwayd"
 
-	// preDeleteJob identifies the chart's hook. It stays after it has refused a helm uninstall, and is in no manifest of the release.
-	preDeleteJob = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: spillway-check-no-peerings, namespace: " + v1alpha1.SystemNamespace + "}\n"
+	// preDeleteJob identifies the chart's hook. It stays after it has refused a helm uninstall, and is in no manifest
+	// of the release.
+	preDeleteJob = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: spillway-check-no-peerings, namespace: " +
+		v1alpha1.SystemNamespace + "}\n"
 
 	// dnsRBAC identifies the permissions of CoreDNS, which Helm keeps when they leave the release.
 	dnsRBAC = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: " + dnsRoleName + "}\n---\n" +
@@ -60,7 +62,8 @@ type inventory struct {
 }
 
 func (t inventory) isEmpty() bool {
-	return t.Release == "" && len(t.Peerings) == 0 && len(t.Offloaded) == 0 && len(t.TenantObjects) == 0 && len(t.Objects) == 0 && len(t.Created) == 0
+	return t.Release == "" && len(t.Peerings) == 0 && len(t.Offloaded) == 0 && len(t.TenantObjects) == 0 &&
+		len(t.Objects) == 0 && len(t.Created) == 0
 }
 
 // lines returns the inventory as text.
@@ -87,7 +90,8 @@ func (u *uninstallRun) discover(ctx context.Context) (inventory, error) {
 		t.Release = fmt.Sprintf("%s (revision %d, %s)", u.release.Chart.Metadata.Version, u.release.Version, u.release.Info.Status)
 	}
 	for _, step := range []func(context.Context, *inventory) error{
-		u.findCRDs, u.findPeerings, u.findNodes, u.findTenantWorkloads, u.findPVCs, u.findTenants, u.findExchangedObjects, u.findCSRs, u.findNamespaces,
+		u.findCRDs, u.findPeerings, u.findNodes, u.findTenantWorkloads, u.findPVCs, u.findTenants,
+		u.findExchangedObjects, u.findCSRs, u.findNamespaces,
 		u.findChartObjects,
 	} {
 		if err := step(ctx, &t); err != nil {
@@ -179,16 +183,19 @@ func (u *uninstallRun) findTenantWorkloads(ctx context.Context, t *inventory) er
 	}
 	for i := range pods.Items {
 		if pod := &pods.Items[i]; !podstatus.IsTerminal(pod) {
-			t.TenantObjects = append(t.TenantObjects, fmt.Sprintf("%s/%s (of %s)", pod.Namespace, pod.Name, pod.Labels[v1alpha1.LabelOrigin]))
+			t.TenantObjects = append(t.TenantObjects,
+				fmt.Sprintf("%s/%s (of %s)", pod.Namespace, pod.Name, pod.Labels[v1alpha1.LabelOrigin]))
 		}
 	}
-	pvcs, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
+	pvcs, err := u.home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx,
+		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin})
 	if err != nil {
 		return cluster.WrapError(u.home, "list the PVCs of tenants", err)
 	}
 	for i := range pvcs.Items {
 		pvc := &pvcs.Items[i]
-		t.TenantObjects = append(t.TenantObjects, fmt.Sprintf("PersistentVolumeClaim %s/%s (of %s)", pvc.Namespace, pvc.Name, pvc.Labels[v1alpha1.LabelOrigin]))
+		t.TenantObjects = append(t.TenantObjects,
+			fmt.Sprintf("PersistentVolumeClaim %s/%s (of %s)", pvc.Namespace, pvc.Name, pvc.Labels[v1alpha1.LabelOrigin]))
 	}
 	return nil
 }
@@ -310,7 +317,8 @@ func (u *uninstallRun) findChartObjects(ctx context.Context, t *inventory) error
 // listMetadata lists the metadata of the objects at path that have label, or of all objects if label is empty.
 func listMetadata(ctx context.Context, c *cluster.Cluster, path, label string) ([]metav1.ObjectMeta, error) {
 	var list metav1.PartialObjectMetadataList
-	request := c.Kube.Discovery().RESTClient().Get().AbsPath(path).SetHeader("Accept", "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1")
+	request := c.Kube.Discovery().RESTClient().Get().AbsPath(path).SetHeader("Accept",
+		"application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1")
 	if label != "" {
 		request = request.Param("labelSelector", label)
 	}

@@ -32,7 +32,8 @@ func (u *uninstallRun) deletePolicies(ctx context.Context) error {
 		for i := range policies.Items {
 			p := &policies.Items[i]
 			total++
-			if err := u.checkDelete("OffloadPolicy "+p.Name, u.home.Policies(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})); err != nil {
+			if err := u.checkDelete("OffloadPolicy "+p.Name,
+				u.home.Policies(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})); err != nil {
 				return err
 			}
 		}
@@ -41,7 +42,8 @@ func (u *uninstallRun) deletePolicies(ctx context.Context) error {
 		for i := range migrations.Items {
 			m := &migrations.Items[i]
 			total++
-			if err := u.checkDelete("Migration "+m.Name, u.home.Migrations(m.Namespace).Delete(ctx, m.Name, metav1.DeleteOptions{})); err != nil {
+			if err := u.checkDelete("Migration "+m.Name,
+				u.home.Migrations(m.Namespace).Delete(ctx, m.Name, metav1.DeleteOptions{})); err != nil {
 				return err
 			}
 		}
@@ -65,14 +67,17 @@ func (u *uninstallRun) waitForUngatedPods(ctx context.Context) error {
 		}
 		gated = gated[:0]
 		for i := range pods.Items {
-			if slices.ContainsFunc(pods.Items[i].Spec.SchedulingGates, func(g corev1.PodSchedulingGate) bool { return g.Name == v1alpha1.GatePlacement }) {
+			if slices.ContainsFunc(pods.Items[i].Spec.SchedulingGates,
+				func(g corev1.PodSchedulingGate) bool { return g.Name == v1alpha1.GatePlacement }) {
 				gated = append(gated, pods.Items[i].Namespace+"/"+pods.Items[i].Name)
 			}
 		}
 		return len(gated) == 0, nil
 	})
 	if err != nil && ctx.Err() == nil && len(gated) > 0 {
-		u.leftovers = append(u.leftovers, fmt.Sprintf("These pods still wait for Spillway; delete them, and their controllers create others: %s", console.JoinMessages(gated)))
+		u.leftovers = append(u.leftovers,
+			fmt.Sprintf("These pods still wait for Spillway; delete them, and their controllers create others: %s",
+				console.JoinMessages(gated)))
 	}
 	return cluster.WrapError(u.home, "wait for pods to be placed", ctx.Err())
 }
@@ -81,7 +86,8 @@ func (u *uninstallRun) waitForUngatedPods(ctx context.Context) error {
 // are immutable. Their controllers create replacements that can run at home. Pods without a controller are recorded as
 // leftovers.
 func (u *uninstallRun) recreatePendingPods(ctx context.Context) (string, error) {
-	pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName="})
+	pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx,
+		metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName="})
 	if err != nil {
 		return "", cluster.WrapError(u.home, "list Pending pods", err)
 	}
@@ -102,7 +108,8 @@ func (u *uninstallRun) recreatePendingPods(ctx context.Context) (string, error) 
 		deleted++
 	}
 	if len(bare) > 0 {
-		u.leftovers = append(u.leftovers, "These pods wait for a peer and have no controller; create them again yourself: "+console.JoinMessages(bare))
+		u.leftovers = append(u.leftovers,
+			"These pods wait for a peer and have no controller; create them again yourself: "+console.JoinMessages(bare))
 	}
 	if deleted == 0 {
 		return "", nil

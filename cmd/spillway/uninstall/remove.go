@@ -80,7 +80,8 @@ func (u *uninstallRun) unpeerAll(ctx context.Context) error {
 	for i := range u.found.peerings {
 		home := *u.home
 		p := &unpeer.Run{Embedded: true, Steps: u.steps, Home: &home, Peering: &u.found.peerings[i],
-			Options: unpeer.Options{Local: u.options.local, Remote: u.options.local, Name: u.found.peerings[i].Name, Force: !alive, Timeout: u.options.timeout}}
+			Options: unpeer.Options{Local: u.options.local, Remote: u.options.local, Name: u.found.peerings[i].Name,
+				Force: !alive, Timeout: u.options.timeout}}
 		home.Role = "provider"
 		if p.Peering.Spec.Borrow != nil {
 			home.Role = "consumer"
@@ -116,13 +117,15 @@ func (u *uninstallRun) cleanNodes(ctx context.Context) error {
 			return err
 		}
 		if err != nil { // the release is partly deleted; continue with the rest
-			u.leftovers = append(u.leftovers, fmt.Sprintf("The agents could not be asked to clean their nodes (%s). %s", firstLine(err), manualCleanupHint))
+			u.leftovers = append(u.leftovers,
+				fmt.Sprintf("The agents could not be asked to clean their nodes (%s). %s", firstLine(err), manualCleanupHint))
 			return nil
 		}
 	}
 	cleanupCtx, cancel := context.WithTimeout(ctx, nodeCleanupTimeout)
 	defer cancel()
-	err = install.WaitForRollout(cleanupCtx, u.home, u.steps, func(ctx context.Context) (*install.Rollout, error) { return install.AgentRollout(ctx, u.home) })
+	err = install.WaitForRollout(cleanupCtx, u.home, u.steps,
+		func(ctx context.Context) (*install.Rollout, error) { return install.AgentRollout(ctx, u.home) })
 	if err == nil || ctx.Err() != nil || !errors.Is(cleanupCtx.Err(), context.DeadlineExceeded) {
 		return err
 	}
@@ -164,7 +167,8 @@ func firstLine(err error) string {
 // deleteWebhook must run before the pods that serve the webhook are deleted.
 func (u *uninstallRun) deleteWebhook(ctx context.Context) (string, error) {
 	hooks := u.home.Kube.AdmissionregistrationV1().MutatingWebhookConfigurations()
-	return "", u.checkDelete("MutatingWebhookConfiguration "+v1alpha1.WebhookName, hooks.Delete(ctx, v1alpha1.WebhookName, metav1.DeleteOptions{}))
+	return "", u.checkDelete("MutatingWebhookConfiguration "+v1alpha1.WebhookName,
+		hooks.Delete(ctx, v1alpha1.WebhookName, metav1.DeleteOptions{}))
 }
 
 // uninstallRelease removes the Helm release and its history.
@@ -187,7 +191,8 @@ func (u *uninstallRun) uninstallRelease(ctx context.Context) (string, error) {
 func (u *uninstallRun) deleteChartObjects(ctx context.Context) (string, error) {
 	background := metav1.DeletePropagationBackground
 	for _, info := range u.found.chart {
-		_, err := resource.NewHelper(info.Client, info.Mapping).DeleteWithOptions(info.Namespace, info.Name, &metav1.DeleteOptions{PropagationPolicy: &background})
+		_, err := resource.NewHelper(info.Client, info.Mapping).DeleteWithOptions(info.Namespace, info.Name,
+			&metav1.DeleteOptions{PropagationPolicy: &background})
 		if err := u.checkDelete(install.ObjectName(info), err); err != nil {
 			return "", err
 		}
@@ -198,7 +203,8 @@ func (u *uninstallRun) deleteChartObjects(ctx context.Context) (string, error) {
 func (u *uninstallRun) waitForPodsGone(ctx context.Context) (string, error) {
 	return "", u.waitUntilGone(ctx, "Spillway's pods still exist", func(ctx context.Context) (left []string, err error) {
 		for _, namespace := range []string{v1alpha1.SystemNamespace, cluster.NodeNamespace} {
-			pods, err := u.home.Kube.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=" + install.ReleaseName})
+			pods, err := u.home.Kube.CoreV1().Pods(namespace).List(ctx,
+				metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=" + install.ReleaseName})
 			if err != nil {
 				return nil, err
 			}
@@ -244,9 +250,10 @@ func (u *uninstallRun) deleteTenants(ctx context.Context) (string, error) {
 	if len(u.found.tenants) == 0 {
 		return "none found", nil
 	}
-	return console.Plural(len(u.found.tenants), "tenant"), u.waitUntilGone(ctx, "tenant namespaces still exist", func(ctx context.Context) ([]string, error) {
-		return listObjectNames(ctx, u.home, "/api/v1/namespaces", v1alpha1.LabelTenant)
-	})
+	return console.Plural(len(u.found.tenants), "tenant"), u.waitUntilGone(ctx, "tenant namespaces still exist",
+		func(ctx context.Context) ([]string, error) {
+			return listObjectNames(ctx, u.home, "/api/v1/namespaces", v1alpha1.LabelTenant)
+		})
 }
 
 // listObjectNames returns the names of the objects at path that have label.
@@ -280,7 +287,8 @@ func (u *uninstallRun) deleteNodesAndCSRs(ctx context.Context) (string, error) {
 	}
 	for i := range requests.Items {
 		if request := &requests.Items[i]; request.Spec.Username == controllerUser {
-			err := u.home.Kube.CertificatesV1().CertificateSigningRequests().Delete(ctx, request.Name, metav1.DeleteOptions{Preconditions: uidPrecondition(request.UID)})
+			err := u.home.Kube.CertificatesV1().CertificateSigningRequests().Delete(ctx, request.Name,
+				metav1.DeleteOptions{Preconditions: uidPrecondition(request.UID)})
 			if err := u.checkDelete("CertificateSigningRequest "+request.Name, err); err != nil {
 				return "", err
 			}
@@ -334,7 +342,8 @@ func peeringItems(list *v1alpha1.PeeringList) []v1alpha1.Peering {
 func (u *uninstallRun) deleteNamespaces(ctx context.Context) (string, error) {
 	for i := range u.found.namespaces {
 		namespace := &u.found.namespaces[i]
-		err := u.home.Kube.CoreV1().Namespaces().Delete(ctx, namespace.Name, metav1.DeleteOptions{Preconditions: uidPrecondition(namespace.UID)})
+		err := u.home.Kube.CoreV1().Namespaces().Delete(ctx, namespace.Name,
+			metav1.DeleteOptions{Preconditions: uidPrecondition(namespace.UID)})
 		if err := u.checkDelete("namespace "+namespace.Name, err); err != nil {
 			return "", err
 		}

@@ -102,9 +102,12 @@ part of Spillway is gone already.`,
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &options.local, nil)
-	flags.StringVar(&options.pods, "pods", podsRefuse, "what to do if pods of this cluster run in peers: home brings them home first, refuse lists them and stops")
-	flags.BoolVar(&options.evictTenants, "evict-tenants", false, "terminate the pods of other clusters that run here, delete their PVCs, and remove these peerings")
-	flags.BoolVar(&options.force, "force", false, "continue even if pods would stay Pending because their own node selector requires a peer")
+	flags.StringVar(&options.pods, "pods", podsRefuse,
+		"what to do if pods of this cluster run in peers: home brings them home first, refuse lists them and stops")
+	flags.BoolVar(&options.evictTenants, "evict-tenants", false,
+		"terminate the pods of other clusters that run here, delete their PVCs, and remove these peerings")
+	flags.BoolVar(&options.force, "force", false,
+		"continue even if pods would stay Pending because their own node selector requires a peer")
 	console.DryRunVar(flags, &options.dryRun, "only print what would happen")
 	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask for confirmation")
 	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
@@ -127,7 +130,8 @@ func runUninstall(ctx context.Context, term console.Terminal, options uninstallO
 	defer cancel()
 	u := &uninstallRun{options: options, term: term, steps: console.NewSteps(term, options.format)}
 	err := u.run(ctx)
-	result := uninstallResult{Command: "uninstall", DryRun: options.dryRun, Cluster: cluster.SideOf(u.home, ""), Inventory: &u.found, Remains: u.leftovers}
+	result := uninstallResult{Command: "uninstall", DryRun: options.dryRun, Cluster: cluster.SideOf(u.home, ""),
+		Inventory: &u.found, Remains: u.leftovers}
 	if u.release != nil {
 		result.Version = u.release.Chart.Metadata.Version
 	}
@@ -141,7 +145,8 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 	if u.helm, err = install.NewHelm(u.home); err != nil {
 		return err
 	}
-	if err := u.steps.Run("the API server answers", func() (string, error) { return u.home.Server, install.ProbeAPIServer(ctx, u.home) }); err != nil {
+	if err := u.steps.Run("the API server answers",
+		func() (string, error) { return u.home.Server, install.ProbeAPIServer(ctx, u.home) }); err != nil {
 		return err
 	}
 	if u.release, err = u.helm.Last(); err != nil {
@@ -187,7 +192,8 @@ func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster)
 		}
 		return console.Problemf("Repeat the command with --pods home, so that their controllers create new ones here (pods without a controller are lost); or move them first with "+
 			strings.Join(drains, "; ")+".",
-			"%s of %s in peers:%s", console.Plural(len(found.Offloaded), "pod"), home.Title()+runVerb(len(found.Offloaded)), bulletList(found.Offloaded))
+			"%s of %s in peers:%s", console.Plural(len(found.Offloaded), "pod"),
+			home.Title()+runVerb(len(found.Offloaded)), bulletList(found.Offloaded))
 	}
 	if len(found.Stranded) > 0 && !options.force {
 		return console.Problemf("Remove the selector "+v1alpha1.LabelPeer+" from their controllers, or repeat the command with --force.",

@@ -17,10 +17,13 @@ func TestCheckSafe(t *testing.T) {
 		"no workloads": {inventory{Release: "0.2.0"}, uninstallOptions{pods: podsRefuse}, nil},
 		"offloaded pods": {inventory{Offloaded: []string{"shop/web-0"}}, uninstallOptions{pods: podsRefuse},
 			[]string{"1 pod of", "runs in peers", "- shop/web-0", "--pods home"}},
-		"offloaded pods with --pods home":  {inventory{Offloaded: []string{"shop/web-0"}}, uninstallOptions{pods: podsHome}, nil},
-		"tenants have pods":                {inventory{TenantObjects: []string{"x/a (of id)"}}, uninstallOptions{pods: podsHome}, []string{"x/a (of id)", "--evict-tenants"}},
-		"tenant pods with --evict-tenants": {inventory{TenantObjects: []string{"x/a (of id)"}}, uninstallOptions{pods: podsRefuse, evictTenants: true}, nil},
-		"PVCs always block":                {inventory{PVCs: []string{"db/data"}}, uninstallOptions{pods: podsHome, evictTenants: true}, []string{"db/data", "Copy the data"}},
+		"offloaded pods with --pods home": {inventory{Offloaded: []string{"shop/web-0"}}, uninstallOptions{pods: podsHome}, nil},
+		"tenants have pods": {inventory{TenantObjects: []string{"x/a (of id)"}},
+			uninstallOptions{pods: podsHome}, []string{"x/a (of id)", "--evict-tenants"}},
+		"tenant pods with --evict-tenants": {inventory{TenantObjects: []string{"x/a (of id)"}},
+			uninstallOptions{pods: podsRefuse, evictTenants: true}, nil},
+		"PVCs always block": {inventory{PVCs: []string{"db/data"}},
+			uninstallOptions{pods: podsHome, evictTenants: true}, []string{"db/data", "Copy the data"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := checkSafe(row.found, row.options, home)

@@ -88,7 +88,8 @@ func ForceDeleteTenant(ctx context.Context, c *cluster.Cluster, id string) error
 	}
 	for i := range namespaces.Items {
 		namespace := &namespaces.Items[i]
-		err := c.Kube.CoreV1().Namespaces().Delete(ctx, namespace.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(namespace.UID))})
+		err := c.Kube.CoreV1().Namespaces().Delete(ctx, namespace.Name,
+			metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(namespace.UID))})
 		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 			return cluster.WrapError(c, "delete namespace "+namespace.Name, err)
 		}
@@ -100,7 +101,8 @@ func ForceDeleteTenant(ctx context.Context, c *cluster.Cluster, id string) error
 	if err := rbac.RoleBindings(v1alpha1.SystemNamespace).DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant); err != nil {
 		return cluster.WrapError(c, "delete the RoleBindings of the tenant", err)
 	}
-	return cluster.WrapError(c, "delete the ClusterRoles of the tenant", rbac.ClusterRoles().DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant))
+	return cluster.WrapError(c, "delete the ClusterRoles of the tenant",
+		rbac.ClusterRoles().DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant))
 }
 
 // removeFinalizers removes Spillway's finalizers for the parts that r removes.
@@ -118,7 +120,8 @@ func removeFinalizers(ctx context.Context, r removal) error {
 	if err != nil {
 		return fmt.Errorf("encode finalizers of Peering %s: %w", latest.Name, err)
 	}
-	_, err = r.cluster.Peerings.Patch(ctx, latest.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
+	_, err = r.cluster.Peerings.Patch(ctx, latest.Name, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
 	if apierrors.IsNotFound(err) {
 		return nil
 	}

@@ -20,11 +20,12 @@ type importImpact struct {
 	Error string `json:"error,omitempty"`
 }
 
-// endsExchange reports whether the removal ends an exchange of Services. It continues while any part of the Peering stays.
+// endsExchange reports whether the removal ends an exchange of Services. It continues while any part of the Peering
+// stays.
 func (r removal) endsExchange() bool { return r.peering.Spec.Services != nil && r.deletesPeering() }
 
-// previewImports reports the imports that depend on the Peering, in both clusters. Imports that cannot be read do not stop
-// the command.
+// previewImports reports the imports that depend on the Peering, in both clusters. Imports that cannot be read do not
+// stop the command.
 func (u *Run) previewImports(ctx context.Context, other RemoteLookup) {
 	u.imports = []importImpact{readImpact(ctx, u.Home, u.Peering)}
 	switch {
@@ -65,7 +66,8 @@ func (i importImpact) lines() []string {
 	case i.Context == "":
 		return []string{"The other cluster will lose the Services that it imports from this one. They cannot be listed from here."}
 	case i.Error != "":
-		return []string{fmt.Sprintf("%s will lose the Services that it imports from its peer. They cannot be listed: %s", i.Context, i.Error)}
+		return []string{fmt.Sprintf("%s will lose the Services that it imports from its peer. They cannot be listed: %s",
+			i.Context, i.Error)}
 	}
 	var lines []string
 	if len(i.Broken) > 0 {

@@ -42,8 +42,8 @@ func (u *Run) Locate(ctx context.Context) RemoteLookup {
 	return u.search(ctx, raw, api)
 }
 
-// search tries the contexts that may lead to api. One that fails does not end the search: it may belong to another cluster
-// with the same CA, or with the same address behind another proxy.
+// search tries the contexts that may lead to api. One that fails does not end the search: it may belong to another
+// cluster with the same CA, or with the same address behind another proxy.
 func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha1.APIEndpoint) RemoteLookup {
 	type route struct{ server, proxy string }
 	var unreachable []route
@@ -73,7 +73,8 @@ func (u *Run) search(ctx context.Context, raw *clientcmdapi.Config, api *v1alpha
 		}
 	}
 	if result.reason == "" {
-		result.reason = fmt.Sprintf("no context of the kubeconfig is known to point at %s (cluster id %s)", api.Server, u.Peering.Spec.ClusterID)
+		result.reason = fmt.Sprintf("no context of the kubeconfig is known to point at %s (cluster id %s)", api.Server,
+			u.Peering.Spec.ClusterID)
 	}
 	return result
 }

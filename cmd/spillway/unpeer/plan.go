@@ -65,7 +65,8 @@ func (f podImpact) checkSafe(peer string) error {
 		return nil
 	}
 	return console.Problemf("Let them run elsewhere first, for example at home with when: Allowed in their OffloadPolicy; or continue anyway with --force.",
-		"%s can run in %s only, and would stay Pending elsewhere: %s (%s)", console.Plural(len(f.Pending), "pod"), peer, f.Pending[0].Pod, f.Pending[0].Reason)
+		"%s can run in %s only, and would stay Pending elsewhere: %s (%s)", console.Plural(len(f.Pending), "pod"), peer,
+		f.Pending[0].Pod, f.Pending[0].Reason)
 }
 
 // lines returns the impact as text.
@@ -85,7 +86,8 @@ func (f podImpact) lines() []string {
 			strings.Join(parts, ", ")))
 	}
 	if len(f.Lost) > 0 {
-		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(f.Lost), "pod"), strings.Join(f.Lost, ", ")))
+		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(f.Lost), "pod"),
+			strings.Join(f.Lost, ", ")))
 	}
 	for _, s := range f.Pending[:min(len(f.Pending), 5)] {
 		lines = append(lines, fmt.Sprintf("The replacement of %s would stay Pending: %s", s.Pod, s.Reason))
@@ -98,7 +100,8 @@ func (f podImpact) lines() []string {
 			console.JoinNames(f.Migrations, 5))
 	}
 	if f.Finished > 0 {
-		lines = append(lines, fmt.Sprintf("%s already terminated; their objects and logs will be deleted", console.Plural(f.Finished, "pod")))
+		lines = append(lines, fmt.Sprintf("%s already terminated; their objects and logs will be deleted",
+			console.Plural(f.Finished, "pod")))
 	}
 	return lines
 }
@@ -154,7 +157,8 @@ func (r removal) isFinished(latest *v1alpha1.Peering) bool {
 	if r.deletesPeering() {
 		return false
 	}
-	return !(r.borrow && slices.Contains(latest.Finalizers, peerings.FinalizerConsumer)) && !(r.share && slices.Contains(latest.Finalizers, peerings.FinalizerProvider))
+	return !(r.borrow && slices.Contains(latest.Finalizers, peerings.FinalizerConsumer)) &&
+		!(r.share && slices.Contains(latest.Finalizers, peerings.FinalizerProvider))
 }
 
 // isBorrowing reports whether p borrows, or has stopped borrowing but still has its virtual node.

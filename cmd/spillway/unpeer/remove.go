@@ -65,7 +65,8 @@ func (u *Run) checkRemovable(ctx context.Context, r removal) (alive bool, err er
 		permissions = cluster.PeeringPermissions("get", "list", "watch", "patch")
 	}
 	if r.borrow {
-		permissions = append(permissions, cluster.Permission{Verb: "watch", Resource: "pods"}, cluster.Permission{Verb: "watch", Resource: "nodes"})
+		permissions = append(permissions, cluster.Permission{Verb: "watch", Resource: "pods"},
+			cluster.Permission{Verb: "watch", Resource: "nodes"})
 	}
 	if err := cluster.CheckPermissions(ctx, r.cluster, permissions); err != nil {
 		return false, err
@@ -75,7 +76,8 @@ func (u *Run) checkRemovable(ctx context.Context, r removal) (alive bool, err er
 		return alive, err
 	}
 	p := cluster.NoControllerError(r.cluster, reason)
-	p.Action = console.Sentence(p.Action) + " Or repeat the command with --force, which removes everything from here without a grace period for pods."
+	p.Action = console.Sentence(p.Action) +
+		" Or repeat the command with --force, which removes everything from here without a grace period for pods."
 	return false, p
 }
 
@@ -135,7 +137,8 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) error {
 func (u *Run) startRemoval(ctx context.Context, r removal) (string, error) {
 	c, p := r.cluster, r.peering
 	if !r.deletesPeering() {
-		_, err := c.Peerings.Patch(ctx, p.Name, types.MergePatchType, []byte(r.patch()), metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
+		_, err := c.Peerings.Patch(ctx, p.Name, types.MergePatchType, []byte(r.patch()),
+			metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
 		u.Steps.Changed = u.Steps.Changed || err == nil
 		return "", cluster.WrapError(c, "change Peering "+p.Name, err)
 	}
@@ -158,7 +161,8 @@ func (u *Run) waitForNodesRemoved(ctx context.Context, r removal) error {
 	}
 	for i := range nodes {
 		node := nodes[i].Name
-		err := u.Steps.Run(r.cluster.Role+": no pods on node "+node, func() (string, error) { return u.waitForPodsGone(ctx, r.cluster, node) })
+		err := u.Steps.Run(r.cluster.Role+": no pods on node "+node,
+			func() (string, error) { return u.waitForPodsGone(ctx, r.cluster, node) })
 		if err != nil {
 			return err
 		}
@@ -190,7 +194,8 @@ func (u *Run) waitForPodsGone(ctx context.Context, c *cluster.Cluster, node stri
 	if len(left) > 5 {
 		left = append(left[:5], "…")
 	}
-	return console.Plural(total, "pod") + " deleted", u.wrapWaitError(ctx, c, err, fmt.Sprintf("pods are still on node %s: %s", node, strings.Join(left, ", ")))
+	return console.Plural(total, "pod") + " deleted", u.wrapWaitError(ctx, c, err,
+		fmt.Sprintf("pods are still on node %s: %s", node, strings.Join(left, ", ")))
 }
 
 // waitForNodeGone waits for the consumer's finalizer, which the controller removes after the node.
@@ -293,7 +298,8 @@ func (u *Run) printSummary() {
 		return
 	}
 	if u.Options.borrowOnly && u.Peering.Spec.Share != nil {
-		u.Steps.Headline("%s no longer borrows; it still shares with %s. (%s)", u.Home.Context, u.Peering.Name, console.ShortDuration(u.Steps.Elapsed()))
+		u.Steps.Headline("%s no longer borrows; it still shares with %s. (%s)", u.Home.Context, u.Peering.Name,
+			console.ShortDuration(u.Steps.Elapsed()))
 		return
 	}
 	u.Steps.Headline("Unpeered in %s; nothing is left.", console.ShortDuration(u.Steps.Elapsed()))

@@ -162,7 +162,8 @@ func (u *Run) run(ctx context.Context) error {
 		return err
 	}
 	if u.Options.borrowOnly && !isBorrowing(u.Peering) {
-		return console.Problemf("Omit --borrow-only to stop sharing.", "the Peering %q of %s borrows nothing", u.Peering.Name, u.Home.Title())
+		return console.Problemf("Omit --borrow-only to stop sharing.", "the Peering %q of %s borrows nothing",
+			u.Peering.Name, u.Home.Title())
 	}
 	lookup := make(chan RemoteLookup, 1)
 	go func() { lookup <- u.Locate(ctx) }() // can take seconds if the peer is down, which must not delay the pods

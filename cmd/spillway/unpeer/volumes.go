@@ -21,14 +21,16 @@ const removalDeletesData = "Removing them deletes the data of the volumes that a
 // may have been set for Pending pods, and the annotation would outlast the command and apply to any later outage.
 func needsAbandon(p *v1alpha1.Peering) bool {
 	blocked := peerings.Condition(p, v1alpha1.ConditionVolumesRemoved)
-	return blocked != nil && blocked.Reason == v1alpha1.ReasonVolumesUnreachable && p.Annotations[v1alpha1.AnnotationAbandonVolumes] != "true"
+	return blocked != nil && blocked.Reason == v1alpha1.ReasonVolumesUnreachable &&
+		p.Annotations[v1alpha1.AnnotationAbandonVolumes] != "true"
 }
 
 // abandonVolumes lets the controller delete the PersistentVolumes whose data is in the peer.
 func (u *Run) abandonVolumes(ctx context.Context, r removal) error {
 	name := r.peering.Name
 	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:"true"}}}`, r.peering.UID, v1alpha1.AnnotationAbandonVolumes)
-	if _, err := r.cluster.Peerings.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: peerings.ManagerBorrow}); err != nil {
+	if _, err := r.cluster.Peerings.Patch(ctx, name, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: peerings.ManagerBorrow}); err != nil {
 		return cluster.WrapError(r.cluster, "annotate Peering "+name, err)
 	}
 	u.Steps.Changed, u.abandoned = true, append(u.abandoned, r.cluster)
@@ -67,6 +69,7 @@ func (u *Run) previewPVCs(ctx context.Context) {
 		names = append(names, pvc.Namespace+"/"+pvc.Name)
 	}
 	if len(names) > 0 {
-		u.Steps.Note("%s of that cluster will be deleted here, with the data: %s", console.Plural(len(names), "PVC"), console.JoinNames(names, 5))
+		u.Steps.Note("%s of that cluster will be deleted here, with the data: %s", console.Plural(len(names), "PVC"),
+			console.JoinNames(names, 5))
 	}
 }

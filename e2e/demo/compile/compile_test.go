@@ -17,8 +17,9 @@ func TestProgress(t *testing.T) {
 		total  int
 		want   string // prefix of the status line
 	}{
-		"nothing yet":                        {"", 0, "looking at what there is to compile, "},
-		"sources are downloaded":             {"go: downloading a v1\ngo: downloading b v1\n", 0, "downloading the sources, 2 modules so far, "},
+		"nothing yet": {"", 0, "looking at what there is to compile, "},
+		"sources are downloaded": {"go: downloading a v1\ngo: downloading b v1\n", 0,
+			"downloading the sources, 2 modules so far, "},
 		"packages are compiled":              {"go: downloading a v1\ninternal/abi\nruntime\nk8s.io/api/core/v1\n", 9, "3 of 9 packages, "},
 		"incomplete line":                    {"runtime\nk8s.io/a", 9, "1 of 9 packages, "},
 		"errors are not counted as packages": {"runtime\n# k8s.io/api\nx.go:1:2: undefined: y\n", 9, "1 of 9 packages, "},

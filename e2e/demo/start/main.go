@@ -91,7 +91,8 @@ func build(ctx context.Context) error {
 	if err := everything.Run(ctx, printLine); err != nil {
 		return err
 	}
-	return compile.Packages{DisplayName: "The demo", Paths: []string{demo, lab}, Output: "bin" + string(filepath.Separator)}.Run(ctx, func(string) {})
+	return compile.Packages{DisplayName: "The demo", Paths: []string{demo, lab},
+		Output: "bin" + string(filepath.Separator)}.Run(ctx, func(string) {})
 }
 
 // needsPackages reports whether the demo will try real nodes: the user is root and did not pass -simulated.

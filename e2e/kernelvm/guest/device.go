@@ -112,7 +112,8 @@ func runDevice() (string, error) {
 		}
 	}
 	a, b := sides[0], sides[1]
-	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Namespace: netlink.NsFd(a.h)}, PeerName: "eth0", PeerNamespace: netlink.NsFd(b.h)}
+	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Namespace: netlink.NsFd(a.h)}, PeerName: "eth0",
+		PeerNamespace: netlink.NsFd(b.h)}
 	if err := netlink.LinkAdd(v); err != nil {
 		return "", fmt.Errorf("connect the namespaces: %w", err)
 	}

@@ -91,8 +91,8 @@ func createCgroups(groups []nodespec.Cgroup) error {
 	return nil
 }
 
-// nodesCPUWeight is the CPU weight of all real nodes of a lab together, in processes. By default a cgroup weighs as much as one
-// process, so a few API servers beside it would starve every kubelet and pod.
+// nodesCPUWeight is the CPU weight of all real nodes of a lab together, in processes. By default a cgroup weighs as
+// much as one process, so a few API servers beside it would starve every kubelet and pod.
 const nodesCPUWeight = 4
 
 // setCPUWeight does nothing in a hierarchy without the cpu controller.

@@ -45,7 +45,8 @@ func Preflight() []string {
 	if os.Geteuid() != 0 {
 		missing = append(missing, "real nodes need root: run as root, or use simulated nodes")
 	}
-	packages := []struct{ program, name string }{{"nft", "nftables"}, {xtablesBinary, "iptables"}, {"mount", "mount"}, {"nsenter", "util-linux"}}
+	packages := []struct{ program, name string }{{"nft", "nftables"}, {xtablesBinary, "iptables"}, {"mount", "mount"},
+		{"nsenter", "util-linux"}}
 	for _, p := range packages {
 		if _, err := exec.LookPath(p.program); err != nil && !isInSbin(p.program) {
 			missing = append(missing, fmt.Sprintf("real nodes need the program %s: apt-get install %s", p.program, p.name))
@@ -58,7 +59,8 @@ func Preflight() []string {
 	case len(groups) == 1 && groups[0].Options == "":
 		enabled, _ := os.ReadFile(filepath.Join(groups[0].Mount, "cgroup.subtree_control"))
 		for _, c := range missingControllers(string(enabled)) {
-			missing = append(missing, fmt.Sprintf("real nodes need the cgroup controller %s: echo +%[1]s > %s/cgroup.subtree_control", c, groups[0].Mount))
+			missing = append(missing,
+				fmt.Sprintf("real nodes need the cgroup controller %s: echo +%[1]s > %s/cgroup.subtree_control", c, groups[0].Mount))
 		}
 	}
 	return missing

@@ -142,7 +142,8 @@ func dnsBinding() *rbacv1.ClusterRoleBinding {
 
 func dnsService(plan ClusterPlan) *corev1.Service {
 	return &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: "kube-dns", Namespace: metav1.NamespaceSystem, Labels: map[string]string{"k8s-app": "kube-dns"}},
+		ObjectMeta: metav1.ObjectMeta{Name: "kube-dns", Namespace: metav1.NamespaceSystem,
+			Labels: map[string]string{"k8s-app": "kube-dns"}},
 		Spec: corev1.ServiceSpec{
 			ClusterIP: plan.DNS.String(),
 			Selector:  map[string]string{"k8s-app": "kube-dns"},
@@ -194,7 +195,8 @@ func dnsDeployment(meta metav1.ObjectMeta) *appsv1.Deployment {
 
 // onRealNodes returns an affinity that keeps pods off the cluster's simulated nodes.
 func onRealNodes() *corev1.Affinity {
-	real := corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: RealLabel, Operator: corev1.NodeSelectorOpExists}}}
+	real := corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: RealLabel,
+		Operator: corev1.NodeSelectorOpExists}}}
 	return &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{real}},
 	}}

@@ -115,7 +115,8 @@ syncFrequency: %[10]s
 tlsCertFile: %[8]s
 tlsPrivateKeyFile: %[9]s
 volumePluginDir: /var/lib/kubelet/volume-plugins
-`, n.Addr, nodePath("pki/ca.crt"), c.DNS, clusterDomain, criSocket, maxPods, n.PodCIDR, nodePath("pki/serving.crt"), nodePath("pki/serving.key"),
+`, n.Addr, nodePath("pki/ca.crt"), c.DNS, clusterDomain, criSocket, maxPods, n.PodCIDR, nodePath("pki/serving.crt"),
+		nodePath("pki/serving.key"),
 		SyncFrequency, evictionThreshold)
 }
 
@@ -191,7 +192,8 @@ func (c ClusterPlan) binaryName(name string) string {
 func components(c ClusterPlan, n NodePlan) []nodespec.Component {
 	bin := func(name string) string { return path.Join(nodespec.BinInNode, name) }
 	all := []nodespec.Component{
-		{Name: Containerd, StartsPods: true, Args: []string{bin(Containerd), "--config=" + nodePath("containerd.toml"), "--log-level=warn"}},
+		{Name: Containerd, StartsPods: true,
+			Args: []string{bin(Containerd), "--config=" + nodePath("containerd.toml"), "--log-level=warn"}},
 		{Name: Kubelet, After: nodespec.PhaseAPI, Args: []string{
 			bin(c.binaryName(Kubelet)),
 			"--config=" + nodePath("kubelet.yaml"),
@@ -204,7 +206,8 @@ func components(c ClusterPlan, n NodePlan) []nodespec.Component {
 	}
 	if c.Network == Flannel {
 		all = append(all, nodespec.Component{Name: string(Flannel), After: nodespec.PhaseAPI, Args: []string{
-			bin(string(Flannel)), "--kubeconfig-file=" + nodePath("flannel.kubeconfig"), "--net-config-path=" + nodePath("flannel.json"), "--iface=" + nodeDevice,
+			bin(string(Flannel)), "--kubeconfig-file=" + nodePath("flannel.kubeconfig"),
+			"--net-config-path=" + nodePath("flannel.json"), "--iface=" + nodeDevice,
 		}})
 	}
 	if c.Policies {

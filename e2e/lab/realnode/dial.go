@@ -38,7 +38,8 @@ func (ns *Nodes) request(ctx context.Context, node, verb, arg string) (net.Conn,
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	if err := errors.Join(conn.SetDeadline(time.Now().Add(requestTimeout)), roundTrip(conn, verb, arg), conn.SetDeadline(time.Time{})); err != nil {
+	if err := errors.Join(conn.SetDeadline(time.Now().Add(requestTimeout)), roundTrip(conn, verb, arg),
+		conn.SetDeadline(time.Time{})); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s %s on node %s: %w", verb, arg, node, err), conn.Close())
 	}
 	return conn, nil

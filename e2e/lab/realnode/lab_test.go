@@ -192,7 +192,8 @@ func (c *testLab) execApp(cluster string, pod corev1.Pod, args ...string) (strin
 		return "", errors.New("no REST client")
 	}
 	request := client.Post().Resource("pods").Namespace(pod.Namespace).Name(pod.Name).SubResource("exec").
-		VersionedParams(&corev1.PodExecOptions{Command: append([]string{"/app"}, args...), Stdout: true, Stderr: true}, scheme.ParameterCodec)
+		VersionedParams(&corev1.PodExecOptions{Command: append([]string{"/app"}, args...), Stdout: true, Stderr: true},
+			scheme.ParameterCodec)
 	executor, err := remotecommand.NewWebSocketExecutor(config, "GET", request.URL().String())
 	if err != nil {
 		return "", err
@@ -383,7 +384,8 @@ func (c *testLab) waitForPodRecovery(cluster string, pod, other corev1.Pod) {
 			return err
 		}
 		if p.UID != pod.UID || !isReady(*p) || p.Status.ContainerStatuses[0].RestartCount == 0 {
-			return fmt.Errorf("pod %s: UID %s, Ready %v, %d restarts", p.Name, p.UID, isReady(*p), p.Status.ContainerStatuses[0].RestartCount)
+			return fmt.Errorf("pod %s: UID %s, Ready %v, %d restarts", p.Name, p.UID, isReady(*p),
+				p.Status.ContainerStatuses[0].RestartCount)
 		}
 		out, err := c.execApp(cluster, other, "get", "http://"+p.Status.PodIP+":8080/")
 		if err != nil {
@@ -419,8 +421,8 @@ func (unreachablePlane) Issue(string, []string, []string) (cert, key []byte, err
 	return []byte("none"), []byte("none"), nil
 }
 
-// TestClean_AfterPartialStart checks that Clean leaves nothing behind after Start is canceled before the nodes reach their API
-// server.
+// TestClean_AfterPartialStart checks that Clean leaves nothing behind after Start is canceled before the nodes reach
+// their API server.
 func TestClean_AfterPartialStart(t *testing.T) {
 	requireRealNodes(t)
 	paths, err := lab.Binaries(t.Context(), logWriter{t}, lab.BinaryNames(true)...)

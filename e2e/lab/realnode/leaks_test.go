@@ -132,7 +132,8 @@ func appDaemonSet() *appsv1.DaemonSet {
 				ObjectMeta: metav1.ObjectMeta{Labels: labels},
 				Spec: corev1.PodSpec{Containers: []corev1.Container{{
 					Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever,
-					Env: []corev1.EnvVar{field("POD", "metadata.name"), field("NODE", "spec.nodeName"), field("NAMESPACE", "metadata.namespace")},
+					Env: []corev1.EnvVar{field("POD", "metadata.name"), field("NODE", "spec.nodeName"),
+						field("NAMESPACE", "metadata.namespace")},
 					ReadinessProbe: &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{
 						HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt32(8080)},
 					}},

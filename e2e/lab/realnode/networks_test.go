@@ -31,7 +31,8 @@ func TestNetworks(t *testing.T) {
 	var options []lab.ClusterOptions
 	for _, network := range realnode.Networks()[1:] {
 		c.names = append(c.names, string(network))
-		options = append(options, lab.ClusterOptions{Name: string(network), Real: 2, Network: network, Policies: network == enforcingNetwork})
+		options = append(options, lab.ClusterOptions{Name: string(network), Real: 2, Network: network,
+			Policies: network == enforcingNetwork})
 	}
 	start := time.Now()
 	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t}, Clusters: options})
@@ -205,7 +206,8 @@ func (c *testLab) listObjects(cluster, group, version, resource string) []unstru
 	if err != nil {
 		c.Fatal(err)
 	}
-	list, err := client.Resource(schema.GroupVersionResource{Group: group, Version: version, Resource: resource}).List(c.Context(), metav1.ListOptions{})
+	list, err := client.Resource(schema.GroupVersionResource{Group: group, Version: version, Resource: resource}).List(c.Context(),
+		metav1.ListOptions{})
 	if err != nil {
 		c.Fatal(err)
 	}
@@ -243,7 +245,8 @@ func (c *testLab) addBlock() {
 	if published := c.publishedPodCIDRs(name); !slices.Contains(published[node], block) || len(published[node]) != 2 {
 		c.Errorf("%s has block %s, but the network says %v", node, block, published)
 	}
-	if _, err := attached.Cluster(string(realnode.Flat)).AddBlock(c.Context(), "flat-real-1"); err == nil || !strings.Contains(err.Error(), "network flat") {
+	if _, err := attached.Cluster(string(realnode.Flat)).AddBlock(c.Context(), "flat-real-1"); err == nil ||
+		!strings.Contains(err.Error(), "network flat") {
 		c.Errorf("a block in a flat network: %v", err)
 	}
 	pod := c.startPod(name, node, "next")
@@ -256,7 +259,8 @@ func (c *testLab) addBlock() {
 // startPod starts another app pod on a node, with the label app set to its name.
 func (c *testLab) startPod(cluster, node, name string) corev1.Pod {
 	c.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"app": name}}, Spec: appDaemonSet().Spec.Template.Spec}
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"app": name}},
+		Spec: appDaemonSet().Spec.Template.Spec}
 	pod.Spec.NodeName = node
 	if _, err := c.kube[cluster].CoreV1().Pods("default").Create(c.Context(), pod, metav1.CreateOptions{}); err != nil {
 		c.Fatal(err)

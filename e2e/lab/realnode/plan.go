@@ -170,7 +170,8 @@ func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 	}
 	podBits := max(maxPodBits, c.PodCIDR.Bits()+4)
 	if podBits > 28 || len(c.Nodes) > 1<<(podBits-c.PodCIDR.Bits()) {
-		return cp, fmt.Errorf("%w: cluster %s: pod CIDR %s is too small for %d nodes: use a /16", ErrInvalid, c.Name, c.PodCIDR, len(c.Nodes))
+		return cp, fmt.Errorf("%w: cluster %s: pod CIDR %s is too small for %d nodes: use a /16", ErrInvalid, c.Name,
+			c.PodCIDR, len(c.Nodes))
 	}
 	if len(c.Nodes) > 1<<(32-subnetBits)-firstNodeOffset-1 {
 		return cp, fmt.Errorf("%w: cluster %s: %d nodes are too many", ErrInvalid, c.Name, len(c.Nodes))

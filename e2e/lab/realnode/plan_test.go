@@ -139,9 +139,11 @@ func TestNewPlan_Invalid(t *testing.T) {
 		}, "too small"},
 		{"many nodes", func(c *Config) { c.Clusters[0].Nodes = make([]Node, 60) }, "too many"},
 		{"many clusters", func(c *Config) { c.Clusters = make([]Cluster, 61) }, "too many"},
-		{"many nodes among their pods", func(c *Config) { c.Clusters[0].Network, c.Clusters[0].Nodes = Flat, make([]Node, 13) }, "at most 12"},
+		{"many nodes among their pods",
+			func(c *Config) { c.Clusters[0].Network, c.Clusters[0].Nodes = Flat, make([]Node, 13) }, "at most 12"},
 		{"many large CIDRs", func(c *Config) {
-			c.Clusters = slices.Repeat([]Cluster{{Name: "c", Network: Flat, PodCIDR: c.Clusters[0].PodCIDR, ServiceCIDR: c.Clusters[0].ServiceCIDR}}, 16)
+			c.Clusters = slices.Repeat([]Cluster{{Name: "c", Network: Flat, PodCIDR: c.Clusters[0].PodCIDR,
+				ServiceCIDR: c.Clusters[0].ServiceCIDR}}, 16)
 		}, "too many with network flat"},
 		{"blocks in a small CIDR", func(c *Config) {
 			c.Clusters[0].Network, c.Clusters[0].PodCIDR = Blocks, netip.MustParsePrefix("10.1.0.0/24")

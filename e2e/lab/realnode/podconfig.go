@@ -97,8 +97,9 @@ table ip lab {
 `, masquerade, untranslated, connMarks)
 }
 
-// dropUntranslated hides a race of kube-proxy's nftables mode: while the endpoints of a Service are replaced, a SYN may match none of them,
-// and kube-proxy rejects it. The first such SYN is dropped instead, so the client retransmits it. A Service without endpoints rejects the second.
+// dropUntranslated hides a race of kube-proxy's nftables mode: while the endpoints of a Service are replaced, a SYN may
+// match none of them, and kube-proxy rejects it. The first such SYN is dropped instead, so the client retransmits it. A
+// Service without endpoints rejects the second.
 const dropUntranslated = `  set lost {
     type ipv4_addr . inet_service . ipv4_addr . inet_service
     flags dynamic, timeout

@@ -29,8 +29,8 @@ const (
 // Networks returns all network types.
 func Networks() []Network { return []Network{Bridge, Blocks, Pools, Flat, Flannel} }
 
-// Programs returns the additional binaries that nodes with this network run; see Tools.ExtraBinaries. Each is a component of the
-// same name.
+// Programs returns the additional binaries that nodes with this network run; see Tools.ExtraBinaries. Each is a
+// component of the same name.
 func Programs(n Network, policies bool) []string {
 	var names []string
 	if n == Flannel {
@@ -118,7 +118,8 @@ func (c *ClusterPlan) nextBlock(j int) (netip.Prefix, error) {
 	}
 	allocated := len(c.Nodes[j].Pods)
 	if parent.Bits() > podBlockBits || allocated >= 1<<(podBlockBits-parent.Bits()) {
-		return parent, fmt.Errorf("%w: cluster %s: pod CIDR %s has no further block for node %s, which has %d", ErrInvalid, c.Name, c.PodCIDR, c.Nodes[j].Name, allocated)
+		return parent, fmt.Errorf("%w: cluster %s: pod CIDR %s has no further block for node %s, which has %d",
+			ErrInvalid, c.Name, c.PodCIDR, c.Nodes[j].Name, allocated)
 	}
 	return subnet(parent, podBlockBits, allocated), nil
 }
@@ -134,7 +135,8 @@ func (c *ClusterPlan) pool() (netip.Prefix, error) {
 			return pool, nil
 		}
 	}
-	return netip.Prefix{}, fmt.Errorf("%w: cluster %s: pods %s leave no space for a pool in 10.0.0.0/8: use a /16", ErrInvalid, c.Name, c.PodCIDR)
+	return netip.Prefix{}, fmt.Errorf("%w: cluster %s: pods %s leave no space for a pool in 10.0.0.0/8: use a /16",
+		ErrInvalid, c.Name, c.PodCIDR)
 }
 
 // podPrefixes returns the subnets of the node CIDR for the pods of node j. They are interleaved so that a node's
@@ -143,7 +145,8 @@ func (c *ClusterPlan) podPrefixes(j int) ([]netip.Prefix, error) {
 	all := 1<<(prefixBits-flatBits) - firstPodPrefix
 	perNode := min(maxPodPrefixes, all/len(c.Nodes))
 	if perNode == 0 {
-		return nil, fmt.Errorf("%w: cluster %s: %d nodes are too many with network %s: at most %d", ErrInvalid, c.Name, len(c.Nodes), Flat, all)
+		return nil, fmt.Errorf("%w: cluster %s: %d nodes are too many with network %s: at most %d", ErrInvalid, c.Name,
+			len(c.Nodes), Flat, all)
 	}
 	var prefixes []netip.Prefix
 	for i := range perNode {

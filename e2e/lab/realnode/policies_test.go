@@ -26,7 +26,8 @@ func (c *testLab) policies() {
 	guest, far := c.pods[name][0], c.pods[name][1]
 	near := c.startPod(name, guest.Spec.NodeName, "near")
 	patch := []byte(`{"metadata":{"labels":{"guest":"yes"}}}`)
-	if _, err := c.kube[name].CoreV1().Pods("default").Patch(c.Context(), guest.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}); err != nil {
+	if _, err := c.kube[name].CoreV1().Pods("default").Patch(c.Context(), guest.Name, types.StrategicMergePatchType,
+		patch, metav1.PatchOptions{}); err != nil {
 		c.Fatal(err)
 	}
 	policies := c.kube[name].NetworkingV1().NetworkPolicies("default")

@@ -30,7 +30,8 @@ type Tools struct {
 	// Cache is the absolute path of an on-disk directory that outlives labs, ideally on the file system of Config.Dir.
 	// It is created if missing.
 	Cache string
-	// ExtraBinaries lists additional programs to get from Binary, such as those that the clusters' networks need. See Programs.
+	// ExtraBinaries lists additional programs to get from Binary, such as those that the clusters' networks need. See
+	// Programs.
 	ExtraBinaries []string
 	// Storage also builds the CSI driver.
 	Storage bool

@@ -24,13 +24,14 @@ func ProxyModes() []ProxyMode { return []ProxyMode{IPTables, NFTables} }
 // xtablesBinary implements all iptables commands on the nftables backend.
 const xtablesBinary = "xtables-nft-multi"
 
-// xtablesScript is installed on nodes under the name of each iptables command. The host's commands are links into /etc/alternatives,
-// which nodes do not have.
+// xtablesScript is installed on nodes under the name of each iptables command. The host's commands are links into
+// /etc/alternatives, which nodes do not have.
 const xtablesScript = `#!/bin/sh
 exec ` + xtablesBinary + ` "${0##*/}" "$@"
 `
 
-// waitForProxies waits until every node reaches the DNS Service. A node can be Ready before kube-proxy has written its rules.
+// waitForProxies waits until every node reaches the DNS Service. A node can be Ready before kube-proxy has written its
+// rules.
 func (ns *Nodes) waitForProxies(ctx context.Context, c ClusterPlan) error {
 	dns := netip.AddrPortFrom(c.DNS, 53).String()
 	for _, n := range c.Nodes {

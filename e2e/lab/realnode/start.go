@@ -257,8 +257,9 @@ func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (
 	}
 	spec := nodespec.Spec{
 		Lab: s.cfg.Lab, Role: nodespec.Node, Hostname: n.Name, Dir: dir,
-		Mounts:          s.programs.mounts(),
-		Etc:             map[string]string{"hosts": hostsFile(c), "hostname": n.Name + "\n", "resolv.conf": "", "machine-id": machineID(dir)},
+		Mounts: s.programs.mounts(),
+		Etc: map[string]string{"hosts": hostsFile(c), "hostname": n.Name + "\n", "resolv.conf": "",
+			"machine-id": machineID(dir)},
 		Sysctls:         networkSysctls(),
 		ShadowedSysctls: shadowedSysctls(),
 		Cgroups:         groups,

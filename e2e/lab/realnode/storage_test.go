@@ -45,7 +45,8 @@ func TestStorage(t *testing.T) {
 	if missing := realnode.StoragePreflight(); len(missing) > 0 {
 		t.Skip(strings.Join(missing, "; "))
 	}
-	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t}, Clusters: []lab.ClusterOptions{{Name: "east", Real: 2, Storage: true}}})
+	l, err := lab.Up(t.Context(), lab.Options{Progress: logWriter{t},
+		Clusters: []lab.ClusterOptions{{Name: "east", Real: 2, Storage: true}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +201,8 @@ func (s storageTest) readWriteMany() {
 		events, err := s.client.CoreV1().Events("default").List(s.Context(), metav1.ListOptions{
 			FieldSelector: "involvedObject.name=refused,reason=ProvisioningFailed",
 		})
-		if err == nil && !slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return strings.Contains(e.Message, "ReadWriteMany") }) {
+		if err == nil && !slices.ContainsFunc(events.Items,
+			func(e corev1.Event) bool { return strings.Contains(e.Message, "ReadWriteMany") }) {
 			err = fmt.Errorf("no Event refuses ReadWriteMany: %v", events.Items)
 		}
 		return err
@@ -253,7 +255,8 @@ func (s storageTest) pv(pvcName string) (pv *corev1.PersistentVolume) {
 func (s storageTest) expand(pvcName, size string) {
 	s.Helper()
 	patch := fmt.Appendf(nil, `{"spec":{"resources":{"requests":{"storage":%q}}}}`, size)
-	_, err := s.client.CoreV1().PersistentVolumeClaims("default").Patch(s.Context(), pvcName, types.MergePatchType, patch, metav1.PatchOptions{})
+	_, err := s.client.CoreV1().PersistentVolumeClaims("default").Patch(s.Context(), pvcName, types.MergePatchType,
+		patch, metav1.PatchOptions{})
 	s.must(err)
 	s.eventually(storageTimeout, func() error {
 		if got := s.pv(pvcName).Spec.Capacity.Storage().String(); got != size {
@@ -285,8 +288,9 @@ func (s storageTest) attachments(pvName string) []storagev1.VolumeAttachment {
 func (s storageTest) createPod(name, pvcName, node string) {
 	s.Helper()
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"app": name}}, Spec: corev1.PodSpec{
-		NodeSelector:    map[string]string{corev1.LabelHostname: node},
-		SecurityContext: &corev1.PodSecurityContext{RunAsUser: ptr.To[int64](1000), RunAsGroup: ptr.To[int64](1000), FSGroup: ptr.To[int64](2000)},
+		NodeSelector: map[string]string{corev1.LabelHostname: node},
+		SecurityContext: &corev1.PodSecurityContext{RunAsUser: ptr.To[int64](1000), RunAsGroup: ptr.To[int64](1000),
+			FSGroup: ptr.To[int64](2000)},
 		Containers: []corev1.Container{{
 			Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever,
 			VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},

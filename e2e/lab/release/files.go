@@ -83,7 +83,8 @@ func Kubernetes(tag, arch string) []File {
 	var files []File
 	for _, program := range []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", "kubelet", "kube-proxy"} {
 		urlPath := "/" + tag + "/bin/linux/" + arch + "/" + program
-		files = append(files, File{Host: kubernetesHost, Path: urlPath, Sums: urlPath + ".sha256", Programs: map[string]string{program: ""}})
+		files = append(files, File{Host: kubernetesHost, Path: urlPath, Sums: urlPath + ".sha256",
+			Programs: map[string]string{program: ""}})
 	}
 	return files
 }

@@ -43,7 +43,8 @@ func TestFiles(t *testing.T) {
 		k8s + "kubectl", "  kubectl.sha256", "  kubectl: ",
 		k8s + "kubelet", "  kubelet.sha256", "  kubelet: ",
 		k8s + "kube-proxy", "  kube-proxy.sha256", "  kube-proxy: ",
-		github + "etcd-io/etcd/releases/download/v3.6.8/etcd-v3.6.8-linux-arm64.tar.gz", "  SHA256SUMS", "  etcd: etcd-v3.6.8-linux-arm64/etcd",
+		github + "etcd-io/etcd/releases/download/v3.6.8/etcd-v3.6.8-linux-arm64.tar.gz", "  SHA256SUMS",
+		"  etcd: etcd-v3.6.8-linux-arm64/etcd",
 		github + "containerd/containerd/releases/download/v2.2.9/containerd-static-2.2.9-linux-arm64.tar.gz",
 		"  containerd-static-2.2.9-linux-arm64.tar.gz.sha256sum",
 		"  containerd: bin/containerd", "  containerd-shim-runc-v2: bin/containerd-shim-runc-v2", "  ctr: bin/ctr",
@@ -51,7 +52,8 @@ func TestFiles(t *testing.T) {
 		github + "containernetworking/plugins/releases/download/v1.9.1/cni-plugins-linux-arm64-v1.9.1.tgz",
 		"  cni-plugins-linux-arm64-v1.9.1.tgz.sha256",
 		"  bridge: bridge", "  host-local: host-local", "  loopback: loopback", "  portmap: portmap", "  ptp: ptp",
-		github + "coredns/coredns/releases/download/v1.14.7/coredns_1.14.7_linux_arm64.tgz", "  coredns_1.14.7_linux_arm64.tgz.sha256", "  coredns: coredns",
+		github + "coredns/coredns/releases/download/v1.14.7/coredns_1.14.7_linux_arm64.tgz",
+		"  coredns_1.14.7_linux_arm64.tgz.sha256", "  coredns: coredns",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)

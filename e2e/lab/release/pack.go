@@ -77,7 +77,8 @@ func addToArchive(archive *tar.Writer, member, program string) error {
 	if err != nil {
 		return err
 	}
-	if err := archive.WriteHeader(&tar.Header{Name: "./" + path.Clean(member), Mode: 0o755, Size: info.Size(), Typeflag: tar.TypeReg}); err != nil {
+	if err := archive.WriteHeader(&tar.Header{Name: "./" + path.Clean(member), Mode: 0o755, Size: info.Size(),
+		Typeflag: tar.TypeReg}); err != nil {
 		return err
 	}
 	_, err = io.Copy(archive, in)

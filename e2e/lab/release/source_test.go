@@ -131,12 +131,14 @@ func TestFetch_Program(t *testing.T) {
 		wantErr      string // substring of the expected error
 		wantAttempts int64
 	}{
-		"the right file":                 {"", sum, respondWith(content), installed, "", 1},
-		"a mirror with a slash":          {"/", sum, respondWith(content), installed, "", 1},
-		"a mirror with a path":           {"/a/b/", sum, respondWith(content), installed, "", 1},
-		"another file":                   {"", sum, respondWith("a virus"), nil, "has the SHA-256 " + sumOf("a virus") + ", but its project published " + sumOf(content), 1},
-		"no checksum":                    {"", nil, respondWith(content), nil, "get the checksum of kubelet: http", 0},
-		"a checksum of something else":   {"", respondWith(sumOf(content) + "  kubectl"), respondWith(content), nil, "has no SHA-256 of kubelet", 0},
+		"the right file":        {"", sum, respondWith(content), installed, "", 1},
+		"a mirror with a slash": {"/", sum, respondWith(content), installed, "", 1},
+		"a mirror with a path":  {"/a/b/", sum, respondWith(content), installed, "", 1},
+		"another file": {"", sum, respondWith("a virus"), nil,
+			"has the SHA-256 " + sumOf("a virus") + ", but its project published " + sumOf(content), 1},
+		"no checksum": {"", nil, respondWith(content), nil, "get the checksum of kubelet: http", 0},
+		"a checksum of something else": {"", respondWith(sumOf(content) + "  kubectl"), respondWith(content), nil,
+			"has no SHA-256 of kubelet", 0},
 		"no file":                        {"", sum, nil, nil, "404 Not Found: that release, or that mirror, does not have it", 0},
 		"truncated, then complete":       {"", sum, firstThen(truncated, respondWith(content)), installed, "", 2},
 		"always truncated":               {"", sum, truncated, nil, "unexpected EOF (tried 4 times)", 4},
@@ -154,7 +156,8 @@ func TestFetch_Program(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, dir := newFakeHost(t), t.TempDir()
-			f := File{Host: "https://nobody.invalid", Path: "/v1/kubelet", Sums: "/v1/kubelet.sha256", Programs: map[string]string{"kubelet": ""}}
+			f := File{Host: "https://nobody.invalid", Path: "/v1/kubelet", Sums: "/v1/kubelet.sha256",
+				Programs: map[string]string{"kubelet": ""}}
 			for path, handler := range map[string]http.HandlerFunc{f.Path: row.file, f.Sums: row.sum} {
 				if handler != nil {
 					h.handlers[strings.TrimRight(row.mirrorPath, "/")+path] = handler
@@ -205,12 +208,15 @@ func TestFetch_Archive(t *testing.T) {
 		wantErr string
 	}{
 		"only expected files are extracted": {
-			gz(t, [2]string{"./README.md", "x"}, [2]string{"../../ctr", "outside"}, [2]string{"/bin/ctr", "absolute"}, [2]string{"ctr", "elsewhere"},
-				[2]string{"./bin/ctr", "the ctr"}, [2]string{"bin/more", "x"}, [2]string{"bin/containerd", "the containerd"}, [2]string{"bin/last", "-> ctr"}),
+			gz(t, [2]string{"./README.md", "x"}, [2]string{"../../ctr", "outside"}, [2]string{"/bin/ctr", "absolute"},
+				[2]string{"ctr", "elsewhere"},
+				[2]string{"./bin/ctr", "the ctr"}, [2]string{"bin/more", "x"},
+				[2]string{"bin/containerd", "the containerd"}, [2]string{"bin/last", "-> ctr"}),
 			map[string]string{"ctr": "the ctr", "containerd": "the containerd"}, ""},
 		"a program is missing": {gz(t, [2]string{"bin/ctr", "the ctr"}), nil, "the archive does not contain bin/containerd"},
-		"a program is a link":  {gz(t, [2]string{"bin/ctr", "-> /etc/passwd"}, [2]string{"bin/containerd", "x"}), nil, "bin/ctr in the archive is not a regular file"},
-		"no archive":           {"text", nil, "unpack c.tar.gz: "},
+		"a program is a link": {gz(t, [2]string{"bin/ctr", "-> /etc/passwd"}, [2]string{"bin/containerd", "x"}), nil,
+			"bin/ctr in the archive is not a regular file"},
+		"no archive": {"text", nil, "unpack c.tar.gz: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, dir := newFakeHost(t), t.TempDir()
@@ -257,7 +263,8 @@ func TestFetch_SlowIsNotStalled(t *testing.T) {
 	if h.requests.Load() != 1 || readFiles(t, dir)["kubelet"] != content {
 		t.Errorf("%d requests, got %v", h.requests.Load(), readFiles(t, dir))
 	}
-	for _, want := range []string{"downloading " + h.URL + "/kubelet\n", "downloading kubelet: 50 % of 0.0 MiB\n", "downloaded kubelet: 0.0 MiB in "} {
+	for _, want := range []string{"downloading " + h.URL + "/kubelet\n", "downloading kubelet: 50 % of 0.0 MiB\n",
+		"downloaded kubelet: 0.0 MiB in "} {
 		if !strings.Contains(h.output.String(), want) {
 			t.Errorf("no %q in\n%s", want, h.output.String())
 		}

@@ -50,9 +50,9 @@ func WithTimerSlack(start func() error) error {
 	return start()
 }
 
-// RaisePriority triples the CPU share of a session leader if tuning is enabled. It is for API servers, which do a third of all
-// work and which all other components wait for. With an equal share, an API server that gets 100 requests at once does
-// not respond for seconds and is considered unreachable.
+// RaisePriority triples the CPU share of a session leader if tuning is enabled. It is for API servers, which do a third
+// of all work and which all other components wait for. With an equal share, an API server that gets 100 requests at
+// once does not respond for seconds and is considered unreachable.
 func RaisePriority(pid int) {
 	if isEnabled() {
 		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), []byte("-5"), 0) // needs root; best effort

@@ -138,7 +138,8 @@ func setUnschedulable(ctx context.Context, c *cluster.Cluster, s *console.Steps,
 			if !unschedulable {
 				patch = `{"spec":{"unschedulable":null}}`
 			}
-			_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(patch), metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
+			_, err := c.Kube.CoreV1().Nodes().Patch(ctx, nodes[i].Name, types.MergePatchType, []byte(patch),
+				metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 			if err != nil {
 				return "", cluster.WrapError(c, "patch node "+nodes[i].Name, err)
 			}

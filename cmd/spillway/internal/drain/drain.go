@@ -108,14 +108,16 @@ func runDrain(ctx context.Context, term console.Terminal, opts drainOptions) err
 	defer cancel()
 	d := &drainer{opts: opts, steps: console.NewSteps(term, opts.format)}
 	err := d.run(ctx)
-	result := Result{Command: "drain", DryRun: opts.dryRun, Nodes: nodeNames(d.nodes), Drain: &drainSummary{Pods: len(d.plan.evict), Gone: d.gone,
-		Ignored: d.plan.ignored, Bare: d.plan.bare, Jobs: d.plan.jobs, Stranded: d.plan.stranded, Waiting: d.remaining}}
+	result := Result{Command: "drain", DryRun: opts.dryRun, Nodes: nodeNames(d.nodes),
+		Drain: &drainSummary{Pods: len(d.plan.evict), Gone: d.gone,
+			Ignored: d.plan.ignored, Bare: d.plan.bare, Jobs: d.plan.jobs, Stranded: d.plan.stranded, Waiting: d.remaining}}
 	return console.Finish(term, d.steps, opts.format, &result, err)
 }
 
 // PredictUnpeer returns the effects of removing a peer: the pods whose replacements could not run elsewhere, and the
 // Migrations that would lose their destination.
-func PredictUnpeer(ctx context.Context, c *cluster.Cluster, peer string, nodes []corev1.Node) (stranded []StrandedPod, migrations []string, err error) {
+func PredictUnpeer(ctx context.Context, c *cluster.Cluster, peer string,
+	nodes []corev1.Node) (stranded []StrandedPod, migrations []string, err error) {
 	d := &drainer{home: c, opts: drainOptions{peer: peer}, nodes: nodes}
 	if err := d.readSnapshot(ctx); err != nil {
 		return nil, nil, err

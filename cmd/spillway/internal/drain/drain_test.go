@@ -42,7 +42,8 @@ func (snap snapshot) withPolicy(spec v1alpha1.OffloadPolicySpec, migrations []*v
 	snap.namespaces["shop"] = namespacePolicies{policies: policy.NewSet([]*v1alpha1.OffloadPolicy{{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: spec}},
 		migrations)}
 	for _, peer := range peers {
-		snap.otherNodes = append(snap.otherNodes, corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer, Labels: map[string]string{v1alpha1.LabelPeer: peer}}})
+		snap.otherNodes = append(snap.otherNodes,
+			corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer, Labels: map[string]string{v1alpha1.LabelPeer: peer}}})
 	}
 	return snap
 }
@@ -63,7 +64,8 @@ func planCases() map[string]string {
 			pods[i].OwnerReferences = pods[0].OwnerReferences
 		}
 	}
-	migratedToPeer := newSnapshot(onlyWeb).withPolicy(always, []*v1alpha1.Migration{clustertest.Migrated(func(m *v1alpha1.Migration) { m.Status.Share = 100 })}, "west")
+	migratedToPeer := newSnapshot(onlyWeb).withPolicy(always,
+		[]*v1alpha1.Migration{clustertest.Migrated(func(m *v1alpha1.Migration) { m.Status.Share = 100 })}, "west")
 	migratedHome := newSnapshot(onlyWeb).withPolicy(always, []*v1alpha1.Migration{clustertest.Migrated(func(m *v1alpha1.Migration) {
 		m.Spec.To,
 			m.Status.Share = v1alpha1.Destination{Home: true}, 100

@@ -41,7 +41,8 @@ type evictionTracker struct {
 }
 
 func newEvictionTracker(pods []*corev1.Pod) *evictionTracker {
-	e := &evictionTracker{all: pods, evicting: map[types.UID]bool{}, retryAt: map[types.UID]time.Time{}, blockedBy: map[types.UID]string{}, exists: map[types.UID]bool{}}
+	e := &evictionTracker{all: pods, evicting: map[types.UID]bool{}, retryAt: map[types.UID]time.Time{},
+		blockedBy: map[types.UID]string{}, exists: map[types.UID]bool{}}
 	for _, pod := range pods {
 		e.exists[pod.UID] = true
 	}
@@ -171,7 +172,8 @@ func (d *drainer) evict(ctx context.Context, e *evictionTracker, pod *corev1.Pod
 	case apierrors.IsTooManyRequests(err):
 		e.markBlocked(pod.UID, "budget "+d.snapshot.budgetNames(pod), time.Now().Add(evictionRetryDelay))
 	case apierrors.IsInternalError(err): // the API server refuses to evict a pod that several budgets select
-		e.markBlocked(pod.UID, "a fix of budget "+d.snapshot.budgetNames(pod)+" ("+cluster.StatusMessage(err)+")", time.Now().Add(evictionRetryDelay))
+		e.markBlocked(pod.UID, "a fix of budget "+d.snapshot.budgetNames(pod)+" ("+cluster.StatusMessage(err)+")",
+			time.Now().Add(evictionRetryDelay))
 	case ctx.Err() != nil, pastDeadline(ctx):
 		return d.incompleteError(ctx, e.progress())
 	default:

@@ -145,7 +145,8 @@ func (n namespacePolicies) objectOrDefault(name string) *corev1.Namespace {
 	if n.object != nil {
 		return n.object
 	}
-	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
+	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
+		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 }
 
 // lines returns the plan as text.
@@ -158,13 +159,15 @@ func (p drainPlan) lines() []string {
 		lines = append(lines, "Ignored: "+console.Plural(p.ignored, "pod")+" of DaemonSets or of the node itself")
 	}
 	if len(p.jobs) > 0 {
-		lines = append(lines, fmt.Sprintf("%s of Jobs will be restarted: %s", console.Plural(len(p.jobs), "pod"), console.JoinNames(p.jobs, 5)))
+		lines = append(lines, fmt.Sprintf("%s of Jobs will be restarted: %s", console.Plural(len(p.jobs), "pod"),
+			console.JoinNames(p.jobs, 5)))
 	}
 	if p.withEmptyDir > 0 {
 		lines = append(lines, console.Plural(p.withEmptyDir, "pod")+" will lose the data in their emptyDir volumes")
 	}
 	if len(p.bare) > 0 {
-		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(p.bare), "pod"), console.JoinNames(p.bare, 5)))
+		lines = append(lines, fmt.Sprintf("%s without a controller will be lost: %s", console.Plural(len(p.bare), "pod"),
+			console.JoinNames(p.bare, 5)))
 	}
 	for _, s := range p.stranded[:min(len(p.stranded), 5)] {
 		lines = append(lines, fmt.Sprintf("The replacement of %s would stay Pending: %s", s.Pod, s.Reason))
@@ -180,14 +183,16 @@ func (p drainPlan) checkSafe(peer string) error {
 	const action = "Nothing was evicted. Fix the cause, or continue anyway with --force."
 	switch {
 	case len(p.bare) > 0:
-		return console.Problemf(action, "%s on %s would be lost, because they have no controller: %s", console.Plural(len(p.bare), "pod"), peer,
+		return console.Problemf(action, "%s on %s would be lost, because they have no controller: %s",
+			console.Plural(len(p.bare), "pod"), peer,
 			console.JoinNames(p.bare, 10))
 	case len(p.stranded) > 0:
 		var names []string
 		for _, s := range p.stranded {
 			names = append(names, s.Pod)
 		}
-		return console.Problemf(action, "%s can run in %s only: %s (%s)", console.Plural(len(names), "pod"), peer, console.JoinNames(names, 5), p.stranded[0].Reason)
+		return console.Problemf(action, "%s can run in %s only: %s (%s)", console.Plural(len(names), "pod"), peer,
+			console.JoinNames(names, 5), p.stranded[0].Reason)
 	}
 	return nil
 }

@@ -20,7 +20,8 @@ func TestDrain_Residency(t *testing.T) {
 		if err := d.readPolicies(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if plan := planDrain(d.snapshot); len(plan.stranded) != stranded || stranded > 0 && !strings.Contains(plan.stranded[0].Reason, "may not use peer edge") {
+		if plan := planDrain(d.snapshot); len(plan.stranded) != stranded ||
+			stranded > 0 && !strings.Contains(plan.stranded[0].Reason, "may not use peer edge") {
 			t.Errorf("%s: stranded pods are %+v, want %d", selector, plan.stranded, stranded)
 		}
 	}

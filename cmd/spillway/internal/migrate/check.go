@@ -36,7 +36,8 @@ type plannedMove struct {
 // dryRun runs the controller's preflight check on snap. It skips the gates, which only the controller can reach.
 func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 	if snap.nodes == nil || snap.namespace == nil {
-		return dryRunResult{Moves: []plannedMove{}, Notes: []string{"You may not read nodes, so only the controller can check this Migration"}}, nil
+		return dryRunResult{Moves: []plannedMove{},
+			Notes: []string{"You may not read nodes, so only the controller can check this Migration"}}, nil
 	}
 	verdict := migration.Check(snap.input())
 	r := dryRunResult{Moves: []plannedMove{}, Refusals: verdict.Refusals, Notes: verdict.Warnings}
@@ -45,7 +46,8 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 	}
 	dependencies := map[string]bool{}
 	for _, w := range verdict.Workloads {
-		r.Moves = append(r.Moves, plannedMove{Workload: formatWorkload(w.WorkloadName), From: cmp.Or(w.From, peerings.Home), To: cmp.Or(verdict.To, peerings.Home),
+		r.Moves = append(r.Moves, plannedMove{Workload: formatWorkload(w.WorkloadName),
+			From: cmp.Or(w.From, peerings.Home), To: cmp.Or(verdict.To, peerings.Home),
 			Pods: w.Replicas, AlreadyMoved: w.There, Steps: w.Steps})
 		for _, name := range w.Along {
 			dependencies[name] = true
@@ -59,9 +61,11 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 func (snap snapshot) input() migration.Input {
 	in := migration.Input{
 		Namespace: snap.namespace, Spec: snap.migration.Spec,
-		Deployments: snap.deployments, StatefulSets: snap.statefulSets, CronJobs: snap.cronJobs, Budgets: snap.budgets, Quotas: snap.quotas, Services: snap.services,
+		Deployments: snap.deployments, StatefulSets: snap.statefulSets, CronJobs: snap.cronJobs, Budgets: snap.budgets,
+		Quotas: snap.quotas, Services: snap.services,
 		Others: cluster.Pointers(snap.migrations), Nodes: cluster.Pointers(snap.nodes), Pods: append(cluster.Pointers(snap.pods),
-			cluster.Pointers(snap.otherPods)...), Policy: snap.policies.For, Residency: snap.policies, ConfigMaps: snap.configMaps, Network: snap.network,
+			cluster.Pointers(snap.otherPods)...), Policy: snap.policies.For, Residency: snap.policies,
+		ConfigMaps: snap.configMaps, Network: snap.network,
 		Volumes: snap.policies.Volumes,
 	}
 	if snap.hiddenServices != nil {
@@ -91,7 +95,8 @@ func (r dryRunResult) lines() []string {
 		case len(m.Steps) == 1:
 			text += fmt.Sprintf(": %s in one step", console.Plural(int(m.Pods), "pod"))
 		default:
-			text += fmt.Sprintf(": %s of its %s", strings.Trim(strings.ReplaceAll(fmt.Sprint(m.Steps), " ", ", "), "[]"), console.Plural(int(m.Pods), "pod"))
+			text += fmt.Sprintf(": %s of its %s", strings.Trim(strings.ReplaceAll(fmt.Sprint(m.Steps), " ", ", "), "[]"),
+				console.Plural(int(m.Pods), "pod"))
 		}
 		lines = append(lines, text)
 	}

@@ -92,7 +92,8 @@ func (r *operationRunner) run(ctx context.Context, op operation) (err error) {
 
 func (r *operationRunner) patch(ctx context.Context, p specPatch) error {
 	return r.steps.Run(p.stepName, func() (string, error) {
-		got, err := r.home.Migrations(r.migration.Namespace).Patch(ctx, r.migration.Name, types.MergePatchType, []byte(`{"spec":`+p.spec+`}`),
+		got, err := r.home.Migrations(r.migration.Namespace).Patch(ctx, r.migration.Name, types.MergePatchType,
+			[]byte(`{"spec":`+p.spec+`}`),
 			metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 		if err != nil {
 			return "", cluster.WrapError(r.home, "patch Migration "+r.migration.Name, err)
@@ -110,7 +111,8 @@ func requireActive(verb string) func(cluster.KubeconfigRef, *v1alpha1.Migration)
 				"the Migration %s is %s: there is nothing to %s", m.Name, phaseOf(m), verb)
 		}
 		if m.Spec.Rollback {
-			return console.Problemf("Watch it: "+subcommand(ref, "status", m), "the Migration %s is being rolled back, which cannot be undone", m.Name)
+			return console.Problemf("Watch it: "+subcommand(ref, "status", m),
+				"the Migration %s is being rolled back, which cannot be undone", m.Name)
 		}
 		return nil
 	}
@@ -155,7 +157,8 @@ again.`,
 				return err
 			}
 			if !m.Spec.Paused && m.Status.Phase != v1alpha1.MigrationPaused {
-				return console.Problemf("Watch it: "+subcommand(ref, "status", m), "the Migration %s is not paused (%s)", m.Name, phaseOf(m))
+				return console.Problemf("Watch it: "+subcommand(ref, "status", m), "the Migration %s is not paused (%s)",
+					m.Name, phaseOf(m))
 			}
 			return nil
 		},
@@ -188,7 +191,8 @@ You cannot undo it: to move again, create another Migration.`,
 				return console.Problemf("Delete it: "+ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
 					"the Migration %s was refused and has moved nothing", m.Name)
 			case m.Status.Phase == v1alpha1.MigrationRolledBack:
-				return console.Problemf("For details: "+subcommand(ref, "status", m), "the Migration %s has already been rolled back", m.Name)
+				return console.Problemf("For details: "+subcommand(ref, "status", m),
+					"the Migration %s has already been rolled back", m.Name)
 			}
 			return nil
 		},

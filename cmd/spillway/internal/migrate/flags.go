@@ -47,7 +47,8 @@ func parseChoice(targets []string, selector string, all bool) (v1alpha1.Workload
 			_, err = labels.Parse(selector)
 		}
 		if err != nil {
-			return v1alpha1.WorkloadChoice{}, console.Usagef("Use kubectl's syntax: -l tier=front,app!=db", "--selector %q is invalid: %s", selector, err)
+			return v1alpha1.WorkloadChoice{}, console.Usagef("Use kubectl's syntax: -l tier=front,app!=db",
+				"--selector %q is invalid: %s", selector, err)
 		}
 		return v1alpha1.WorkloadChoice{Selector: parsed}, nil
 	case len(targets) > maxTargets:
@@ -105,7 +106,8 @@ func parseDestination(text string) (destination, error) {
 	case text == peerings.Home:
 		return destination{text: text}, nil
 	case len(validation.IsDNS1123Label(peer)) > 0 || len(peer) > peerings.MaxNameLength:
-		return destination{}, console.Usagef("Specify the name of a peer as spillway status shows it, or home.", "--to %q is not a valid peer name", text)
+		return destination{}, console.Usagef("Specify the name of a peer as spillway status shows it, or home.",
+			"--to %q is not a valid peer name", text)
 	case isPeer:
 		return destination{peer: peer, text: text}, nil
 	}
@@ -138,7 +140,8 @@ func parseSteps(text string) ([]int32, error) {
 // checkMigrationName returns a usage error if name is neither empty nor a valid Migration name.
 func checkMigrationName(name string) error {
 	if name != "" && len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return console.Usagef("Use lower-case letters, digits, hyphens and dots, with a letter or digit at both ends.", "%q is not a valid Migration name", name)
+		return console.Usagef("Use lower-case letters, digits, hyphens and dots, with a letter or digit at both ends.",
+			"%q is not a valid Migration name", name)
 	}
 	return nil
 }
@@ -174,7 +177,8 @@ func (g *gateFlags) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&g.max, "max", "", "the largest allowed result of the query")
 	flags.StringVar(&g.job, "job", "", "CronJob, possibly suspended, whose Job runs after the soak and must succeed")
 	flags.StringVar(&g.onFailure, "on-failure", "rollback", "what to do if a step fails: rollback or pause")
-	flags.Int32Var(&g.maxConcurrent, "max-concurrent", 0, "maximum number of pods per workload that move at the same time (default: a quarter)")
+	flags.Int32Var(&g.maxConcurrent, "max-concurrent", 0,
+		"maximum number of pods per workload that move at the same time (default: a quarter)")
 	flags.DurationVar(&g.stepTimeout, "step-timeout", 10*time.Minute, "how long a step may take without another pod becoming Ready")
 }
 

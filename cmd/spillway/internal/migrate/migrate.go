@@ -167,7 +167,8 @@ something fails.`,
   spillway switch namespace shop --to home`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return console.Usagef("Usage: spillway switch namespace NAME --to PEER", "switch takes one namespace, but got %d", len(args))
+				return console.Usagef("Usage: spillway switch namespace NAME --to PEER",
+					"switch takes one namespace, but got %d", len(args))
 			}
 			return nil
 		},

@@ -46,14 +46,16 @@ func TestStatus(t *testing.T) {
 			m.Status.Phase, m.Status.Message = v1alpha1.MigrationRollingBack, "rolls back: 3 of 13 pods are Ready where they were"
 			m.Status.Detail = "3 of 13 pods are Ready where they were"
 		}),
-		"status, rolled back": renderStatus(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Message = v1alpha1.MigrationRolledBack, "" }),
+		"status, rolled back": renderStatus(t,
+			func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Message = v1alpha1.MigrationRolledBack, "" }),
 		"status, refused": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationRefused, Message: "no capacity"}
 		}),
 		"status, completed": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status.Phase, m.Status.Step, m.Status.Workloads[0].Moved = v1alpha1.MigrationCompleted, 3, 10
 		}),
-		"status, rollback requested": renderStatus(t, func(m *v1alpha1.Migration) { m.Status.Phase, m.Generation = v1alpha1.MigrationCompleted, 2 }),
+		"status, rollback requested": renderStatus(t,
+			func(m *v1alpha1.Migration) { m.Status.Phase, m.Generation = v1alpha1.MigrationCompleted, 2 }),
 	})
 }
 

@@ -19,8 +19,9 @@ func TestDryRun_Residency(t *testing.T) {
 	} {
 		clusters := clustertest.NewWithResidency(t, row.selector)
 		clusters.Home.Deny(row.denied)
-		m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}, Spec: v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "cloud"},
-			Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}}}
+		m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"},
+			Spec: v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "cloud"},
+				Workloads: v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}}}
 		snap, err := readSnapshot(t.Context(), clusters.Open(t, "home"), m)
 		if err != nil {
 			t.Fatal(err)

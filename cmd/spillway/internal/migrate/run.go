@@ -46,7 +46,8 @@ func (m *migrator) run(ctx context.Context) error {
 		return err
 	}
 	if !m.opts.dryRun {
-		if err := m.steps.Run("a controller is running", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
+		if err := m.steps.Run("a controller is running",
+			func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 			return err
 		}
 	}
@@ -82,7 +83,8 @@ func (m *migrator) prepare(ctx context.Context) (result string, err error) {
 		return "", err
 	}
 	if taken(m.opts.name) {
-		return "", console.Problemf("Choose another name with --name, or omit the flag.", "the Migration %q already exists in namespace %s", m.opts.name,
+		return "", console.Problemf("Choose another name with --name, or omit the flag.",
+			"the Migration %q already exists in namespace %s", m.opts.name,
 			m.migration.Namespace)
 	}
 	if m.migration.Name == "" {
@@ -111,12 +113,14 @@ func (m *migrator) preflight(ctx context.Context) error {
 	if len(r.Refusals) == 0 {
 		return nil
 	}
-	return console.Problemf("Nothing has moved. Fix the cause, or exclude the workloads that cannot move.", "this cannot be migrated: %s", strings.Join(r.Refusals, "; "))
+	return console.Problemf("Nothing has moved. Fix the cause, or exclude the workloads that cannot move.",
+		"this cannot be migrated: %s", strings.Join(r.Refusals, "; "))
 }
 
 func (m *migrator) createAndWait(ctx context.Context) error {
 	err := m.steps.Run("Migration "+m.migration.Name, func() (string, error) {
-		created, err := m.home.Migrations(m.migration.Namespace).Create(ctx, m.migration, metav1.CreateOptions{FieldManager: cluster.MoveFieldManager})
+		created, err := m.home.Migrations(m.migration.Namespace).Create(ctx, m.migration,
+			metav1.CreateOptions{FieldManager: cluster.MoveFieldManager})
 		if err != nil {
 			return "", cluster.WrapError(m.home, "create Migration "+m.migration.Name, err)
 		}
@@ -126,7 +130,8 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	watcher := &progressWatcher{steps: m.steps, home: m.home, migration: m.migration, onUpdate: func(current *v1alpha1.Migration) { m.deleteSuperseded(ctx, current) }}
+	watcher := &progressWatcher{steps: m.steps, home: m.home, migration: m.migration,
+		onUpdate: func(current *v1alpha1.Migration) { m.deleteSuperseded(ctx, current) }}
 	defer func() { m.migration = watcher.migration }()
 	if !m.opts.wait.Enabled() {
 		return m.waitForStart(ctx, watcher)
@@ -178,7 +183,8 @@ func (m *migrator) deleteSuperseded(ctx context.Context, current *v1alpha1.Migra
 	for _, name := range names {
 		err := m.home.Migrations(current.Namespace).Delete(ctx, name, metav1.DeleteOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {
-			m.steps.Note("The finished Migration %s could not be deleted (%s). It no longer has any effect.", name, cluster.StatusMessage(err))
+			m.steps.Note("The finished Migration %s could not be deleted (%s). It no longer has any effect.", name,
+				cluster.StatusMessage(err))
 			continue
 		}
 		m.steps.Note("Deleted the finished Migration %s, which this one supersedes.", name)

@@ -161,7 +161,8 @@ func (s *snapshot) readPolicies(ctx context.Context, c *cluster.Cluster) error {
 	if volumes != nil {
 		s.policies = s.policies.WithVolumes(volumes)
 	}
-	destination := peerings.TargetsOf(s.peerings, s.nodes, func(place policy.VirtualNode) bool { return place.Peer == s.migration.Spec.To.Peer })
+	destination := peerings.TargetsOf(s.peerings, s.nodes,
+		func(place policy.VirtualNode) bool { return place.Peer == s.migration.Spec.To.Peer })
 	if s.hiddenServices, err = peerings.HiddenServices(ctx, c, destination); err != nil {
 		return cluster.WrapError(c, "list the Services of other namespaces", err)
 	}
@@ -190,7 +191,8 @@ func (s *snapshot) readDestinations(ctx context.Context, c *cluster.Cluster) err
 		if err != nil {
 			return err
 		}
-		s.otherPods = append(s.otherPods, slices.DeleteFunc(pods, func(p corev1.Pod) bool { return p.Namespace == s.migration.Namespace })...)
+		s.otherPods = append(s.otherPods,
+			slices.DeleteFunc(pods, func(p corev1.Pod) bool { return p.Namespace == s.migration.Namespace })...)
 	}
 	return nil
 }
@@ -213,15 +215,18 @@ func (s snapshot) workloads() []workload {
 	var list []workload
 	for i := range s.deployments {
 		d := &s.deployments[i]
-		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: d.Name}, d.Labels, desiredReplicas(d.Spec.Replicas), &d.Spec.Template})
+		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: d.Name}, d.Labels,
+			desiredReplicas(d.Spec.Replicas), &d.Spec.Template})
 	}
 	for i := range s.statefulSets {
 		s := &s.statefulSets[i]
-		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: s.Name}, s.Labels, desiredReplicas(s.Spec.Replicas), &s.Spec.Template})
+		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: s.Name}, s.Labels,
+			desiredReplicas(s.Spec.Replicas), &s.Spec.Template})
 	}
 	for i := range s.cronJobs {
 		c := &s.cronJobs[i]
-		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: c.Name}, c.Labels, 0, &c.Spec.JobTemplate.Spec.Template})
+		list = append(list, workload{v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: c.Name}, c.Labels, 0,
+			&c.Spec.JobTemplate.Spec.Template})
 	}
 	slices.SortFunc(list, func(a, b workload) int {
 		return strings.Compare(formatWorkload(a.WorkloadName), formatWorkload(b.WorkloadName))

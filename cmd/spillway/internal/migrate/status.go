@@ -54,7 +54,8 @@ type Row struct {
 // NewRow returns the Row for m.
 func NewRow(m *v1alpha1.Migration) Row {
 	r := Row{Namespace: m.Namespace, Name: m.Name, To: destinationOf(m), Phase: string(phaseOf(m)), Step: m.Status.Step, Steps: stepsOf(m),
-		Share: m.Status.Share, Message: m.Status.Message, Workloads: m.Status.Workloads, Since: console.TimeOf(m.CreationTimestamp), Progress: formatProgress(m,
+		Share: m.Status.Share, Message: m.Status.Message, Workloads: m.Status.Workloads,
+		Since: console.TimeOf(m.CreationTimestamp), Progress: formatProgress(m,
 			false),
 		Unreadable: v1alpha1.Unreadable(m, "")}
 	r.Moved, r.Pods = countMoved(m)
@@ -65,7 +66,8 @@ func NewRow(m *v1alpha1.Migration) Row {
 func controlCommand(cmd *cobra.Command, opts *controlOptions, run func(context.Context) error) *cobra.Command {
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return console.Usagef("To list them: spillway migrate list", "%s takes the name of one Migration, but got %d", cmd.Name(), len(args))
+			return console.Usagef("To list them: spillway migrate list", "%s takes the name of one Migration, but got %d",
+				cmd.Name(), len(args))
 		}
 		return checkMigrationName(args[0])
 	}
@@ -151,7 +153,8 @@ func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migratio
 	var text strings.Builder
 	fmt.Fprintf(&text, "Migration %s/%s to %s: %s\n", m.Namespace, m.Name, destinationOf(m), formatProgress(m, true))
 	if unreadable := v1alpha1.Unreadable(m, ""); unreadable != "" {
-		fmt.Fprintf(&text, "  It is paused until it can be read: %s\n  → Fix it: %s\n", unreadable, ref.Kubectl("edit migration", m.Name, "-n", m.Namespace))
+		fmt.Fprintf(&text, "  It is paused until it can be read: %s\n  → Fix it: %s\n", unreadable,
+			ref.Kubectl("edit migration", m.Name, "-n", m.Namespace))
 	} else if action := nextAction(ref, m); action != "" {
 		fmt.Fprintf(&text, "  → %s\n", action)
 	}
@@ -244,7 +247,8 @@ func printMigrations(w io.Writer, ref cluster.KubeconfigRef, rows []Row, namespa
 		if namespace != "" {
 			scope = "in namespace " + namespace
 		}
-		_, err := fmt.Fprintf(w, "There is no Migration %s. Create one with: %s\n", scope, ref.Spillway("migrate deployment/NAME --to PEER"))
+		_, err := fmt.Fprintf(w, "There is no Migration %s. Create one with: %s\n", scope,
+			ref.Spillway("migrate deployment/NAME --to PEER"))
 		return err
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)

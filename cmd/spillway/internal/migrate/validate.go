@@ -26,7 +26,8 @@ func validateMigration(s snapshot, c *cluster.Cluster) (superseded []string, err
 	if job := s.migration.Spec.Gate.Job; job != nil {
 		matches := func(w workload) bool { return w.Kind == v1alpha1.WorkloadCronJob && w.Name == job.FromCronJob }
 		if !slices.ContainsFunc(all, matches) {
-			return nil, console.Problemf(s.knownWorkloads(all, v1alpha1.WorkloadCronJob), "there is no CronJob %q in namespace %q for --job", job.FromCronJob,
+			return nil, console.Problemf(s.knownWorkloads(all, v1alpha1.WorkloadCronJob),
+				"there is no CronJob %q in namespace %q for --job", job.FromCronJob,
 				s.migration.Namespace)
 		}
 	}
@@ -38,7 +39,8 @@ func (s snapshot) validateTargets(all []workload, c *cluster.Cluster) error {
 	choice, ns := s.migration.Spec.Workloads, s.migration.Namespace
 	for _, name := range choice.Names {
 		if !slices.ContainsFunc(all, func(w workload) bool { return w.WorkloadName == name }) {
-			return console.Problemf(s.knownWorkloads(all, name.Kind), "there is no %s %q in namespace %q of context %q", name.Kind, name.Name, ns, c.Context)
+			return console.Problemf(s.knownWorkloads(all, name.Kind), "there is no %s %q in namespace %q of context %q",
+				name.Kind, name.Name, ns, c.Context)
 		}
 	}
 	if len(selectWorkloads(choice, all)) > 0 {
@@ -48,7 +50,8 @@ func (s snapshot) validateTargets(all []workload, c *cluster.Cluster) error {
 		return console.Problemf("Check their labels: "+c.Ref().Kubectl("-n", ns, "get deployments,statefulsets,cronjobs --show-labels"),
 			"the selector matches none of the %s of namespace %q", console.Plural(len(all), "workload"), ns)
 	}
-	return console.Problemf("Choose another with -n NAMESPACE.", "namespace %q of context %q has no Deployment, StatefulSet or CronJob", ns, c.Context)
+	return console.Problemf("Choose another with -n NAMESPACE.",
+		"namespace %q of context %q has no Deployment, StatefulSet or CronJob", ns, c.Context)
 }
 
 // knownWorkloads returns a sentence that lists the workloads of a kind.
@@ -114,7 +117,8 @@ func (s snapshot) checkConflicts(all []workload, ref cluster.KubeconfigRef) (sup
 		switch {
 		case shared < 0 || other.DeletionTimestamp != nil:
 		case !IsFinished(other):
-			return nil, console.Problemf("Wait until it finishes, or roll it back: "+subcommand(ref, "status", other)+"; "+subcommand(ref, "rollback", other),
+			return nil, console.Problemf("Wait until it finishes, or roll it back: "+subcommand(ref, "status", other)+"; "+
+				subcommand(ref, "rollback", other),
 				"the Migration %q is already moving %s (%s)", other.Name, formatWorkload(otherWorkloads[shared]), phaseOf(other))
 		case !slices.ContainsFunc(otherWorkloads, func(n v1alpha1.WorkloadName) bool { return !matches(n) }):
 			superseded = append(superseded, other.Name)

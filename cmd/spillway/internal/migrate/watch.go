@@ -44,24 +44,26 @@ func isPaused(m *v1alpha1.Migration) bool {
 func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone func(*v1alpha1.Migration) bool) error {
 	uid, gone := w.migration.UID, false
 	w.reportedSteps = max(0, int(w.migration.Status.Step)-1)
-	err := cluster.WatchUntil(ctx, Source(w.home, w.migration.Namespace), cluster.ByName(w.migration.Name), func(found map[string]*v1alpha1.Migration) bool {
-		current := found[w.migration.Namespace+"/"+w.migration.Name]
-		if gone = current == nil || current.UID != uid; gone {
-			return true
-		}
-		if current.Generation < w.migration.Generation {
-			return false // stale state from before this command's write
-		}
-		w.migration = current
-		w.printProgress(current)
-		if w.onUpdate != nil {
-			w.onUpdate(current)
-		}
-		return isDone(current)
-	})
+	err := cluster.WatchUntil(ctx, Source(w.home, w.migration.Namespace), cluster.ByName(w.migration.Name),
+		func(found map[string]*v1alpha1.Migration) bool {
+			current := found[w.migration.Namespace+"/"+w.migration.Name]
+			if gone = current == nil || current.UID != uid; gone {
+				return true
+			}
+			if current.Generation < w.migration.Generation {
+				return false // stale state from before this command's write
+			}
+			w.migration = current
+			w.printProgress(current)
+			if w.onUpdate != nil {
+				w.onUpdate(current)
+			}
+			return isDone(current)
+		})
 	switch {
 	case gone:
-		return console.Problemf("Pods stay where they are; new ones follow the OffloadPolicies.", "the Migration %q was deleted", w.migration.Name)
+		return console.Problemf("Pods stay where they are; new ones follow the OffloadPolicies.",
+			"the Migration %q was deleted", w.migration.Name)
 	case errors.Is(err, context.Canceled):
 		return w.interruptedError()
 	}
@@ -110,7 +112,8 @@ func formatProgress(m *v1alpha1.Migration, bar bool) string {
 	}
 	steps := stepsOf(m)
 	messageHasStep := m.Status.Detail == "" && m.Status.Message != "" // an older controller writes no detail
-	if step := m.Status.Step; step >= 1 && int(step) <= len(steps) && !messageHasStep && !IsFinished(m) && m.Status.Phase != v1alpha1.MigrationRollingBack {
+	if step := m.Status.Step; step >= 1 && int(step) <= len(steps) && !messageHasStep && !IsFinished(m) &&
+		m.Status.Phase != v1alpha1.MigrationRollingBack {
 		parts = append(parts, fmt.Sprintf("step %d of %d (%d %%)", step, len(steps), steps[step-1]))
 	}
 	text := string(phaseOf(m))
@@ -133,13 +136,16 @@ func countMoved(m *v1alpha1.Migration) (moved, total int32) {
 func statusError(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 	switch {
 	case m.Status.Phase == v1alpha1.MigrationRefused:
-		return console.Problemf("Nothing has moved. Fix the cause and migrate again; delete this one: "+ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
+		return console.Problemf("Nothing has moved. Fix the cause and migrate again; delete this one: "+
+			ref.Kubectl("-n", m.Namespace, "delete migration", m.Name),
 			"the Migration %s was refused: %s", m.Name, statusMessage(m))
 	case m.Status.Phase == v1alpha1.MigrationRolledBack && IsFinished(m):
-		return console.Problemf("Everything is back where it was. Fix the cause and migrate again; for details: "+ref.Kubectl("-n", m.Namespace, "describe migration", m.Name),
+		return console.Problemf("Everything is back where it was. Fix the cause and migrate again; for details: "+
+			ref.Kubectl("-n", m.Namespace, "describe migration", m.Name),
 			"the Migration %s was rolled back: %s", m.Name, statusMessage(m))
 	case isPaused(m):
-		return console.Problemf("Pods that have moved stay at the destination. To continue: "+subcommand(ref, "resume", m)+". To roll back: "+subcommand(ref, "rollback", m),
+		return console.Problemf("Pods that have moved stay at the destination. To continue: "+subcommand(ref, "resume", m)+
+			". To roll back: "+subcommand(ref, "rollback", m),
 			"the Migration %s is paused: %s", m.Name, statusMessage(m))
 	}
 	return nil

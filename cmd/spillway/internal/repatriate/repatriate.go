@@ -138,7 +138,8 @@ func (r *runner) run(ctx context.Context) error {
 	if err := r.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Probe(ctx, home) }); err != nil {
 		return err
 	}
-	if err := r.steps.Run("a controller is running", func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
+	if err := r.steps.Run("a controller is running",
+		func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 		return err
 	}
 	list, err := home.Policies(namespace).List(ctx, metav1.ListOptions{})
@@ -163,7 +164,8 @@ func (r *runner) run(ctx context.Context) error {
 
 // selectPolicies returns the named policies, or all bursting policies if names is empty. It fails if a named policy is
 // missing or does not burst.
-func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy, names []string, namespace string) ([]*v1alpha1.OffloadPolicy, error) {
+func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy, names []string,
+	namespace string) ([]*v1alpha1.OffloadPolicy, error) {
 	var selected []*v1alpha1.OffloadPolicy
 	var all []string
 	for i := range policies {
@@ -172,7 +174,8 @@ func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy
 		if p.Spec.When == v1alpha1.OffloadBurst && (len(names) == 0 || slices.Contains(names, p.Name)) {
 			selected = append(selected, p)
 		} else if slices.Contains(names, p.Name) {
-			return nil, console.Problemf("Only pods that overflowed come home on request; "+ref.Kubectl("edit offloadpolicy", p.Name)+" changes where other pods may run.",
+			return nil, console.Problemf("Only pods that overflowed come home on request; "+
+				ref.Kubectl("edit offloadpolicy", p.Name)+" changes where other pods may run.",
 				"the OffloadPolicy %q does not burst (when: %s)", p.Name, p.Spec.When)
 		}
 	}
@@ -190,7 +193,8 @@ func selectPolicies(ref cluster.KubeconfigRef, policies []v1alpha1.OffloadPolicy
 		if namespace != "" {
 			scope = fmt.Sprintf("namespace %q", namespace)
 		}
-		return nil, console.Problemf("Choose a namespace with -n, or --all-namespaces.", "no OffloadPolicy of %s bursts (when: Burst)", scope)
+		return nil, console.Problemf("Choose a namespace with -n, or --all-namespaces.",
+			"no OffloadPolicy of %s bursts (when: Burst)", scope)
 	}
 	return selected, nil
 }
@@ -207,7 +211,8 @@ func (r *runner) annotate(ctx context.Context, selected []*v1alpha1.OffloadPolic
 	for _, p := range selected {
 		name := p.Namespace + "/" + p.Name
 		err := r.steps.Run("OffloadPolicy "+name+" is annotated", func() (string, error) {
-			_, err := r.home.Policies(p.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
+			_, err := r.home.Policies(p.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch,
+				metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 			return "", cluster.WrapError(r.home, "patch OffloadPolicy "+name, err)
 		})
 		if err != nil {
@@ -230,20 +235,21 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 	}
 	sets := policySets(r.policies)
 	var offloaded map[string]int
-	err = cluster.WatchUntil(ctx, cluster.NamespacedPodSource(r.home, namespace), metav1.ListOptions{}, func(pods map[string]*corev1.Pod) bool {
-		offloaded = r.countOffloaded(pods, sets)
-		remaining := 0
-		for _, n := range offloaded {
-			remaining += n
-		}
-		r.result.Pods = max(r.result.Pods, remaining)
-		r.result.Home = r.result.Pods - remaining
-		if remaining == 0 {
-			return true
-		}
-		r.steps.Progress("%d of %d came home", r.result.Home, r.result.Pods)
-		return false
-	})
+	err = cluster.WatchUntil(ctx, cluster.NamespacedPodSource(r.home, namespace), metav1.ListOptions{},
+		func(pods map[string]*corev1.Pod) bool {
+			offloaded = r.countOffloaded(pods, sets)
+			remaining := 0
+			for _, n := range offloaded {
+				remaining += n
+			}
+			r.result.Pods = max(r.result.Pods, remaining)
+			r.result.Home = r.result.Pods - remaining
+			if remaining == 0 {
+				return true
+			}
+			r.steps.Progress("%d of %d came home", r.result.Home, r.result.Pods)
+			return false
+		})
 	switch {
 	case err == nil && r.result.Pods == 0:
 		return "no pods were in peers", nil
@@ -307,7 +313,8 @@ func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) 
 		r.result.Blocked = append(r.result.Blocked, s)
 		lines = append(lines, fmt.Sprintf("%s of %s: %s", console.Plural(s.Pods, "pod"), name, s.Reason))
 	}
-	return console.Problemf("They move home once there is capacity. To see where a pod is: "+r.home.Flags.Spillway("explain pod/NAME -n NAMESPACE"),
+	return console.Problemf("They move home once there is capacity. To see where a pod is: "+
+		r.home.Flags.Spillway("explain pod/NAME -n NAMESPACE"),
 		"%d of %s came home; remaining: %s", r.result.Home, console.Plural(r.result.Pods, "pod"), strings.Join(lines, "; "))
 }
 

@@ -105,7 +105,8 @@ func describeLink(s lab.LinkState) string {
 }
 
 // runAction applies action to args[1], a component or node of the cluster args[0].
-func (c *globalOptions) runAction(cmd *cobra.Command, action func(*lab.Cluster, context.Context, string) error, pastVerb string, args []string) error {
+func (c *globalOptions) runAction(cmd *cobra.Command, action func(*lab.Cluster, context.Context, string) error,
+	pastVerb string, args []string) error {
 	cluster, err := c.cluster(args[0])
 	if err != nil {
 		return err

@@ -109,7 +109,8 @@ func TestUpOptions(t *testing.T) {
 		t.Errorf("as root: %+v, output %q", opts, warning)
 	}
 	o.clusters, o.networks, o.policies = []string{"a", "b"}, []string{"blocks", "flat"}, true
-	if opts, _, _ := o.labOptions(true); opts.Clusters[0].Network != realnode.Blocks || opts.Clusters[1].Network != realnode.Flat || !opts.Clusters[1].Policies {
+	if opts, _, _ := o.labOptions(true); opts.Clusters[0].Network != realnode.Blocks ||
+		opts.Clusters[1].Network != realnode.Flat || !opts.Clusters[1].Policies {
 		t.Errorf("one network per cluster: %+v", opts.Clusters)
 	}
 	if opts, _, _ := o.labOptions(false); opts.Clusters[1].Network != "" || opts.Clusters[1].Policies {

@@ -73,13 +73,16 @@ func upCommand() *cobra.Command {
 	f.StringSliceVar(&o.clusters, "clusters", []string{"east", "west"}, "names of the clusters")
 	f.IntVar(&o.nodes, "nodes", 2, "simulated nodes per cluster; none where Spillway runs in pods")
 	f.IntVar(&o.real, "real", 0, "real nodes per cluster (needs root)")
-	f.StringSliceVar(&o.networks, "network", []string{string(realnode.Bridge)}, "pod network of the real nodes, one for all clusters or one per cluster: bridge\n"+
-		"(addresses from the nodes' podCIDRs), blocks (as Calico), pools (as Cilium), flat (as the VPC CNI of EKS) or flannel (Flannel itself, with vxlan)")
+	f.StringSliceVar(&o.networks, "network", []string{string(realnode.Bridge)},
+		"pod network of the real nodes, one for all clusters or one per cluster: bridge\n"+
+			"(addresses from the nodes' podCIDRs), blocks (as Calico), pools (as Cilium), flat (as the VPC CNI of EKS) or flannel (Flannel itself, with vxlan)")
 	f.BoolVar(&o.policies, "policies", false, "real nodes enforce NetworkPolicies on packets")
-	f.BoolVar(&o.storage, "storage", false, "install a CSI driver for the real nodes, with the StorageClasses disk (default), fixed, xfs and shared")
+	f.BoolVar(&o.storage, "storage", false,
+		"install a CSI driver for the real nodes, with the StorageClasses disk (default), fixed, xfs and shared")
 	f.StringVar(&o.proxy, "kube-proxy", string(realnode.IPTables), "mode of kube-proxy on the real nodes: iptables or nftables")
-	f.StringSliceVar(&o.versions, "kubernetes", nil, "version of Kubernetes, such as 1.34 or 1.34.4, one for all clusters or one per cluster. Any version but\n"+
-		"the default has to be built or downloaded first")
+	f.StringSliceVar(&o.versions, "kubernetes", nil,
+		"version of Kubernetes, such as 1.34 or 1.34.4, one for all clusters or one per cluster. Any version but\n"+
+			"the default has to be built or downloaded first")
 	f.StringVar(&o.cpu, "cpu", "32", "CPUs of a simulated node")
 	f.StringVar(&o.memory, "memory", "128Gi", "memory of a simulated node")
 	f.StringVar(&o.pods, "pods", "250", "pod capacity of a simulated node")
@@ -89,8 +92,10 @@ func upCommand() *cobra.Command {
 	f.BoolVar(&o.metrics, "metrics", false, "run metrics-server beside each cluster (kubectl top, autoscalers)")
 	f.BoolVar(&o.karpenter, "karpenter", false, "run Karpenter beside each cluster; its NodePool default adds and removes simulated nodes")
 	f.BoolVar(&o.spillway, "spillway", false, "build spillwayd from this checkout and run it in each cluster")
-	f.BoolVar(&o.tunnel, "tunnel", false, "with --spillway: make real nodes gateways, with an agent on each, so that pods of peered clusters reach each other")
-	f.BoolVar(&o.inCluster, "in-cluster", false, "real nodes have the image of spillwayd from this checkout, and API servers reach pods; with --spillway it is installed there, with agents on the nodes")
+	f.BoolVar(&o.tunnel, "tunnel", false,
+		"with --spillway: make real nodes gateways, with an agent on each, so that pods of peered clusters reach each other")
+	f.BoolVar(&o.inCluster, "in-cluster", false,
+		"real nodes have the image of spillwayd from this checkout, and API servers reach pods; with --spillway it is installed there, with agents on the nodes")
 	return cmd
 }
 
@@ -125,7 +130,8 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 		return opts, "", fmt.Errorf("--network has %d kinds for %d clusters: specify one for all, or one per cluster", n, len(o.clusters))
 	}
 	if n := len(o.versions); n > 1 && n != len(o.clusters) {
-		return opts, "", fmt.Errorf("--kubernetes has %d versions for %d clusters: specify one for all, or one per cluster", n, len(o.clusters))
+		return opts, "", fmt.Errorf("--kubernetes has %d versions for %d clusters: specify one for all, or one per cluster",
+			n, len(o.clusters))
 	}
 	for i, name := range o.clusters {
 		c := lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{group}, Real: o.real, Metrics: o.metrics, Karpenter: o.karpenter}

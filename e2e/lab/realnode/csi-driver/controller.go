@@ -24,7 +24,8 @@ type controller struct {
 	store store
 }
 
-func (*controller) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
+func (*controller) ControllerGetCapabilities(context.Context,
+	*csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
 	resp := &csi.ControllerGetCapabilitiesResponse{}
 	for _, t := range []csi.ControllerServiceCapability_RPC_Type{
 		csi.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME,
@@ -53,7 +54,8 @@ func requestedFSType(req *csi.CreateVolumeRequest) (string, error) {
 		switch c.GetAccessMode().GetMode() {
 		case csi.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER, csi.VolumeCapability_AccessMode_MULTI_NODE_SINGLE_WRITER,
 			csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY:
-			return "", status.Error(codes.InvalidArgument, "a disk attaches to one node at a time: for ReadWriteMany or ReadOnlyMany use the class shared")
+			return "", status.Error(codes.InvalidArgument,
+				"a disk attaches to one node at a time: for ReadWriteMany or ReadOnlyMany use the class shared")
 		}
 		if fsType = cmp.Or(c.GetMount().GetFsType(), ext4); fsType != ext4 && fsType != xfs {
 			return "", status.Errorf(codes.InvalidArgument, "file system %q is not supported: use ext4 or xfs", fsType)
@@ -118,7 +120,8 @@ func (c *controller) DeleteVolume(_ context.Context, req *csi.DeleteVolumeReques
 	return &csi.DeleteVolumeResponse{}, os.RemoveAll(v.dir)
 }
 
-func (c *controller) ControllerExpandVolume(_ context.Context, req *csi.ControllerExpandVolumeRequest) (*csi.ControllerExpandVolumeResponse, error) {
+func (c *controller) ControllerExpandVolume(_ context.Context,
+	req *csi.ControllerExpandVolumeRequest) (*csi.ControllerExpandVolumeResponse, error) {
 	resp := &csi.ControllerExpandVolumeResponse{}
 	return resp, c.update(req.GetVolumeId(), func(v *volume) error {
 		v.Capacity = max(v.Capacity, req.GetCapacityRange().GetRequiredBytes())

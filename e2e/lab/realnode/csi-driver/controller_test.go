@@ -13,7 +13,8 @@ import (
 // Kubernetes does not make these calls while its objects are consistent, so TestStorage cannot show the refusals.
 func TestController_ProtectsAttachedDisk(t *testing.T) {
 	c := &controller{store: store(t.TempDir())}
-	if _, err := c.CreateVolume(t.Context(), &csi.CreateVolumeRequest{Name: "disk", Parameters: map[string]string{"shared": "true"}}); err != nil {
+	if _, err := c.CreateVolume(t.Context(),
+		&csi.CreateVolumeRequest{Name: "disk", Parameters: map[string]string{"shared": "true"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.update("disk", func(v *volume) error { v.FSType = ext4; return nil }); err != nil { // a disk without mkfs

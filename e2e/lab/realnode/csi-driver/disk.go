@@ -27,7 +27,8 @@ func mountDisk(v volume, target string, options []string) error {
 	} else if err := growUnmountedExt4(device, v.Capacity); err != nil {
 		return err
 	}
-	if err := command("mount", "-t", v.FSType, "-o", strings.Join(append([]string{"defaults"}, options...), ","), device.Name(), target); err != nil {
+	if err := command("mount", "-t", v.FSType, "-o", strings.Join(append([]string{"defaults"}, options...), ","),
+		device.Name(), target); err != nil {
 		return err
 	}
 	if v.FSType != xfs {
@@ -114,7 +115,8 @@ func growMounted(v volume, path string) error {
 	err = command("resize2fs", device)
 	if capable, _ := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_SYS_RESOURCE, 0, 0, 0); err != nil && capable == 0 {
 		// With this code the kubelet tries again at the next mount.
-		return status.Error(codes.FailedPrecondition, "growing a mounted ext4 needs CAP_SYS_RESOURCE, which this machine lacks: recreate the pod, or use the class xfs")
+		return status.Error(codes.FailedPrecondition,
+			"growing a mounted ext4 needs CAP_SYS_RESOURCE, which this machine lacks: recreate the pod, or use the class xfs")
 	}
 	return err
 }

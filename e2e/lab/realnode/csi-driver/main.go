@@ -136,7 +136,8 @@ func (registrar) GetInfo(context.Context, *registration.InfoRequest) (*registrat
 	return &registration.PluginInfo{Type: registration.CSIPlugin, Name: nodespec.StorageDriver, SupportedVersions: []string{"1.0.0"}}, nil
 }
 
-func (r registrar) NotifyRegistrationStatus(_ context.Context, s *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
+func (r registrar) NotifyRegistrationStatus(_ context.Context,
+	s *registration.RegistrationStatus) (*registration.RegistrationStatusResponse, error) {
 	r.log.Info("registration status", zap.Bool("registered", s.GetPluginRegistered()), zap.String("error", s.GetError()))
 	return &registration.RegistrationStatusResponse{}, nil
 }

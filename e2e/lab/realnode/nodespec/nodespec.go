@@ -84,8 +84,8 @@ type Spec struct {
 	Sysctls map[string]string `json:"sysctls,omitempty"`
 	// DeviceSysctls are sysctls for the node's primary device, written once the device exists.
 	DeviceSysctls map[string]string `json:"connected,omitempty"`
-	// ShadowedSysctls are host-wide sysctls that components try to change. The node sees a regular file with the given content
-	// instead, so the host's values are unaffected.
+	// ShadowedSysctls are host-wide sysctls that components try to change. The node sees a regular file with the given
+	// content instead, so the host's values are unaffected.
 	ShadowedSysctls map[string]string `json:"shadowed,omitempty"`
 	Cgroups         []Cgroup          `json:"cgroups,omitempty"`
 	Components      []Component       `json:"components,omitempty"`
