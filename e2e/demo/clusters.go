@@ -216,7 +216,7 @@ func (d *demo) printNextSteps() {
 		}
 	}
 	d.out.line(`
-The clusters stay, un-peered, with the Deployment shop/web at home. In a shell:
+The clusters stay, unpeered, with the Deployment shop/web at home. In a shell:
 
   export KUBECONFIG=%s PATH=%s:$PATH
 

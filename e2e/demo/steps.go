@@ -325,7 +325,7 @@ func (d *demo) status(ctx context.Context) error {
 }
 
 func (d *demo) unpeer(ctx context.Context) error {
-	d.out.heading("Un-peer",
+	d.out.heading("Unpeer",
 		"The pods come home. Then Spillway removes everything that it created for the peering, in both clusters. Kubernetes waits 5 s\n"+
 			"before it empties a namespace.")
 	if err := d.runCommand(ctx, "spillway", "unpeer", cloud, "--context", home); err != nil {

@@ -54,7 +54,7 @@ func TestExchange(t *testing.T) {
 		t.Errorf("status services: %v\n%s", err, out)
 	}
 	out, err = x.spillway(t.Context(), "explain", "service/web", "-n", x.ns, "--context", east)
-	if err != nil || !strings.Contains(out, "answers in 2 clusters: here, west.") || strings.Count(out, " has it\n") != 2 {
+	if err != nil || !strings.Contains(out, "is served by 2 clusters: here, west.") || strings.Count(out, " has it\n") != 2 {
 		t.Errorf("explain: %v\n%s", err, out)
 	}
 	t.Run("NewExport", func(t *testing.T) { x.exportNew(t, "new") })

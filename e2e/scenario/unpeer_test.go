@@ -122,7 +122,7 @@ func TestUnpeerWithVolumes(t *testing.T) {
 
 	s.must(s.provider.Link().Cut(lab.Refuse))
 	if r := s.spillway(s.ctx, "unpeer", "--context", east, west, "--force"); r.code != 0 ||
-		!strings.Contains(r.stdout+r.stderr, "given up") {
+		!strings.Contains(r.stdout+r.stderr, "are abandoned") {
 		t.Fatalf("unpeer --force: %s", r)
 	}
 	s.deleteVolume("abandoned", abandoned)
