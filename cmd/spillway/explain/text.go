@@ -17,18 +17,7 @@ func writeField(text *strings.Builder, name, format string, args ...any) {
 func (s PodReport) printLocation(text *strings.Builder) {
 	w := s.Where
 	fmt.Fprint(text, "\nWhere\n")
-	switch w.NodeKind {
-	case "":
-		writeField(text, "node", "none")
-	case "virtual":
-		writeField(text, "node", "%s, the virtual node of Peering %s%s", w.Node, w.Peering, w.readinessSuffix())
-	case "real":
-		writeField(text, "node", "%s, a real node of this cluster%s", w.Node, w.readinessSuffix())
-	case "gone":
-		writeField(text, "node", "%s, which does not exist", w.Node)
-	default:
-		writeField(text, "node", "%s (no permission to read it)", w.Node)
-	}
+	w.printNode(text)
 	phase := console.OrDash(w.Phase)
 	if w.Ready {
 		phase += ", Ready"
@@ -73,6 +62,21 @@ func (s PodReport) printLocation(text *strings.Builder) {
 	w.Placement.print(text)
 	if len(w.VirtualNodes) > 0 && w.NodeKind == "" {
 		writeField(text, "virtual nodes", "%s", strings.Join(w.VirtualNodes, ", "))
+	}
+}
+
+func (w location) printNode(text *strings.Builder) {
+	switch w.NodeKind {
+	case "":
+		writeField(text, "node", "none")
+	case "virtual":
+		writeField(text, "node", "%s, the virtual node of Peering %s%s", w.Node, w.Peering, w.readinessSuffix())
+	case "real":
+		writeField(text, "node", "%s, a real node of this cluster%s", w.Node, w.readinessSuffix())
+	case "gone":
+		writeField(text, "node", "%s, which does not exist", w.Node)
+	default:
+		writeField(text, "node", "%s (no permission to read it)", w.Node)
 	}
 }
 
