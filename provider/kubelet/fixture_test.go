@@ -289,7 +289,7 @@ func waitForSignal(t *testing.T, what string, ch <-chan struct{}) {
 	select {
 	case <-ch:
 	case <-time.After(10 * time.Second):
-		t.Fatal("timed out waiting until" + what)
+		t.Fatal("timed out waiting until " + what)
 	}
 }
 

@@ -254,6 +254,6 @@ func (f serviceFacts) noEndpointsReason(name string) (reason, advice string) {
 	if up := peerings.Condition(p, v1alpha1.ConditionTunnelUp); up != nil && up.Status != metav1.ConditionTrue {
 		return "the tunnel to it is not up", peerings.Advise(f.flags, p, *up)
 	}
-	return "none of its pods is Ready", "To see why no pod is Ready in" + name + ": " +
+	return "none of its pods is Ready", "To see why no pod is Ready in " + name + ": " +
 		f.peerRef(p).Spillway("explain", "service/"+f.name, "-n", f.namespace)
 }

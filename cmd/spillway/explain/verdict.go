@@ -190,7 +190,7 @@ func diagnoseLocal(f podFacts) *verdict {
 		}
 		return v
 	}
-	v := &verdict{text: "is scheduled" + where + ", but is not Ready", advice: []string{f.kubectl("describe pod", f.pod.Name)}}
+	v := &verdict{text: "is scheduled " + where + ", but is not Ready", advice: []string{f.kubectl("describe pod", f.pod.Name)}}
 	if message := waitingMessage(f.pod); message != "" {
 		v.text += ": " + message
 	}

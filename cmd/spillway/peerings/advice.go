@@ -74,7 +74,7 @@ func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 	case v1alpha1.ReasonNoGateway:
 		return "Label a node as a gateway: " + ref.Kubectl("label node NODE", v1alpha1.LabelGateway+"=")
 	case v1alpha1.ReasonNoNetwork:
-		return "Check that the peer's Peering has a tunnel too (spillway status there), and run `spillway peer` again with the same contexts to exchange" +
+		return "Check that the peer's Peering has a tunnel too (spillway status there), and run `spillway peer` again with the same contexts to exchange " +
 			"the clusters' network information."
 	case v1alpha1.ReasonKeyTaken:
 		return NewKeysAdvice(ref)

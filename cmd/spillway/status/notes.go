@@ -56,7 +56,7 @@ func clusterNotes(ref cluster.KubeconfigRef, agents *corev1.Namespace) []note {
 func patchHint(ref cluster.KubeconfigRef, p *v1alpha1.Peering, path, strict, current string) string {
 	part, field, _ := strings.Cut(path, ".")
 	patch := fmt.Sprintf(`'{"spec":{%q:{%q:%q}}}'`, part, field, strict)
-	return ref.Kubectl("patch peering", p.Name, "--type merge -p", patch) + ". To keep the current behavior, set it to" + current
+	return ref.Kubectl("patch peering", p.Name, "--type merge -p", patch) + ". To keep the current behavior, set it to " + current
 }
 
 // portsNotes reports a Peering that kept openPorts: All through an upgrade.

@@ -59,7 +59,7 @@ func waitUntilReady(ctx context.Context, steps *console.Steps, opts options) (Ov
 func (o Overview) notReadyReason() (reason, action string) {
 	switch {
 	case !o.ControllerAlive && o.ControllerReason != "": // the reason is empty if the user may not read Leases
-		return "no spillwayd controller is running:" + o.ControllerReason, "Install one: " + o.ref().Spillway("install")
+		return "no spillwayd controller is running: " + o.ControllerReason, "Install one: " + o.ref().Spillway("install")
 	case len(o.Peerings) == 0:
 		return "this cluster has no Peering", "Peer it: " + o.ref().Spillway("peer") + " --remote-context OTHER"
 	}
