@@ -84,7 +84,7 @@ func TestVolumes(t *testing.T) {
 		}
 		f.deletePVC(t, ns, kept, remote[west])
 		// the earlier attempt may have completed by now
-		if out, err := f.unpeer(t, waitTimeout.String()); err != nil && !strings.Contains(out, "nothing to un-peer") {
+		if out, err := f.unpeer(t, waitTimeout.String()); err != nil && !strings.Contains(out, "nothing to unpeer") {
 			t.Errorf("unpeer after deleting the PVC: %v\n%s", err, out)
 		}
 	})

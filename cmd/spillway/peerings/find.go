@@ -126,7 +126,7 @@ func RoleOf(p *v1alpha1.Peering) string {
 // nil. An unreachable remote has no ID and is matched by its address.
 func Pick(home *cluster.Cluster, existing []v1alpha1.Peering, name string, remote *cluster.Cluster) (*v1alpha1.Peering, error) {
 	if len(existing) == 0 {
-		return nil, console.Problemf("There is nothing to un-peer.", "%s is not peered with any cluster", home.Title())
+		return nil, console.Problemf("There is nothing to unpeer.", "%s is not peered with any cluster", home.Title())
 	}
 	if name != "" {
 		found := Find(existing, name)
