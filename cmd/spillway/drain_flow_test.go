@@ -66,6 +66,17 @@ func TestDrain_EvictsUnderBudgets(t *testing.T) {
 	}
 }
 
+func TestDrain_TerminatingNamespace(t *testing.T) {
+	p := withPods(t, 3)
+	p.Home.Put("/api/v1/namespaces/shop", map[string]any{"metadata": map[string]any{
+		"name": "shop", "deletionTimestamp": "2026-01-02T15:04:05Z", "finalizers": []any{"kubernetes"},
+	}})
+	out := p.mustRun(t, "drain", "cloud")
+	if writes := p.Home.Written(); p.countPods() != 0 || slices.ContainsFunc(writes, isEviction) {
+		t.Errorf("%d pods are left; written: %v\n%s", p.countPods(), writes, out)
+	}
+}
+
 func isEviction(write string) bool { return strings.HasPrefix(write, "EVICT") }
 
 func TestDrain_ReportsBlockingBudget(t *testing.T) {

@@ -8,6 +8,7 @@ package clustertest
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -20,6 +21,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
@@ -320,6 +323,14 @@ func (s *Server) evict(w http.ResponseWriter, path string) {
 	switch {
 	case !exists:
 		writeError(w, http.StatusNotFound, metav1.StatusReasonNotFound, path+" not found")
+	case s.isTerminating(path[:strings.Index(path, "/pods/")]):
+		s.remove(path, old) // as the namespace controller does
+		status := apierrors.NewForbidden(corev1.Resource("pods"), path, errors.New("the namespace is being terminated")).ErrStatus
+		status.APIVersion, status.Kind = "v1", "Status"
+		status.Details.Causes = []metav1.StatusCause{{Type: corev1.NamespaceTerminatingCause}}
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusForbidden)
+		_ = json.NewEncoder(w).Encode(status)
 	case s.BlockEviction != nil && s.BlockEviction(path[strings.LastIndex(path, "/")+1:], s.evicted):
 		writeError(w, http.StatusTooManyRequests, metav1.StatusReasonTooManyRequests,
 			"Cannot evict pod as it would violate the pod's disruption budget.")
@@ -329,6 +340,11 @@ func (s *Server) evict(w http.ResponseWriter, path string) {
 		s.remove(path, old)
 		w.WriteHeader(http.StatusCreated)
 	}
+}
+
+func (s *Server) isTerminating(path string) bool {
+	metadata, _ := s.objects[path]["metadata"].(map[string]any)
+	return metadata["deletionTimestamp"] != nil
 }
 
 // write creates, updates, patches or deletes the object at path.

@@ -169,6 +169,9 @@ func (d *drainer) evict(ctx context.Context, e *evictionTracker, pod *corev1.Pod
 	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err):
 		d.steps.Changed = true
 		e.markEvicted(pod.UID)
+	// a terminating namespace accepts no evictions, but its pods are deleted anyway
+	case apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
+		e.markEvicted(pod.UID)
 	case apierrors.IsTooManyRequests(err):
 		e.markBlocked(pod.UID, "budget "+d.snapshot.budgetNames(pod), time.Now().Add(evictionRetryDelay))
 	case apierrors.IsInternalError(err): // the API server refuses to evict a pod that several budgets select
