@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// capturedPorts returns the ports that a set of the nftables table "capture" has collected.
-func (p *process) capturedPorts(set string) []int {
+// captured returns the numbers that a set of the nftables table "capture" has collected.
+func (p *process) captured(set string) []int {
 	p.t.Helper()
 	var out struct {
 		Nftables []struct {
@@ -24,18 +24,18 @@ func (p *process) capturedPorts(set string) []int {
 	if err := json.Unmarshal([]byte(p.command("nft", "-j", "list", "set", "inet", "capture", set)), &out); err != nil {
 		p.t.Fatal(err)
 	}
-	var ports []int
+	var values []int
 	for _, part := range out.Nftables {
 		for _, e := range part.Set.Elem {
-			var port int
-			if err := json.Unmarshal(e, &port); err != nil {
+			var value int
+			if err := json.Unmarshal(e, &value); err != nil {
 				p.t.Fatal(err)
 			}
-			ports = append(ports, port)
+			values = append(values, value)
 		}
 	}
-	slices.Sort(ports)
-	return ports
+	slices.Sort(values)
+	return values
 }
 
 // TestSlots_SymmetricFlows checks that flows are spread over two gateways, and that replies return through the gateway
@@ -51,9 +51,11 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 				add table inet capture; delete table inet capture; add table inet capture
 				add set inet capture sent { type inet_service; flags dynamic; }
 				add set inet capture received { type inet_service; flags dynamic; }
+				add set inet capture flows { typeof tcp sequence; flags dynamic; }
 				add chain inet capture before { type filter hook prerouting priority -300; }
 				add chain inet capture after { type filter hook postrouting priority 300; }
 				add rule inet capture before iifname %[1]q tcp sport %[2]d add @received { tcp dport }
+				add rule inet capture after oifname %[1]q tcp dport %[2]d tcp flags == syn add @flows { tcp sequence }
 				add rule inet capture after oifname %[1]q tcp dport %[2]d add @sent { tcp sport }`, DeviceName(k), podPort))
 		}
 		const calls = 60
@@ -70,16 +72,18 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 		}
 		total := 0
 		for k, n := range a.nodes {
-			sent, received := n.capturedPorts("sent"), n.capturedPorts("received")
+			sent, received := n.captured("sent"), n.captured("received")
 			if !slices.Equal(sent, received) {
 				t.Errorf("slot %d of %s: requests left from ports %v, replies arrived for ports %v", k, a.id, sent, received)
 			}
-			if len(sent) < calls/5 {
-				t.Errorf("slot %d of %s has %d of %d flows: they are not balanced", k, a.id, len(sent), calls)
+			// Flows are counted by their initial sequence number, because flows of different addresses share ports.
+			flows := len(n.captured("flows"))
+			if flows < calls/5 {
+				t.Errorf("slot %d of %s has %d of %d flows: they are not balanced", k, a.id, flows, calls)
 			}
-			total += len(sent)
+			total += flows
 		}
-		if total < calls-2 { // two pods may have used one port
+		if total != calls {
 			t.Errorf("%d of %d flows were seen", total, calls)
 		}
 	}
