@@ -17,6 +17,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -70,7 +71,7 @@ func honorFieldSelectors(env *testEnv) {
 		if err != nil {
 			return true, nil, err
 		}
-		return true, watch.Filter(all, func(e watch.Event) (watch.Event, bool) {
+		return true, informertest.FilterWatch(all, func(e watch.Event) (watch.Event, bool) {
 			return e, matches(e.Object, a.(clienttesting.WatchAction).GetWatchRestrictions().Fields)
 		}), nil
 	})

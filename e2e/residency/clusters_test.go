@@ -97,7 +97,7 @@ func (c *clusters) start() (stop func()) {
 	c.server.PrependWatchReactor("pods", func(a clienttesting.Action) (bool, watch.Interface, error) {
 		node, _ := a.(clienttesting.WatchAction).GetWatchRestrictions().Fields.RequiresExactMatch("spec.nodeName")
 		w, err := c.server.Tracker().Watch(a.GetResource(), "")
-		return true, watch.Filter(w, func(e watch.Event) (watch.Event, bool) {
+		return true, informertest.FilterWatch(w, func(e watch.Event) (watch.Event, bool) {
 			e.Object = e.Object.DeepCopyObject()
 			return e, e.Object.(*corev1.Pod).Spec.NodeName == node
 		}), err

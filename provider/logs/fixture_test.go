@@ -129,7 +129,7 @@ func (p podClient) Watch(ctx context.Context, o metav1.ListOptions) (watch.Inter
 	p.f.mu.Lock()
 	defer p.f.mu.Unlock()
 	p.f.watches = append(p.f.watches, ctx)
-	return watch.Filter(all, func(e watch.Event) (watch.Event, bool) { return e, matchesFieldSelector(o, e.Object.(*corev1.Pod)) }), nil
+	return informertest.FilterWatch(all, func(e watch.Event) (watch.Event, bool) { return e, matchesFieldSelector(o, e.Object.(*corev1.Pod)) }), nil
 }
 
 func (p podClient) GetLogs(name string, o *corev1.PodLogOptions) *rest.Request {

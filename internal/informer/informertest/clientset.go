@@ -46,7 +46,7 @@ func fixWatches(client *clienttesting.Fake, tracker clienttesting.ObjectTracker)
 				fakeWatch.Delete(o)
 			}
 		}
-		return true, watch.Filter(w, func(e watch.Event) (watch.Event, bool) {
+		return true, FilterWatch(w, func(e watch.Event) (watch.Event, bool) {
 			e.Object = e.Object.DeepCopyObject()
 			return e, true
 		}), nil
