@@ -53,6 +53,11 @@ type Options struct {
 	// Storage installs the lab's CSI driver and its StorageClasses in both clusters. Start then never returns the
 	// shared pair.
 	Storage bool
+	// Policies makes the nodes enforce NetworkPolicies. Start then never returns the shared pair.
+	Policies bool
+	// Nodes is the number of real nodes in each cluster. The default is 1. With more, Start never returns the shared
+	// pair.
+	Nodes int
 	// InCluster runs Spillway in pods, as in a real installation, instead of as host processes. ArgsFor does not apply
 	// then.
 	InCluster bool
@@ -74,7 +79,7 @@ type ClusterPair struct {
 	Lab *lab.Lab
 	// Home and Provider are admin clients for east and west.
 	Home, Provider kubernetes.Interface
-	// Node is the real node of east.
+	// Node is the first real node of east.
 	Node string
 
 	features
@@ -120,9 +125,13 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 	if d.binDir, err = lab.BuildSpillway(ctx, o.Progress); err != nil {
 		return nil, err
 	}
-	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Clusters: []lab.ClusterOptions{
-		{Name: East, Real: 1, Metrics: o.Metrics, Storage: o.Storage}, {Name: West, Real: 1, Metrics: o.Metrics, Storage: o.Storage},
-	}})
+	var clusters []lab.ClusterOptions
+	for _, name := range []string{East, West} {
+		clusters = append(clusters, lab.ClusterOptions{
+			Name: name, Real: max(o.Nodes, 1), Metrics: o.Metrics, Storage: o.Storage, Policies: o.Policies,
+		})
+	}
+	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Clusters: clusters})
 	if err != nil {
 		return nil, err
 	}
@@ -203,8 +212,8 @@ func (d *ClusterPair) connect(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if len(nodes.Items) != 1 {
-		return fmt.Errorf("home has %d nodes, not one", len(nodes.Items))
+	if len(nodes.Items) == 0 {
+		return errors.New("home has no node")
 	}
 	d.Node = nodes.Items[0].Name
 	return nil

@@ -4,9 +4,11 @@ package framework
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -40,7 +42,7 @@ func (d *ClusterPair) writeFeatures() error {
 // pair.
 func attachShared(ctx context.Context, o Options) (*ClusterPair, error) {
 	name := os.Getenv(SharedPairEnv)
-	if name == "" || o.InCluster || o.Storage || o.ArgsFor != nil {
+	if name == "" || o.InCluster || o.Storage || o.Policies || o.Nodes > 1 || o.ArgsFor != nil {
 		return nil, nil
 	}
 	d := &ClusterPair{shared: true}
@@ -62,6 +64,50 @@ func attachShared(ctx context.Context, o Options) (*ClusterPair, error) {
 		return nil, fmt.Errorf("the shared pair does not match the requested options: it has %+v", d.features)
 	}
 	return d, d.connect(ctx)
+}
+
+// Attach uses the clusters east and west of a lab that `lab up --in-cluster --spillway` has started. It upgrades
+// Spillway there to this checkout, and peers them. Down leaves the lab running.
+func Attach(ctx context.Context, name string, progress io.Writer) (d *ClusterPair, err error) {
+	d = &ClusterPair{features: features{Tunnel: true}}
+	if d.binDir, err = lab.BuildSpillway(ctx, progress); err != nil {
+		return nil, err
+	}
+	if d.Lab, err = lab.Attach(name); err != nil {
+		return nil, err
+	}
+	if d.Lab.Cluster(East) == nil || d.Lab.Cluster(West) == nil {
+		return nil, fmt.Errorf("lab %s lacks the clusters %s and %s", name, East, West)
+	}
+	if err := d.upgrade(ctx); err != nil {
+		return nil, err
+	}
+	if err := d.connect(ctx); err != nil {
+		return nil, err
+	}
+	if err := d.Peer(ctx); err != nil {
+		return nil, err
+	}
+	return d, d.waitForTunnel(ctx)
+}
+
+// upgrade imports the image of this checkout and applies its chart. The image keeps its tag, so an annotation makes the
+// controllers restart if the binary has changed.
+func (d *ClusterPair) upgrade(ctx context.Context) error {
+	if err := d.Lab.LoadSpillway(ctx, lab.SpillwayOptions{}); err != nil {
+		return err
+	}
+	binary, err := os.ReadFile(filepath.Join(d.binDir, lab.Spillwayd))
+	if err != nil {
+		return err
+	}
+	annotation := fmt.Sprintf("controller.podAnnotations.binary=sha256-%x", sha256.Sum256(binary))
+	for _, cluster := range []string{East, West} {
+		if out, err := d.Spillway(ctx, "upgrade", "--context", cluster, "--set", annotation); err != nil {
+			return fmt.Errorf("upgrade Spillway in %s: %w\n%s", cluster, err, out)
+		}
+	}
+	return nil
 }
 
 // EnableTunnel adds the tunnel to a pair without one.
