@@ -1,0 +1,10 @@
+// Package transfers tests that workloads move with their data: on real nodes, with the lab's CSI driver, Spillway in
+// pods and the tunnel, through the spillway command. Writers acknowledge records throughout, and none may be lost.
+//
+// The package contains only tests. They require root and `make prerequisites`, and share one pair of clusters. Those
+// that disturb it run first, one at a time. testbed.LabEnv describes how to keep the clusters for debugging.
+//
+//	go test -v -timeout 30m ./e2e/transfers
+//
+//suite:needs cores=1.5 memory=5GiB takes=7m
+package transfers
