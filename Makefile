@@ -172,6 +172,11 @@ bench-streams: bin/lab ## Measure logs and exec of an offloaded pod against the 
 	bin/lab build
 	go run ./e2e/bench/streams $(ARGS)
 
+.PHONY: bench-volumes
+bench-volumes: bin/lab ## Measure the mover of volumes against rsync over the same tunnel, a workload's downtime, and the mover's memory (root)
+	bin/lab build
+	go run ./e2e/bench/volumes $(ARGS)
+
 .PHONY: bench-placement
 bench-placement: ## Measure a decision over 10 000 pods and 50 peers, and a whole pass of the loop around it
 	go test -run '^$$' -bench 'Decide|Pass' -benchmem ./provider/placement ./provider/placer
