@@ -93,7 +93,7 @@ func (d *demo) inspectHost(ctx context.Context) hostInfo {
 	}
 	f.missing = realnode.Preflight()
 	if !useDownloads() { // downloads finish before kwok, which has no release binary, is compiled
-		f.unbuilt = unbuiltBinaries(ctx, realnode.Binaries())
+		f.unbuilt = unbuiltBinaries(ctx, realNodeBinaries())
 	}
 	if _, err := exec.LookPath("gcc"); err != nil && slices.Contains(f.unbuilt, "runc") {
 		f.missing = append(f.missing, "real nodes need the program runc, which is built with a C compiler: apt-get install gcc libc6-dev")
@@ -136,6 +136,9 @@ func (d *demo) startClusters(ctx context.Context) error {
 func (d *demo) labUpArgs() []string {
 	args := []string{"up", "--name", d.name, "--clusters", home + "," + cloud}
 	if d.realNodes {
+		if len(missingForDatabase()) == 0 {
+			args = append(args, "--storage")
+		}
 		// the install step installs Spillway
 		return append(args, "--in-cluster", "--nodes", "0", "--real", fmt.Sprint(nodesPerCluster))
 	}

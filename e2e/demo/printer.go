@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"text/tabwriter"
@@ -68,7 +70,13 @@ func (s *printer) failed(err error) {
 
 // command prints a command line.
 func (s *printer) command(argv []string) {
-	s.line("   %s", s.bold("$ "+strings.Join(argv, " ")))
+	words := slices.Clone(argv)
+	for i, word := range words {
+		if strings.Contains(word, " ") {
+			words[i] = strconv.Quote(word)
+		}
+	}
+	s.line("   %s", s.bold("$ "+strings.Join(words, " ")))
 }
 
 // table prints rows of tab-separated cells as aligned columns.

@@ -38,6 +38,13 @@ func networkSteps() []step {
 	return []step{{"tunnel", (*demo).checkTunnel}, {"exchange", (*demo).exportService}}
 }
 
+// realSteps are networkSteps and advancedSteps, with a database that follows the migration.
+func realSteps() []step {
+	steps := slices.Concat(networkSteps(), advancedSteps())
+	migrate := slices.IndexFunc(steps, func(p step) bool { return p.name == "migrate" })
+	return slices.Insert(steps, migrate+1, step{"database", (*demo).moveDatabase})
+}
+
 // setupSteps bring new clusters to the state that basicSteps end in, without repeating the scaling and healing steps.
 func setupSteps() []step {
 	return slices.DeleteFunc(basicSteps(), func(p step) bool { return p.name == "scale up" || p.name == "heal" || p.name == "scale down" })
@@ -64,11 +71,11 @@ func (f hostInfo) stages() ([]stage, string) {
 	case len(f.missing) > 0:
 		return []stage{all}, simulated + f.missing[0] + "." + caveat
 	case len(f.unbuilt) > 0:
-		return []stage{{steps: basicSteps()}, {realNodes: true, steps: slices.Concat(setupSteps(), networkSteps(), advancedSteps())}},
+		return []stage{{steps: basicSteps()}, {realNodes: true, steps: slices.Concat(setupSteps(), realSteps())}},
 			"The demo begins with simulated nodes, whose pods are not processes. Meanwhile the programs for real nodes compile in the\n" +
 				"background. Then it continues with real ones."
 	default:
-		return []stage{{realNodes: true, steps: slices.Concat(basicSteps(), networkSteps(), advancedSteps())}},
+		return []stage{{realNodes: true, steps: slices.Concat(basicSteps(), realSteps())}},
 			"The nodes are real: kubelet and containerd in network namespaces. The pods are processes of this machine."
 	}
 }

@@ -28,7 +28,7 @@ func formatStages(stages []stage) []string {
 func TestStages(t *testing.T) {
 	const (
 		whole     = "clusters install peer deploy scale-up heal scale-down peak come-home migrate status unpeer proof"
-		wholeReal = "clusters install peer deploy scale-up heal scale-down tunnel exchange peak come-home migrate status unpeer proof"
+		wholeReal = "clusters install peer deploy scale-up heal scale-down tunnel exchange peak come-home migrate database status unpeer proof"
 	)
 	unbuilt := []string{"kubelet"}
 	for name, row := range map[string]struct {
@@ -40,7 +40,7 @@ func TestStages(t *testing.T) {
 		"root, nothing is built": {hostInfo{root: true, unbuilt: unbuilt},
 			[]string{
 				"simulated: clusters install peer deploy scale-up heal scale-down",
-				"real: clusters install peer deploy tunnel exchange peak come-home migrate status unpeer proof",
+				"real: clusters install peer deploy tunnel exchange peak come-home migrate database status unpeer proof",
 			}, "begins with simulated nodes"},
 		"root, a package is missing": {hostInfo{root: true,
 			missing: []string{"real nodes need the program nft: apt-get install nftables"}, unbuilt: unbuilt},
