@@ -58,7 +58,8 @@ func (d dataSet) checkDiskSpace(dir string) error {
 	}
 	needed := 2*(d.bytes()+int64(d.Files)*perFile)*11/10 + reserve
 	if free := int64(stat.Bavail) * stat.Bsize; free < needed {
-		return fmt.Errorf("it needs %d MiB of disk, and %d are free; SPILLWAY_LAB_DIR selects another disk", needed/mebibyte, free/mebibyte)
+		return fmt.Errorf("it needs %d MiB of disk, and %d are free; SPILLWAY_LAB_DIR selects another disk",
+			needed/mebibyte, free/mebibyte)
 	}
 	return nil
 }

@@ -3,12 +3,12 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,11 +16,10 @@ import (
 	"strconv"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
-	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/records"
 	"github.com/spillway-dev/spillway/e2e/transfers/testbed"
 	"github.com/spillway-dev/spillway/internal/mover"
@@ -70,81 +69,47 @@ func (s *source) firstRound(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+	var round mover.Round
+	var aborted string
 	var movers []testbed.Pod // home's is first
-	err = framework.PollUntil(ctx, 2*framework.DefaultTimeout, func(context.Context) error {
-		if movers = s.Movers(s.namespace); len(movers) != 2 || movers[0].Status.PodIP == "" {
-			return fmt.Errorf("%d movers run", len(movers))
+	err = framework.PollUntil(ctx, timeout, func(ctx context.Context) error {
+		transfers, err := s.TransfersOf(ctx, s.namespace)
+		if len(transfers) > 0 && transfers[0].Status.Phase == v1alpha1.TransferAborted {
+			aborted = transfers[0].Status.Message
+			return nil
+		}
+		if movers = s.Movers(s.namespace); len(movers) != 2 {
+			return errors.Join(fmt.Errorf("%d movers run", len(movers)), err)
+		}
+		log, err := s.Home.CoreV1().Pods(s.namespace).GetLogs(movers[0].Name, &corev1.PodLogOptions{}).DoRaw(ctx)
+		if round = firstLoggedRound(log); round.Number == 0 {
+			return errors.Join(errors.New("no round has finished"), err)
 		}
 		return nil
 	})
 	if err != nil {
 		return 0, err
 	}
-	client, disconnect, err := s.connect(ctx, movers[0])
-	if err != nil {
-		return 0, err
-	}
-	defer disconnect()
-	var status *mover.Status
-	err = framework.PollUntil(ctx, timeout, func(ctx context.Context) (err error) {
-		if status, err = client.Status(ctx); err == nil && len(status.Finished) == 0 && !status.Fatal {
-			err = fmt.Errorf("no round has finished: %+v", status)
-		}
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	if status.Fatal || status.Finished[0].Number != 1 {
-		return 0, fmt.Errorf("the first round did not finish: %+v", status)
+	if round.Number != 1 {
+		return 0, fmt.Errorf("the first round did not finish: %s", cmp.Or(aborted, "it was interrupted"))
 	}
 	synced, err := s.syncMount(movers[1], pvcMountPath(movers[1].Pod))
-	return status.Finished[0].Duration + synced, err
+	return round.Duration + synced, err
 }
 
-// connect returns a client for the mover at home, with the controller's keys. Only the mover knows the exact duration
-// of a round.
-func (s *source) connect(ctx context.Context, pod testbed.Pod) (client *mover.Client, disconnect func(), err error) {
-	secrets, err := s.Home.CoreV1().Secrets(lab.SpillwayNamespace).List(ctx,
-		metav1.ListOptions{LabelSelector: v1alpha1.LabelVolumeTransfer + "=" + pod.Labels[v1alpha1.LabelVolumeTransfer]})
-	if err != nil {
-		return nil, nil, err
-	}
-	var setup struct{ ControllerKeys mover.Keys }
-	if len(secrets.Items) != 1 || json.Unmarshal(secrets.Items[0].Data["setup.json"], &setup) != nil {
-		return nil, nil, errors.New("the controller's keys are not where this benchmark expects them")
-	}
-	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, nil, err
-	}
-	if client, err = mover.NewClient(listener.Addr().String(), setup.ControllerKeys); err != nil {
-		return nil, nil, errors.Join(err, listener.Close())
-	}
-	go func() {
-		for {
-			local, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go s.forward(ctx, local, pod)
+// firstLoggedRound returns the first round that has finished according to a mover's log, or the zero Round. The status
+// of a VolumeTransfer is too coarse for its duration.
+func firstLoggedRound(log []byte) mover.Round {
+	for line := range bytes.Lines(log) {
+		var entry struct {
+			Msg   string
+			Round mover.Round
 		}
-	}()
-	return client, func() { _ = listener.Close() }, nil
-}
-
-// forward connects local with the control port of a mover, which only its node reaches.
-func (s *source) forward(ctx context.Context, local net.Conn, pod testbed.Pod) {
-	defer local.Close()
-	remote, err := s.Lab.RealNodes().Dial(ctx, pod.Spec.NodeName, net.JoinHostPort(pod.Status.PodIP, strconv.Itoa(mover.ControlPort)))
-	if err != nil {
-		return // the client reports the closed connection
+		if json.Unmarshal(line, &entry) == nil && entry.Msg == "round finished" {
+			return entry.Round
+		}
 	}
-	go func() {
-		defer remote.Close()
-		_, _ = io.Copy(remote, local)
-	}()
-	_, _ = io.Copy(local, remote)
+	return mover.Round{}
 }
 
 // switchOver lets the transfer finish while the workload writes records, and returns how long it could not.

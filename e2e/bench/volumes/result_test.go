@@ -32,6 +32,16 @@ func TestRender(t *testing.T) {
 	}
 }
 
+func TestFirstLoggedRound(t *testing.T) {
+	const log = `{"msg":"session ended"}
+{"msg":"round finished","round":{"number":1,"duration":2500000000}}
+{"msg":"round finished","round":{"number":2,"duration":1}}
+`
+	if got := firstLoggedRound([]byte(log)); got.Number != 1 || got.Duration != 2500*time.Millisecond {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestDataSet_CheckDiskSpace(t *testing.T) {
 	if err := (dataSet{Files: 1 << 20, FileBytes: 1 << 30}).checkDiskSpace(t.TempDir()); err == nil {
 		t.Error("a pebibyte fits")

@@ -59,7 +59,8 @@ func (s *source) startDaemon(ctx context.Context, d dataSet) (twin testbed.Pod, 
 	spec.NodeSelector, spec.TerminationGracePeriodSeconds = framework.NodeSelector(framework.VirtualNode), new(int64(1))
 	spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	pods := s.Home.CoreV1().Pods(s.namespace)
-	if _, err := pods.Create(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: daemonPod}, Spec: spec}, metav1.CreateOptions{}); err != nil {
+	daemon := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: daemonPod}, Spec: spec}
+	if _, err := pods.Create(ctx, daemon, metav1.CreateOptions{}); err != nil {
 		return twin, "", err
 	}
 	if twin, err = s.awaitPod(ctx, testbed.Peer, daemonPod); err != nil {
