@@ -56,7 +56,8 @@ func realNodeBinaries() []string {
 func (d *demo) moveDatabase(ctx context.Context) error {
 	d.out.heading("Move a database, with its data",
 		"PostgreSQL has an ordinary disk at home. Spillway copies the disk while the database runs, stops the pod briefly for the\n"+
-			"last changes, and starts it in the cloud. The first time, a rehearsal on a scratch volume shows that the storage driver is safe.")
+			"last changes, and starts it in the cloud.\n"+
+			"The first time, a rehearsal on a scratch volume shows that the storage driver is safe.")
 	if missing := missingForDatabase(); len(missing) > 0 {
 		d.out.line("   This is left out: %s.", missing[0])
 		return nil
@@ -67,7 +68,8 @@ func (d *demo) moveDatabase(ctx context.Context) error {
 	if err := d.addOrders(ctx, home, 1000); err != nil {
 		return err
 	}
-	if err := d.runCommand(ctx, "spillway", "migrate", "rehearse", "--storage-class", lab.ClassDisk, "--to", cloud, "--context", home); err != nil {
+	rehearse := []string{"spillway", "migrate", "rehearse", "--storage-class", lab.ClassDisk, "--to", cloud, "--context", home}
+	if err := d.runCommand(ctx, rehearse...); err != nil {
 		return err
 	}
 	if err := d.runMigrate(ctx, "statefulset/"+database, "--to", cloud, "--volumes", "--name", database, "--soak", "2s"); err != nil {
@@ -87,7 +89,8 @@ func (d *demo) moveDatabase(ctx context.Context) error {
 	if err := d.runMigrate(ctx, "release", database); err != nil {
 		return err
 	}
-	return d.runCommand(ctx, inShop("kubectl", "delete", "migrations.spillway.dev/"+database, "statefulset/"+database, "pvc/data-"+database+"-0")...)
+	return d.runCommand(ctx, inShop("kubectl", "delete", "migrations.spillway.dev/"+database,
+		"statefulset/"+database, "pvc/data-"+database+"-0")...)
 }
 
 // inShop returns a command for the demo's namespace at home.
@@ -129,7 +132,8 @@ func (d *demo) addOrders(ctx context.Context, cluster string, total int) error {
 	if len(pods) != 1 || pods[0].isOffloaded() != (cluster == cloud) {
 		return fmt.Errorf("the database does not run in %s", cluster)
 	}
-	if err := d.runCommand(ctx, psql(fmt.Sprintf("INSERT INTO orders SELECT '%s' FROM generate_series(1, 1000)", cluster))...); err != nil {
+	insert := fmt.Sprintf("INSERT INTO orders SELECT '%s' FROM generate_series(1, 1000)", cluster)
+	if err := d.runCommand(ctx, psql(insert)...); err != nil {
 		return err
 	}
 	count := exec.CommandContext(ctx, d.kubectl, psql("SELECT count(*) FROM orders")[1:]...)

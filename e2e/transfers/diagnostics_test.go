@@ -100,7 +100,8 @@ func (f *fixture) writeObjects(ctx context.Context, w io.Writer, cluster, namesp
 	}
 	if list, err := f.Kube(cluster).StorageV1().VolumeAttachments().List(ctx, all); section(w, cluster+": all VolumeAttachments", err) {
 		for _, a := range list.Items {
-			fmt.Fprintf(w, "%s on %s, deleted %v, %+v\n", *a.Spec.Source.PersistentVolumeName, a.Spec.NodeName, a.DeletionTimestamp, a.Status)
+			fmt.Fprintf(w, "%s on %s, deleted %v, %+v\n", *a.Spec.Source.PersistentVolumeName,
+				a.Spec.NodeName, a.DeletionTimestamp, a.Status)
 		}
 	}
 }

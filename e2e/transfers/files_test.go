@@ -73,7 +73,8 @@ func (f *fixture) expectFiles(pod testbed.Pod, steps ...func(dir string) error) 
 func writeAwkwardFiles(dir string) error {
 	in := func(name string) string { return filepath.Join(dir, name) }
 	write := func(name string, owner int, mode uint32) error {
-		return errors.Join(os.WriteFile(in(name), []byte("content of "+name), 0o600), os.Chown(in(name), owner, owner+1), unix.Chmod(in(name), mode))
+		return errors.Join(os.WriteFile(in(name), []byte("content of "+name), 0o600),
+			os.Chown(in(name), owner, owner+1), unix.Chmod(in(name), mode))
 	}
 	mkdir := func(name string, owner int, mode uint32) error {
 		return errors.Join(os.Mkdir(in(name), 0o700), os.Chown(in(name), owner, owner+1), unix.Chmod(in(name), mode))

@@ -129,7 +129,8 @@ func (f *fixture) pvc(name string) *corev1.PersistentVolumeClaim {
 func (f *fixture) scale(statefulSet string, replicas int) {
 	f.Helper()
 	patch := fmt.Appendf(nil, `{"spec":{"replicas":%d}}`, replicas)
-	_, err := f.Home.AppsV1().StatefulSets(f.namespace).Patch(f.Context(), statefulSet, types.MergePatchType, patch, metav1.PatchOptions{})
+	_, err := f.Home.AppsV1().StatefulSets(f.namespace).Patch(f.Context(), statefulSet, types.MergePatchType,
+		patch, metav1.PatchOptions{})
 	f.check(err)
 }
 
@@ -183,7 +184,8 @@ func (f *fixture) expectText(text string, want ...string) {
 // migrateArgs returns the command that moves a workload with its volumes to a cluster.
 func (f *fixture) migrateArgs(workload, cluster string, flags ...string) []string {
 	to := map[string]string{home: "home", peer: peer}[cluster]
-	return append([]string{"migrate", workload, "-n", f.namespace, "--to", to, "--name", migration, "--soak", "1s", "--volumes"}, flags...)
+	return append([]string{"migrate", workload, "-n", f.namespace, "--to", to, "--name", migration, "--soak", "1s", "--volumes"},
+		flags...)
 }
 
 func (f *fixture) migrate(workload, cluster string, flags ...string) string {

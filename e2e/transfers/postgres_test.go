@@ -4,6 +4,7 @@ package transfers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -26,7 +27,8 @@ func TestPostgreSQL(t *testing.T) {
 	db := f.startDatabase()
 	before, original := f.pvc(statefulPVC), f.disks(home)
 
-	f.expectText(f.migrate(statefulSet, peer, "--storage-class", lab.ClassDisk+"="+lab.ClassFixed, "--dry-run"), statefulPVC, lab.ClassFixed)
+	f.expectText(f.migrate(statefulSet, peer, "--storage-class", lab.ClassDisk+"="+lab.ClassFixed, "--dry-run"),
+		statefulPVC, lab.ClassFixed)
 	db.underLoad(peer, func() { f.migrate(statefulSet, peer) })
 	f.expectDisks(home, original)
 	f.expectText(f.spillway("status", "-o", "json"), f.transfers()[0].Status.Volumes[0].RetainedVolume)
@@ -70,7 +72,8 @@ func (f *fixture) startDatabase() database {
 	)
 	db := database{f, f.awaitPod(home, "client")}
 	db.query("SELECT 1")
-	_, err := f.Exec(f.Context(), db.client, "pgbench", "--initialize", "--quiet", "--scale", framework.ShortOrLong("1", "20"), connection)
+	_, err := f.Exec(f.Context(), db.client, "pgbench", "--initialize", "--quiet",
+		"--scale", framework.ShortOrLong("1", "20"), connection)
 	f.check(err)
 	return db
 }
@@ -102,7 +105,8 @@ func (db database) underLoad(cluster string, move func()) {
 	report := make(chan string, 1)
 	go func() {
 		// With one client, no later transaction can stand in for a lost one.
-		out, err := db.Exec(db.Context(), db.client, "pgbench", "--no-vacuum", "--client", "1", "--rate", "50", "--time", "3600", connection)
+		out, err := db.Exec(db.Context(), db.client, "pgbench", "--no-vacuum", "--client", "1",
+			"--rate", "50", "--time", "3600", connection)
 		report <- fmt.Sprint(out, err)
 	}()
 	db.eventually("pgbench commits transactions", func(context.Context) error {
@@ -115,7 +119,7 @@ func (db database) underLoad(cluster string, move func()) {
 	server := db.awaitPod(cluster, "db-0")
 	db.eventually("pgbench ends", func(context.Context) error {
 		if len(report) == 0 {
-			return fmt.Errorf("it still has a connection")
+			return errors.New("it still has a connection")
 		}
 		return nil
 	})

@@ -235,7 +235,8 @@ func TestLongCopy(t *testing.T) {
 	f := newFixture(t, nil)
 	w, pod := f.startDefaultWriter()
 	f.addFile(w, pod, "large", size)
-	f.migrate(statefulSet, peer, "--step-timeout", stepTimeout.String(), "--bandwidth-limit", fmt.Sprint(bytesPerSecond), "--no-wait")
+	f.migrate(statefulSet, peer, "--step-timeout", stepTimeout.String(), "--bandwidth-limit", fmt.Sprint(bytesPerSecond),
+		"--no-wait")
 
 	f.eventually("the Migration shows the progress", func(ctx context.Context) error {
 		m, err := f.Migrations(f.namespace).Get(ctx, migration, metav1.GetOptions{})

@@ -83,7 +83,8 @@ func (b *Testbed) HostPath(pod Pod, path string) (string, error) {
 // Exec runs a command in a pod with one container, and returns its standard output. An error includes the other.
 func (b *Testbed) Exec(ctx context.Context, pod Pod, command ...string) (string, error) {
 	url := b.Kube(pod.Cluster).CoreV1().RESTClient().Post().Resource("pods").Namespace(pod.Namespace).Name(pod.Name).
-		SubResource("exec").VersionedParams(&corev1.PodExecOptions{Command: command, Stdout: true, Stderr: true}, scheme.ParameterCodec).URL()
+		SubResource("exec").
+		VersionedParams(&corev1.PodExecOptions{Command: command, Stdout: true, Stderr: true}, scheme.ParameterCodec).URL()
 	executor, err := remotecommand.NewWebSocketExecutor(b.Lab.Cluster(pod.Cluster).Config(), http.MethodGet, url.String())
 	if err != nil {
 		return "", err
