@@ -30,7 +30,7 @@ func TestRefused_TargetTooSmall(t *testing.T) {
 	f.addFile(w, pod, "large", tooMuchData)
 	f.expectRefusal(home, f.migrateArgs(statefulSet, peer))
 	message := f.awaitTransfer("is aborted", isAborted).Status.Message
-	if sizes := regexp.MustCompile(`\d ?(Mi|MB|bytes)`).FindAllString(message, -1); len(sizes) < 2 {
+	if sizes := regexp.MustCompile(`\d+ bytes`).FindAllString(message, -1); len(sizes) < 2 {
 		t.Errorf("the message lacks the size of the data or that of the target: %s", message)
 	}
 	f.expectNeverStopped(w, pod)
