@@ -107,6 +107,9 @@ func (s Set) isAllowedByVolume(object metav1.Object, peer string) bool {
 		return false
 	}
 	return slices.ContainsFunc(translate.Claims(&pod.Spec), func(name string) bool {
+		if s.isMoverIn(pod, name, peer) {
+			return true
+		}
 		pvc, found := s.volumes.PVC(pod.Namespace, name)
 		if !found || pvc.Status.Phase != corev1.ClaimBound {
 			return false
@@ -117,15 +120,16 @@ func (s Set) isAllowedByVolume(object metav1.Object, peer string) bool {
 		}
 		// A user can set this annotation too, but could as well mount the transferred volume that opens the peer.
 		_, redirected := pvc.Annotations[v1alpha1.AnnotationOriginalClass]
-		return redirected || pv.GetAnnotations()[v1alpha1.AnnotationTransferredBy] != "" || s.isMoverVolume(pod, pv.GetName())
+		return redirected || pv.GetAnnotations()[v1alpha1.AnnotationTransferredBy] != ""
 	})
 }
 
-// isMoverVolume reports whether a pod is labelled as a mover of a transfer in progress that has recorded this volume.
-func (s Set) isMoverVolume(pod *corev1.Pod, volume string) bool {
+// isMoverIn reports whether a pod has the label of a transfer in progress, and pvc is that transfer's PVC in the peer.
+func (s Set) isMoverIn(pod *corev1.Pod, pvc, peer string) bool {
 	return slices.ContainsFunc(s.transfers, func(t *v1alpha1.VolumeTransfer) bool {
-		return t.Name == pod.Labels[v1alpha1.LabelVolumeTransfer] && slices.ContainsFunc(t.Status.Volumes,
-			func(v v1alpha1.TransferVolume) bool { return v.RetainedVolume == volume || v.TargetVolume == volume })
+		return t.Name == pod.Labels[v1alpha1.LabelVolumeTransfer] && slices.ContainsFunc(t.Status.Volumes, func(v v1alpha1.TransferVolume) bool {
+			return t.Spec.From == peer && v.SourcePVC == pvc || t.Spec.To == peer && v.TargetPVC == pvc
+		})
 	})
 }
 

@@ -42,7 +42,7 @@ func transferVolumes() *volumes.Snapshot {
 func withTransfer(s Set, phase v1alpha1.TransferPhase) Set {
 	t := &v1alpha1.VolumeTransfer{ObjectMeta: metav1.ObjectMeta{Name: "t"},
 		Spec: v1alpha1.VolumeTransferSpec{To: "west", PVCs: []v1alpha1.TransferPVC{{Name: "copying"}}}}
-	t.Status.Phase, t.Status.Volumes = phase, []v1alpha1.TransferVolume{{PVC: "copying", TargetVolume: "target"}}
+	t.Status.Phase, t.Status.Volumes = phase, []v1alpha1.TransferVolume{{PVC: "copying", SourcePVC: "source", TargetPVC: "target"}}
 	return s.WithVolumes(transferVolumes()).WithTransfers([]*v1alpha1.VolumeTransfer{t}, nil)
 }
 
@@ -134,6 +134,7 @@ func TestEvaluate_TransferredVolumes(t *testing.T) {
 		"a mover":                          {copying, moverMounting("target", "t"), "", "west", true},
 		"a mover of an aborted transfer":   {withTransfer(Set{}, v1alpha1.TransferAborted), moverMounting("target", "t"), "", "west", false},
 		"the label of another transfer":    {copying, moverMounting("target", "u"), "", "west", false},
+		"the mover at home":                {copying, moverMounting("source", "t"), "", "west", false},
 		"the label alone":                  {copying, moverMounting("ephemeral", "t"), "", "west", false},
 		"the label on a pod and a PVC":     {copying, moverMounting("unrecorded", "t"), "", "west", false},
 	} {
@@ -169,7 +170,8 @@ func TestTransfers_OpenOnlyTheirPeer(t *testing.T) {
 	}
 	ns.Annotations = map[string]string{residency.Annotation: "region=eu"}
 	set = set.Restrict(ns, []*v1alpha1.Peering{peering("west")}, nil)
-	if _, follows := set.FollowsVolumes(podMounting("moved")); follows || set.Evaluate(ns, podMounting("moved"), VirtualNode{Peer: "west"}).Refusal == "" {
+	pod := podMounting("moved")
+	if _, follows := set.FollowsVolumes(pod); follows || set.Evaluate(ns, pod, VirtualNode{Peer: "west"}).Refusal == "" {
 		t.Error("a transferred volume overrides the data residency rule")
 	}
 }
