@@ -68,6 +68,25 @@ func TestSimulation_Aborts(t *testing.T) {
 				w.pending = []*fault{{kind: abortRequested, afterWrites: w.writes + n/4}}
 				w.crash = crash{at: w.writes + n/4 + 1 + w.rng.IntN(16), applied: w.chance(50)}
 				aborted = w.status(w.move(c[len(c)-1])).Phase == v1alpha1.TransferAborted || !w.twoPVCs
+				if c[len(c)-1] == overwrite {
+					w.move(discard) // must be refused if the disk is torn
+				}
+				w.cleanUp()
+			}
+		})
+	}
+}
+
+// TestSimulation_EarlyRelease requests the release of the first transfer after each write of the way back.
+func TestSimulation_EarlyRelease(t *testing.T) {
+	for _, method := range []v1alpha1.TransferMethod{copyMethod, overwrite, discard} {
+		t.Run(string(method), func(t *testing.T) {
+			t.Parallel()
+			for n := range 25 {
+				w := newWorld(t, uint64(n), shape{scaledDown: n%2 == 1}) // without a pod, nothing else holds the release back
+				w.move(copyMethod)
+				w.pending = []*fault{{kind: earlyRelease, afterWrites: w.writes + n}}
+				w.move(method)
 				w.cleanUp()
 			}
 		})

@@ -242,6 +242,11 @@ func (w *world) checkInvariants() {
 		if pv := w.pvs.get(v.pv); leadsTo(pv, v.uid) && pv.Spec.CSI.VolumeHandle != d.name && pv.Spec.CSI.VolumeHandle != foreignDisk {
 			w.fail("the PVC leads to disk %s, but %s is current", pv.Spec.CSI.VolumeHandle, d.name)
 		}
+		if leadsTo(w.pvs.get(v.pv), v.uid) && slices.ContainsFunc(w.containers, func(c *container) bool {
+			return strings.HasSuffix(c.pod.Name, "-receiver") && slices.Contains(c.disks, d)
+		}) && w.diskOf(w.pvs.get(v.pv)) == d {
+			w.fail("the PVC leads to disk %s, which a receiver can still overwrite", d.name)
+		}
 		if d.writes != v.acknowledged || d.torn {
 			w.fail("the current disk %+v lacks some of %d writes", *d, v.acknowledged)
 		}
