@@ -47,18 +47,20 @@ func TestPlan_Refuses(t *testing.T) {
 		change       func(*world, *transferSpec)
 		reason, text string
 	}{
-		"ReadWriteMany":    {pvc(func(c *simPVC) { c.Spec.AccessModes[0] = corev1.ReadWriteMany }), unsupported, "several nodes"},
-		"block mode":       {pvc(func(c *simPVC) { c.Spec.VolumeMode = new(corev1.PersistentVolumeBlock) }), unsupported, "block device"},
-		"a PVC of a pod":   {pvc(func(c *simPVC) { c.OwnerReferences = []metav1.OwnerReference{{Kind: "Pod"}} }), unsupported, "belongs to a pod"},
-		"a static volume":  {pv(func(v *simPV) { v.Annotations = nil }), unsupported, "no provisioner"},
-		"a backing PVC":    {pv(func(v *simPV) { v.Labels = map[string]string{v1alpha1.LabelPeer: ""} }), unsupported, "backing PVC"},
-		"a wrong source":   {func(_ *world, s *transferSpec) { s.From, s.To = simPeer, "" }, unsupported, "at home, not in peer west"},
-		"a missing class":  {func(w *world, _ *transferSpec) { w.classes = w.classes[1:] }, unsupported, "no StorageClass"},
-		"no workload":      {func(w *world, _ *transferSpec) { w.workload = nil }, unsupported, "does not exist"},
-		"another UID":      {func(_ *world, s *transferSpec) { s.PVCs[0].UID = "other" }, v1alpha1.ReasonTransferPVCDeleted, "was deleted"},
-		"a residency rule": {func(w *world, _ *transferSpec) { w.peer.Refusal = "not in the EU" }, v1alpha1.ReasonTransferPeerRefused, "not in the EU"},
-		"two replicas":     {func(w *world, _ *transferSpec) { w.scale(2) }, shared, "2 replicas"},
-		"a PVC left out":   {func(_ *world, s *transferSpec) { s.PVCs = s.PVCs[:1] }, shared, "also mounts PVC wal-db-0"},
+		"ReadWriteMany": {pvc(func(c *simPVC) { c.Spec.AccessModes[0] = corev1.ReadWriteMany }), unsupported, "several nodes"},
+		"block mode":    {pvc(func(c *simPVC) { c.Spec.VolumeMode = new(corev1.PersistentVolumeBlock) }), unsupported, "block device"},
+		"a PVC of a pod": {pvc(func(c *simPVC) { c.OwnerReferences = []metav1.OwnerReference{{Kind: "Pod"}} }),
+			unsupported, "belongs to a pod"},
+		"a static volume": {pv(func(v *simPV) { v.Annotations = nil }), unsupported, "no provisioner"},
+		"a backing PVC":   {pv(func(v *simPV) { v.Labels = map[string]string{v1alpha1.LabelPeer: ""} }), unsupported, "backing PVC"},
+		"a wrong source":  {func(_ *world, s *transferSpec) { s.From, s.To = simPeer, "" }, unsupported, "at home, not in peer west"},
+		"a missing class": {func(w *world, _ *transferSpec) { w.classes = w.classes[1:] }, unsupported, "no StorageClass"},
+		"no workload":     {func(w *world, _ *transferSpec) { w.workload = nil }, unsupported, "does not exist"},
+		"another UID":     {func(_ *world, s *transferSpec) { s.PVCs[0].UID = "other" }, v1alpha1.ReasonTransferPVCDeleted, "was deleted"},
+		"a residency rule": {func(w *world, _ *transferSpec) { w.peer.Refusal = "not in the EU" },
+			v1alpha1.ReasonTransferPeerRefused, "not in the EU"},
+		"two replicas":   {func(w *world, _ *transferSpec) { w.scale(2) }, shared, "2 replicas"},
+		"a PVC left out": {func(_ *world, s *transferSpec) { s.PVCs = s.PVCs[:1] }, shared, "also mounts PVC wal-db-0"},
 		"a second pod": {func(w *world, _ *transferSpec) {
 			_ = w.pods.create(newSimPod("db-b", w.workload.Template.Labels, w.pvcNames))
 		},
@@ -126,14 +128,17 @@ func TestPlan_HoldsBackTheRelease(t *testing.T) {
 		change    func(*world)
 		reason    string
 	}{
-		"the pod is not Ready":                       {1, notReady, v1alpha1.ReasonTransferPodNotReady},
-		"the pod is not Ready after the way back":    {2, notReady, v1alpha1.ReasonTransferPodNotReady},
-		"the twin is another":                        {1, twinReplaced, v1alpha1.ReasonTransferTargetLost},
-		"the twin of a later transfer is another":    {3, twinReplaced, v1alpha1.ReasonTransferTargetLost},
-		"the StatefulSet goes on with a new PVC":     {1, func(w *world) { w.deleteUserData(false); w.run(30) }, v1alpha1.ReasonTransferPVCDeleted},
-		"a later transfer is in progress":            {1, func(w *world) { w.begin(overwrite, paused) }, v1alpha1.ReasonTransferConflict},
-		"the peer is silent":                         {1, func(w *world) { w.faults[peerSilent] = &fault{end: w.now.Add(time.Hour)} }, v1alpha1.ReasonTransferPeerUnreachable},
-		"the PVC has a volume that no transfer made": {2, func(w *world) { w.changePV(func(pv *simPV) { pv.Annotations = nil }) }, v1alpha1.ReasonTransferForeignVolume},
+		"the pod is not Ready":                    {1, notReady, v1alpha1.ReasonTransferPodNotReady},
+		"the pod is not Ready after the way back": {2, notReady, v1alpha1.ReasonTransferPodNotReady},
+		"the twin is another":                     {1, twinReplaced, v1alpha1.ReasonTransferTargetLost},
+		"the twin of a later transfer is another": {3, twinReplaced, v1alpha1.ReasonTransferTargetLost},
+		"the StatefulSet goes on with a new PVC": {1, func(w *world) { w.deleteUserData(false); w.run(30) },
+			v1alpha1.ReasonTransferPVCDeleted},
+		"a later transfer is in progress": {1, func(w *world) { w.begin(overwrite, paused) }, v1alpha1.ReasonTransferConflict},
+		"the peer is silent": {1, func(w *world) { w.faults[peerSilent] = &fault{end: w.now.Add(time.Hour)} },
+			v1alpha1.ReasonTransferPeerUnreachable},
+		"the PVC has a volume that no transfer made": {2, func(w *world) { w.changePV(func(pv *simPV) { pv.Annotations = nil }) },
+			v1alpha1.ReasonTransferForeignVolume},
 		"the pod is missing": {1, func(w *world) {
 			w.deletePod(w.pods.get("db-0"))
 			w.namespaceDeleted = true // nothing can be created
@@ -225,7 +230,8 @@ func TestPlan_TargetPVC(t *testing.T) {
 	}
 	w.changePVC(func(pvc *simPVC) { pvc.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("3Gi") })
 	there := target(func(s *transferSpec) { s.PVCs[0].StorageClassName = "fast" })
-	if classOf(there) != "spillway" || there.Annotations[v1alpha1.KeyRemoteClass] != "fast" || there.Spec.Resources.Requests.Storage().String() != "3Gi" {
+	if classOf(there) != "spillway" || there.Annotations[v1alpha1.KeyRemoteClass] != "fast" ||
+		there.Spec.Resources.Requests.Storage().String() != "3Gi" {
 		t.Errorf("towards the peer: %v, want 3Gi of the remote class fast", there)
 	}
 	w.classes[0].Parameters = map[string]string{v1alpha1.KeyLocalClass: "standard"}

@@ -64,7 +64,8 @@ func (p *planner) sharing() string {
 	for _, pod := range p.users() {
 		switch {
 		case !p.facts.Workload.selects(pod):
-			return fmt.Sprintf("pod %s mounts the volume and does not belong to %s %s, and %s: delete it", pod.Name, workload.Kind, workload.Name, advice)
+			return fmt.Sprintf("pod %s mounts the volume and does not belong to %s %s, and %s: delete it",
+				pod.Name, workload.Kind, workload.Name, advice)
 		case !isLive(pod):
 			continue
 		case live != nil:
@@ -73,7 +74,8 @@ func (p *planner) sharing() string {
 		live = pod
 		for _, v := range pod.Spec.Volumes {
 			if pvc := v.PersistentVolumeClaim; pvc != nil && pod.Spec.NodeName != "" && !slices.Contains(names, pvc.ClaimName) {
-				return fmt.Sprintf("pod %s also mounts PVC %s, which would stay behind: transfer all its PVCs together", pod.Name, pvc.ClaimName)
+				return fmt.Sprintf("pod %s also mounts PVC %s, which would stay behind: transfer all its PVCs together",
+					pod.Name, pvc.ClaimName)
 			}
 		}
 	}
@@ -117,16 +119,18 @@ func (p *planner) trackPods() {
 func (p *planner) mustHaveStopped(t v1alpha1.TransferPod) bool {
 	deadline := p.facts.Now.Add(-time.Duration(t.GracePeriodSeconds)*time.Second - nodeTimeout)
 	node := p.facts.Nodes[t.Node]
-	return t.GoneTime.Time.Before(deadline) && (node == nil || slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && c.LastTransitionTime.Time.Before(deadline)
-	}))
+	return t.GoneTime.Time.Before(deadline) &&
+		(node == nil || slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && c.LastTransitionTime.Time.Before(deadline)
+		}))
 }
 
 func (p *planner) awaitGonePods() *Step {
 	for _, t := range p.status.Pods {
 		if t.GoneTime != nil {
 			return wait(v1alpha1.ReasonTransferPodNotStopped, "an earlier pod %s may have been force-deleted, and may still run: "+
-				"waiting until node %s has been Ready for %s, or is deleted", t.Name, t.Node, time.Duration(t.GracePeriodSeconds)*time.Second+nodeTimeout)
+				"waiting until node %s has been Ready for %s, or is deleted",
+				t.Name, t.Node, time.Duration(t.GracePeriodSeconds)*time.Second+nodeTimeout)
 		}
 	}
 	return nil
@@ -178,7 +182,8 @@ func (p *planner) proveStopped() *Step {
 }
 
 func (p *planner) awaitPod(pod *corev1.Pod) *Step {
-	return wait(v1alpha1.ReasonTransferPodNotStopped, "waiting for pod %s to stop on node %s%s", pod.Name, pod.Spec.NodeName, p.deadPeerAdvice())
+	return wait(v1alpha1.ReasonTransferPodNotStopped, "waiting for pod %s to stop on node %s%s",
+		pod.Name, pod.Spec.NodeName, p.deadPeerAdvice())
 }
 
 // proveTwinsStopped asks the peer, because home force-deletes the pods of a peer that is unreachable. Unpeering is the

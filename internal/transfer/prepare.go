@@ -81,14 +81,19 @@ func (p *planner) checkTarget(v *volume) *Step {
 		return nil
 	case !isLive(v.target) || !isReservedFor(v.target, p.spec.Namespace, v.TargetPVC) || !reverts && v.targetPVC == nil ||
 		v.targetPVC != nil && (!isLive(v.targetPVC) || v.targetPVC.Spec.VolumeName != v.TargetVolume):
-		return p.abort(v1alpha1.ReasonTransferTargetLost, "PersistentVolume %s or its PVC %s was deleted or changed", v.TargetVolume, v.TargetPVC)
+		return p.abort(v1alpha1.ReasonTransferTargetLost, "PersistentVolume %s or its PVC %s was deleted or changed",
+			v.TargetVolume, v.TargetPVC)
 	case reverts && !isRetainedBy(v.target, p.spec.Reverts):
-		return p.abort(v1alpha1.ReasonTransferNotRevertible, "PersistentVolume %s is no longer retained: use the method Copy", v.TargetVolume)
+		return p.abort(v1alpha1.ReasonTransferNotRevertible,
+			"PersistentVolume %s is no longer retained: use the method Copy", v.TargetVolume)
 	case !p.copies() && v.target.Annotations[v1alpha1.AnnotationOverwrittenBy] != "":
-		return p.abort(v1alpha1.ReasonTransferNotRevertible, "VolumeTransfer %s has begun to overwrite the retained disk of PVC %s, so its "+
-			"content is inconsistent: use the method Copy or OverwriteRetained", v.target.Annotations[v1alpha1.AnnotationOverwrittenBy], v.PVC)
+		return p.abort(v1alpha1.ReasonTransferNotRevertible,
+			"VolumeTransfer %s has begun to overwrite the retained disk of PVC %s, so its "+
+				"content is inconsistent: use the method Copy or OverwriteRetained",
+			v.target.Annotations[v1alpha1.AnnotationOverwrittenBy], v.PVC)
 	case peerOf(v.target) != p.spec.To || v.target.Annotations[annotationProvisionedBy] == "":
-		return p.abort(v1alpha1.ReasonTransferUnsupported, "no provisioner has created PersistentVolume %s %s: name a StorageClass that has one",
+		return p.abort(v1alpha1.ReasonTransferUnsupported,
+			"no provisioner has created PersistentVolume %s %s: name a StorageClass that has one",
 			v.TargetVolume, place(p.spec.To))
 	}
 	return nil
@@ -120,7 +125,8 @@ func (p *planner) createPVCFor(pv *corev1.PersistentVolume, name string) *Step {
 	return &Step{Kind: Create, Object: pvc}
 }
 
-func (p *planner) newPVC(name, class string, modes []corev1.PersistentVolumeAccessMode, size resource.Quantity) *corev1.PersistentVolumeClaim {
+func (p *planner) newPVC(name, class string, modes []corev1.PersistentVolumeAccessMode,
+	size resource.Quantity) *corev1.PersistentVolumeClaim {
 	return &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: p.spec.Namespace, Name: name, Labels: map[string]string{v1alpha1.LabelVolumeTransfer: p.transfer.Name},

@@ -123,7 +123,8 @@ func (p *planner) verifyCurrent(v *volume) *Step {
 // one: that may be an accident, and the release may have been requested before it.
 func (p *planner) verifyDeleted(v *volume) *Step {
 	replaced := p.facts.PVCs[v.PVC] != nil || p.facts.Workload.desiredPods(v.PVC) > 0
-	if replaced && v.pv != nil && isRetain(v.pv) && leadsTo(v.pv, v.spec.UID) && originalPolicy(v.pv) != corev1.PersistentVolumeReclaimRetain {
+	if replaced && v.pv != nil && isRetain(v.pv) && leadsTo(v.pv, v.spec.UID) &&
+		originalPolicy(v.pv) != corev1.PersistentVolumeReclaimRetain {
 		return wait(v1alpha1.ReasonTransferPVCDeleted, "the release waits: PVC %s was deleted, and the workload no longer has its data: "+
 			"bind PersistentVolume %s to a PVC, or set its reclaim policy to Delete if nobody needs the data", v.PVC, v.Volume)
 	}
@@ -144,8 +145,9 @@ func (p *planner) verifyTwin(v *volume) *Step {
 	}
 	twin, step := p.twinOf(v.pv)
 	if step == nil && (twin == nil || record != nil && twin.UID != record.TargetTwinUID) {
-		return wait(v1alpha1.ReasonTransferTargetLost, "the release waits: peer %s no longer has the PVC that received the data of PVC %s, "+
-			"so the retained disk may be the only copy: roll back first", peerOf(v.pv), v.PVC)
+		return wait(v1alpha1.ReasonTransferTargetLost,
+			"the release waits: peer %s no longer has the PVC that received the data of PVC %s, "+
+				"so the retained disk may be the only copy: roll back first", peerOf(v.pv), v.PVC)
 	}
 	return step
 }

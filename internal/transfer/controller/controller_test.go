@@ -91,7 +91,8 @@ func object(namespace, name string) metav1.ObjectMeta {
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, custom: &clienttesting.Fake{}, movers: &fakeMovers{}, events: record.NewFakeRecorder(100)}
-	f.home = fake.NewSimpleClientset(&corev1.Namespace{ObjectMeta: object("", "shop")}, &appsv1.StatefulSet{ObjectMeta: object("shop", "db")},
+	f.home = fake.NewSimpleClientset(&corev1.Namespace{ObjectMeta: object("", "shop")},
+		&appsv1.StatefulSet{ObjectMeta: object("shop", "db")},
 		&storagev1.StorageClass{ObjectMeta: object("", v1alpha1.VolumeClass), Provisioner: v1alpha1.VolumeProvisioner})
 	f.peer = fake.NewSimpleClientset(&corev1.PersistentVolumeClaim{
 		ObjectMeta: object("tenant", "twin"), Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound},
@@ -112,7 +113,8 @@ func newFixture(t *testing.T) *fixture {
 		Client: f.home, Movers: f.movers, Events: f.events, Log: zap.NewNop(),
 		Peerings: fakePeerings{peering: &v1alpha1.Peering{ObjectMeta: object("", "west"), Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}},
 		Tenant:   func(string, string) (kubernetes.Interface, string, error) { return f.peer, "tenant", nil },
-		Transfers: gentype.NewFakeClientWithList(f.custom, "", v1alpha1.VolumeTransferResource, v1alpha1.GroupVersion.WithKind("VolumeTransfer"),
+		Transfers: gentype.NewFakeClientWithList(f.custom, "", v1alpha1.VolumeTransferResource,
+			v1alpha1.GroupVersion.WithKind("VolumeTransfer"),
 			func() *item { return &item{} }, func() *list { return &list{} }, func(to, from *list) { to.ListMeta = from.ListMeta },
 			func(l *list) []*item { return gentype.ToPointerSlice(l.Items) },
 			func(l *list, items []*item) { l.Items = gentype.FromPointerSlice(items) }),
@@ -142,10 +144,11 @@ func (f *fixture) addTransfer(name string) {
 	pvc := &corev1.PersistentVolumeClaim{ObjectMeta: object("shop", name)}
 	pvc.Spec.VolumeName, pvc.Status.Phase = name, corev1.ClaimBound
 	f.must(errors.Join(f.home.Tracker().Add(pvc), f.home.Tracker().Add(newVolume(name, pvc))))
-	_, err := f.cfg.Transfers.Create(f.t.Context(), &v1alpha1.VolumeTransfer{ObjectMeta: object("", name), Spec: v1alpha1.VolumeTransferSpec{
-		Namespace: "shop", Workload: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "db"},
-		PVCs: []v1alpha1.TransferPVC{{Name: name, UID: pvc.UID}}, To: "west", Method: v1alpha1.TransferCopy,
-	}}, metav1.CreateOptions{})
+	_, err := f.cfg.Transfers.Create(f.t.Context(),
+		&v1alpha1.VolumeTransfer{ObjectMeta: object("", name), Spec: v1alpha1.VolumeTransferSpec{
+			Namespace: "shop", Workload: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "db"},
+			PVCs: []v1alpha1.TransferPVC{{Name: name, UID: pvc.UID}}, To: "west", Method: v1alpha1.TransferCopy,
+		}}, metav1.CreateOptions{})
 	f.must(err)
 }
 
@@ -275,7 +278,8 @@ func TestReadPeer(t *testing.T) {
 	} {
 		f, facts := newFixture(t), &transfer.Facts{}
 		row.change(f)
-		f.must(New(f.cfg).readPeer(t.Context(), &v1alpha1.VolumeTransfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", To: "west"}}, facts))
+		f.must(New(f.cfg).readPeer(t.Context(),
+			&v1alpha1.VolumeTransfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", To: "west"}}, facts))
 		if p := facts.Peer; p.Gone != row.gone || !strings.Contains(p.Refusal, row.refusal) || (p.Refusal == "") != (row.refusal == "") {
 			t.Errorf("%s: %+v, want gone %t and %q", name, p, row.gone, row.refusal)
 		}

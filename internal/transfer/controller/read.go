@@ -151,7 +151,8 @@ func (c *Controller) readPeer(ctx context.Context, t *v1alpha1.VolumeTransfer, f
 		if err != nil {
 			return fmt.Errorf("list nodes of peer %s: %w", name, err)
 		}
-		f.Peer = transfer.Peer{Gone: len(nodes.Items) == 0, Refusal: "this cluster does not borrow from peer " + name + ": run spillway peer"}
+		f.Peer = transfer.Peer{Gone: len(nodes.Items) == 0,
+			Refusal: "this cluster does not borrow from peer " + name + ": run spillway peer"}
 		return nil
 	}
 	if t.Spec.To == "" {
@@ -196,9 +197,10 @@ func (c *Controller) answer(ctx context.Context, t *v1alpha1.VolumeTransfer, que
 		}))
 	case transfer.ListVolumes:
 		own := slices.Collect(maps.Values(f.Volumes))
-		f.ListVolumes = transfer.ResultOf(listAll(ctx, c.cfg.Client.CoreV1().PersistentVolumes().List, func(pv *corev1.PersistentVolume) bool {
-			return slices.ContainsFunc(own, func(own *corev1.PersistentVolume) bool { return transfer.SameDisk(pv, own) })
-		}))
+		f.ListVolumes = transfer.ResultOf(listAll(ctx, c.cfg.Client.CoreV1().PersistentVolumes().List,
+			func(pv *corev1.PersistentVolume) bool {
+				return slices.ContainsFunc(own, func(own *corev1.PersistentVolume) bool { return transfer.SameDisk(pv, own) })
+			}))
 	case transfer.ListTwinPods:
 		f.ListTwinPods = transfer.ResultOf(c.listTwinPods(ctx, query.Peer, t))
 	case transfer.ListTwinPVCs:

@@ -84,7 +84,8 @@ func writeObject[T transfer.Object](ctx context.Context, client objectClient[T],
 	if err != nil {
 		return err
 	}
-	_, err = client.Patch(ctx, o.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, subresources...)
+	_, err = client.Patch(ctx, o.GetName(), types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, subresources...)
 	return err
 }
 
