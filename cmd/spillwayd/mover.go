@@ -14,7 +14,7 @@ import (
 )
 
 // moverGCPercent is low because a mover's heap is mostly its listing and its hashes, which stay alive.
-const moverGCPercent = 25
+const moverGCPercent = 12
 
 func moverCommand() *cobra.Command {
 	var config mover.Config

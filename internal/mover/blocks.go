@@ -196,7 +196,7 @@ func newDigest() *digest { return &digest{entries: sha256.New(), blocks: sha256.
 
 func (d *digest) addEntry(e entry) {
 	e.Data = 0
-	d.scratch = e.appendTo(binary.BigEndian.AppendUint32(d.scratch[:0], uint32(len(e.xattrs))))
+	d.scratch = e.appendTo(binary.BigEndian.AppendUint32(d.scratch[:0], uint32(len(e.extra))))
 	d.entries.Write(d.scratch)
 }
 

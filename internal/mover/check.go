@@ -40,7 +40,7 @@ func (v volume) space() (free usage, unit int64, err error) {
 func (l *listing) needs(number int, unit int64) usage {
 	var need usage
 	for i := int(l.tops[number]) + 1; i < len(l.entries) && l.entries[i].Parent != noEntry; i++ {
-		e := &l.entries[i]
+		e := l.entries[i]
 		need.bytes += (e.Data + unit - 1) / unit * unit
 		if e.Link == 0 {
 			need.inodes++
@@ -102,11 +102,11 @@ func (l *listing) checkSpace(ctx context.Context) error {
 func (l *listing) checkRestricted(uid int, groups []int) error {
 	const advice = "change that, or allow Pod Security level baseline at the destination"
 	for i := range l.entries {
-		e := &l.entries[i]
+		e := l.entries[i]
 		if e.Parent == noEntry || e.Link != 0 {
 			continue
 		}
-		xattrs, _ := parseXattrs(e.xattrs)
+		xattrs, _ := parseXattrs(e.xattrs())
 		switch {
 		case int(e.UID) != uid || !slices.Contains(groups, int(e.GID)):
 			return fatalf("%s belongs to %d:%d, but the mover runs as user %d with groups %v; %s",

@@ -30,7 +30,7 @@ func testEntry(parent int32, name string, kind uint32) entry {
 	case unix.S_IFREG:
 		e.Size = 3
 	case unix.S_IFLNK:
-		e.Mode, e.target = kind|0o777, "../outside"
+		e.Mode, e.extra = kind|0o777, "../outside"
 	}
 	return e
 }
@@ -91,7 +91,7 @@ func replay(t *testing.T, role Role, input []byte) error {
 
 func validInputOfReceiver() []byte {
 	file := testEntry(1, "f", unix.S_IFREG)
-	file.xattrs = string(appendXattr(nil, "user.a", []byte("b")))
+	file.extra = string(appendXattr(nil, "user.a", []byte("b")))
 	return slices.Concat(
 		wireListing(testEntry(0, "d", unix.S_IFDIR), file, testEntry(0, "f", unix.S_IFREG), testLink("l", 2),
 			testEntry(0, "p", unix.S_IFIFO), testEntry(0, "s", unix.S_IFLNK)),
@@ -119,8 +119,8 @@ func invalidInputsOfReceiver() map[string][]byte {
 		"a device":                     wireListing(testEntry(0, "c", unix.S_IFCHR)),
 		"a negative size":              with(func(e *entry) { e.Size = -1 }),
 		"a time that means now":        with(func(e *entry) { e.Nanoseconds = unix.UTIME_NOW }),
-		"a trusted attribute":          with(func(e *entry) { e.xattrs = string(appendXattr(nil, "trusted.a", nil)) }),
-		"a truncated attribute":        with(func(e *entry) { e.xattrs = "user.a\x00\xff\xff\xff\xff" }),
+		"a trusted attribute":          with(func(e *entry) { e.extra = string(appendXattr(nil, "trusted.a", nil)) }),
+		"a truncated attribute":        with(func(e *entry) { e.extra = "user.a\x00\xff\xff\xff\xff" }),
 		"a link to a later entry":      wireListing(testLink("a", 2), file),
 		"a link to a negative index":   wireListing(testLink("a", -1)),
 		"a link to a directory":        wireListing(testEntry(0, "d", unix.S_IFDIR), testLink("l", 1)),

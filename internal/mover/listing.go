@@ -39,9 +39,17 @@ type header struct {
 // entry is one name in a volume. It has no path, so it cannot refer to anything outside its parent.
 type entry struct {
 	header
-	name   string // "." for a top directory
-	target string // of a symlink
-	xattrs string // see appendXattr
+	name string // "." for a top directory
+	// extra is the text of a symlink, and for other kinds the extended attributes. One field saves a sixth of an entry.
+	extra string
+}
+
+// xattrs returns the extended attributes, as appendXattr encodes them.
+func (e *entry) xattrs() string {
+	if e.kind() == unix.S_IFLNK {
+		return ""
+	}
+	return e.extra
 }
 
 func (e *entry) kind() uint32 { return e.Mode & unix.S_IFMT }
@@ -49,24 +57,23 @@ func (e *entry) kind() uint32 { return e.Mode & unix.S_IFMT }
 // isSameFile reports whether the entries differ at most in metadata that can be set.
 func (e *entry) isSameFile(other *entry) bool {
 	return e.Parent == other.Parent && e.name == other.name && e.Link == other.Link && e.kind() == other.kind() &&
-		e.Size == other.Size && e.target == other.target
+		e.Size == other.Size && (e.kind() != unix.S_IFLNK || e.extra == other.extra)
 }
 
 func (e *entry) appendTo(out []byte) []byte {
 	out, _ = binary.Append(out, binary.BigEndian, &e.header) // fails only for types without a fixed size
 	out = append(append(out, e.name...), 0)
-	out = append(append(out, e.target...), 0)
-	return append(out, e.xattrs...)
+	return append(out, e.extra...)
 }
 
 func parseEntry(payload []byte) (entry, error) {
 	var e entry
 	n, err := binary.Decode(payload, binary.BigEndian, &e.header)
-	texts := bytes.SplitN(payload[n:], []byte{0}, 3)
-	if err != nil || len(texts) != 3 {
+	name, extra, found := bytes.Cut(payload[n:], []byte{0})
+	if err != nil || !found {
 		return entry{}, fmt.Errorf("%w: a truncated entry", errProtocol)
 	}
-	e.name, e.target, e.xattrs = string(texts[0]), string(texts[1]), string(texts[2])
+	e.name, e.extra = string(name), string(extra)
 	return e, nil
 }
 
@@ -83,17 +90,17 @@ func (e *entry) isValid() bool {
 	if e.Link != 0 {
 		return *e == entry{header: header{Parent: e.Parent, Link: e.Link}, name: e.name}
 	}
-	if _, ok := parseXattrs(e.xattrs); !ok || e.Mode&^(unix.S_IFMT|0o7777) != 0 || e.Nanoseconds >= 1e9 ||
+	if _, ok := parseXattrs(e.xattrs()); !ok || e.Mode&^(unix.S_IFMT|0o7777) != 0 || e.Nanoseconds >= 1e9 ||
 		e.Data < 0 || e.Data > min(e.Size, maxBytes) || e.Size > maxFileSize {
 		return false
 	}
 	switch e.kind() {
 	case unix.S_IFREG:
-		return e.target == ""
+		return true
 	case unix.S_IFDIR, unix.S_IFIFO:
-		return e.target == "" && e.Size == 0
+		return e.Size == 0
 	case unix.S_IFLNK:
-		return e.target != "" && len(e.target) < unix.PathMax && e.Size == 0 && e.xattrs == ""
+		return e.Size == 0 && e.extra != "" && len(e.extra) < unix.PathMax && !strings.Contains(e.extra, "\x00")
 	}
 	return false
 }
@@ -101,9 +108,9 @@ func (e *entry) isValid() bool {
 // listing holds the entries of all volumes, depth first, and sorted by name within a directory.
 type listing struct {
 	volumes   []volume
-	entries   []entry
-	tops      []int32 // the index of each volume's top directory
-	branch    []int32 // the last entry and its ancestors, from the top
+	entries   []*entry // pointers, because growing a slice of values would double the peak memory
+	tops      []int32  // the index of each volume's top directory
+	branch    []int32  // the last entry and its ancestors, from the top
 	textBytes int
 }
 
@@ -113,12 +120,12 @@ func (l *listing) add(e entry) error {
 		return fmt.Errorf("%w: entry %d is malformed or out of order", errProtocol, len(l.entries))
 	}
 	index := int32(len(l.entries))
-	if index > 0 && e.xattrs == l.entries[index-1].xattrs {
-		e.xattrs = l.entries[index-1].xattrs // many files inherit one ACL: keep one copy
+	if index > 0 && e.extra == l.entries[index-1].extra {
+		e.extra = l.entries[index-1].extra // many files inherit one ACL: keep one copy
 	} else {
-		l.textBytes += len(e.xattrs)
+		l.textBytes += len(e.extra)
 	}
-	l.textBytes += len(e.name) + len(e.target)
+	l.textBytes += len(e.name)
 	l.branch = append(l.branch[:slices.Index(l.branch, e.Parent)+1], index)
 	switch {
 	case index >= maxFiles:
@@ -131,7 +138,7 @@ func (l *listing) add(e entry) error {
 	if e.Parent == noEntry {
 		l.tops = append(l.tops, index)
 	}
-	l.entries = append(l.entries, e)
+	l.entries = append(l.entries, &e)
 	return nil
 }
 

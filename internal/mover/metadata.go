@@ -104,12 +104,12 @@ func (n *node) entry() (entry, error) {
 	switch n.kind() {
 	case unix.S_IFLNK:
 		e.Mode = unix.S_IFLNK | 0o777 // Linux cannot set it
-		e.target, err = n.readLink()
+		e.extra, err = n.readLink()
 		return e, err
 	case unix.S_IFREG:
 		e.Size = n.stat.Size
 	}
-	e.xattrs, err = n.readXattrs()
+	e.extra, err = n.readXattrs()
 	return e, err
 }
 
@@ -133,8 +133,8 @@ func (n *node) setMetadata(have, want *entry) (entry, error) {
 			return entry{}, os.NewSyscallError(fmt.Sprintf("set owner %d:%d", want.UID, want.GID), err)
 		}
 	}
-	if have.xattrs != want.xattrs || chown && want.xattrs != "" {
-		if err := n.setXattrs(have.xattrs, want.xattrs); err != nil {
+	if have.xattrs() != want.xattrs() || chown && want.xattrs() != "" {
+		if err := n.setXattrs(have.xattrs(), want.xattrs()); err != nil {
 			return entry{}, err
 		}
 	}
@@ -193,7 +193,7 @@ func lostMetadata(have, want *entry) string {
 		return fmt.Sprintf("mode %04o", want.Mode&0o7777)
 	case have.Seconds != want.Seconds || have.Nanoseconds != want.Nanoseconds:
 		return "exact modification time"
-	case have.xattrs != want.xattrs:
+	case have.xattrs() != want.xattrs():
 		return "extended attributes"
 	}
 	return ""

@@ -140,14 +140,6 @@ func TestRound_CopiesFilesAndTheirChanges(t *testing.T) {
 			},
 			func(d tree) { eachPair(func(name string, _, to func(tree, string)) { d.remove(name); to(d, name) }) },
 		},
-		"more sums than may be in flight": {
-			func(d tree) {
-				for i := range int64((maxUnackedFrames + 1) * sumsPerFrame) {
-					d.writeAt("f", i*blockSize, []byte{1})
-				}
-			},
-			func(d tree) { must(d.t, os.Truncate(d.path("f"), 300*blockSize)) },
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -157,9 +149,7 @@ func TestRound_CopiesFilesAndTheirChanges(t *testing.T) {
 			if again := p.round(); again.Sent != 0 || again.Copied != again.Total {
 				t.Errorf("a round without changes has progress %+v", again)
 			}
-			if !strings.HasPrefix(name, "more sums") { // rsync would read its holes
-				expectEqual(t, p.source, p.target)
-			}
+			expectEqual(t, p.source, p.target)
 			row.change(p.source)
 			p.final()
 			expectEqual(t, p.source, p.target)
@@ -181,6 +171,18 @@ func TestRound_SendsOnlyChangedBlocks(t *testing.T) {
 		}
 		expectEqual(t, p.source, p.target)
 	})
+}
+
+func TestRound_HandlesMoreSumsThanMayBeInFlight(t *testing.T) {
+	t.Parallel()
+	p := newPipe(t, Sender)
+	const files = (maxUnackedFrames + 1) * sumsPerFrame
+	for i := range files {
+		must(t, os.WriteFile(p.source.path(fmt.Sprint(i)), []byte{1}, 0o600))
+	}
+	if first, final := p.round(), p.final(); first.Sent != files || final.Sent != 0 {
+		t.Errorf("the rounds sent %d and %d bytes", first.Sent, final.Sent)
+	}
 }
 
 func TestRound_ResumesAfterAnInterruption(t *testing.T) {
@@ -401,6 +403,9 @@ func mutate(r *rand.Rand, d tree) {
 		return d.path(name)
 	}
 	path, offset := pick(), r.Int64N(6*blockSize)
+	if r.IntN(16) == 0 {
+		offset += (groupBlocks - 3) * blockSize
+	}
 	info, err := os.Lstat(path)
 	isFile, isDir := err == nil && info.Mode().IsRegular(), err == nil && info.IsDir()
 	switch op := r.IntN(15); {

@@ -96,7 +96,7 @@ func (r *sendRound) sendFile(c *cursor, file int32) error {
 		return err
 	}
 	defer closeReadOnly(fd)
-	e := &r.list.entries[file]
+	e := r.list.entries[file]
 	if e.Size > blockSize {
 		_ = unix.Fadvise(fd, 0, 0, unix.FADV_SEQUENTIAL) // only a hint
 	}

@@ -73,7 +73,7 @@ func (s *source) inspect(n *node, e *entry) error {
 	switch {
 	case e.kind() == unix.S_IFBLK || e.kind() == unix.S_IFCHR:
 		return fatalf("%s is a device file, which a mover cannot create; delete it", s.list.path(n.parent, n.name))
-	case len(e.xattrs) > maxXattrBytes:
+	case len(e.xattrs()) > maxXattrBytes:
 		return fatalf("%s exceeds the limit of %d KiB of extended attributes", s.list.path(n.parent, n.name),
 			maxXattrBytes>>10)
 	case e.Size == 0:

@@ -48,13 +48,13 @@ func (t *target) prune(ctx context.Context) error {
 		i, found := slices.BinarySearchFunc(children[n.parent], n.name, func(index int32, name string) int {
 			return strings.Compare(t.list.entries[index].name, name)
 		})
-		if !found || !t.canKeep(n, &t.list.entries[children[n.parent][i]], w.links[n.id()]) {
+		if !found || !t.canKeep(n, t.list.entries[children[n.parent][i]], w.links[n.id()]) {
 			return noEntry, t.remove(ctx, n)
 		}
 		index = children[n.parent][i]
 		t.exists[index] = true
 		w.noteLinks(n, index)
-		if want := &t.list.entries[index]; want.kind() == unix.S_IFREG {
+		if want := t.list.entries[index]; want.kind() == unix.S_IFREG {
 			t.sums[index] = t.cache.of(n)
 			err = t.resize(n, t.sums[index], want.Size)
 		}
@@ -72,7 +72,7 @@ func (t *target) canKeep(n *node, want *entry, link int32) bool {
 		return false
 	case n.kind() == unix.S_IFLNK:
 		text, err := n.readLink()
-		return err == nil && text == want.target
+		return err == nil && text == want.extra
 	}
 	return !t.emptySparseFiles || want.Data == want.Size
 }
@@ -158,12 +158,12 @@ func (t *target) create(ctx context.Context) error {
 		} else if exists {
 			continue
 		}
-		index, want := int32(i), &t.list.entries[i]
+		index, want := int32(i), t.list.entries[i]
 		n, err := c.node(index)
 		if err == nil {
 			err = t.createEntry(n, index, linked)
 		}
-		probe := entry{header: header{Mode: want.Mode, UID: want.UID, GID: want.GID}, xattrs: want.xattrs}
+		probe := entry{header: header{Mode: want.Mode, UID: want.UID, GID: want.GID}, extra: want.xattrs()}
 		if err == nil && want.Link == 0 && !probed[probe] && len(probed) < maxProbes {
 			probed[probe] = true
 			var have entry
@@ -179,7 +179,7 @@ func (t *target) create(ctx context.Context) error {
 }
 
 func (t *target) createEntry(n *node, index int32, linked *cursor) error {
-	want := &t.list.entries[index]
+	want := t.list.entries[index]
 	if t.scope.skipLostAndFound && n.name == lostAndFound {
 		_ = unix.Unlinkat(n.dir, n.name, unix.AT_REMOVEDIR) // prune has skipped it, if it exists
 	}
@@ -215,7 +215,7 @@ func (n *node) create(want *entry, first *node) error {
 	case unix.S_IFDIR:
 		return unix.Mkdirat(n.dir, n.name, 0o700)
 	case unix.S_IFLNK:
-		return unix.Symlinkat(want.target, n.dir, n.name)
+		return unix.Symlinkat(want.extra, n.dir, n.name)
 	case unix.S_IFIFO:
 		return unix.Mknodat(n.dir, n.name, unix.S_IFIFO|0o600, 0)
 	case unix.S_IFREG:
@@ -230,7 +230,7 @@ func (n *node) create(want *entry, first *node) error {
 
 // setMetadata gives n, which is described by have, the metadata of an entry. It returns what the target then has.
 func (t *target) setMetadata(n *node, have entry, index int32) (entry, error) {
-	want := &t.list.entries[index]
+	want := t.list.entries[index]
 	if lostMetadata(&have, want) == "" {
 		return have, nil
 	}
@@ -264,7 +264,7 @@ func (t *target) finish(ctx context.Context) (string, error) {
 		if err != nil {
 			return noEntry, err
 		}
-		if int(index) == len(t.list.entries) || !have.isSameFile(&t.list.entries[index]) {
+		if int(index) == len(t.list.entries) || !have.isSameFile(t.list.entries[index]) {
 			return noEntry, errForeignWrite(t.list.path(n.parent, n.name))
 		}
 		next++

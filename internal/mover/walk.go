@@ -173,7 +173,7 @@ type cursor struct {
 
 // node returns a node without a stat, which is valid until the next call.
 func (c *cursor) node(index int32) (*node, error) {
-	e := &c.list.entries[index]
+	e := c.list.entries[index]
 	if e.Parent == noEntry {
 		c.keep(0)
 		return &node{dir: c.list.volumeOf(index).fd, name: e.name, parent: noEntry}, nil
