@@ -36,6 +36,8 @@ type legacyPeer struct {
 	node    *corev1.Node
 	pods    map[string][]*corev1.Pod // on the virtual node, by namespace; without guard pods
 	volumes map[string]bool          // namespaces that have a PersistentVolume in the peer
+
+	transferred map[string]bool // namespaces that have a transferred volume in the peer, as after a downgrade
 }
 
 // homeNamespace is a namespace with the objects that can be copied.
@@ -98,7 +100,11 @@ func newTenantNamespace(peer legacyPeer, home *homeNamespace) *tenantNamespace {
 	at := policy.VirtualNode{Peer: peer.peering.Name, Labels: peer.node.Labels}
 	// A peer that offers no node reports no labels either.
 	labelsKnown := peer.node.Labels[corev1.LabelArchStable] != "" || !peer.node.Status.Allocatable.Pods().IsZero()
-	t.grant = t.set.Grant(home.Namespace, peer.peering, at, labelsKnown)
+	current := t.set // a legacy controller ignores transferred volumes
+	if peer.transferred[home.Name] {
+		current = current.WithTransfers(nil, []string{peer.peering.Name})
+	}
+	t.grant = current.Grant(home.Namespace, peer.peering, at, labelsKnown)
 	for _, pod := range peer.pods[home.Name] {
 		if cluster.IsDaemonSetPod(pod) {
 			continue

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -63,7 +64,7 @@ func readLegacyPeers(ctx context.Context, c *cluster.Cluster) ([]legacyPeer, err
 	var peers []legacyPeer
 	core := c.Kube.CoreV1()
 	for _, p := range legacy {
-		peer := legacyPeer{peering: p, pods: map[string][]*corev1.Pod{}, volumes: map[string]bool{}}
+		peer := legacyPeer{peering: p, pods: map[string][]*corev1.Pod{}, volumes: map[string]bool{}, transferred: map[string]bool{}}
 		ofPeer := metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + p.Name}
 		if err := forEach(ctx, "nodes", core.Nodes().List, ofPeer, func(n *corev1.Node) { peer.node = n }); err != nil {
 			return nil, err
@@ -79,6 +80,9 @@ func readLegacyPeers(ctx context.Context, c *cluster.Cluster) ([]legacyPeer, err
 		if err := forEach(ctx, "persistentvolumes", core.PersistentVolumes().List, ofPeer, func(pv *corev1.PersistentVolume) {
 			if pv.Spec.ClaimRef != nil {
 				peer.volumes[pv.Spec.ClaimRef.Namespace] = true
+			}
+			if _, namespace := volumes.TransferredTo(pv); namespace != "" {
+				peer.transferred[namespace] = true
 			}
 		}); err != nil {
 			return nil, err

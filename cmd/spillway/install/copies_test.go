@@ -43,7 +43,8 @@ func newShop() *shop {
 		objects: map[objectRef]objectFlags{{residency.Service, "web"}: {}, {residency.NetworkPolicy, "deny"}: {},
 			{residency.Secret, "db"}: {}, {residency.Secret, "tls"}: {}},
 	}
-	return &shop{legacyPeer{peering, node, map[string][]*corev1.Pod{}, map[string]bool{}}, ns, map[string]*homeNamespace{"shop": ns}}
+	edge := legacyPeer{peering, node, map[string][]*corev1.Pod{}, map[string]bool{}, map[string]bool{}}
+	return &shop{edge, ns, map[string]*homeNamespace{"shop": ns}}
 }
 
 func (s *shop) spec() *v1alpha1.OffloadPolicySpec { return &s.ns.policies[0].Spec }
@@ -122,7 +123,8 @@ func TestObsoleteCopies(t *testing.T) {
 				"db").OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(&metav1.ObjectMeta{},
 				corev1.SchemeGroupVersion.WithKind("DaemonSet"))}
 		}, everything},
-		"a volume keeps the tenant namespace": {func(s *shop) { s.edge.volumes["shop"] = true }, "networkpolicy/deny service/web"},
+		"a volume keeps the tenant namespace":   {func(s *shop) { s.edge.volumes["shop"] = true }, "networkpolicy/deny service/web"},
+		"a transferred volume keeps everything": {func(s *shop) { s.edge.volumes["shop"], s.edge.transferred["shop"] = true, true }, ""},
 		"a waiting pod needs a disabled Secret": {func(s *shop) {
 			s.allowEdge()
 			s.ns.objects[objectRef{residency.Secret, "db"}] = objectFlags{disabled: true}

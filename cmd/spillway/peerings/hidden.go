@@ -101,11 +101,15 @@ func HiddenServices(ctx context.Context, c *cluster.Cluster, targets []Target) (
 		m := &migrations.Items[i]
 		migrationsByNamespace[m.Namespace] = append(migrationsByNamespace[m.Namespace], m)
 	}
+	transferred, err := readTransfers(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	h := &Hidden{services: map[[2]string]bool{}, reasons: map[string]string{}}
 	for i := range namespaces.Items {
 		ns := &namespaces.Items[i]
-		if reason, hidden := hiddenReason(policy.NewSet(policiesByNamespace[ns.Name], migrationsByNamespace[ns.Name]),
-			ns, targets); hidden {
+		set := transferred.addTo(policy.NewSet(policiesByNamespace[ns.Name], migrationsByNamespace[ns.Name]), ns.Name)
+		if reason, hidden := hiddenReason(set, ns, targets); hidden {
 			h.reasons[ns.Name] = reason
 		}
 	}

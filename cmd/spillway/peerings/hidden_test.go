@@ -94,3 +94,39 @@ func TestHiddenServices_Pools(t *testing.T) {
 		t.Errorf("hidden in gpu: %t, in arm: %t; want false, true", hidden.Has("db", "gpu"), hidden.Has("db", "arm"))
 	}
 }
+
+// A transfer in progress or a transferred volume exposes the Services of a namespace that has no Migration, to that peer.
+func TestHiddenServices_Transfers(t *testing.T) {
+	clusters := clustertest.New(t)
+	for _, namespace := range []string{"copying", "moved", "back"} {
+		clusters.Home.Put("/api/v1/namespaces/"+namespace, clustertest.Stored("", namespace, nil, nil))
+		clusters.Home.Put("/api/v1/namespaces/"+namespace+"/services/db", clustertest.Stored(namespace, "db", nil, nil))
+	}
+	in := func(namespace string) func(*v1alpha1.VolumeTransfer) {
+		return func(t *v1alpha1.VolumeTransfer) { t.Name, t.Spec.Namespace = namespace, namespace }
+	}
+	clusters.Home.PutTransfer(t, clustertest.Transferred(clustertest.Copying, in("copying")))
+	clusters.Home.PutTransfer(t, clustertest.Transferred(clustertest.Homeward, in("back")))
+	clusters.Home.PutYAML(t, "/api/v1/persistentvolumes/pv-0", `
+metadata:
+  name: pv-0
+  labels: {spillway.dev/peer: cloud}
+  annotations: {spillway.dev/transferred-by: released, `+v1alpha1.AnnotationOriginNamespace+`: moved}`)
+	expectHidden := func(peer string, want ...string) {
+		t.Helper()
+		peering := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: peer},
+			Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: v1alpha1.OpenServicesAllowed}}}
+		hidden, err := peerings.HiddenServices(t.Context(), clusters.Open(t, "home"), []peerings.Target{{Peering: peering}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := slices.DeleteFunc([]string{"back", "copying", "moved"}, func(namespace string) bool { return !hidden.Has("db", namespace) })
+		if !slices.Equal(got, want) {
+			t.Errorf("hidden from %s in %v, want %v", peer, got, want)
+		}
+	}
+	expectHidden("cloud", "back")
+	expectHidden("edge", "back", "copying", "moved")
+	clusters.Home.Deny("get volumetransfers", "get persistentvolumes")
+	expectHidden("cloud", "back", "copying", "moved")
+}

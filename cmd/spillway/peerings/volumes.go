@@ -5,10 +5,13 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/internal/volumes"
+	"github.com/spillway-dev/spillway/peering/policy"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // ReadVolumes reads the objects that volumes.Check needs for the pods of a namespace. It returns nil if none of specs
@@ -31,4 +34,38 @@ func ReadVolumes(ctx context.Context, c *cluster.Cluster, namespace string, spec
 	}
 	return &volumes.Snapshot{PVCs: cluster.Pointers(pvcs.Items), PVs: cluster.Pointers(pvs.Items),
 		Classes: cluster.Pointers(classes.Items)}, nil
+}
+
+// transferIndex has, by namespace, the VolumeTransfers and the peers that have transferred volumes.
+type transferIndex struct {
+	transfers map[string][]*v1alpha1.VolumeTransfer
+	peers     map[string][]string
+}
+
+// readTransfers omits what the user may not list.
+func readTransfers(ctx context.Context, c *cluster.Cluster) (transferIndex, error) {
+	index := transferIndex{transfers: map[string][]*v1alpha1.VolumeTransfer{}, peers: map[string][]string{}}
+	list, err := cluster.IgnoreForbidden(c.VolumeTransfers.List(ctx, metav1.ListOptions{}))
+	if err != nil && !apierrors.IsNotFound(err) { // NotFound: the CRD is not installed
+		return index, cluster.WrapError(c, "list VolumeTransfers", err)
+	}
+	for i := 0; list != nil && i < len(list.Items); i++ {
+		t := &list.Items[i]
+		index.transfers[t.Spec.Namespace] = append(index.transfers[t.Spec.Namespace], t)
+	}
+	pvs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumes().List(ctx,
+		metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer}))
+	if pvs == nil {
+		return index, cluster.WrapError(c, "list PersistentVolumes", err)
+	}
+	for _, pv := range cluster.Pointers(pvs.Items) {
+		if peer, namespace := volumes.TransferredTo(pv); peer != "" {
+			index.peers[namespace] = append(index.peers[namespace], peer)
+		}
+	}
+	return index, nil
+}
+
+func (x transferIndex) addTo(set policy.Set, namespace string) policy.Set {
+	return set.WithTransfers(x.transfers[namespace], x.peers[namespace])
 }
