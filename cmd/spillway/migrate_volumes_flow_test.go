@@ -211,3 +211,53 @@ func TestMigrateRelease_WithoutMigration(t *testing.T) {
 		}
 	}
 }
+
+func TestMigrateRollback_StopsWhenTransferFails(t *testing.T) {
+	for _, reason := range []string{v1alpha1.ReasonTransferAborted, v1alpha1.ReasonTransferRefused} {
+		p := withShop(t)
+		p.putVolumeMigration(t, v1alpha1.MigrationCompleted, clustertest.Transferred())
+		blocked := ref(v1alpha1.MigrationRollingBack, 1, 0, "the disk is full")
+		blocked.status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionProgressing, Status: metav1.ConditionFalse, Reason: reason}}
+		p.answerWith(t, blocked)
+		code, out, errs := p.run(t, strings.Fields("migrate rollback db-to-cloud -n shop")...)
+		if code != exitFailed || strings.Contains(out, "Everything is back") {
+			t.Errorf("%s: exit %d\n%s%s", reason, code, out, errs)
+		}
+		expectOutput(t, errs, "the rollback of Migration db-to-cloud has stopped: the disk is full",
+			"spillway migrate resume db-to-cloud -n shop")
+	}
+}
+
+// The controller acts on a release that it has ignored only after it has seen the field unset.
+func TestMigrateRelease_RepeatsIgnoredRelease(t *testing.T) {
+	p := withShop(t)
+	ignored := transferStage(v1alpha1.MigrationRolledBack, clustertest.Transferred())
+	ignored.status.ObservedGeneration, ignored.status.ReleaseIgnored = 1, true
+	p.Home.Put(migrationsPath+"db-to-cloud", clustertest.Stored("shop", "db-to-cloud", nil, map[string]any{
+		"spec": v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "cloud"}, Rollback: true,
+			Volumes: &v1alpha1.MigrationVolumes{Release: true}},
+		"status": ignored.status}))
+	command := strings.Fields("migrate release db-to-cloud -n shop --yes --timeout")
+	if code, out, errs := p.run(t, append(command, "500ms")...); code != exitFailed {
+		t.Errorf("without a controller: exit %d\n%s%s", code, out, errs)
+	}
+	p.expectVolumesSpec(t, `{}`)
+	p.answerWith(t, transferStage(v1alpha1.MigrationRolledBack, clustertest.Transferred()))
+	p.mustRun(t, append(command, "1m", "--no-wait")...)
+	p.expectVolumesSpec(t, `{"release":true}`)
+}
+
+// After a return from a dead peer no disk is retained, but the PVC's volume has the policy Retain until the release.
+func TestMigrateRelease_WithoutRetainedDisk(t *testing.T) {
+	returned := clustertest.Transferred(clustertest.Homeward, func(t *v1alpha1.VolumeTransfer) {
+		t.Status.Volumes[0].RetainedVolume, t.Status.Reason, t.Status.Message = "", "PodNotReady", "no pod is Ready"
+	})
+	p := withShop(t)
+	p.putVolumeMigration(t, v1alpha1.MigrationRolledBack, returned)
+	expectOutput(t, p.mustRun(t, strings.Fields("migrate release db-to-cloud -n shop --yes --no-wait")...), "No disk is retained")
+	p.expectVolumesSpec(t, `{"release":true}`)
+	code, out, errs := p.run(t, strings.Fields("migrate release volumetransfer/db-0 --yes --timeout 2s")...)
+	if code != exitFailed || !strings.Contains(errs, "data-db-0 is held back: no pod is Ready") {
+		t.Errorf("exit %d\n%s%s", code, out, errs)
+	}
+}

@@ -75,11 +75,17 @@ func (r *releaser) run(ctx context.Context) error {
 	if err := r.find(ctx); err != nil {
 		return err
 	}
-	if len(r.disks) == 0 {
+	subject := console.Plural(len(r.disks), "disk")
+	switch {
+	case len(r.disks) > 0:
+		r.steps.Headline("These retained disks go back to their reclaim policy, which usually deletes them:%s", listDisks(r.disks))
+	case r.hasUnreleasedTransfers():
+		subject = "the transfers"
+		r.steps.Headline("No disk is retained. The release gives the volumes in use their reclaim policy back.")
+	default:
 		r.steps.Headline("There is no retained disk to release.")
 		return nil
 	}
-	r.steps.Headline("These retained disks go back to their reclaim policy, which usually deletes them:%s", listDisks(r.disks))
 	if r.dryRun {
 		r.steps.Headline("This was a dry run: nothing was changed.")
 		return nil
@@ -87,7 +93,7 @@ func (r *releaser) run(ctx context.Context) error {
 	if err := cluster.RequireControllerIfVisible(ctx, r.home); err != nil {
 		return err
 	}
-	if err := r.confirm(ctx, "Release "+console.Plural(len(r.disks), "disk")+"?"); err != nil {
+	if err := r.confirm(ctx, "Release "+subject+"?"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
@@ -102,8 +108,15 @@ func (r *releaser) run(ctx context.Context) error {
 	if err := r.steps.Run("the disks are released", func() (string, error) { return "", r.wait(ctx) }); err != nil {
 		return err
 	}
-	r.steps.Headline("Released %s.", console.Plural(len(r.disks), "disk"))
+	r.steps.Headline("Released %s.", subject)
 	return nil
+}
+
+// hasUnreleasedTransfers reports whether a transfer awaits its release. One that returned from a dead peer retains no
+// disk, but still keeps the PVC's volume at Retain.
+func (r *releaser) hasUnreleasedTransfers() bool {
+	return len(r.transfers) > 0 || r.migration != nil &&
+		slices.ContainsFunc(r.migration.Status.Transfers, func(t v1alpha1.MigratedVolumes) bool { return transfers.Retains(t.Phase) })
 }
 
 // find resolves the argument to a Migration or to VolumeTransfers, checks that they have finished, and sets r.disks.
@@ -246,6 +259,7 @@ func (r *releaser) wait(ctx context.Context) (err error) {
 				for _, t := range r.transfers {
 					if current := found["/"+t.Name]; current != nil && current.UID == t.UID {
 						left = append(left, *current)
+						left[len(left)-1].Status.Volumes = nil // also wait for a transfer that retains no disk
 					}
 				}
 				return isDone(transfers.Retained(r.home.Flags, left))
