@@ -94,7 +94,8 @@ The command waits while PersistentVolumes have their data in the peer, and lists
 
 While the provider has the only current copy of a volume that was moved with spillway migrate --volumes, or a transfer is
 in progress, the command refuses in both clusters, even with --force. --discard-volumes gives up that data, also if the
-peer does not answer. It never deletes a retained disk at home.`,
+peer does not answer. It never deletes a retained disk at home: to return to those disks afterwards, run
+spillway migrate rollback --discard-writes.`,
 		Example: unpeerExample,
 		Args:    console.AtMostOneName,
 		RunE: func(cmd *cobra.Command, args []string) error {

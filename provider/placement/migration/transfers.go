@@ -234,8 +234,8 @@ func (a *stateMachine) unavailablePeer(spec *v1alpha1.VolumeTransferSpec) string
 	case ready:
 		return ""
 	case a.isRollingBack() && spec.To == placement.Home:
-		return fmt.Sprintf("%s has the current data of %s, and is not Ready: wait for it, or give up all writes since the move with "+
-			"spillway migrate rollback --discard-writes", peer, subject)
+		return fmt.Sprintf("%s has the current data of %s, and is not Ready: wait for it; or, to give up all writes since the move, "+
+			"run spillway unpeer %[1]s --discard-volumes and then spillway migrate rollback --discard-writes", peer, subject)
 	}
 	return fmt.Sprintf("the transfer of %s waits for %s, which is not Ready", subject, peer)
 }

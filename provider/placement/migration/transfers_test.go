@@ -223,7 +223,8 @@ func TestTransfers_RollbackMethod(t *testing.T) {
 		x := copyingBack(t, "", false)
 		x.away = true
 		x.run(10)
-		x.expectStatus(rollingBack, v1alpha1.ReasonPeerUnavailable, "--discard-writes")
+		x.expectStatus(rollingBack, v1alpha1.ReasonPeerUnavailable,
+			"spillway unpeer west --discard-volumes and then spillway migrate rollback --discard-writes")
 		x.rollBack(v1alpha1.TransferDiscardWrites)
 		x.until(rolledBack)
 		if x.expect("0>west, 0>home Aborted, 0>home DiscardWrites"); x.transfers[2].Spec.Reverts != x.transfers[0].Name {
