@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -78,7 +79,7 @@ func (p *planner) deleteTarget(v *volume) *Step {
 		switch {
 		case !isReservedFor(pv, p.spec.Namespace, v.TargetPVC):
 			policy, v.target = corev1.PersistentVolumeReclaimRetain, nil
-		case pv.Annotations[annotationProvisionedBy] != "" && !pv.CreationTimestamp.Before(&p.transfer.CreationTimestamp):
+		case pv.Annotations[volumes.AnnotationProvisionedBy] != "" && !pv.CreationTimestamp.Before(&p.transfer.CreationTimestamp):
 			policy = corev1.PersistentVolumeReclaimDelete
 		}
 		if isRetainedBy(pv, p.transfer.Name) || v.target != nil && policy != pv.Spec.PersistentVolumeReclaimPolicy {

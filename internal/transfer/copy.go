@@ -38,7 +38,7 @@ func (p *planner) syncMovers() *Step {
 	if !p.copies() {
 		return nil
 	}
-	query := Step{Kind: SyncMovers}
+	query := Step{Kind: SyncMovers, Connect: !slices.ContainsFunc(p.volumes(), p.isProtected)}
 	for _, pod := range p.users() {
 		if pod.Spec.NodeName != "" && p.facts.Workload.selects(pod) && !isLive(query.Pod) {
 			query.Pod = pod
@@ -52,8 +52,25 @@ func (p *planner) syncMovers() *Step {
 		return p.abort(v1alpha1.ReasonTransferCopyFailed, "%s", m.Refused)
 	case m.Status != nil && m.Status.Fatal:
 		return p.abort(v1alpha1.ReasonTransferCopyFailed, "the copy failed%s", detail(m.Status.Error))
+	case m.Started && p.overwrites():
+		return p.each(p.markOverwritten)()
 	}
 	return nil
+}
+
+// isProtected reports whether the receiver must not write to the target yet: checkTarget has not seen it, or
+// DiscardWrites could still take it for intact.
+func (p *planner) isProtected(v *volume) bool {
+	return v.target == nil || p.overwrites() && v.target.Annotations[v1alpha1.AnnotationOverwrittenBy] == ""
+}
+
+// markOverwritten gives up the content of a retained disk. That happens as late as possible, because DiscardWrites is the
+// only way back if the movers never start.
+func (p *planner) markOverwritten(v *volume) *Step {
+	if !p.isProtected(v) {
+		return nil
+	}
+	return patch(v.target, func(pv *corev1.PersistentVolume) { pv.Annotations[v1alpha1.AnnotationOverwrittenBy] = p.transfer.Name })
 }
 
 // awaitMovers waits until the movers are connected.

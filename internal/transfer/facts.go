@@ -68,6 +68,7 @@ func ResultOf[T any](value T, err error) Result[T] {
 // Movers is the state of the movers, as in movers.State.
 type Movers struct {
 	Status           *mover.Status
+	Started          bool
 	Waiting, Refused string
 }
 

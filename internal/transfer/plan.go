@@ -55,6 +55,8 @@ type Step struct {
 	Optional bool
 	// Pod is the pod beside which SyncMovers runs the sender; it may be nil.
 	Pod *corev1.Pod
+	// Connect is true if SyncMovers may connect the movers, which starts the copy.
+	Connect bool
 	// Peer is the peer of ListTwinPods and ListTwinPVCs.
 	Peer string
 

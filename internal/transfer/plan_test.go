@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/mover"
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -47,8 +49,8 @@ func TestPlan_Refuses(t *testing.T) {
 		change       func(*world, *transferSpec)
 		reason, text string
 	}{
-		"ReadWriteMany": {pvc(func(c *simPVC) { c.Spec.AccessModes[0] = corev1.ReadWriteMany }), unsupported, "several nodes"},
-		"block mode":    {pvc(func(c *simPVC) { c.Spec.VolumeMode = new(corev1.PersistentVolumeBlock) }), unsupported, "block device"},
+		"ReadWriteMany": {pvc(func(c *simPVC) { c.Spec.AccessModes[0] = corev1.ReadWriteMany }), unsupported, "ReadWriteMany"},
+		"block mode":    {pvc(func(c *simPVC) { c.Spec.VolumeMode = new(corev1.PersistentVolumeBlock) }), unsupported, "volumeMode Block"},
 		"a PVC of a pod": {pvc(func(c *simPVC) { c.OwnerReferences = []metav1.OwnerReference{{Kind: "Pod"}} }),
 			unsupported, "belongs to a pod"},
 		"a static volume": {pv(func(v *simPV) { v.Annotations = nil }), unsupported, "no provisioner"},
@@ -102,6 +104,40 @@ func TestPlan_RefusesToDiscardWritesAfterAnOverwriteHasBegun(t *testing.T) {
 	w.cleanUp()
 }
 
+func TestPlan_DiscardsWritesAfterAnOverwriteThatNeverStarted(t *testing.T) {
+	w := newWorld(t, 1, shape{})
+	w.move(copyMethod)
+	w.faults[moversRestart] = &fault{end: w.now.Add(time.Hour)}
+	name := w.begin(overwrite)
+	w.run(40)
+	w.transfers.delete(name, 0)
+	w.settle()
+	w.expect(w.move(discard), v1alpha1.TransferCompleted, "", "retained in peer west")
+}
+
+func TestPlan_RefusesToEraseAnExistingVolume(t *testing.T) {
+	w := newWorld(t, 1, shape{})
+	w.move(copyMethod)
+	name := w.begin(copyMethod)
+	w.runTo(name, v1alpha1.TransferPreparing)
+	target := w.status(name).Volumes[0].TargetPVC
+	w.runUntil("the target PVC exists", func() bool { return w.pvcs.get(target) != nil })
+	// An administrator is recovering this volume, and has removed its claimRef.
+	existing := newSimPV("pvc-"+string(w.pvcs.get(target).UID), "recovered", w.pvcs.get(target))
+	existing.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	w.disks["recovered"] = &disk{name: "recovered"}
+	if err := w.pvs.create(existing); err != nil {
+		t.Fatal(err)
+	}
+	w.pvs.update(existing.Name, func(pv *simPV) { pv.CreationTimestamp = metav1.NewTime(w.now.Add(-time.Hour)) })
+	w.runTo(name, v1alpha1.TransferAborted)
+	w.run(20)
+	w.expect(name, v1alpha1.TransferAborted, v1alpha1.ReasonTransferUnsupported, "would erase")
+	if got := w.disks["recovered"]; !reflect.DeepEqual(got, &disk{name: "recovered"}) {
+		t.Errorf("the disk is now %+v", got)
+	}
+}
+
 func TestPlan_RefusesToDiscardSeveralTransfers(t *testing.T) {
 	w := newWorld(t, 1, shape{})
 	oldest := w.move(copyMethod)
@@ -134,6 +170,12 @@ func TestPlan_HoldsBackTheRelease(t *testing.T) {
 		"the twin of a later transfer is another": {3, twinReplaced, v1alpha1.ReasonTransferTargetLost},
 		"the StatefulSet goes on with a new PVC": {1, func(w *world) { w.deleteUserData(false); w.run(30) },
 			v1alpha1.ReasonTransferPVCDeleted},
+		"the same after the peer's copy was given up": {1, func(w *world) {
+			w.unpeer()
+			w.run(30)
+			w.deleteUserData(false)
+			w.run(30)
+		}, v1alpha1.ReasonTransferPVCDeleted},
 		"a later transfer is in progress": {1, func(w *world) { w.begin(overwrite, paused) }, v1alpha1.ReasonTransferConflict},
 		"the peer is silent": {1, func(w *world) { w.faults[peerSilent] = &fault{end: w.now.Add(time.Hour)} },
 			v1alpha1.ReasonTransferPeerUnreachable},
@@ -230,13 +272,13 @@ func TestPlan_TargetPVC(t *testing.T) {
 	}
 	w.changePVC(func(pvc *simPVC) { pvc.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("3Gi") })
 	there := target(func(s *transferSpec) { s.PVCs[0].StorageClassName = "fast" })
-	if classOf(there) != "spillway" || there.Annotations[v1alpha1.KeyRemoteClass] != "fast" ||
+	if volumes.ClassOf(there) != "spillway" || there.Annotations[v1alpha1.KeyRemoteClass] != "fast" ||
 		there.Spec.Resources.Requests.Storage().String() != "3Gi" {
 		t.Errorf("towards the peer: %v, want 3Gi of the remote class fast", there)
 	}
 	w.classes[0].Parameters = map[string]string{v1alpha1.KeyLocalClass: "standard"}
-	if back := target(func(s *transferSpec) { s.PVCs[0].StorageClassName = "spillway" }); classOf(back) != "standard" {
-		t.Errorf("towards home: class %s, want the local class of spillway", classOf(back))
+	if back := target(func(s *transferSpec) { s.PVCs[0].StorageClassName = "spillway" }); volumes.ClassOf(back) != "standard" {
+		t.Errorf("towards home: class %s, want the local class of spillway", volumes.ClassOf(back))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -91,7 +92,11 @@ func (p *planner) checkTarget(v *volume) *Step {
 			"VolumeTransfer %s has begun to overwrite the retained disk of PVC %s, so its "+
 				"content is inconsistent: use the method Copy or OverwriteRetained",
 			v.target.Annotations[v1alpha1.AnnotationOverwrittenBy], v.PVC)
-	case peerOf(v.target) != p.spec.To || v.target.Annotations[annotationProvisionedBy] == "":
+	case !reverts && v.target.CreationTimestamp.Before(&p.transfer.CreationTimestamp) &&
+		originalPolicy(v.target) == corev1.PersistentVolumeReclaimRetain:
+		return p.abort(v1alpha1.ReasonTransferUnsupported, "PVC %s was bound to the existing PersistentVolume %s, whose data a copy "+
+			"would erase: reserve that volume with a claimRef, or name another StorageClass", v.TargetPVC, v.TargetVolume)
+	case peerOf(v.target) != p.spec.To || v.target.Annotations[volumes.AnnotationProvisionedBy] == "":
 		return p.abort(v1alpha1.ReasonTransferUnsupported,
 			"no provisioner has created PersistentVolume %s %s: name a StorageClass that has one",
 			v.TargetVolume, place(p.spec.To))
@@ -140,7 +145,6 @@ func (p *planner) newPVC(name, class string, modes []corev1.PersistentVolumeAcce
 
 // provideTarget creates the target PVC, and retains its volume. The receiver's pod makes the scheduler provision it.
 func (p *planner) provideTarget(v *volume) *Step {
-	overwrites := p.spec.Method == v1alpha1.TransferOverwriteRetained
 	switch {
 	case p.spec.Reverts == "" && v.targetPVC == nil:
 		size := v.Capacity
@@ -152,10 +156,8 @@ func (p *planner) provideTarget(v *volume) *Step {
 			pvc.Annotations = map[string]string{v1alpha1.KeyRemoteClass: v.spec.StorageClassName}
 		}
 		return &Step{Kind: Create, Object: pvc}
-	case overwrites && v.targetPVC == nil:
+	case p.overwrites() && v.targetPVC == nil:
 		return p.createPVCFor(v.target, v.TargetPVC)
-	case overwrites && v.target.Annotations[v1alpha1.AnnotationOverwrittenBy] == "":
-		return patch(v.target, func(pv *corev1.PersistentVolume) { pv.Annotations[v1alpha1.AnnotationOverwrittenBy] = p.transfer.Name })
 	case v.target != nil && v.target.Annotations[v1alpha1.AnnotationRetainedBy] == "":
 		return patch(v.target, func(pv *corev1.PersistentVolume) {
 			p.markRetained(pv, originalPolicy(pv))

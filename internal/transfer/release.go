@@ -123,10 +123,14 @@ func (p *planner) verifyCurrent(v *volume) *Step {
 // one: that may be an accident, and the release may have been requested before it.
 func (p *planner) verifyDeleted(v *volume) *Step {
 	replaced := p.facts.PVCs[v.PVC] != nil || p.facts.Workload.desiredPods(v.PVC) > 0
-	if replaced && v.pv != nil && isRetain(v.pv) && leadsTo(v.pv, v.spec.UID) &&
-		originalPolicy(v.pv) != corev1.PersistentVolumeReclaimRetain {
+	last := v.pv
+	if !isLive(last) {
+		last = v.retained // the only copy that is left
+	}
+	if replaced && isLive(last) && isRetain(last) && originalPolicy(last) != corev1.PersistentVolumeReclaimRetain &&
+		(leadsTo(last, v.spec.UID) || isReservedFor(last, p.spec.Namespace, v.SourcePVC)) {
 		return wait(v1alpha1.ReasonTransferPVCDeleted, "the release waits: PVC %s was deleted, and the workload no longer has its data: "+
-			"bind PersistentVolume %s to a PVC, or set its reclaim policy to Delete if nobody needs the data", v.PVC, v.Volume)
+			"bind PersistentVolume %s to a PVC, or set its reclaim policy to Delete if nobody needs the data", v.PVC, last.Name)
 	}
 	return nil
 }

@@ -194,7 +194,7 @@ func (w *world) answer(t *simTransfer, query Step, f *Facts) {
 	}
 	switch query.Kind {
 	case SyncMovers:
-		f.SyncMovers = ResultOf(w.syncMovers(t), nil)
+		f.SyncMovers = ResultOf(w.syncMovers(t, query.Connect), nil)
 	case StopMovers:
 		f.StopMovers = ResultOf(w.stopMovers(t), nil)
 	case ListTransfers:

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -219,6 +220,11 @@ func (w *world) administer() {
 			case w.cleaningUp && t.Status.Reason == v1alpha1.ReasonTransferPVCDeleted && pv.Status.Phase == corev1.VolumeReleased && isRetain(pv):
 				v.expendable = true
 				w.pvs.update(pv.Name, func(pv *simPV) { pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete })
+			}
+		}
+		for _, v := range t.Status.Volumes {
+			if w.cleaningUp && v.RetainedVolume != "" && strings.Contains(t.Status.Message, "bind PersistentVolume "+v.RetainedVolume) {
+				w.pvs.update(v.RetainedVolume, func(pv *simPV) { pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete })
 			}
 		}
 	}

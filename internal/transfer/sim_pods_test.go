@@ -207,11 +207,12 @@ func (w *world) twinPods() (twins []*corev1.Pod) {
 
 // session is the memory of a pair of movers.
 type session struct {
-	status mover.Status
-	read   []int // what the current round has read; nil between rounds
+	connect bool
+	status  mover.Status
+	read    []int // what the current round has read; nil between rounds
 }
 
-func (w *world) syncMovers(t *simTransfer) Movers {
+func (w *world) syncMovers(t *simTransfer, connect bool) Movers {
 	var source, target []string
 	for _, v := range t.Status.Volumes {
 		source, target = append(source, v.SourcePVC), append(target, v.TargetPVC)
@@ -220,7 +221,8 @@ func (w *world) syncMovers(t *simTransfer) Movers {
 	_ = w.pods.create(newSimPod(t.Name+"-sender", labels, source))
 	_ = w.pods.create(newSimPod(t.Name+"-receiver", labels, target))
 	if s := w.sessions[t.UID]; s != nil {
-		return Movers{Status: new(s.status)}
+		s.connect = connect
+		return Movers{Status: new(s.status), Started: !connect}
 	}
 	return Movers{Waiting: "starting"}
 }
@@ -260,7 +262,7 @@ func (w *world) runMovers() {
 			w.sessions[t.UID] = &session{}
 		}
 		s := w.sessions[t.UID]
-		s.status.Connected, s.status.Checked = !w.isSilent(peerNode), true
+		s.status.Connected, s.status.Checked = s.connect && !w.isSilent(peerNode), s.connect
 		if s.status.Fatal = w.isActive(targetFull); s.status.Connected && s.status.Current.SourceDigest == "" {
 			w.runRound(s, sender.disks, receiver.disks)
 		}

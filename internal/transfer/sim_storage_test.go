@@ -112,7 +112,7 @@ func (w *world) provision() {
 
 func newSimPV(name, disk string, pvc *simPVC) *simPV {
 	return &simPV{
-		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{annotationProvisionedBy: "provisioner"}},
+		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{volumes.AnnotationProvisionedBy: "provisioner"}},
 		Spec: corev1.PersistentVolumeSpec{
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{VolumeHandle: disk}},
 			Capacity:               pvc.Spec.Resources.Requests, AccessModes: pvc.Spec.AccessModes,

@@ -7,8 +7,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -23,8 +21,8 @@ func (p *planner) start() *Step {
 	for i, spec := range p.spec.PVCs {
 		pvc := p.pvc(spec)
 		pv := p.facts.Volumes[pvc.Spec.VolumeName]
-		if cause := cmp.Or(checkPVC(pvc), p.checkVolume(pvc, pv)); cause != "" {
-			return p.abort(v1alpha1.ReasonTransferUnsupported, "PVC %s %s", pvc.Name, cause)
+		if cause := cmp.Or(volumes.UntransferablePVC(pvc), p.checkVolume(pvc, pv)); cause != "" {
+			return p.abort(v1alpha1.ReasonTransferUnsupported, "PVC %s cannot be transferred: %s", pvc.Name, cause)
 		}
 		record := p.newRecord(i, pvc, pv)
 		if step := p.recordTarget(&record, spec, pv); step != nil {
@@ -40,6 +38,8 @@ func (p *planner) start() *Step {
 }
 
 func (p *planner) copies() bool { return p.spec.Method != v1alpha1.TransferDiscardWrites }
+
+func (p *planner) overwrites() bool { return p.spec.Method == v1alpha1.TransferOverwriteRetained }
 
 // checkWanted aborts if the transfer has lost its purpose. It applies until the commit.
 func (p *planner) checkWanted() *Step {
@@ -134,40 +134,21 @@ func (p *planner) checkReverted() *Step {
 	return p.abort(v1alpha1.ReasonTransferNotRevertible, "VolumeTransfer %s %s: use the method Copy", p.spec.Reverts, cause)
 }
 
-// checkPVC returns why a PVC cannot be transferred, or "".
-func checkPVC(pvc *corev1.PersistentVolumeClaim) string {
-	switch {
-	case slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteMany) || slices.Contains(pvc.Spec.AccessModes, corev1.ReadOnlyMany):
-		return "can be mounted on several nodes, so not all of its users are known: move its data by other means"
-	case ptr.Deref(pvc.Spec.VolumeMode, "") == corev1.PersistentVolumeBlock:
-		return "is a block device, and movers copy only files: move its data by other means"
-	case slices.ContainsFunc(pvc.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == "Pod" }):
-		return "belongs to a pod, and would be deleted with it: use a PVC that outlives the pod"
-	case pvc.Spec.VolumeName == "":
-		return "has no volume yet"
-	}
-	return ""
-}
-
 // checkVolume returns why the volume of a PVC cannot be transferred, or "". pv may be nil.
 func (p *planner) checkVolume(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) string {
-	if pv == nil && !p.copies() {
+	if pv == nil && pvc.Spec.VolumeName != "" && !p.copies() {
 		return "" // unpeering may have deleted it
 	}
 	if !leadsTo(pv, pvc.UID) || p.copies() && (!isLive(pv) || pvc.Status.Phase != corev1.ClaimBound) {
-		return "is not bound, or its volume is being deleted"
+		return "it is not bound, or its volume is being deleted"
 	}
-	switch peer, managed := pv.Labels[v1alpha1.LabelPeer]; {
+	switch peer := peerOf(pv); {
 	case peer != p.spec.From:
-		return fmt.Sprintf("has its volume %s, not %s: correct spec.from", place(peer), place(p.spec.From))
-	case managed && peer == "":
-		return "has a volume that Spillway provisioned at home, through a backing PVC: move its data by other means"
-	case managed && pv.Annotations[v1alpha1.AnnotationTwinState] != twinCreated:
-		return "has no twin PVC in peer " + peer + " yet: try again when its pod has started"
-	case pv.Annotations[annotationProvisionedBy] == "":
-		return "has a volume that no provisioner created, and that its author might create again: move its data by other means"
+		return fmt.Sprintf("its volume is %s, not %s: correct spec.from", place(peer), place(p.spec.From))
+	case peer != "" && pv.Annotations[v1alpha1.AnnotationTwinState] != twinCreated:
+		return "it has no twin PVC in peer " + peer + " yet: try again when its pod has started"
 	}
-	return ""
+	return volumes.UntransferableVolume(pv)
 }
 
 func place(peer string) string {
@@ -239,7 +220,7 @@ func (p *planner) targetClass(spec v1alpha1.TransferPVC) *storagev1.StorageClass
 	if p.spec.To != "" {
 		return cmp.Or(find(func(c *storagev1.StorageClass) bool { return isOurs(c) && c.Name == v1alpha1.VolumeClass }), find(isOurs))
 	}
-	name := cmp.Or(spec.StorageClassName, classOf(p.pvc(spec)))
+	name := cmp.Or(spec.StorageClassName, volumes.ClassOf(p.pvc(spec)))
 	class := find(func(c *storagev1.StorageClass) bool { return c.Name == name })
 	if class == nil || !isOurs(class) {
 		return class
@@ -248,8 +229,4 @@ func (p *planner) targetClass(spec v1alpha1.TransferPVC) *storagev1.StorageClass
 	return find(func(c *storagev1.StorageClass) bool {
 		return !isOurs(c) && (c.Name == local || local == "" && c.Annotations[volumes.AnnotationDefaultClass] == "true")
 	})
-}
-
-func classOf(pvc *corev1.PersistentVolumeClaim) string {
-	return cmp.Or(pvc.Annotations[corev1.BetaStorageClassAnnotation], ptr.Deref(pvc.Spec.StorageClassName, ""))
 }

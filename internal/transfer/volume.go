@@ -9,11 +9,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const (
-	annotationProvisionedBy     = "pv.kubernetes.io/provisioned-by"
 	annotationBoundByController = "pv.kubernetes.io/bound-by-controller"
 	finalizerPVProtection       = "kubernetes.io/pv-protection"
 
@@ -195,7 +195,7 @@ func (p *planner) alias(v *volume, pv *corev1.PersistentVolume, name string, ref
 func (p *planner) install(v *volume, pv *corev1.PersistentVolume, transferredBy string) *Step {
 	out := p.alias(v, pv, v.Volume, claimRef(p.spec.Namespace, v.PVC, v.spec.UID))
 	if v.pvc != nil {
-		out.Spec.StorageClassName = classOf(v.pvc)
+		out.Spec.StorageClassName = volumes.ClassOf(v.pvc)
 	}
 	if transferredBy != "" {
 		out.Annotations[v1alpha1.AnnotationTransferredBy] = transferredBy

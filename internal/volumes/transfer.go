@@ -31,6 +31,40 @@ func TransferredTo(pv metav1.Object) (peer, namespace string) {
 	return peer, annotations[v1alpha1.AnnotationOriginNamespace]
 }
 
+// IsNewOrdinal reports whether a volume is in a peer only because its StatefulSet has migrated there. Like a transferred
+// volume, it is the only copy of data whose owner has not chosen Spillway's StorageClass.
+func IsNewOrdinal(pv metav1.Object) bool {
+	_, redirected := pv.GetAnnotations()[v1alpha1.AnnotationOriginalClass]
+	return redirected && pv.GetLabels()[v1alpha1.LabelVolumeTransfer] == ""
+}
+
+// UntransferablePVC returns why no transfer can move a PVC, or "". The message does not name the PVC.
+func UntransferablePVC(pvc *corev1.PersistentVolumeClaim) string {
+	if mode := pvc.Spec.VolumeMode; mode != nil && *mode == corev1.PersistentVolumeBlock {
+		return "it has volumeMode Block, and only file systems are copied: move its data by other means"
+	}
+	for _, mode := range pvc.Spec.AccessModes {
+		if mode == corev1.ReadWriteMany || mode == corev1.ReadOnlyMany {
+			return fmt.Sprintf("it has the access mode %s, so it may have users that cannot be stopped: move its data by other means", mode)
+		}
+	}
+	if slices.ContainsFunc(pvc.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == "Pod" }) {
+		return "it belongs to a pod, and is deleted with it: wait until it is gone, or use a PVC that outlives the pod"
+	}
+	return ""
+}
+
+// UntransferableVolume is UntransferablePVC for the volume of a PVC.
+func UntransferableVolume(pv metav1.Object) string {
+	if peer, managed := pv.GetLabels()[v1alpha1.LabelPeer]; managed && peer == "" {
+		return "Spillway provisioned its volume at home, and cannot transfer a backing PVC: move its data by other means"
+	}
+	if pv.GetAnnotations()[AnnotationProvisionedBy] == "" {
+		return "no provisioner made its PersistentVolume, so whoever did may restore the old one: move its data by other means"
+	}
+	return ""
+}
+
 // holder returns the name of the VolumeTransfer that is switching the volume of a PVC, or "". pv may be nil. The
 // annotation alone is not enough: a user may remove it, and its removal may be seen before the new volume is.
 func holder(l Lister, pvc *corev1.PersistentVolumeClaim, pv metav1.Object) string {

@@ -23,6 +23,8 @@ import (
 const (
 	// AnnotationSelectedNode on a PVC names the node for which its volume is provisioned.
 	AnnotationSelectedNode = "volume.kubernetes.io/selected-node"
+	// AnnotationProvisionedBy on a PersistentVolume names the provisioner that deletes it.
+	AnnotationProvisionedBy = "pv.kubernetes.io/provisioned-by"
 	// AnnotationDefaultClass marks a default StorageClass.
 	AnnotationDefaultClass = "storageclass.kubernetes.io/is-default-class"
 )
@@ -250,6 +252,14 @@ func (c checker) notProvisionedReason(pvc *corev1.PersistentVolumeClaim) string 
 		return fmt.Sprintf("its StorageClass %s does not have the provisioner %s", name, v1alpha1.VolumeProvisioner)
 	}
 	return ""
+}
+
+// ClassOf returns the name of the StorageClass that a PVC names, or "".
+func ClassOf(pvc *corev1.PersistentVolumeClaim) string {
+	if name, found := pvc.Annotations[corev1.BetaStorageClassAnnotation]; found || pvc.Spec.StorageClassName == nil {
+		return name
+	}
+	return *pvc.Spec.StorageClassName
 }
 
 // storageClass returns the name of a PVC's StorageClass, and the class if it exists.

@@ -182,13 +182,13 @@ func (c *Controller) answer(ctx context.Context, t *v1alpha1.VolumeTransfer, que
 	defer cancel()
 	switch query.Kind {
 	case transfer.SyncMovers:
-		spec := movers.Spec{Transfer: t, Template: f.Workload.Template, Pod: query.Pod}
+		spec := movers.Spec{Transfer: t, Template: f.Workload.Template, Pod: query.Pod, Connect: query.Connect}
 		for i := range t.Status.Volumes { // in the order of spec.pvcs
 			v := &t.Status.Volumes[i]
 			spec.SourcePVCs, spec.TargetPVCs = append(spec.SourcePVCs, v.SourcePVC), append(spec.TargetPVCs, v.TargetPVC)
 		}
 		state, err := c.cfg.Movers.Sync(ctx, spec)
-		f.SyncMovers = transfer.ResultOf(transfer.Movers{Status: state.Status, Waiting: state.Waiting, Refused: state.Refused}, err)
+		f.SyncMovers = transfer.ResultOf(transfer.Movers(state), err)
 	case transfer.StopMovers:
 		f.StopMovers = transfer.ResultOf(c.cfg.Movers.Stop(ctx, t))
 	case transfer.ListTransfers:

@@ -47,7 +47,7 @@ func toPeer() Spec {
 				Workload: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "db"},
 			},
 		},
-		SourcePVCs: []string{"source"}, TargetPVCs: []string{"target"}, Template: template, Pod: pod,
+		SourcePVCs: []string{"source"}, TargetPVCs: []string{"target"}, Template: template, Pod: pod, Connect: true,
 	}
 }
 
@@ -178,6 +178,14 @@ func TestSchedule(t *testing.T) {
 		"sender at home":                render(constrained(toPeer()), true),
 		"sender in a peer, without pod": render(withoutPod(constrained(toHome())), true),
 	})
+}
+
+func TestSchedule_SenderDoesNotWaitForAnUnscheduledTwin(t *testing.T) {
+	spec := toHome()
+	spec.Pod.Status.StartTime = nil
+	if got := jobFor(t, spec, true, podsecurity.LevelBaseline).Spec.Template.Spec.Affinity.PodAffinity; got != nil {
+		t.Errorf("the sender requires %v", got)
+	}
 }
 
 // The sender's twin must require the host of the workload's twin, by labels that this twin has and keeps.

@@ -52,7 +52,7 @@ func (m *Manager) Sync(ctx context.Context, spec Spec) (State, error) {
 	o, ok := errors.AsType[*obstacle](err)
 	switch {
 	case !ok:
-		return State{Status: status}, err
+		return State{Status: status, Started: err == nil && !spec.Connect}, err
 	case o.severity == refusal:
 		return State{Status: status, Refused: o.message}, nil
 	}

@@ -199,6 +199,18 @@ func TestSync_Connects(t *testing.T) {
 	}
 }
 
+func TestSync_WaitsForConnect(t *testing.T) {
+	f := newFixture(t, toPeer()).connect()
+	f.spec.Connect, f.status.Connected = false, false
+	if state := f.sync(); !state.Started || f.settings.PeerAddress != "" {
+		t.Errorf("state %+v, settings %+v", state, f.settings)
+	}
+	f.terminate(f.remote)
+	if f.sync().Started {
+		t.Error("started with one mover")
+	}
+}
+
 func TestSync_KeepsKeysApart(t *testing.T) {
 	f := newFixture(t, toPeer()).connect()
 	seen := [][]byte{f.keys["key"]}

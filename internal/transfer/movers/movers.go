@@ -34,12 +34,16 @@ type Spec struct {
 	// Pod is the workload's pod that has the source volumes on a node, or nil. The sender runs beside it, and is
 	// replaced when a pod appears on another node. Without a pod, the sender stays where it is.
 	Pod *corev1.Pod
+	// Connect lets the movers connect. Until then, the receiver writes nothing.
+	Connect bool
 }
 
 // State is the observed state of the movers of a transfer.
 type State struct {
 	// Status is nil until the mover at home responds.
 	Status *mover.Status
+	// Started is true if both movers run, and wait for Spec.Connect.
+	Started bool
 	// Waiting explains why the movers are not connected yet, for example a pod that is unschedulable or a PVC that is
 	// not provisioned.
 	Waiting string

@@ -28,7 +28,7 @@ func hostOf(e end, pod *corev1.Pod) string {
 	case e.peer() == "":
 		return pod.Spec.NodeName
 	case pod.Status.StartTime == nil:
-		return string(pod.UID)
+		return "" // its twin may never get a node
 	}
 	return string(pod.UID) + "/" + strconv.FormatInt(pod.Status.StartTime.Unix(), 10)
 }
@@ -57,7 +57,11 @@ func schedule(out *corev1.PodSpec, e end, spec Spec) {
 		})
 	}
 	if e.sends {
-		return // its disk exists, and decides the rest
+		// Its disk exists, and decides the rest. Users cordon a node before they move its data away.
+		out.Tolerations = append(out.Tolerations, corev1.Toleration{
+			Key: corev1.TaintNodeUnschedulable, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule,
+		})
+		return
 	}
 	if e.peer() != "" {
 		require(out.Affinity, nodepool.SizeRequirements(requestsOf(workload))...) // only pools in which the workload fits

@@ -35,8 +35,8 @@ type pass struct {
 	pods         []corev1.Pod
 }
 
-// sync returns the movers' status, if any, and an obstacle unless they are connected. While they are, it does not look
-// at their other objects.
+// sync returns the movers' status, if any, and an obstacle unless they are connected or only wait for Spec.Connect.
+// While they are connected, it does not look at their other objects.
 func (m *Manager) sync(ctx context.Context, spec Spec) (_ *mover.Status, err error) {
 	p := &pass{Manager: m, spec: spec}
 	p.home, p.remote = endsOf(spec.Transfer)
@@ -59,6 +59,9 @@ func (m *Manager) sync(ctx context.Context, spec Spec) (_ *mover.Status, err err
 	if status == nil {
 		return nil, waitf("%s does not respond; if this lasts, allow the controller to reach pods on TCP port %d: %v",
 			p.home, mover.ControlPort, callErr)
+	}
+	if !spec.Connect {
+		return status, nil
 	}
 	return status, diagnoseRoute(p.remote, p.running(p.remote), status.Error)
 }
@@ -86,7 +89,7 @@ func (p *pass) configure(ctx context.Context) (*mover.Status, error) {
 		return nil, nil
 	}
 	var settings mover.Settings
-	if ip := p.remoteIP(); ip.IsValid() {
+	if ip := p.remoteIP(); ip.IsValid() && p.spec.Connect {
 		settings.PeerAddress = netip.AddrPortFrom(ip, mover.DataPort).String()
 	}
 	if limit := p.spec.Transfer.Spec.BandwidthLimit; limit != nil {

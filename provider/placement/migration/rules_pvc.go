@@ -7,16 +7,14 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
 // These rules decide whether one PVC can be transferred. They run when a Migration starts, and again before each
 // transfer, because PVCs appear and change in between. Their messages do not name the PVC.
-
-const annotationProvisionedBy = "pv.kubernetes.io/provisioned-by"
 
 // DisabledMessage explains that a cluster cannot transfer volumes.
 const DisabledMessage = "volume transfers are disabled in this cluster: ask a cluster administrator to upgrade " +
@@ -31,7 +29,7 @@ func (s *Storage) planPVC(name, to string, mapping map[string]string) PVCPlan {
 		return p
 	}
 	pv := find(s.PVs, pvc.Spec.VolumeName)
-	p.StorageClass, p.Size = classOf(pvc), *pvc.Spec.Resources.Requests.Storage()
+	p.StorageClass, p.Size = volumes.ClassOf(pvc), *pvc.Spec.Resources.Requests.Storage()
 	if pv != nil {
 		p.From, p.Size = pv.Labels[v1alpha1.LabelPeer], *pv.Spec.Capacity.Storage()
 	}
@@ -42,7 +40,8 @@ func (s *Storage) planPVC(name, to string, mapping map[string]string) PVCPlan {
 		return p
 	}
 	p.TargetClass = s.targetClass(pvc, to, mapping)
-	p.Refusal = cmp.Or(unsuitablePVC(pvc), unsuitableVolume(pv), resizing(pvc), s.unsuitableRoute(p.From, to))
+	p.Refusal = cmp.Or(volumes.UntransferablePVC(pvc), ownedByOperator(pvc), volumes.UntransferableVolume(pv), resizing(pvc),
+		s.unsuitableRoute(p.From, to))
 	switch {
 	case p.Refusal != "":
 	case to == placement.Home:
@@ -79,35 +78,13 @@ func unbound(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) str
 	return ""
 }
 
-func unsuitablePVC(pvc *corev1.PersistentVolumeClaim) string {
-	if mode := pvc.Spec.VolumeMode; mode != nil && *mode == corev1.PersistentVolumeBlock {
-		return "it has volumeMode Block, and only file systems are copied: move its data by other means"
-	}
-	for _, mode := range pvc.Spec.AccessModes {
-		if mode == corev1.ReadWriteMany || mode == corev1.ReadOnlyMany {
-			return fmt.Sprintf("it has the access mode %s, so it may have users that cannot be stopped: move its data by other means", mode)
-		}
-	}
+// ownedByOperator refuses any owner but a StatefulSet, which its persistentVolumeClaimRetentionPolicy sets.
+func ownedByOperator(pvc *corev1.PersistentVolumeClaim) string {
 	for _, owner := range pvc.OwnerReferences {
-		if !isRetentionOwner(owner) {
+		if owner.APIVersion != "apps/v1" || owner.Kind != "StatefulSet" {
 			return fmt.Sprintf("%s %s owns it, and may replace it during the switch: move the data with that operator",
 				owner.Kind, owner.Name)
 		}
-	}
-	return ""
-}
-
-// isRetentionOwner reports whether a StatefulSet's persistentVolumeClaimRetentionPolicy can have set an owner.
-func isRetentionOwner(owner metav1.OwnerReference) bool {
-	return owner.APIVersion == "apps/v1" && owner.Kind == "StatefulSet" || owner.APIVersion == "v1" && owner.Kind == "Pod"
-}
-
-func unsuitableVolume(pv *corev1.PersistentVolume) string {
-	if peer, managed := pv.Labels[v1alpha1.LabelPeer]; managed && peer == placement.Home {
-		return "Spillway provisioned its volume at home, and cannot transfer a backing PVC: move its data by other means"
-	}
-	if pv.Annotations[annotationProvisionedBy] == "" {
-		return "no provisioner made its PersistentVolume, so whoever did may restore the old one: move its data by other means"
 	}
 	return ""
 }
@@ -152,7 +129,7 @@ func driverOf(pv *corev1.PersistentVolume) string {
 	if pv.Spec.CSI != nil {
 		return pv.Spec.CSI.Driver
 	}
-	return pv.Annotations[annotationProvisionedBy]
+	return pv.Annotations[volumes.AnnotationProvisionedBy]
 }
 
 // isKnownSafe reports whether a driver's source shows that it ignores the deletion of a PersistentVolume with the policy
@@ -216,7 +193,7 @@ func (s *Storage) preparePVC(m *v1alpha1.Migration, spec *v1alpha1.VolumeTransfe
 	if spec.To != placeOf(m.Spec.To) { // the mapping names classes of the destination
 		mapping = nil
 		if spec.To != placement.Home {
-			mapping = map[string]string{classOf(pvc): s.formerClass(pvc, spec.To)}
+			mapping = map[string]string{volumes.ClassOf(pvc): s.formerClass(pvc, spec.To)}
 		}
 	}
 	plan := s.planPVC(p.Name, spec.To, mapping)

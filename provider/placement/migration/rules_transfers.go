@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -189,7 +190,7 @@ func (c *checker) checkMapping() {
 	for i := range c.workloads {
 		for _, p := range c.workloads[i].pvcs {
 			if pvc := find(c.in.Storage.PVCs, p.Name); pvc != nil {
-				used[classOf(pvc)], used[originalClassOf(pvc)] = true, true
+				used[volumes.ClassOf(pvc)], used[originalClassOf(pvc)] = true, true
 			}
 		}
 	}

@@ -40,7 +40,7 @@ func (s *Storage) addPVC(name string) {
 	})
 	s.PVs = append(s.PVs, corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: "pv-" + name, Labels: map[string]string{},
-			Annotations: map[string]string{annotationProvisionedBy: "disks.test"}},
+			Annotations: map[string]string{volumes.AnnotationProvisionedBy: "disks.test"}},
 		Spec: corev1.PersistentVolumeSpec{Capacity: size},
 	})
 }

@@ -75,24 +75,16 @@ func isSpillwayClass(class *storagev1.StorageClass) bool {
 	return class != nil && class.Provisioner == v1alpha1.VolumeProvisioner
 }
 
-// classOf returns the name of a PVC's StorageClass.
-func classOf(pvc *corev1.PersistentVolumeClaim) string {
-	if name, found := pvc.Annotations[corev1.BetaStorageClassAnnotation]; found || pvc.Spec.StorageClassName == nil {
-		return name
-	}
-	return *pvc.Spec.StorageClassName
-}
-
 // originalClassOf returns the class that a PVC's author asked for. The webhook replaces it for new ordinals in a peer.
 func originalClassOf(pvc *corev1.PersistentVolumeClaim) string {
-	return cmp.Or(pvc.Annotations[v1alpha1.AnnotationOriginalClass], classOf(pvc))
+	return cmp.Or(pvc.Annotations[v1alpha1.AnnotationOriginalClass], volumes.ClassOf(pvc))
 }
 
 // targetClass returns the class of a PVC's new volume at a place. It is empty for a peer's default class, and at home
 // if no class is known.
 func (s *Storage) targetClass(pvc *corev1.PersistentVolumeClaim, to string, mapping map[string]string) string {
 	own := originalClassOf(pvc)
-	if mapped := cmp.Or(mapping[own], mapping[classOf(pvc)]); mapped != "" || to != placement.Home {
+	if mapped := cmp.Or(mapping[own], mapping[volumes.ClassOf(pvc)]); mapped != "" || to != placement.Home {
 		return mapped
 	}
 	class := find(s.Classes, own)

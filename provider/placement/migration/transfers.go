@@ -229,7 +229,7 @@ func (a *stateMachine) unavailablePeer(spec *v1alpha1.VolumeTransferSpec) string
 	ready, subject := slices.Contains(a.view.Volumes.ReadyPeers, peer), listPVCs(pvcNames(spec.PVCs))
 	switch {
 	case ready && !a.spec.Rollback && slices.Contains(a.status.Unpeered, peer):
-		return fmt.Sprintf("%s, which is being un-peered, has the current data of %s: to copy it back, run spillway migrate rollback",
+		return fmt.Sprintf("%s, which is being unpeered, has the current data of %s: to copy it back, run spillway migrate rollback",
 			peer, subject)
 	case ready:
 		return ""

@@ -189,7 +189,7 @@ func TestTransfers_UnpeeringWaitsForTheUser(t *testing.T) {
 	x.until(v1alpha1.MigrationGating)
 	x.view.Unpeered = []string{"west"}
 	x.run(100)
-	x.expectStatus(rollingBack, v1alpha1.ReasonPeerUnavailable, "which is being un-peered")
+	x.expectStatus(rollingBack, v1alpha1.ReasonPeerUnavailable, "which is being unpeered")
 	x.rollBack("")
 	x.until(rolledBack)
 	x.expect("1>west, 1>home")

@@ -9,14 +9,13 @@ import (
 	"strconv"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
@@ -95,7 +94,7 @@ func (s snapshot) selectedClasses() []string {
 	addClassesOf := func(matches func(pvc string) bool) {
 		for i := range s.pvcs {
 			if matches(s.pvcs[i].Name) {
-				classes = append(classes, classOf(&s.pvcs[i]))
+				classes = append(classes, volumes.ClassOf(&s.pvcs[i]))
 			}
 		}
 	}
@@ -113,7 +112,7 @@ func (s snapshot) selectedClasses() []string {
 			continue
 		}
 		for _, template := range cluster.Pointers(set.Spec.VolumeClaimTemplates) {
-			classes = append(classes, classOf(template))
+			classes = append(classes, volumes.ClassOf(template))
 			addClassesOf(func(pvc string) bool {
 				ordinal, found := strings.CutPrefix(pvc, template.Name+"-"+set.Name+"-")
 				_, err := strconv.ParseUint(ordinal, 10, 32)
@@ -122,10 +121,6 @@ func (s snapshot) selectedClasses() []string {
 		}
 	}
 	return slices.DeleteFunc(classes, func(class string) bool { return class == "" })
-}
-
-func classOf(pvc *corev1.PersistentVolumeClaim) string {
-	return cmp.Or(pvc.Annotations[corev1.BetaStorageClassAnnotation], ptr.Deref(pvc.Spec.StorageClassName, ""))
 }
 
 // plannedPVC is the plan for one PVC.
