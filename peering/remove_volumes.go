@@ -69,7 +69,7 @@ func volumesRemovedCondition(p *v1alpha1.Peering, names []string, usable bool) c
 	waits := "the removal waits for volumes whose data is in the peer (" + joinVolumes(names) + ")"
 	if usable {
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesInPeer,
-			waits + ": copy the data that you need, then delete these PVCs, and their PersistentVolumes if those are retained"}
+			waits + ": move them home with spillway migrate --volumes, or copy the data that you need, then delete these PVCs, and their PersistentVolumes if those are retained"}
 	}
 	command := "spillway unpeer " + p.Name + " --force"
 	if p.DeletionTimestamp == nil {

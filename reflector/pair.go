@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/internal/inventory"
 	"github.com/spillway-dev/spillway/reflector/internal/pods"
@@ -140,15 +141,16 @@ func (p *Pair) Twins() int {
 
 // Drain deletes the pods on all virtual nodes, so that their controllers create replacements elsewhere. With force, it
 // removes the pod objects at once, which is for an unreachable peer. It returns how many pods are left; call it again
-// until none is.
+// until none is. Without force, movers stay while the peer has volumes, so that those can still be copied home.
 func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
 	var errs []error
 	pods, synced := p.Pods()
 	if !synced {
 		return 0, fmt.Errorf("drain node %s: the pod cache has not synced yet", p.core.Config.Node)
 	}
+	volumes, _ := p.home.Volumes(p.core.Config.Peer)
 	for _, pod := range pods {
-		if pod.DeletionTimestamp != nil && !force {
+		if !force && (pod.DeletionTimestamp != nil || len(volumes) > 0 && pod.Labels[v1alpha1.LabelVolumeTransfer] != "") {
 			continue
 		}
 		opts := metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}

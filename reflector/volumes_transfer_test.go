@@ -88,6 +88,31 @@ func (env *testEnv) retain() {
 	env.addAlias("disk", "retained", source)
 }
 
+func TestPair_MarksTheTwinOfANewOrdinal(t *testing.T) {
+	pvc := moverPVC("target", "t1", "far")
+	pvc.Labels, pvc.Annotations[v1alpha1.AnnotationOriginalClass] = nil, "ssd"
+	runPair(t, objs(pvc, VolumeClass(nil), NewNode("far", "west")), nil, nil, func(env *testEnv) {
+		env.bindPVC(pvc, "pvc-t1")
+		env.provisionTwin("target", "disks.example.com")
+		env.expectMark("migration")
+	})
+}
+
+func TestPair_DrainSparesMovers(t *testing.T) {
+	withTransferredVolume(t, func(env *testEnv) {
+		pod := podWithPVC("data")
+		pod.Labels = map[string]string{v1alpha1.LabelVolumeTransfer: "t"}
+		env.add(pod)
+		env.settle()
+		env.writes(env.home)
+		env.writes(env.peer)
+		if left, err := env.pair.Drain(env.Context(), false); left != 1 || err != nil {
+			env.Errorf("%d pods are left (%v), want the mover", left, err)
+		}
+		env.expectWrites("a drain", nil, nil)
+	})
+}
+
 func TestPair_TransferredVolumeWorksLikeAnyOther(t *testing.T) {
 	withTransferredVolume(t, func(env *testEnv) {
 		env.retain()

@@ -17,7 +17,8 @@ const (
 	AnnotationTransferHold = "spillway.dev/transfer-hold"
 
 	// AnnotationOriginalClass on a PVC is the StorageClass that it asked for before the webhook replaced it with
-	// VolumeClass, because its StatefulSet has migrated to a peer. It is empty if the PVC had no class.
+	// VolumeClass, because its StatefulSet has migrated to a peer. It is empty if the PVC had no class. The PVC's volume
+	// has it too.
 	AnnotationOriginalClass = "spillway.dev/original-class"
 
 	// AnnotationTransferResync on a PVC changes when its volume does. Without a write to the PVC, Kubernetes notices

@@ -157,6 +157,9 @@ func remoteVolume(in provisionInput, peer string) *corev1.PersistentVolume {
 	if in.ephemeral {
 		pv.Annotations[v1alpha1.AnnotationTwinState] = string(twinEphemeral)
 	}
+	if class, redirected := in.pvc.Annotations[v1alpha1.AnnotationOriginalClass]; redirected {
+		pv.Annotations[v1alpha1.AnnotationOriginalClass] = class
+	}
 	attributes := map[string]string{}
 	if class := remoteClass(in); class != "" {
 		attributes[v1alpha1.KeyRemoteClass] = class

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	homevolumes "github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -15,6 +16,9 @@ import (
 
 // A VolumeTransfer gives the same data several PersistentVolumes: its target, the volume that it puts under the user's
 // PVC, and on the way back the retained volume. They share a volumeID. Only the user's PVC determines the twin.
+
+// newOrdinalMark takes the place of a transfer's name for a volume that was provisioned in the peer.
+const newOrdinalMark = "migration"
 
 // isMoverPVC reports whether a transfer has created a PVC for its movers.
 func isMoverPVC(pvc *corev1.PersistentVolumeClaim) bool {
@@ -38,18 +42,25 @@ func (c *Controller) aliasesOf(pv *corev1.PersistentVolume) []*corev1.Persistent
 }
 
 // transferMark returns the value of AnnotationTransferredBy for the twin: that of a volume that a transfer has put under
-// a PVC. It is empty once the twin is only a retained disk.
+// a PVC, or of a new ordinal. It is empty once the twin is only a retained disk.
 func (in *twinInput) transferMark() string {
-	mark := transferredBy(in.pv)
+	mark := markOf(in.pv)
 	for _, alias := range in.aliases {
-		mark = max(mark, transferredBy(alias)) // any order gives the same result
+		mark = max(mark, markOf(alias)) // any order gives the same result
 	}
 	return mark
 }
 
+func markOf(pv *corev1.PersistentVolume) string {
+	if homevolumes.IsNewOrdinal(pv) {
+		return newOrdinalMark
+	}
+	return transferredBy(pv)
+}
+
 // isSecondary reports whether the PVC must leave the size, labels and annotations of its twin to another.
 func (in *twinInput) isSecondary() bool {
-	return isMoverPVC(in.local) || transferredBy(in.pv) == "" && in.transferMark() != ""
+	return isMoverPVC(in.local) || markOf(in.pv) == "" && in.transferMark() != ""
 }
 
 // setTransferMark sets or removes AnnotationTransferredBy.

@@ -14,6 +14,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -64,6 +65,8 @@ type consumerState struct {
 	transfers []v1alpha1.VolumeTransfer
 	pvs       []corev1.PersistentVolume // those in the peer that are not given up
 	pvsKnown  bool                      // false if the user may not list them
+	// overwritten names the retained volumes that an aborted transfer has left inconsistent.
+	overwritten []string
 }
 
 func readConsumer(ctx context.Context, c *cluster.Cluster, peer string) (s consumerState, err error) {
@@ -81,6 +84,18 @@ func readConsumer(ctx context.Context, c *cluster.Cluster, peer string) (s consu
 		givenUp := pv.DeletionTimestamp != nil && !slices.Contains(pv.Finalizers, v1alpha1.FinalizerVolume)
 		return at == "" || peer != "" && at != peer || givenUp
 	})
+	if len(s.transfers) == 0 {
+		return s, nil
+	}
+	retained, err := c.Kube.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelVolumeTransfer})
+	if err != nil {
+		return s, cluster.WrapError(c, "list PersistentVolumes", err)
+	}
+	for _, pv := range cluster.Pointers(retained.Items) {
+		if pv.Annotations[v1alpha1.AnnotationOverwrittenBy] != "" {
+			s.overwritten = append(s.overwritten, pv.Name)
+		}
+	}
 	return s, nil
 }
 
@@ -115,7 +130,7 @@ func (s consumerState) blockers(ref cluster.KubeconfigRef) []Blocker {
 		transfer := pv.Annotations[v1alpha1.AnnotationTransferredBy]
 		listed := slices.ContainsFunc(out, func(b Blocker) bool { return b.Name == name })
 		deleted := pv.Status.Phase == corev1.VolumeReleased && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
-		if transfer != "" && !listed && !deleted && !isFenced(&pv) {
+		if (transfer != "" || volumes.IsNewOrdinal(&pv)) && !listed && !deleted && !isFenced(&pv) {
 			out = append(out, s.onlyCopy(ref, name, pv.Labels[v1alpha1.LabelPeer], transfer))
 		}
 	}
@@ -162,6 +177,10 @@ func (s consumerState) onlyCopy(ref cluster.KubeconfigRef, name, peer, transfer 
 	for _, disk := range Retained(ref, s.transfers) {
 		if disk.Transfer != transfer || disk.PVC != pvc {
 			continue
+		}
+		if slices.Contains(s.overwritten, disk.Volume) {
+			b.Loss += ", because an aborted rollback has partly overwritten its retained disk"
+			break
 		}
 		b.Loss = fmt.Sprintf("all writes since %s are lost; its retained disk at home stays (PersistentVolume %s)",
 			disk.CommitTime(), disk.Volume)

@@ -42,6 +42,9 @@ func TestBlockers(t *testing.T) {
 	deleted := volumeInCloud("pv-0", "db-0", func(pv *corev1.PersistentVolume) {
 		pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete
 	})
+	ordinal := volumeInCloud("pv-0", "", func(pv *corev1.PersistentVolume) { pv.Annotations[v1alpha1.AnnotationOriginalClass] = "ssd" })
+	overwritten := stateWith(transferred(), moved)
+	overwritten.overwritten = []string{"retained-0"}
 	cases := map[string]string{}
 	for name, s := range map[string]consumerState{
 		"a volume of class spillway":           stateWith(nil, volumeInCloud("pv-0", "")),
@@ -49,6 +52,8 @@ func TestBlockers(t *testing.T) {
 		"moved, and the transfer is gone":      stateWith(nil, moved),
 		"moved, and PVs may not be listed":     {transfers: []v1alpha1.VolumeTransfer{*transferred()}},
 		"moved, and its PVC was deleted":       stateWith(nil, deleted),
+		"a new ordinal":                        stateWith(nil, ordinal),
+		"moved, and the disk is overwritten":   overwritten,
 		"copying to the peer":                  stateWith(transferred(clustertest.Copying), volumeInCloud("target-0", "")),
 		"copying home":                         stateWith(transferred(clustertest.Copying, clustertest.Homeward), moved),
 		"fenced on the way home":               stateWith(transferred(clustertest.Copying, clustertest.Homeward), fenced),
