@@ -41,6 +41,9 @@ spec:
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}
+    # Peers' probes of a sample pod, which the pod has to refuse itself if its node's kernel cannot. Nothing listens here.
+    - ports:
+        - {port: 51899, protocol: TCP}
     # Health and metrics.
     - ports:
         - {port: 9641, protocol: TCP}
