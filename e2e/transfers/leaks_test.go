@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/metadata"
 
 	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/e2e/transfers/testbed"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -90,13 +91,14 @@ func (f *fixture) checkNoMoverObjects(ctx context.Context, cluster string) error
 		{Version: "v1", Resource: "pods"}, {Version: "v1", Resource: "secrets"}, {Group: "batch", Version: "v1", Resource: "jobs"},
 		{Group: "networking.k8s.io", Version: "v1", Resource: "networkpolicies"},
 	} {
-		list, err := client.Resource(resource).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelVolumeTransfer})
+		list, err := client.Resource(resource).List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return err
 		}
 		for _, o := range list.Items {
-			if o.Namespace == f.NamespaceIn(cluster, f.namespace) ||
-				o.Namespace == lab.SpillwayNamespace && !f.isOfAnotherTest(ctx, o.Labels[v1alpha1.LabelVolumeTransfer]) {
+			transfer := o.Labels[v1alpha1.LabelVolumeTransfer]
+			if o.Namespace == f.NamespaceIn(cluster, f.namespace) && (transfer != "" || testbed.IsMoverName(o.Name)) ||
+				o.Namespace == lab.SpillwayNamespace && transfer != "" && !f.isOfAnotherTest(ctx, transfer) {
 				errs = append(errs, fmt.Errorf("%s has %s %s/%s", cluster, resource.Resource, o.Namespace, o.Name))
 			}
 		}

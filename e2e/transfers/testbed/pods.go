@@ -17,7 +17,6 @@ import (
 	"k8s.io/client-go/tools/remotecommand"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // Pod is a pod on a real node: a pod of home, or a twin. It comes from a cache and must not be modified.
@@ -27,7 +26,13 @@ type Pod struct {
 }
 
 // IsMover reports whether the pod belongs to a VolumeTransfer.
-func (p Pod) IsMover() bool { return p.Labels[v1alpha1.LabelVolumeTransfer] != "" }
+func (p Pod) IsMover() bool { return IsMoverName(p.Name) }
+
+// IsMoverName reports whether a name is that of a mover's pod, Job, Secret or NetworkPolicy. Labels would not tell,
+// because twins do not get Spillway's.
+func IsMoverName(name string) bool {
+	return strings.HasPrefix(name, "spillway-sender-") || strings.HasPrefix(name, "spillway-receiver-")
+}
 
 // Is reports whether the pod has that name, or belongs to a Deployment of that name.
 func (p Pod) Is(name string) bool {
