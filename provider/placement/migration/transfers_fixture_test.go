@@ -56,7 +56,8 @@ func finishCopy(*v1alpha1.VolumeTransfer) bool { return true }
 func stallCopy(*v1alpha1.VolumeTransfer) bool { return false }
 
 func failCopy(t *v1alpha1.VolumeTransfer) bool {
-	t.Status.Phase, t.Status.Message = v1alpha1.TransferAborting, "the target is full"
+	t.Status.Phase, t.Status.Message = v1alpha1.TransferAborting, "the target is full; undoing the transfer"
+	t.Status.AbortCause = "the target is full"
 	return false
 }
 

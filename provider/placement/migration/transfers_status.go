@@ -41,7 +41,7 @@ func (a *stateMachine) mirrorTransfers() {
 	a.status.Transfers = nil
 	for _, t := range transfers {
 		state := *t.Status.TransferState.DeepCopy()
-		state.Message = transferMessage(t)
+		state.Message = shortenTransferMessage(t.Status.Message)
 		a.status.Transfers = append(a.status.Transfers,
 			v1alpha1.MigratedVolumes{Name: t.Name, PVCs: pvcNames(t.Spec.PVCs), To: t.Spec.To, TransferState: state})
 	}
@@ -68,23 +68,24 @@ func (a *stateMachine) updateReleaseIgnored() {
 	a.status.ReleaseIgnored = a.spec.Volumes != nil && a.spec.Volumes.Release && (a.status.ReleaseIgnored || rollingBack)
 }
 
-func transferMessage(t *v1alpha1.VolumeTransfer) string {
-	if text := []rune(t.Status.Message); len(text) > maxTransferMessage {
+func shortenTransferMessage(message string) string {
+	if text := []rune(message); len(text) > maxTransferMessage {
 		return string(text[:maxTransferMessage]) + "…"
 	}
-	return t.Status.Message
+	return message
 }
 
+// abortedMessage gives only the cause: the Migration keeps this message after the transfer has been undone.
 func abortedMessage(t *v1alpha1.VolumeTransfer) string {
 	return fmt.Sprintf("the transfer of %s to %s was aborted: %s", listPVCs(pvcNames(t.Spec.PVCs)), placeName(t.Spec.To),
-		cmp.Or(transferMessage(t), "kubectl describe volumetransfer "+t.Name+" may show why"))
+		shortenTransferMessage(cmp.Or(t.Status.AbortCause, t.Status.Message, "kubectl describe volumetransfer "+t.Name+" may show why")))
 }
 
 func runningMessage(t *v1alpha1.VolumeTransfer) string {
 	text := fmt.Sprintf("the transfer of %s to %s is %s", listPVCs(pvcNames(t.Spec.PVCs)), placeName(t.Spec.To),
 		cmp.Or(t.Status.Phase, "new"))
 	if t.Status.Reason != "" && t.Status.Message != "" { // other messages change with each progress report
-		text += ": " + transferMessage(t)
+		text += ": " + shortenTransferMessage(t.Status.Message)
 	}
 	return text
 }

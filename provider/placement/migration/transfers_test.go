@@ -124,6 +124,9 @@ func TestTransfers_AbortFailsTheStep(t *testing.T) {
 	x.m.Spec.OnFailure, x.copying = v1alpha1.FailurePause, failCopy
 	x.run(100)
 	x.expectStatus(paused, v1alpha1.ReasonTransferAborted, "the transfer of PVC data-db-1 to west was aborted: the target is full")
+	if strings.Contains(x.m.Status.Message, "undoing") {
+		t.Errorf("the message repeats a step that has ended: %s", x.m.Status.Message)
+	}
 	x.copying = finishCopy
 	x.edit(func(*v1alpha1.MigrationSpec) {})
 	x.until(completed)
