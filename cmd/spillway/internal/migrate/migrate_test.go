@@ -8,6 +8,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
+	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/internal/golden"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -81,5 +82,20 @@ func TestGenerateName(t *testing.T) {
 		if got := generateName(row.choice, "shop", destination{peer: row.peer}, taken); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
+	}
+}
+
+func TestPrintProgress_SkipsTheStatusFromBeforeARollback(t *testing.T) {
+	m := clustertest.Migrated(func(m *v1alpha1.Migration) {
+		m.Spec.Rollback, m.Status.Phase, m.Generation = true, v1alpha1.MigrationCompleted, m.Status.ObservedGeneration+1
+	})
+	var out bytes.Buffer
+	w := &progressWatcher{steps: &console.Steps{W: &out}, home: &cluster.Cluster{}, migration: m}
+	if w.printProgress(m); out.Len() > 0 {
+		t.Errorf("it prints the progress of the move:\n%s", &out)
+	}
+	m.Status.Phase, m.Status.ObservedGeneration = v1alpha1.MigrationRollingBack, m.Generation
+	if w.printProgress(m); out.Len() == 0 {
+		t.Error("it does not print the progress of the rollback")
 	}
 }

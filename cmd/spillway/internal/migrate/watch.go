@@ -96,6 +96,9 @@ func (w *progressWatcher) interruptedError() error {
 
 // printProgress prints a line for each newly completed step, and the current progress.
 func (w *progressWatcher) printProgress(current *v1alpha1.Migration) {
+	if current.Spec.Rollback && current.Status.ObservedGeneration < current.Generation {
+		return // the status may still describe the move that is to be undone
+	}
 	steps := stepsOf(current)
 	completed := int(current.Status.Step) - 1
 	switch current.Status.Phase {

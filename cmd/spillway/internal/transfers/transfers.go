@@ -76,7 +76,7 @@ func describeCopy(p v1alpha1.TransferProgress, phase v1alpha1.TransferPhase) []s
 		parts = append(parts, formatSeconds(p.RemainingSeconds)+" left")
 	}
 	if p.PredictedDowntimeSeconds > 0 && phase == v1alpha1.TransferCopying {
-		parts = append(parts, "predicted downtime "+formatSeconds(p.PredictedDowntimeSeconds))
+		parts = append(parts, "final copy about "+formatSeconds(p.PredictedDowntimeSeconds))
 	}
 	return parts
 }
