@@ -78,9 +78,10 @@ func (p *planner) awaitMovers() *Step {
 	m := p.facts.SyncMovers.Value
 	switch {
 	case m.Status == nil:
-		return wait(v1alpha1.ReasonTransferMoversNotReady, "waiting for the movers%s", detail(m.Waiting))
+		return wait(v1alpha1.ReasonTransferMoversNotReady, "%s", cmp.Or(m.Waiting, "waiting for the movers"))
 	case !m.Status.Connected:
-		return wait(v1alpha1.ReasonTransferMoversNotReady, "waiting for the movers to connect%s", detail(cmp.Or(m.Waiting, m.Status.Error)))
+		return wait(v1alpha1.ReasonTransferMoversNotReady, "%s",
+			cmp.Or(m.Waiting, "waiting for the movers to connect"+detail(m.Status.Error)))
 	}
 	return nil
 }

@@ -251,6 +251,46 @@ func TestPlan_WaitsForAShortDowntime(t *testing.T) {
 	w.runTo(name, v1alpha1.TransferCompleted)
 }
 
+func TestPlan_AdvisesToUnpeerOnlyWhenStuck(t *testing.T) {
+	w := newWorld(t, 1, shape{})
+	w.move(copyMethod)
+	w.faults[peerDies] = &fault{end: w.now.Add(24 * time.Hour)}
+	name := w.begin(discard)
+	w.runUntil("it waits for the pod", func() bool { return w.status(name).Reason == v1alpha1.ReasonTransferPodNotStopped })
+	advises := func() bool { return strings.Contains(w.status(name).Message, "--discard-volumes") }
+	if advises() {
+		w.fail("an ordinary wait advises to discard volumes: %s", w.status(name).Message)
+	}
+	w.runUntil("it advises to unpeer", advises)
+}
+
+// slowAttacher is the finalizer of a detach that never ends.
+const slowAttacher = finalizerAttacher + "-slow"
+
+func TestPlan_SaysThatItWaitsForTheDetach(t *testing.T) {
+	w := newWorld(t, 1, shape{})
+	name := w.begin(copyMethod)
+	w.runTo(name, v1alpha1.TransferSwitching)
+	w.changePV(func(pv *simPV) { pv.Finalizers = append(pv.Finalizers, slowAttacher) })
+	w.run(30)
+	w.expect(name, v1alpha1.TransferSwitching, "", "to be detached")
+}
+
+func TestPlan_HoldsThePodUntilTheTargetIsDetached(t *testing.T) {
+	w := newWorld(t, 1, shape{})
+	w.move(copyMethod)
+	name := w.begin(copyMethod)
+	w.runTo(name, v1alpha1.TransferCopying)
+	w.pvs.update(w.status(name).Volumes[0].TargetVolume, func(pv *simPV) { pv.Finalizers = append(pv.Finalizers, slowAttacher) })
+	w.runUntil("it waits for the detach", func() bool { return strings.Contains(w.status(name).Message, "to be detached") })
+	if !w.isHeld() {
+		w.fail("the pod can take over the attachment of the receiver")
+	}
+	w.runUntil("the pod runs although the detach hangs", func() bool {
+		return w.status(name).Phase == v1alpha1.TransferCompleted && w.isServing()
+	})
+}
+
 func TestPlan_EvictsAPendingPodThatIsSteeredToTheSource(t *testing.T) {
 	w := newWorld(t, 1, shape{})
 	w.move(copyMethod)

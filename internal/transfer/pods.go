@@ -217,10 +217,15 @@ func (p *planner) deadPeerAdvice() string {
 	if p.copies() || p.spec.From == "" {
 		return ""
 	}
-	return unpeerAdvice(p.spec.From, ", which aborts this transfer; a new one with DiscardWrites then needs no proof")
+	return p.unpeerAdvice(p.spec.From, ", which aborts this transfer; a new one with DiscardWrites then needs no proof")
 }
 
-func unpeerAdvice(peer, then string) string {
+// unpeerAdvice returns "" until the transfer has been stuck for a while: the command loses data, and most waits end in
+// seconds.
+func (p *planner) unpeerAdvice(peer, then string) string {
+	if at := p.status.ProgressTime; at != nil && p.facts.Now.Sub(at.Time) < nodeTimeout {
+		return ""
+	}
 	return fmt.Sprintf(" (only if peer %s is gone for good: make sure that it runs nothing, and run spillway unpeer %[1]s "+
 		"--discard-volumes%s)", peer, then)
 }

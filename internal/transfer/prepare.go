@@ -172,6 +172,9 @@ func (p *planner) prepare() *Step {
 	if step := first(p.syncMovers, p.awaitCheck, p.each(p.recordTwin)); step != nil {
 		return step
 	}
+	if !p.copiesLive() {
+		return p.enter(v1alpha1.TransferCopying, "nothing is copied while the pod runs")
+	}
 	return p.enter(v1alpha1.TransferCopying, "copying while the pod runs")
 }
 

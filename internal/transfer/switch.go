@@ -1,19 +1,24 @@
 package transfer
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
+// detachTimeout is how long after the commit the pod waits for the target to be detached from the receiver's node.
+const detachTimeout = time.Minute
+
 // switchVolumes puts the target disks under the PVCs. After the commit there is no way back, so it only waits.
 func (p *planner) switchVolumes() *Step {
 	step := first(
 		p.stopMovers, p.releasePods, p.evictStranded, p.each(p.removeSource),
 		p.awaitMoversGone, // the receiver would undo the writes of the pod
-		p.each(p.installTarget), p.each(awaitBinding), p.each(p.removeHold),
+		p.each(p.installTarget), p.each(awaitBinding), p.each(p.detachTarget), p.each(p.removeHold),
 		// Removing the target's first name now, and not at the release, leaves the retained disk as a way back in case a
 		// driver reacts to that deletion.
 		p.each(func(v *volume) *Step { return p.removeAlias(v.target, v.targetPVC) }),
@@ -41,7 +46,7 @@ func (p *planner) awaitMoversGone() *Step {
 	if step := need(p.facts.StopMovers, Step{Kind: StopMovers}); step != nil || p.facts.StopMovers.Value {
 		return step
 	}
-	return wait("", "waiting for the pods of the movers to terminate%s", unpeerAdvice(p.spec.From+p.spec.To, ""))
+	return wait("", "waiting for the pods of the movers to terminate%s", p.unpeerAdvice(p.spec.From+p.spec.To, ""))
 }
 
 // isSwitched reports whether the PVC's volume is the one that this transfer has created.
@@ -87,4 +92,14 @@ func (p *planner) installTarget(v *volume) *Step {
 		}
 		return p.install(v, v.target, p.transfer.Name)
 	})
+}
+
+// detachTarget holds the pod until the receiver's VolumeAttachment is gone, as a pod on any other node has to wait anyway.
+// A pod on the same node would take it over, and the target's first name would be Terminating until that pod leaves.
+func (p *planner) detachTarget(v *volume) *Step {
+	if v.target == nil || !mayBeAttached(v.target) || p.victim() != nil ||
+		p.facts.Now.Sub(p.status.CommitTime.Time) > detachTimeout {
+		return nil
+	}
+	return cmp.Or(p.removeAlias(v.target, v.targetPVC), awaitDeletion(v.target))
 }

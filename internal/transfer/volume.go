@@ -3,6 +3,7 @@ package transfer
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -16,6 +17,7 @@ import (
 const (
 	annotationBoundByController = "pv.kubernetes.io/bound-by-controller"
 	finalizerPVProtection       = "kubernetes.io/pv-protection"
+	finalizerPrefixAttacher     = "external-attacher/"
 
 	// twinCreated is the value of AnnotationTwinState for a volume whose twin PVC is recorded.
 	twinCreated = "Created"
@@ -227,7 +229,15 @@ func removePVC(pvc *corev1.PersistentVolumeClaim) *Step {
 	return wait("", "waiting for the deletion of PVC %s: no pod may mount it", pvc.Name)
 }
 
+// mayBeAttached reports whether a VolumeAttachment has named a volume. Its finalizer stays until the volume is deleted.
+func mayBeAttached(pv *corev1.PersistentVolume) bool {
+	return slices.ContainsFunc(pv.Finalizers, func(f string) bool { return strings.HasPrefix(f, finalizerPrefixAttacher) })
+}
+
 func awaitDeletion(pv *corev1.PersistentVolume) *Step {
+	if mayBeAttached(pv) {
+		return wait("", "waiting for the disk of PersistentVolume %s to be detached from its node", pv.Name)
+	}
 	return wait("", "waiting for the deletion of PersistentVolume %s", pv.Name)
 }
 

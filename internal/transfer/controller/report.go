@@ -49,8 +49,8 @@ func (c *Controller) announce(before, after *v1alpha1.VolumeTransfer) {
 	switch {
 	case status.Phase != old.Phase:
 		transitionsTotal.WithLabelValues(string(status.Phase)).Inc()
-		c.cfg.Log.Info("VolumeTransfer changed its phase", zap.String("name", after.Name), zap.String("phase", string(status.Phase)),
-			zap.String("message", status.Message))
+		c.cfg.Log.Info("VolumeTransfer changed its phase", zap.String("name", after.Name), zap.String("namespace", after.Spec.Namespace),
+			zap.String("phase", string(status.Phase)), zap.String("message", status.Message))
 		if old.Phase == v1alpha1.TransferSwitching && status.StopTime != nil {
 			stopDuration.WithLabelValues().Observe(serverclock.Home.Now().Sub(status.StopTime.Time).Seconds())
 		}
