@@ -10,10 +10,8 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -367,8 +365,8 @@ func TestKilledReceiver_Resumes(t *testing.T) {
 	remote, kill := startProcess(t, receiver, remoteKeys, baseline())
 	c.configure(Settings{remote, 16 * mib})
 	eventually(t, "a part has arrived", func() bool {
-		names, _ := filepath.Glob(target.path("*"))
-		return strings.HasSuffix(strings.Join(names, ""), "/f") && target.stat("f").Blocks*512 > 9*mib
+		var stat unix.Stat_t
+		return unix.Stat(target.path("f"), &stat) == nil && stat.Blocks*512 > 9*mib
 	})
 	kill()
 	remote, _ = startProcess(t, receiver, remoteKeys, baseline())

@@ -173,15 +173,28 @@ func TestRound_SendsOnlyChangedBlocks(t *testing.T) {
 	})
 }
 
+// keepCache returns the cache that the receiver uses from now on.
+func (p *pipe) keepCache() *sumCache {
+	r := &receiver{volumes: p.receiver.volumes, cache: sumCache{files: map[fileID]*fileSums{}}}
+	p.receiver.copy = r.receive
+	return &r.cache
+}
+
+// Invented sums for the holes of a file stand in for a gigabyte of data.
 func TestRound_HandlesMoreSumsThanMayBeInFlight(t *testing.T) {
 	t.Parallel()
+	const blocks = (maxUnackedFrames + 1) * sumsPerFrame
 	p := newPipe(t, Sender)
-	const files = (maxUnackedFrames + 1) * sumsPerFrame
-	for i := range files {
-		must(t, os.WriteFile(p.source.path(fmt.Sprint(i)), []byte{1}, 0o600))
+	cache := p.keepCache()
+	p.source.writeAt("f", blocks*blockSize, []byte{1})
+	p.round()
+	for _, f := range cache.files {
+		for i := range int64(blocks) {
+			cache.set(f, i, &block{pages: 1})
+		}
 	}
-	if first, final := p.round(), p.final(); first.Sent != files || final.Sent != 0 {
-		t.Errorf("the rounds sent %d and %d bytes", first.Sent, final.Sent)
+	if p.final(); cache.blocks != 1 {
+		t.Errorf("the target has %d blocks, want 1", cache.blocks)
 	}
 }
 
@@ -205,8 +218,7 @@ func TestRound_ResumesAfterAnInterruption(t *testing.T) {
 // A wrong sum in the cache shows whether the receiver uses the cache or reads the file.
 func TestRound_DoesNotReadTheTargetAgain(t *testing.T) {
 	p := newPipe(t, Sender)
-	r := &receiver{volumes: p.receiver.volumes, cache: sumCache{files: map[fileID]*fileSums{}}}
-	p.receiver.copy = r.receive
+	cache := p.keepCache()
 	p.source.write("f", noise(1, mib))
 	p.source.link("f", "g")
 	p.source.chmod("f", 0o440)
@@ -216,9 +228,9 @@ func TestRound_DoesNotReadTheTargetAgain(t *testing.T) {
 	p.at, p.offset = cut, 6*mib
 	_, err := p.try(false)
 	expectError(t, err, false)
-	for _, f := range r.cache.files {
-		if len(r.cache.files) != 1 || f.known != allBlocks {
-			t.Fatalf("%d files in the cache, known up to block %d", len(r.cache.files), f.known)
+	for _, f := range cache.files {
+		if len(cache.files) != 1 || f.known != allBlocks {
+			t.Fatalf("%d files in the cache, known up to block %d", len(cache.files), f.known)
 		}
 		stat := p.target.stat("f")
 		if f.stamp != stampOf(&stat) {
@@ -232,8 +244,8 @@ func TestRound_DoesNotReadTheTargetAgain(t *testing.T) {
 	}
 	p.source.remove("f")
 	p.source.remove("g")
-	if p.round(); len(r.cache.files) != 0 || r.cache.blocks != 0 {
-		t.Errorf("the cache of an empty target has %d files and %d blocks", len(r.cache.files), r.cache.blocks)
+	if p.round(); len(cache.files) != 0 || cache.blocks != 0 {
+		t.Errorf("the cache of an empty target has %d files and %d blocks", len(cache.files), cache.blocks)
 	}
 }
 
