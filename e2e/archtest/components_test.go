@@ -182,7 +182,7 @@ func components() []component {
 			"reflector/translate",
 		}, "a reflector loop imports the core, and never another loop"},
 		{"reflector/internal/volumes", []string{
-			"internal/informer", "internal/residency", "internal/serverclock", "peering/v1alpha1",
+			"internal/informer", "internal/residency", "internal/serverclock", "internal/volumes", "peering/v1alpha1",
 			"reflector/internal/copier", "reflector/internal/core", "reflector/translate",
 		}, "a reflector loop imports the core, and never another loop"},
 		{"reflector/translate", []string{"internal/podstatus", "peering/v1alpha1"},
