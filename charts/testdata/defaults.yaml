@@ -123,6 +123,9 @@ spec:
     # Tenants' requests for resource usage, which the API server proxies.
     - ports:
         - {port: 9444, protocol: TCP}
+    # Peers' probes of a sample pod, which the pod has to refuse itself if its node's kernel cannot. Nothing listens here.
+    - ports:
+        - {port: 51899, protocol: TCP}
     # Health and metrics.
     - ports:
         - {port: 9641, protocol: TCP}
