@@ -53,10 +53,21 @@ func TestFaults(t *testing.T) {
 }
 
 // killControllerAfterEviction keeps spillwayd and its webhook down until the evicted pod has a successor, which no gate
-// holds back.
+// holds back. For that it removes the pod's finalizer, as an impatient administrator would.
 func killControllerAfterEviction(t *testing.T) {
 	f := newFixture(t, nil)
-	w, evicted := f.startDefaultWriter()
+	spec := f.writerSpec(testbed.PodName)
+	// The successor can run only beside the sender, which keeps the disk attached.
+	spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{
+		PreferredDuringSchedulingIgnoredDuringExecution: []corev1.PreferredSchedulingTerm{{
+			Weight: 100, Preference: corev1.NodeSelectorTerm{MatchExpressions: []corev1.NodeSelectorRequirement{{
+				Key: corev1.LabelHostname, Operator: corev1.NodeSelectorOpIn, Values: []string{home + "-real-1"},
+			}}},
+		}},
+	}}
+	f.create(testbed.StatefulSet("db", spec, lab.ClassDisk, "64Mi"))
+	w := f.newWriter("db-0")
+	evicted := f.expectServing(home, w)
 	awaitPod := func(description string, matches func(*corev1.Pod) bool) {
 		t.Helper()
 		watch, err := f.Home.CoreV1().Pods(f.namespace).Watch(t.Context(),
@@ -73,6 +84,12 @@ func killControllerAfterEviction(t *testing.T) {
 	f.migrate(statefulSet, peer, "--no-wait")
 	awaitPod("the pod is evicted", func(p *corev1.Pod) bool { return p.DeletionTimestamp != nil })
 	restore := f.stopController(home)
+	awaitPod("the pod has stopped", func(p *corev1.Pod) bool {
+		return p.UID != evicted.UID || p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed
+	})
+	_, err := f.Home.CoreV1().Pods(f.namespace).Patch(t.Context(), w.name, types.MergePatchType,
+		[]byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
+	f.check(err)
 	awaitPod("the pod has a successor", func(p *corev1.Pod) bool { return p.UID != evicted.UID })
 	if f.pvc(statefulPVC).Status.Phase == corev1.ClaimBound && f.transfers()[0].Status.Phase == v1alpha1.TransferStopping {
 		f.expectServing(home, w) // these records must arrive too
