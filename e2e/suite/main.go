@@ -76,7 +76,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.DurationVar(&o.timeout, "timeout", 0, "timeout per package (default 40m, and 1h with -long)")
 	flags.Usage = func() {
 		fmt.Fprintln(out, "Runs the scenarios in parallel: as many packages at a time as fit the machine.\n\n"+
-			"  go run ./e2e/suite [flags] [packages, ./e2e/... and ./tunnel/... by default]\n\nExamples:\n"+
+			"  go run ./e2e/suite [flags] [packages, ./... by default]\n\nExamples:\n"+
 			"  go run ./e2e/suite -run TestPeer\n  go run ./e2e/suite -long ./e2e/joined\n\nFlags:")
 		flags.PrintDefaults()
 	}
@@ -91,7 +91,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	}
 	o.timeout = cmp.Or(o.timeout, 40*time.Minute)
 	if o.patterns = flags.Args(); len(o.patterns) == 0 {
-		o.patterns = []string{"./e2e/...", "./tunnel/..."}
+		o.patterns = []string{"./..."}
 	}
 	return o, nil
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -73,6 +74,24 @@ func TestReadRequirements_FromAnyFile(t *testing.T) {
 }
 
 // TestPlan checks that each package is in exactly one of the tiers main and e2e.
+func TestListPackages_FindsPrivilegedTestsByDefault(t *testing.T) {
+	t.Chdir("../..")
+	o, err := parseFlags(nil, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	packages, err := listPackages(t.Context(), o.patterns)
+	if err != nil {
+		t.Fatal(err)
+	}
+	packages = plan(packages, tierE2E, false)
+	for _, path := range []string{"internal/firewall", "internal/mover", "tunnel/device"} {
+		if !slices.ContainsFunc(packages, func(p testPackage) bool { return p.path == path }) {
+			t.Errorf("%s is not in the tier %s", path, tierE2E)
+		}
+	}
+}
+
 func TestPlan(t *testing.T) {
 	packages := []testPackage{{path: "a", requirements: requirements{cores: 1}},
 		{path: "b", requirements: requirements{main: true}}, {path: "c", requirements: requirements{pair: true}}}
