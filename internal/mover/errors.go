@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode"
 
 	"golang.org/x/sys/unix"
 )
@@ -45,6 +46,8 @@ func fileError(path string, err error) error {
 	switch {
 	case errors.Is(err, unix.EACCES):
 		return fatalf("%s: %w; give the workload's user access to it, or allow Pod Security level baseline", path, err)
+	case errors.Is(err, unix.EXDEV):
+		return fatalf("%s: another file system is mounted at or below it; unmount that from the target", path)
 	case isAny(err, unix.EPERM, unix.EROFS, unix.ENOTSUP, unix.EINVAL, unix.EFBIG, unix.E2BIG, unix.ERANGE, unix.EMLINK,
 		unix.ENAMETOOLONG, unix.EILSEQ):
 		return fatalf("%s: %w; use a StorageClass that supports this", path, err)
@@ -57,9 +60,14 @@ func connectionError(err error) error {
 	return errors.New("connection to the other mover: " + err.Error())
 }
 
-// message returns text in a form that fits into the status of an API object.
+// message returns text in a form that fits into the status of an API object, and is safe to print in a terminal.
 func message(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), maxMessageBytes)], "?")
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, strings.ToValidUTF8(text[:min(len(text), maxMessageBytes)], "?"))
 }
 
 // formatBytes rounds to three or four digits, and adds the exact number because sizes that are compared may be close.

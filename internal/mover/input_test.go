@@ -169,6 +169,13 @@ func TestInput_IsRejectedIfInvalid(t *testing.T) {
 	}
 }
 
+func TestFailure_HasNoControlCharacters(t *testing.T) {
+	err := parseFailure(frame{frameFailure, encode(failure{Message: "a\x1b[2Jb\nc\u009bd"})})
+	if got, want := err.Error(), "a [2Jb c d"; got != want {
+		t.Errorf("error = %q, want %q", got, want)
+	}
+}
+
 func TestListing_RefusesWhatExceedsALimit(t *testing.T) {
 	for name, row := range map[string]struct {
 		next func(i int32) entry

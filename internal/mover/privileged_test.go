@@ -249,6 +249,10 @@ func TestChecks_RefuseBeforeAnyDataIsSent(t *testing.T) {
 		"restricted, and a lost+found with files": {
 			source: func(d tree) { d.write(lostAndFound+"/#12", nil) }, sender: baseline(), want: []string{`/lost+found" belongs to 0:0`},
 		},
+		"restricted, and a closed lost+found with a directory": {
+			source:   func(d tree) { d.write(lostAndFound+"/#12/f", nil); d.chmod(lostAndFound, 0o700) },
+			receiver: baseline(), want: []string{`/lost+found"`, "permission denied"},
+		},
 		"restricted, and a file that it could not read again": {
 			source: func(d tree) { d.chmod("d/f", 0o200) }, sender: baseline(), want: []string{`/d/f" has mode 0200`},
 		},
@@ -271,6 +275,31 @@ func TestChecks_RefuseBeforeAnyDataIsSent(t *testing.T) {
 				t.Fatalf("status = %+v", s)
 			}
 			expectError(t, errors.New(s.Error), false, row.want...)
+		})
+	}
+}
+
+func TestRound_CopiesAMountOfTheSourceButRefusesOneOfTheTarget(t *testing.T) {
+	for name, row := range map[string]struct{ inSource, inTarget string }{
+		"to write": {"d/mount", "d/mount"}, "to delete": {"other", "d/mount"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := pipeBetween(t, Sender, reachableTree(t), reachableTree(t))
+			mount := func(d tree, name string) {
+				d.mkdir(name)
+				must(t, unix.Mount("none", d.path(name), "tmpfs", 0, ""))
+				t.Cleanup(func() { must(t, unix.Unmount(d.path(name), unix.MNT_DETACH)) })
+			}
+			mount(p.source, row.inSource)
+			p.source.write(row.inSource+"/f", []byte("data"))
+			p.final()
+			expectEqual(t, p.source, p.target)
+
+			mount(p.target, row.inTarget)
+			p.target.write(row.inTarget+"/foreign", nil)
+			_, err := p.try(true)
+			expectError(t, err, true, "another file system is mounted")
+			p.target.stat(row.inTarget + "/foreign")
 		})
 	}
 }
@@ -331,6 +360,21 @@ func TestSparseFile_FitsIntoASmallVolume(t *testing.T) {
 	p.final()
 	if got, want := p.target.extents("f"), p.source.extents("f"); !slices.Equal(got, want) {
 		t.Errorf("extents = %v, want %v", got, want)
+	}
+}
+
+func TestSparseFile_KeepsUnsyncedWritesToPreallocatedSpace(t *testing.T) {
+	image := reachableTree(t).path("image")
+	command(t, "mkfs.xfs", "-q", "-dfile,size=300m,name="+image)
+	for _, source := range []tree{ext4(t), mounted(t, "-oloop", image)} {
+		p := pipeBetween(t, Sender, source, reachableTree(t))
+		source.writeAt("f", 16*mib, []byte("end"))
+		command(t, "fallocate", "-l4m", source.path("f"))
+		p.round()
+		source.writeAt("f", mib+5, []byte("written"))
+		source.mmap("f")[0]++
+		p.final()
+		expectEqual(t, source, p.target)
 	}
 }
 

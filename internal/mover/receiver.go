@@ -158,7 +158,8 @@ type blockWriter struct {
 	cursor    cursor
 	queue     hashQueue
 	last      position
-	fd        int // of the file of last, or -1
+	fd        int  // of the file of last, or -1
+	isStale   bool // that file had changed since its sums were valid
 	unflushed int
 }
 
@@ -249,6 +250,10 @@ func (w *blockWriter) openFile(file int32) error {
 	}
 	n, err := w.cursor.node(file)
 	if err == nil {
+		err = n.lstat()
+	}
+	if err == nil {
+		w.isStale = stampOf(&n.stat) != w.sums[file].stamp
 		w.fd, err = n.openForWriting()
 	}
 	if err != nil {
@@ -262,6 +267,9 @@ func (w *blockWriter) closeFile(failed error) error {
 		return nil
 	}
 	err := closeWritten(w.fd, w.sums[w.last.file], failed)
+	if w.isStale {
+		w.sums[w.last.file].stamp = stamp{} // so that finish reads it again
+	}
 	if w.fd, w.unflushed = -1, 0; err != nil {
 		return fileError(w.list.pathOf(w.last.file), err)
 	}

@@ -56,11 +56,21 @@ func (t *target) prune(ctx context.Context) error {
 		w.noteLinks(n, index)
 		if want := t.list.entries[index]; want.kind() == unix.S_IFREG {
 			t.sums[index] = t.cache.of(n)
-			err = t.resize(n, t.sums[index], want.Size)
+			return index, t.resize(n, t.sums[index], want.Size)
 		}
-		return index, err
+		return index, n.refuseMount()
 	}
 	return w.walk(ctx)
+}
+
+// refuseMount fails for a directory that is a mount point. Its files are not the target's, and would not be synced.
+func (n *node) refuseMount() error {
+	var stat unix.Statx_t
+	if n.kind() == unix.S_IFDIR && unix.Statx(n.dir, n.name, unix.AT_SYMLINK_NOFOLLOW, 0, &stat) == nil &&
+		stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
+		return os.NewSyscallError("open", unix.EXDEV)
+	}
+	return nil
 }
 
 // canKeep reports whether n can become want. link is the entry that has already kept its inode, or 0.
@@ -80,6 +90,8 @@ func (t *target) canKeep(n *node, want *entry, link int32) bool {
 func (t *target) remove(ctx context.Context, n *node) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
+	} else if err := n.refuseMount(); err != nil {
+		return err
 	}
 	if !n.hasLinks() {
 		t.cache.remove(n.id())
@@ -188,6 +200,10 @@ func (t *target) createEntry(n *node, index int32, linked *cursor) error {
 	if want.Link != 0 {
 		if first, err = linked.node(want.Link); err != nil {
 			return err
+		} else if err := first.lstat(); err != nil {
+			return err
+		} else if t.sums[want.Link] != nil {
+			t.sums[want.Link] = t.cache.of(first) // the link changes the ctime, which would hide a foreign write
 		}
 	}
 	if err := n.changeParent("create", func() error { return n.create(want, first) }); err != nil {

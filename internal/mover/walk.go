@@ -59,18 +59,10 @@ func (n *node) eachChild(index int32, visit func(*node) error) error {
 	}
 	dir := os.NewFile(uintptr(fd), n.name)
 	defer func() { _ = dir.Close() }()
-	var names []string
-	for err == nil {
-		var batch []string
-		batch, err = dir.Readdirnames(4096)
-		if names = append(names, batch...); len(names) > maxFiles {
-			return errTooManyFiles
-		}
+	names, err := sortedNames(dir)
+	if err != nil {
+		return err
 	}
-	if !errors.Is(err, io.EOF) {
-		return os.NewSyscallError("read directory", err)
-	}
-	slices.Sort(names)
 	child := &node{dir: fd, parent: index}
 	for _, child.name = range names {
 		if err := visit(child); err != nil {
@@ -78,6 +70,21 @@ func (n *node) eachChild(index int32, visit func(*node) error) error {
 		}
 	}
 	return nil
+}
+
+func sortedNames(dir interface{ Readdirnames(int) ([]string, error) }) (names []string, err error) {
+	for err == nil {
+		var batch []string
+		batch, err = dir.Readdirnames(4096)
+		if names = append(names, batch...); len(names) > maxFiles {
+			return nil, errTooManyFiles
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		return nil, os.NewSyscallError("read directory", err)
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil // a file that is replaced meanwhile can appear twice
 }
 
 // scope says what a transfer leaves out because a mover is restricted. Both ends use the same one.
@@ -143,7 +150,8 @@ func (w *walker) skips(n *node) bool {
 		return false
 	}
 	err := n.eachChild(noEntry, func(*node) error { return unix.ENOTEMPTY })
-	return err == nil || errors.Is(err, unix.EACCES) && n.stat.Uid == 0
+	// Of a closed directory, only the link count can be seen. It shows subdirectories.
+	return err == nil || errors.Is(err, unix.EACCES) && n.stat.Uid == 0 && n.stat.Nlink <= 2
 }
 
 // entry returns the entry of n, which is a hard link if noteLinks has seen its inode.
