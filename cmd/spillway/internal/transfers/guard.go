@@ -208,10 +208,7 @@ func AtProvider(ctx context.Context, c *cluster.Cluster, clusterID string) ([]Bl
 	var out []Blocker
 	for i := 0; pvcs != nil && i < len(pvcs.Items); i++ {
 		if pvc := &pvcs.Items[i]; pvc.DeletionTimestamp == nil && pvc.Annotations[v1alpha1.AnnotationTransferredBy] != "" {
-			out = append(out, Blocker{Name: pvc.Namespace + "/" + pvc.Name, State: OnlyCopy,
-				Detail: "this PVC has the only current copy of a consumer's data",
-				WayOut: "Ask the consumer to move it home: spillway migrate KIND/NAME --to home --volumes",
-				Loss:   "the consumer's only current copy is deleted"})
+			out = append(out, twinBlocker(pvc))
 		}
 	}
 	pods, err := cluster.ListPods(ctx, c, metav1.ListOptions{LabelSelector: twins + "," + batchv1.JobNameLabel})
@@ -231,4 +228,15 @@ func isMover(twin *corev1.Pod) bool {
 	return slices.ContainsFunc(twin.Spec.Containers, func(c corev1.Container) bool {
 		return c.Name == mover && len(c.Args) > 0 && c.Args[0] == mover
 	})
+}
+
+// twinBlocker names the original of a twin PVC too, because the consumer does not know the twin's name. It quotes what
+// the consumer has written.
+func twinBlocker(twin *corev1.PersistentVolumeClaim) Blocker {
+	original := cmp.Or(twin.Annotations[v1alpha1.AnnotationOriginNamespace], twin.Namespace) + "/" +
+		cmp.Or(twin.Annotations[v1alpha1.AnnotationOriginName], twin.Name)
+	return Blocker{Name: twin.Namespace + "/" + twin.Name, State: OnlyCopy,
+		Detail: fmt.Sprintf("this has the only current copy of a consumer's PVC %.320q", original),
+		WayOut: "Ask the consumer to move it home: spillway migrate KIND/NAME --to home --volumes",
+		Loss:   "the consumer's only current copy is deleted"}
 }

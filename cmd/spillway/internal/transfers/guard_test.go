@@ -116,3 +116,11 @@ func TestRetained_OmitsReusedDisks(t *testing.T) {
 		}
 	}
 }
+
+func TestTwinBlocker_NamesTheOriginal(t *testing.T) {
+	b := twinBlocker(&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop-1", Name: "transfer-0-target",
+		Annotations: map[string]string{v1alpha1.AnnotationOriginNamespace: "shop", v1alpha1.AnnotationOriginName: "data-db-0"}}})
+	if b.Name != "shop-1/transfer-0-target" || !strings.Contains(b.Detail, `"shop/data-db-0"`) {
+		t.Errorf("%s: %s", b.Name, b.Detail)
+	}
+}
