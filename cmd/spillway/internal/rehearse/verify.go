@@ -104,18 +104,25 @@ func (r *rehearsal) withWarning(ctx context.Context, text string) string {
 	if err != nil {
 		return text
 	}
-	var message string
-	var latest time.Time
+	var since time.Time
 	if r.pod != nil {
-		latest = r.pod.CreationTimestamp.Time
+		since = r.pod.CreationTimestamp.Time
 	}
-	for i := range list.Items {
-		event := &list.Items[i]
-		if _, seen := translate.EventSeen(event); strings.HasPrefix(event.InvolvedObject.Name, r.objects.name) && seen.After(latest) {
-			message, latest = ": "+event.Message, seen.Time
+	return text + latestWarning(list.Items, r.objects.name, since)
+}
+
+// latestWarning returns a suffix with the message of the latest Event about an object with that prefix, or "".
+func latestWarning(events []corev1.Event, prefix string, since time.Time) (suffix string) {
+	for i := range events {
+		event := &events[i]
+		if event.Reason == "ClaimMisbound" || event.Reason == "ClaimLost" {
+			continue // every transfer unbinds its PVC for a moment
+		}
+		if _, seen := translate.EventSeen(event); strings.HasPrefix(event.InvolvedObject.Name, prefix) && seen.After(since) {
+			suffix, since = ": "+event.Message, seen.Time
 		}
 	}
-	return text + message
+	return suffix
 }
 
 // poll calls check until it waits for nothing, and shows what it waits for. It retries errors of an API server that is
