@@ -226,7 +226,7 @@ func removePVC(pvc *corev1.PersistentVolumeClaim) *Step {
 	case pvc.DeletionTimestamp == nil:
 		return &Step{Kind: Delete, Object: pvc}
 	}
-	return wait("", "waiting for the deletion of PVC %s: no pod may mount it", pvc.Name)
+	return wait("", "waiting for the deletion of PVC %s, which stays while a pod mounts it", pvc.Name)
 }
 
 // mayBeAttached reports whether a VolumeAttachment has named a volume. Its finalizer stays until the volume is deleted.
