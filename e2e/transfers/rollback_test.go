@@ -1,0 +1,120 @@
+//go:build linux
+
+package transfers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/e2e/framework"
+	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
+)
+
+// refuseWorkload makes the provider reject the twin of the StatefulSet's pod, but not that of a mover.
+const refuseWorkload = `
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: %[1]s}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods]}]
+  validations: [{expression: "object.metadata.name != 'db-0' || !request.namespace.startsWith('%[1]s')"}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: %[1]s}
+spec: {policyName: %[1]s, validationActions: [Deny]}
+`
+
+// TestRollback_PodCannotStart brings a volume home from a peer in which its pod has never run.
+func TestRollback_PodCannotStart(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nil)
+	f.check(f.Lab.Cluster(peer).Apply(t.Context(), fmt.Appendf(nil, refuseWorkload, f.namespace)))
+	w, _ := f.startDefaultWriter()
+	f.migrate(statefulSet, peer, "--no-wait")
+	f.eventually("the pod is bound to the virtual node", func(ctx context.Context) error {
+		pod, err := f.Home.CoreV1().Pods(f.namespace).Get(ctx, w.name, metav1.GetOptions{})
+		if err == nil && (pod.Spec.NodeName != framework.VirtualNode || pod.Status.StartTime != nil) {
+			err = fmt.Errorf("it is %s on node %q", pod.Status.Phase, pod.Spec.NodeName)
+		}
+		return err
+	})
+	f.control("rollback")
+	f.finishRun(w, home)
+}
+
+// TestRollback_DeadPeer follows the manual's way back to the retained disk. It then peers the clusters again.
+func TestRollback_DeadPeer(t *testing.T) {
+	f := newFixture(t, nil)
+	w, _ := f.startDefaultWriter()
+	retained := f.disks(home)
+	f.migrate(statefulSet, peer)
+	f.expectServing(peer, w)
+	w.stopLoad()
+
+	link := f.Lab.Cluster(peer).Link()
+	restore := sync.OnceFunc(func() {
+		f.check(link.Restore())
+		ctx := context.Background()
+		_, err := f.RunCLI(ctx, timeout, peer, "unpeer", home, "--discard-volumes", "--force")
+		f.check(errors.Join(err, f.Peer(ctx)))
+	})
+	t.Cleanup(restore)
+	f.check(link.Cut(lab.Refuse))
+	f.eventually("the virtual node is NotReady", func(ctx context.Context) error {
+		node, err := f.Home.CoreV1().Nodes().Get(ctx, framework.VirtualNode, metav1.GetOptions{})
+		if err == nil && isReady(node) {
+			err = errors.New("it is Ready")
+		}
+		return err
+	})
+	f.expectRefusal(home, []string{"unpeer", peer, "--force"}, statefulPVC, "--discard-volumes")
+	f.spillway("unpeer", peer, "--discard-volumes", "--timeout", timeout.String())
+	f.control("rollback", "--discard-writes")
+	restore() // ends the twin, which the test could still reach
+
+	w.ledger.Discard(peer)
+	f.startLoad(w)
+	f.finishRun(w, home)
+	f.expectDisks(home, retained)
+}
+
+// TestRollback_PeeringDeleted copies a volume home although the Peering was deleted without the CLI's checks.
+func TestRollback_PeeringDeleted(t *testing.T) {
+	f := newFixture(t, nil)
+	w, _ := f.startDefaultWriter()
+	f.migrate(statefulSet, peer)
+	f.expectServing(peer, w)
+	t.Cleanup(func() { f.check(f.Peer(context.Background())) })
+
+	peerings, err := peeringclient.New(f.Lab.Cluster(home).Config())
+	f.check(err)
+	f.check(peerings.Delete(t.Context(), peer, metav1.DeleteOptions{}))
+	f.eventually("the removal waits for the volume", func(ctx context.Context) error {
+		p, err := peerings.Get(ctx, peer, metav1.GetOptions{})
+		if err == nil && !meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionVolumesRemoved) {
+			err = fmt.Errorf("its conditions are %v", p.Status.Conditions)
+		}
+		return err
+	})
+	f.control("rollback")
+	f.expectServing(home, w)
+	f.release()
+	f.eventually("the Peering is gone", func(ctx context.Context) error {
+		if _, err := peerings.Get(ctx, peer, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
+			return errors.Join(errors.New("it exists"), err)
+		}
+		return nil
+	})
+	f.expectServing(home, w)
+}
