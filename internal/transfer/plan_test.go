@@ -147,6 +147,16 @@ func TestPlan_RefusesToDiscardSeveralTransfers(t *testing.T) {
 	w.expect(name, v1alpha1.TransferAborted, v1alpha1.ReasonTransferNotRevertible, "has moved again")
 }
 
+func TestPlan_ReportsNoLossWhileALaterTransferSwitches(t *testing.T) {
+	w := newWorld(t, 1, shape{})
+	oldest := w.move(copyMethod)
+	back := w.begin(copyMethod)
+	w.runUntil("the volume is back", func() bool {
+		w.expect(oldest, v1alpha1.TransferCompleted, "", "retained at home")
+		return w.status(back).Phase == v1alpha1.TransferCompleted
+	})
+}
+
 func TestPlan_ForgetsADiskThatIsBackInUse(t *testing.T) {
 	w := newWorld(t, 1, shape{})
 	name := w.move(copyMethod)

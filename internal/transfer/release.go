@@ -28,7 +28,8 @@ func (p *planner) awaitRelease() *Step {
 func (p *planner) describeCompleted() (reason, message string) {
 	retains := false
 	for _, v := range p.volumes() {
-		if v.pvc != nil && v.pv == nil && v.RetainedVolume != "" {
+		// A later transfer holds the PVC while it replaces the volume.
+		if v.pvc != nil && v.pv == nil && v.RetainedVolume != "" && v.pvc.Annotations[v1alpha1.AnnotationTransferHold] == "" {
 			return v1alpha1.ReasonTransferTargetLost, "PVC " + v.PVC + " has no volume: to return to the retained disk without the " +
 				"later writes, run spillway migrate rollback --discard-writes"
 		}
