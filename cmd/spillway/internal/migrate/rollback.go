@@ -74,6 +74,9 @@ func checkCanRollBack(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 }
 
 func rolledBackMessage(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string {
+	if m.Spec.Rollback && m.Spec.Volumes != nil && m.Spec.Volumes.RollbackMethod == v1alpha1.TransferDiscardWrites {
+		return "The workloads are back on their retained disks, without the writes since the move."
+	}
 	return "Everything is back where it was: " + console.Sentence(statusMessage(m))
 }
 

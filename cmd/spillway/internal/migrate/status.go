@@ -210,7 +210,7 @@ func nextAction(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 	case v1alpha1.MigrationRefused:
 		return "Nothing has moved. Fix the cause and migrate again."
 	case v1alpha1.MigrationRolledBack:
-		return "Everything is back where it was. Fix the cause and migrate again."
+		return "The workloads are back where they were. Fix the cause and migrate again."
 	}
 	if isRollbackBlocked(m) {
 		return "Fix the cause and try again: " + subcommand(ref, "resume", m)
