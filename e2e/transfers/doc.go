@@ -6,5 +6,5 @@
 //
 //	go test -v -timeout 30m ./e2e/transfers
 //
-//suite:needs cores=1.5 memory=5GiB takes=10m
+//suite:needs cores=1.5 memory=5GiB takes=15m
 package transfers

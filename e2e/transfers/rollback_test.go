@@ -62,15 +62,17 @@ func TestRollback_DeadPeer(t *testing.T) {
 	f.expectServing(peer, w)
 	w.stopLoad()
 
-	link := f.Lab.Cluster(peer).Link()
-	restore := sync.OnceFunc(func() {
-		f.check(link.Restore())
+	provider := f.Lab.Cluster(peer)
+	restore := sync.OnceValue(func() error {
 		ctx := context.Background()
-		_, err := f.RunCLI(ctx, timeout, peer, "unpeer", home, "--discard-volumes", "--force")
-		f.check(errors.Join(err, f.Peer(ctx)))
+		if err := provider.Restart(ctx, lab.APIServer); err != nil {
+			return err
+		}
+		_, err := f.RunCLI(ctx, timeout, peer, "unpeer", home, "--discard-volumes", "--timeout", timeout.String())
+		return errors.Join(err, f.Peer(ctx))
 	})
-	t.Cleanup(restore)
-	f.check(link.Cut(lab.Refuse))
+	t.Cleanup(func() { f.check(restore()) })
+	f.check(provider.Kill(t.Context(), lab.APIServer))
 	f.eventually("the virtual node is NotReady", func(ctx context.Context) error {
 		node, err := f.Home.CoreV1().Nodes().Get(ctx, framework.VirtualNode, metav1.GetOptions{})
 		if err == nil && isReady(node) {
@@ -81,7 +83,7 @@ func TestRollback_DeadPeer(t *testing.T) {
 	f.expectRefusal(home, []string{"unpeer", peer, "--force"}, statefulPVC, "--discard-volumes")
 	f.spillway("unpeer", peer, "--discard-volumes", "--timeout", timeout.String())
 	f.control("rollback", "--discard-writes")
-	restore() // ends the twin, which the test could still reach
+	f.check(restore()) // ends the twin, which the test could still reach
 
 	w.ledger.Discard(peer)
 	f.startLoad(w)
