@@ -346,8 +346,10 @@ func TestForeignObjects(t *testing.T) {
 
 func TestStop(t *testing.T) {
 	f := newFixture(t, toPeer()).connect()
-	if f.stop() || f.stop() {
-		t.Fatal("gone while both pods terminate")
+	for range 2 { // the first call deletes the Jobs
+		if f.stop() {
+			t.Fatal("gone while both pods terminate")
+		}
 	}
 	if f.terminate(f.home); f.stop() {
 		t.Fatal("gone while one pod terminates")
