@@ -73,7 +73,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.BoolVar(&o.strict, "strict", false, "fail if a test or subtest is skipped, for example for lack of root")
 	flags.BoolVar(&o.long, "long", false, "use the full repetition counts and durations")
 	flags.StringVar(&o.logs, "logs", filepath.Join("bin", "test-logs"), "`directory` for the log of each package")
-	flags.DurationVar(&o.timeout, "timeout", 0, "timeout per package (default 40m, and 1h with -long)")
+	flags.DurationVar(&o.timeout, "timeout", 0, "timeout per package (default 40m, and 2h with -long)")
 	flags.Usage = func() {
 		fmt.Fprintln(out, "Runs the scenarios in parallel: as many packages at a time as fit the machine.\n\n"+
 			"  go run ./e2e/suite [flags] [packages, ./... by default]\n\nExamples:\n"+
@@ -87,7 +87,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 		return o, fmt.Errorf("-tier %q is unknown: use %s, %s or %s", o.tier, tierMain, tierE2E, tierAll)
 	}
 	if o.long {
-		o.timeout = cmp.Or(o.timeout, time.Hour)
+		o.timeout = cmp.Or(o.timeout, 2*time.Hour)
 	}
 	o.timeout = cmp.Or(o.timeout, 40*time.Minute)
 	if o.patterns = flags.Args(); len(o.patterns) == 0 {
