@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -237,18 +238,19 @@ func TestBoundedCache_Limits(t *testing.T) {
 func TestBoundedCache_Watch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(sizedService("shop", 0, maxNamespaceBytes))
-		services, changes := client.CoreV1().Services("shop"), 0
-		c := newBoundedCache(Config{Changed: func() { changes++ }}, "Services", informer.ListWatch(client, services, nil), bySize)
+		services := client.CoreV1().Services("shop")
+		var changes atomic.Int32 // the relist is woken by a timer, which does not order it after a read
+		c := newBoundedCache(Config{Changed: func() { changes.Add(1) }}, "Services", informer.ListWatch(client, services, nil), bySize)
 		go c.run(t.Context())
-		expect := func(what string, err error, wantChanges int, want ...string) {
+		expect := func(what string, err error, wantChanges int32, want ...string) {
 			t.Helper()
 			synctest.Wait()
 			var got []string
 			for _, s := range c.list() {
 				got = append(got, s.Name)
 			}
-			if err != nil || changes != wantChanges || !slices.Equal(got, want) {
-				t.Fatalf("%s: objects %v after %d changes (%v), want %v after %d", what, got, changes, err, want, wantChanges)
+			if err != nil || changes.Load() != wantChanges || !slices.Equal(got, want) {
+				t.Fatalf("%s: objects %v after %d changes (%v), want %v after %d", what, got, changes.Load(), err, want, wantChanges)
 			}
 		}
 		expect("the list", nil, 1, "0")
