@@ -108,7 +108,7 @@ func startProcess(t *testing.T, config Config, keys Keys, capabilities []int) (a
 	}
 	started := make(chan error)
 	go func() {
-		runtime.LockOSThread() // for good: the thread loses capabilities
+		runtime.LockOSThread() // never unlocked, because the thread loses capabilities
 		for c := range unix.CAP_LAST_CAP + 1 {
 			if !slices.Contains(capabilities, c) {
 				_ = unix.Prctl(unix.PR_CAPBSET_DROP, uintptr(c), 0, 0, 0) // an older kernel lacks some

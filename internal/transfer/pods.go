@@ -226,6 +226,6 @@ func (p *planner) unpeerAdvice(peer, then string) string {
 	if at := p.status.ProgressTime; at != nil && p.facts.Now.Sub(at.Time) < nodeTimeout {
 		return ""
 	}
-	return fmt.Sprintf(" (only if peer %s is gone for good: make sure that it runs nothing, and run spillway unpeer %[1]s "+
+	return fmt.Sprintf(" (only if peer %s is permanently gone: make sure that it runs nothing, and run spillway unpeer %[1]s "+
 		"--discard-volumes%s)", peer, then)
 }

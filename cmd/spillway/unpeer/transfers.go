@@ -17,7 +17,7 @@ import (
 )
 
 // DiscardEffect says what --discard-volumes does when a peering is removed.
-const DiscardEffect = "aborts these transfers and gives up the data in the provider for good; retained disks at home stay"
+const DiscardEffect = "aborts these transfers and permanently discards the data in the provider; retained disks at home stay"
 
 // blockers returns the transferred volumes that depend on the parts that r removes.
 func (r removal) blockers(ctx context.Context) (blockers []transfers.Blocker, err error) {

@@ -69,7 +69,7 @@ const unpeerExample = `  # preview the impact on pods
   # stop borrowing from a peer, but keep sharing with it
   spillway unpeer cloud --borrow-only
 
-  # see what would be lost with the transferred volumes of a peer that is gone for good
+  # see what would be lost with the transferred volumes of a peer that is permanently gone
   spillway unpeer cloud --discard-volumes --dry-run
 
   # at a provider whose consumer is lost

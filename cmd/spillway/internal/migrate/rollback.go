@@ -29,11 +29,11 @@ You cannot undo it: to move again, create another Migration.
 Volumes are copied back into new disks, which loses nothing. --overwrite-retained-disks and --discard-writes use the
 retained disks instead. Both lose data: the command says which, and asks for confirmation on a terminal.
 
-A rollback waits for a peer that does not answer, because the pod may still run there. If the peer is gone for good,
+A rollback waits for a peer that does not answer, because the pod may still run there. If the peer is permanently gone,
 run spillway unpeer --discard-volumes first.`,
 		Example: `  spillway migrate rollback web-to-cloud -n shop
 
-  # the peer is gone for good: return to the data as it was at the time of the move
+  # the peer is permanently gone: return to the data as it was at the time of the move
   spillway unpeer cloud --discard-volumes
   spillway migrate rollback db-to-cloud -n shop --discard-writes`,
 		PreRunE: func(*cobra.Command, []string) error {

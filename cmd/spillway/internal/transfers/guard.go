@@ -185,7 +185,7 @@ func (s consumerState) onlyCopy(ref cluster.KubeconfigRef, name, peer, transfer 
 		b.Loss = fmt.Sprintf("all writes since %s are lost; its retained disk at home stays (PersistentVolume %s)",
 			disk.CommitTime(), disk.Volume)
 		if migration != "" {
-			b.WayOut += fmt.Sprintf("; if %s is gone for good, first run %s, then return to the retained disk: %s", peer,
+			b.WayOut += fmt.Sprintf("; if %s is permanently gone, first run %s, then return to the retained disk: %s", peer,
 				ref.Spillway("unpeer", peer, "--discard-volumes"),
 				ref.Spillway("migrate rollback", migration, "-n", namespace, "--discard-writes"))
 		}
