@@ -19,6 +19,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/internal/informer"
@@ -167,8 +168,11 @@ func (s *scenario) checkOneTwinEach(ctx context.Context, pods []corev1.Pod) erro
 		}
 		delete(count, pods[i].UID)
 	}
-	for uid := range count {
-		problems = append(problems, fmt.Sprintf("a twin of pod %s, which does not exist", uid))
+	for i := range all {
+		if twin := &all[i]; count[originUID(twin)] > 0 {
+			problems = append(problems, fmt.Sprintf("twin %s has no pod: %s on node %q, deletionTimestamp %v, grace period %d",
+				twin.Name, twin.Status.Phase, twin.Spec.NodeName, twin.DeletionTimestamp, ptr.Deref(twin.DeletionGracePeriodSeconds, -1)))
+		}
 	}
 	if len(problems) > 0 {
 		return errors.New(strings.Join(problems, "\n"))
