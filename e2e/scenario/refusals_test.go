@@ -95,33 +95,10 @@ func rejectionCases() []rejectionCase {
 // denyMondays creates an admission policy in the provider that rejects pods with the label "monday" in a namespace.
 func (s *scenario) denyMondays(namespace string) {
 	s.Helper()
-	api, only := s.provider.Kube.AdmissionregistrationV1(), &admissionregistrationv1.MatchResources{
+	only := &admissionregistrationv1.MatchResources{
 		NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: namespace}}}
-	_, err := api.ValidatingAdmissionPolicies().Create(s.ctx, &admissionregistrationv1.ValidatingAdmissionPolicy{
-		ObjectMeta: metav1.ObjectMeta{Name: "monday"},
-		Spec: admissionregistrationv1.ValidatingAdmissionPolicySpec{
-			MatchConstraints: &admissionregistrationv1.MatchResources{ResourceRules: []admissionregistrationv1.NamedRuleWithOperations{{
-				RuleWithOperations: admissionregistrationv1.RuleWithOperations{
-					Operations: []admissionregistrationv1.OperationType{admissionregistrationv1.Create},
-					Rule: admissionregistrationv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"},
-						Resources: []string{"pods"}},
-				}}}},
-			Validations: []admissionregistrationv1.Validation{{
-				Expression: "!has(object.metadata.labels) || !('monday' in object.metadata.labels)", Message: "not on a Monday"}},
-		},
-	}, metav1.CreateOptions{})
-	s.must(err)
-	_, err = api.ValidatingAdmissionPolicyBindings().Create(s.ctx, &admissionregistrationv1.ValidatingAdmissionPolicyBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: "monday"},
-		Spec: admissionregistrationv1.ValidatingAdmissionPolicyBindingSpec{
-			PolicyName: "monday", MatchResources: only,
-			ValidationActions: []admissionregistrationv1.ValidationAction{admissionregistrationv1.Deny},
-		},
-	}, metav1.CreateOptions{})
-	s.must(err)
-	s.Cleanup(func() {
-		s.must(api.ValidatingAdmissionPolicies().Delete(s.ctx, "monday", metav1.DeleteOptions{}))
-	})
+	s.validatePods("monday", admissionregistrationv1.Create, only, admissionregistrationv1.Validation{
+		Expression: "!has(object.metadata.labels) || !('monday' in object.metadata.labels)", Message: "not on a Monday"})
 	probe := s.fakeTwin("probe", s.consumer.id) // a plain pod would be rejected for missing fields
 	probe.Labels["monday"] = "yes"
 	s.eventually(shortTimeout, "the admission policy takes effect", func(ctx context.Context) error {

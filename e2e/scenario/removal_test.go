@@ -32,7 +32,7 @@ func TestInterruptedTwinRemoval(t *testing.T) {
 	twin, err := s.getTwin(s.ctx, local.UID)
 	s.must(err)
 
-	lift := s.denySecondWrite(twin)
+	s.denySecondWrite(twin)
 	s.deletePod(local.Name, metav1.DeleteOptions{})
 	s.eventually(shortTimeout, "the first write is stored", func(ctx context.Context) error {
 		twin, err := s.getTwin(ctx, local.UID)
@@ -41,36 +41,20 @@ func TestInterruptedTwinRemoval(t *testing.T) {
 		}
 		return err
 	})
-	lift()
 	s.eventually(shortTimeout, "the twin is removed", s.checkEmpty)
 }
 
-// denySecondWrite makes the provider's admission, which runs before each of the two writes, deny the removal of a
-// terminating twin until lift is called.
-func (s *scenario) denySecondWrite(twin *corev1.Pod) (lift func()) {
+// denySecondWrite makes the provider's admission, which runs before each of the two writes, deny a tenant the removal
+// of a terminating twin. It also denies dry runs, to show when it takes effect.
+func (s *scenario) denySecondWrite(twin *corev1.Pod) {
 	s.Helper()
-	api, name := s.provider.Kube.AdmissionregistrationV1(), "interrupt-"+twin.Namespace
-	_, err := api.ValidatingAdmissionPolicies().Create(s.ctx, &admissionv1.ValidatingAdmissionPolicy{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec: admissionv1.ValidatingAdmissionPolicySpec{
-			MatchConstraints: &admissionv1.MatchResources{
-				NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: twin.Namespace}},
-				ResourceRules: []admissionv1.NamedRuleWithOperations{{RuleWithOperations: admissionv1.RuleWithOperations{
-					Operations: []admissionv1.OperationType{admissionv1.Delete},
-					Rule:       admissionv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"pods"}},
-				}}},
-			},
-			Validations: []admissionv1.Validation{{Expression: "!request.dryRun && !has(oldObject.metadata.deletionTimestamp)"}},
-		},
-	}, metav1.CreateOptions{})
-	s.must(err)
-	s.Cleanup(func() { s.must(api.ValidatingAdmissionPolicies().Delete(s.ctx, name, metav1.DeleteOptions{})) })
-	_, err = api.ValidatingAdmissionPolicyBindings().Create(s.ctx, &admissionv1.ValidatingAdmissionPolicyBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: name,
-			ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
-	}, metav1.CreateOptions{})
-	s.must(err)
+	match := &admissionv1.MatchResources{
+		NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: twin.Namespace}},
+	}
+	s.validatePods("interrupt-"+twin.Namespace, admissionv1.Delete, match, admissionv1.Validation{
+		Expression: "!request.dryRun && !(has(oldObject.metadata.deletionTimestamp) && " +
+			"request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-'))",
+	})
 	s.eventually(shortTimeout, "the admission policy takes effect", func(ctx context.Context) error {
 		dryRun := metav1.DeleteOptions{DryRun: []string{metav1.DryRunAll}}
 		if s.provider.Kube.CoreV1().Pods(twin.Namespace).Delete(ctx, twin.Name, dryRun) == nil {
@@ -78,5 +62,4 @@ func (s *scenario) denySecondWrite(twin *corev1.Pod) (lift func()) {
 		}
 		return nil
 	})
-	return func() { s.must(api.ValidatingAdmissionPolicyBindings().Delete(s.ctx, name, metav1.DeleteOptions{})) }
 }

@@ -124,29 +124,8 @@ func TestFullQuotaBlocksReturn(t *testing.T) {
 // rejectPods makes the provider's admission reject new pods of an app.
 func (s *scenario) rejectPods(app string) {
 	s.Helper()
-	api, name := s.provider.Kube.AdmissionregistrationV1(), "no-"+app
-	_, err := api.ValidatingAdmissionPolicies().Create(s.ctx, &admissionv1.ValidatingAdmissionPolicy{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec: admissionv1.ValidatingAdmissionPolicySpec{
-			MatchConstraints: &admissionv1.MatchResources{
-				ObjectSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": app}},
-				ResourceRules: []admissionv1.NamedRuleWithOperations{{RuleWithOperations: admissionv1.RuleWithOperations{
-					Operations: []admissionv1.OperationType{admissionv1.Create},
-					Rule:       admissionv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"pods"}},
-				}}},
-			},
-			Validations: []admissionv1.Validation{{Expression: "false", Message: "none of these here"}},
-		},
-	}, metav1.CreateOptions{})
-	s.must(err)
-	s.Cleanup(func() { s.must(api.ValidatingAdmissionPolicies().Delete(s.ctx, name, metav1.DeleteOptions{})) })
-	_, err = api.ValidatingAdmissionPolicyBindings().Create(s.ctx, &admissionv1.ValidatingAdmissionPolicyBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: name,
-			ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
-	}, metav1.CreateOptions{})
-	s.must(err)
-	s.Cleanup(func() { s.must(api.ValidatingAdmissionPolicyBindings().Delete(s.ctx, name, metav1.DeleteOptions{})) })
+	match := &admissionv1.MatchResources{ObjectSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": app}}}
+	s.validatePods("no-"+app, admissionv1.Create, match, admissionv1.Validation{Expression: "false", Message: "none of these here"})
 	s.eventually(shortTimeout, "the admission policy takes effect", func(ctx context.Context) error {
 		pod := s.remotePod(app)
 		pod.Namespace = metav1.NamespaceDefault
