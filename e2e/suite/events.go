@@ -29,6 +29,7 @@ type result struct {
 	log           string // path of the file with the full output
 	took          time.Duration
 	cpuTime       time.Duration // CPU time, including child processes that the tests waited for
+	machineCPU    time.Duration // CPU time of the whole machine while the package ran
 	tests         []*testResult // in order of completion
 	skips         []string      // the skipped tests and subtests, each with its reason
 	err           error         // a failure outside of any test

@@ -73,7 +73,7 @@ func requirementsOf(packages []testPackage) []requirements {
 
 // runPackage runs the tests of a package, holding the shared pair if the package needs it.
 func (r *runner) runPackage(ctx context.Context, p testPackage) result {
-	start := time.Now()
+	start, cpuBefore := time.Now(), machineCPUTime()
 	environment, err := r.pair.acquire(ctx, p.requirements)
 	res := result{path: p.name(), err: err}
 	if err == nil {
@@ -83,7 +83,7 @@ func (r *runner) runPackage(ctx context.Context, p testPackage) result {
 	if r.strict {
 		res.err = errors.Join(res.err, res.skipError())
 	}
-	res.took = time.Since(start)
+	res.took, res.machineCPU = time.Since(start), machineCPUTime()-cpuBefore
 	return res
 }
 

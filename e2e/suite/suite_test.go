@@ -35,6 +35,21 @@ func TestParseNeeds(t *testing.T) {
 	}
 }
 
+func TestParseCPUTime(t *testing.T) {
+	for name, tc := range map[string]struct {
+		stat string
+		want time.Duration
+	}{
+		"idle, iowait and steal do not count": {"cpu  100 200 300 9000 9000 400 500 9000 0 0\ncpu0 1 1 1 1 1 1 1 1 0 0\n", 15 * time.Second},
+		"truncated":                           {"cpu  100 200\n", 0},
+		"unreadable":                          {"", 0},
+	} {
+		if got := parseCPUTime(tc.stat); got != tc.want {
+			t.Errorf("%s: got %s, want %s", name, got, tc.want)
+		}
+	}
+}
+
 func TestReadRequirements_FromAnyFile(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
