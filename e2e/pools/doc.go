@@ -7,5 +7,5 @@
 //
 //	go test -v -run 'TestWithPools/gang' ./e2e/pools
 //
-//suite:needs cores=1.2 memory=6GiB takes=4m
+//suite:needs cores=1.7 memory=6GiB takes=4m
 package pools

@@ -8,6 +8,6 @@
 //
 //	go test -v -run TestForeignPod ./e2e/scenario
 //
-//suite:needs cores=0.9 memory=6GiB takes=10m
+//suite:needs cores=1.5 memory=6GiB takes=10m
 //suite:needs main cores=0.6 memory=6GiB takes=4m only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
 package scenario
