@@ -102,6 +102,7 @@ func DialWithCredentials(ctx context.Context, p *v1alpha1.Peering, credentials [
 	config.WrapTransport = transport.ResettableTokenSourceWrapTransport(l.tokens)
 	l.Access = rest.CopyConfig(config) // no response limit, because logs may exceed it
 	limitResponses(config, maxResponseBytes)
+	disableWatchCompression(config)
 	l.Access.Dial = l.streamDialer.DialContext
 	instrument(config, p.Name)
 	peerings, err := peeringclient.New(config)

@@ -241,3 +241,26 @@ func TestLimitResponses(t *testing.T) {
 		t.Errorf("read %d bytes of a watch: %v", n, err)
 	}
 }
+
+func TestDisableWatchCompression(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Accept-Encoding", r.Header.Get("Accept-Encoding"))
+	}))
+	defer server.Close()
+	config := &rest.Config{Host: server.URL}
+	disableWatchCompression(config)
+	client, err := rest.HTTPClientFor(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{"/pods": "gzip", "/pods?watch=true": "identity"} {
+		resp, err := client.Get(server.URL + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		if got := resp.Header.Get("Accept-Encoding"); got != want {
+			t.Errorf("%s accepts %q, want %q", path, got, want)
+		}
+	}
+}
