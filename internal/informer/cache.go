@@ -1,6 +1,6 @@
 // Package informer provides typed caches of API objects with change notifications.
 //
-// It is a thin layer over client-go's Reflector: the store is an Indexer, and each change is passed to one function
+// It is a thin layer over client-go's Reflector: the store is an indexed map, and each change is passed to one function
 // that usually queues a key. Compared with a SharedInformer it holds no second copy in a DeltaFIFO, needs one goroutine
 // instead of three, and reconnects within two seconds after an outage (the informer factory does not expose the
 // Reflector's backoff, kubernetes#136943).
@@ -15,7 +15,9 @@ package informer
 import (
 	"context"
 	"fmt"
+	"math"
 	"reflect"
+	"slices"
 	"sync"
 	"time"
 
@@ -54,22 +56,19 @@ type Options[T Object] struct {
 // concurrent use.
 type Cache[T Object] struct {
 	opts    Options[T]
-	indexer cache.Indexer
+	indexer *indexer[T]
 	synced  chan struct{}
 	writeMu sync.Mutex // held during a change and its call of Changed
 }
 
 // New returns a Cache that is empty until Run.
 func New[T Object](opts Options[T]) *Cache[T] {
-	if opts.Indexers == nil {
-		opts.Indexers = cache.Indexers{}
-	}
 	if opts.Trim == nil {
 		opts.Trim = DropManagedFields[T]
 	}
 	return &Cache[T]{
 		opts:    opts,
-		indexer: cache.NewIndexer(cache.MetaNamespaceKeyFunc, opts.Indexers),
+		indexer: newIndexer[T](opts.Indexers),
 		synced:  make(chan struct{}),
 	}
 }
@@ -107,23 +106,29 @@ func (c *Cache[T]) HasSynced() bool {
 
 // Get returns the object, or false. The namespace is empty for cluster-scoped objects.
 func (c *Cache[T]) Get(namespace, name string) (T, bool) {
-	key := name
-	if namespace != "" {
-		key = namespace + "/" + name
-	}
-	return c.byKey(key)
+	return c.indexer.get(cache.NewObjectName(namespace, name))
 }
 
 // List returns all objects in unspecified order.
-func (c *Cache[T]) List() []T { return typed[T](c.indexer.List()) }
+func (c *Cache[T]) List() []T { return c.indexer.list() }
 
 // Index returns the objects with the given value in the named index. It panics if there is no such index.
 func (c *Cache[T]) Index(indexer, value string) []T {
-	objs, err := c.indexer.ByIndex(indexer, value)
-	if err != nil {
-		panic(fmt.Sprintf("informer cache %s: %v", c.opts.Name, err)) // a programming error: index names are constants
+	return c.indexer.byIndex(indexer, value, math.MaxInt)
+}
+
+// IndexValues returns the values that objects have in the named index, in unspecified order.
+func (c *Cache[T]) IndexValues(indexer string) []string { return c.indexer.indexValues(indexer) }
+
+// Any reports whether an object that Index would return matches. It reads only a few objects if many match. match is
+// called without a lock, and may be called more than once for an object.
+func (c *Cache[T]) Any(indexer, value string, match func(T) bool) bool {
+	for limit := 8; ; limit *= 16 {
+		objs := c.indexer.byIndex(indexer, value, limit)
+		if found := slices.ContainsFunc(objs, match); found || len(objs) < limit {
+			return found
+		}
 	}
-	return typed[T](objs)
 }
 
 // Swap trims now and stores it in place of before, which Get has returned. It does nothing if the watch has replaced
@@ -137,24 +142,7 @@ func (c *Cache[T]) Swap(before, now T) {
 }
 
 // Len is the number of objects.
-func (c *Cache[T]) Len() int { return len(c.indexer.ListKeys()) }
-
-func (c *Cache[T]) byKey(key string) (T, bool) {
-	var none T
-	obj, ok, err := c.indexer.GetByKey(key)
-	if err != nil || !ok {
-		return none, false
-	}
-	return obj.(T), true
-}
-
-func typed[T Object](objs []any) []T {
-	out := make([]T, len(objs))
-	for i, obj := range objs {
-		out[i] = obj.(T)
-	}
-	return out
-}
+func (c *Cache[T]) Len() int { return c.indexer.len() }
 
 // store is the view of a Cache that the Reflector writes to, from one goroutine.
 type store[T Object] Cache[T]
@@ -183,9 +171,7 @@ func (s *store[T]) Delete(obj any) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	var none T
-	if err := s.indexer.Delete(o); err != nil {
-		return err
-	}
+	s.indexer.set(cache.MetaObjectToName(o), none)
 	s.changed(o, none)
 	return nil
 }
@@ -195,10 +181,6 @@ func (s *store[T]) Replace(objs []any, _ string) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	c := (*Cache[T])(s)
-	before := make(map[string]T, c.Len())
-	for _, o := range c.List() {
-		before[cache.MetaObjectToName(o).String()] = o
-	}
 	now := make([]T, 0, len(objs))
 	for _, obj := range objs {
 		o, ok := obj.(T)
@@ -208,12 +190,10 @@ func (s *store[T]) Replace(objs []any, _ string) error {
 		s.trim(o)
 		now = append(now, o)
 	}
-	if err := s.indexer.Replace(objs, ""); err != nil {
-		return err
-	}
+	before := s.indexer.replace(now)
 	var none T
 	for _, o := range now {
-		key := cache.MetaObjectToName(o).String()
+		key := cache.MetaObjectToName(o)
 		if old, ok := before[key]; !ok {
 			s.changed(none, o)
 		} else if old.GetResourceVersion() != o.GetResourceVersion() {
@@ -242,11 +222,7 @@ func (s *store[T]) putLocked(obj any) error {
 		return fmt.Errorf("put into cache %s: unexpected %T", s.opts.Name, obj)
 	}
 	s.trim(o)
-	old, _ := (*Cache[T])(s).byKey(cache.MetaObjectToName(o).String())
-	if err := s.indexer.Add(o); err != nil {
-		return err
-	}
-	s.changed(old, o)
+	s.changed(s.indexer.set(cache.MetaObjectToName(o), o), o)
 	return nil
 }
 
