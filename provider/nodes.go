@@ -217,11 +217,7 @@ func (n *Nodes) Busy(peer string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	v := n.peers[peer]
-	if v == nil {
-		return false
-	}
-	pods, _ := v.pair.Pods()
-	return len(pods) > 0
+	return v != nil && v.pair.HasPods()
 }
 
 // Pods returns the cached pods that are bound to virtual nodes; they must not be modified. complete is false until all

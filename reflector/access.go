@@ -48,12 +48,7 @@ func (p *Pair) Access() (Access, bool) {
 // heldNamespaces returns the namespaces whose tenant namespace must not be deleted, because it may contain twins or
 // PVCs.
 func (p *Pair) heldNamespaces() map[string]bool {
-	held := map[string]bool{}
-	for _, pod := range p.core.Pods.List() {
-		if core.IsReportedRunning(pod) {
-			held[pod.Namespace] = true
-		}
-	}
+	held := p.core.Pods.NamespacesWith(core.IsReportedRunning)
 	for _, namespace := range p.home.volumes.Namespaces(p.core.Config.Peer) {
 		held[namespace] = true
 	}

@@ -178,7 +178,8 @@ func TestPair_LargePods(t *testing.T) {
 		env.remove(env.home, "pods", "shop", "first")
 		env.advance(2 * core.RejectedRetryInterval)
 		env.expectPeerWrites("the budget has capacity", "delete pods shop-1f2e/first", "create pods shop-1f2e/pod-9")
-		if twin, _ := env.pair.core.Namespace("shop").Twins.Get("shop-1f2e", "pod-9"); twin == nil || core.Cost(twin) < Large {
+		twin, err := env.peer.Tracker().Get(corev1.SchemeGroupVersion.WithResource("pods"), "shop-1f2e", "pod-9")
+		if err != nil || core.Cost(twin) < Large {
 			t.Error("the twin is not created from the whole pod")
 		}
 		env.remove(env.home, "pods", "shop", "pod-9")

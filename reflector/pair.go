@@ -100,6 +100,11 @@ func (p *Pair) Pods() ([]*corev1.Pod, bool) {
 	return slices.DeleteFunc(p.core.Pods.List(), core.IsIdle), synced
 }
 
+// HasPods reports whether Pods would list a pod.
+func (p *Pair) HasPods() bool {
+	return len(p.core.Pods.NamespacesWith(func(pod *corev1.Pod) bool { return !core.IsIdle(pod) })) > 0
+}
+
 // PodsOn is Pods for one virtual node. The second result is also false if the node is not one of the pair's.
 func (p *Pair) PodsOn(node string) ([]*corev1.Pod, bool) {
 	list, synced := p.core.Pods.ListOn(node)

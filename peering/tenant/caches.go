@@ -66,7 +66,7 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 		},
 	})
 	c.Pods = informer.New(informer.Options[*corev1.Pod]{
-		Name: "pods", ListWatch: informer.ListWatch(client, core.Pods(metav1.NamespaceAll), nil), Trim: trimPod,
+		Name: "pods", ListWatch: informer.ListWatch(client, core.Pods(metav1.NamespaceAll), nil), Trim: informer.WithDedup(trimPod),
 		PageSize: informer.UserPageSize,
 		Changed: func(oldObj, newObj *corev1.Pod) {
 			if oldObj != nil && (newObj == nil || oldObj.UID != newObj.UID) {

@@ -110,7 +110,7 @@ func (c *Collector) watchPods(ctx context.Context, name string) *watchedNode {
 		Name: fmt.Sprintf("pods on %s", name),
 		ListWatch: informer.ListWatch(c.cfg.Client, c.cfg.Client.CoreV1().Pods(metav1.NamespaceAll),
 			func(o *metav1.ListOptions) { o.FieldSelector = selector }),
-		Trim: trimPod, Changed: func(oldObj, newObj *corev1.Pod) { c.podChanged(ctx, n, oldObj, newObj) },
+		Trim: informer.WithDedup(trimPod), Changed: func(oldObj, newObj *corev1.Pod) { c.podChanged(ctx, n, oldObj, newObj) },
 	})
 	c.running.Go(func() { pods.Run(watchCtx) })
 	return n

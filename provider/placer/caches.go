@@ -40,7 +40,7 @@ func NewCaches(client kubernetes.Interface, changed func()) *Caches {
 	all := metav1.NamespaceAll
 	return &Caches{
 		pods: informer.New(informer.Options[*corev1.Pod]{
-			Name: "pods to place", ListWatch: informer.ListWatch(client, core.Pods(all), nil), Trim: trimPod,
+			Name: "pods to place", ListWatch: informer.ListWatch(client, core.Pods(all), nil), Trim: informer.WithDedup(trimPod),
 			PageSize: informer.UserPageSize,
 			Changed:  onRelevantChange(samePod, changed), Indexers: cache.Indexers{
 				indexOwner: podOwnerIndexFunc, indexOrphan: orphanIndexFunc, indexMoving: movingIndexFunc,

@@ -29,7 +29,7 @@ const (
 func (p *Placer) watchPending(ctx context.Context, needed *notifier) {
 	waiting := newNotifier()
 	pods := informer.New(informer.Options[*corev1.Pod]{
-		Name: "pending pods", Trim: trimPod, PageSize: informer.UserPageSize,
+		Name: "pending pods", Trim: informer.WithDedup(trimPod), PageSize: informer.UserPageSize,
 		ListWatch: informer.ListWatch(p.cfg.Client, p.cfg.Client.CoreV1().Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 			o.FieldSelector = "status.phase=" + string(corev1.PodPending)
 		}),

@@ -259,6 +259,7 @@ func TestDrift(t *testing.T) {
 			if row.change != nil {
 				row.change(p)
 			}
+			checkStripped(t, p.local, p.twin, testEnv())
 			patch, subresource, err := Drift(p.local, p.twin, testEnv())
 			if err != nil {
 				t.Fatal(err)

@@ -3,7 +3,6 @@ package core
 import (
 	"cmp"
 	"maps"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -126,15 +125,15 @@ func (p *Pair) Decide(namespace, name string, o residency.Object) residency.Acti
 		o.InUse = (o.Present || p.needsNewObjects(namespace, k)) && p.HasRunningPods(namespace)
 		return residency.Decide(g, o)
 	}
-	users := p.ReferencingPods(k, namespace, name)
-	o.Wanted = slices.ContainsFunc(users, p.isWanted)
+	reference := namespace + "/" + name
+	o.Wanted = p.Pods.Any(string(k), reference, p.isWanted)
 	if k == KindSecret && p.isIngressSecret(namespace, name) {
 		o.Wanted, o.InUse = true, o.Present && p.HasRunningPods(namespace)
 	}
 	if residency.Decide(g, o) == residency.Sync {
 		return residency.Sync
 	}
-	o.InUse = o.InUse || (o.Present || k != KindToken) && slices.ContainsFunc(users, p.IsRunning)
+	o.InUse = o.InUse || (o.Present || k != KindToken) && p.Pods.Any(string(k), reference, p.IsRunning)
 	return residency.Decide(g, o)
 }
 
@@ -151,8 +150,8 @@ func (p *Pair) needsNewObjects(namespace string, k Kind) bool {
 // Grants returns the grants of all namespaces that are not terminating. It also records whether the peer is active,
 // that is, runs pods of home or may do so.
 func (p *Pair) Grants() map[string]residency.Grant {
-	grants, active := map[string]residency.Grant{}, slices.ContainsFunc(p.Pods.List(),
-		func(pod *corev1.Pod) bool { return IsReportedRunning(pod) || p.IsRunning(pod) })
+	running := p.Pods.NamespacesWith(func(pod *corev1.Pod) bool { return IsReportedRunning(pod) || p.IsRunning(pod) })
+	grants, active := map[string]residency.Grant{}, len(running) > 0
 	for _, ns := range p.Home.Namespaces.List() {
 		if ns.DeletionTimestamp == nil {
 			g := p.grantOverNodes(ns.Name)

@@ -34,7 +34,7 @@ func newRemoteNamespace(p *Pair, local, remote string) *RemoteNamespace {
 	client := p.Config.Remote
 	ns.Twins = NewRemoteCache(ns, KindPod, informer.Options[*corev1.Pod]{
 		Name: "twins in " + remote, ListWatch: informer.ListWatch(client, client.CoreV1().Pods(remote), ns.OriginSelector(nil)),
-		Trim:    translate.TrimTwin,
+		Trim:    p.Pods.trimTwin,
 		Changed: func(before, after *corev1.Pod) { p.Hooks.OnTwinChange(ns, before, after) },
 	})
 	ns.Copies = make(map[Kind]CopyCache, len(p.Home.Copiers))

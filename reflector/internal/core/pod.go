@@ -73,7 +73,7 @@ func (p *Pair) HasRunningPods(namespace string) bool {
 	if ns := p.Namespace(namespace); ns != nil && ns.HasSynced() {
 		running = p.IsRunning
 	}
-	return slices.ContainsFunc(p.Pods.Index(cache.NamespaceIndex, namespace), running)
+	return p.Pods.Any(cache.NamespaceIndex, namespace, running)
 }
 
 // IsLoadingPods reports whether a pod of a namespace has a twin and is still a stub, as after a restart. Its references

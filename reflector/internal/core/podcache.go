@@ -13,6 +13,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // PodCache holds the local pods on the virtual nodes of a pair. It has one watch for each node, because a field
@@ -20,6 +21,7 @@ import (
 type PodCache struct {
 	pair    *Pair
 	watches atomic.Pointer[[]*nodeWatch] // replaced while holding mu; the first is that of PairConfig.Node
+	dedup   informer.PodDeduplicator     // for the pods and their twins
 
 	mu  sync.Mutex
 	ctx context.Context // guarded by mu; nil unless run is running
@@ -55,7 +57,10 @@ func (c *PodCache) newWatch(node string) *nodeWatch {
 			string(KindToken):     skipIdle(tokenIndex),
 			string(KindPVC):       skipIdle(pvcIndex),
 		},
-		Trim: func(pod *corev1.Pod) { p.Hooks.TrimPod(pod) },
+		Trim: func(pod *corev1.Pod) {
+			p.Hooks.TrimPod(pod)
+			c.dedup.Dedup(pod)
+		},
 		Changed: func(before, after *corev1.Pod) {
 			p.Hooks.OnPodChange(before, after)
 			if after == nil && !p.isListed(node) && c.updateWatches() {
@@ -64,6 +69,12 @@ func (c *PodCache) newWatch(node string) *nodeWatch {
 		},
 		PageSize: informer.UserPageSize,
 	})}
+}
+
+// trimTwin reduces a twin before it is cached.
+func (c *PodCache) trimTwin(twin *corev1.Pod) {
+	translate.StripTwin(twin)
+	c.dedup.Dedup(twin)
 }
 
 // run runs the watches until ctx is canceled, and returns when they have stopped.
@@ -168,6 +179,24 @@ func (c *PodCache) ListOn(node string) (pods []*corev1.Pod, synced bool) {
 // Index returns the pods with the given value in the named index.
 func (c *PodCache) Index(indexer, value string) []*corev1.Pod {
 	return c.collect(func(w *nodeWatch) []*corev1.Pod { return w.Index(indexer, value) })
+}
+
+// Any reports whether a pod with the given value in the named index matches. It reads only a few pods if many do.
+func (c *PodCache) Any(indexer, value string, match func(*corev1.Pod) bool) bool {
+	return slices.ContainsFunc(c.all(), func(w *nodeWatch) bool { return w.Any(indexer, value, match) })
+}
+
+// NamespacesWith returns the namespaces in which a pod matches.
+func (c *PodCache) NamespacesWith(match func(*corev1.Pod) bool) map[string]bool {
+	found := map[string]bool{}
+	for _, w := range c.all() {
+		for _, namespace := range w.IndexValues(cache.NamespaceIndex) {
+			if !found[namespace] && w.Any(cache.NamespaceIndex, namespace, match) {
+				found[namespace] = true
+			}
+		}
+	}
+	return found
 }
 
 func (c *PodCache) collect(list func(*nodeWatch) []*corev1.Pod) []*corev1.Pod {

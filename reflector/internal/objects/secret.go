@@ -34,6 +34,6 @@ func secretConfig() copier.Config[*corev1.Secret] {
 		Translate:     translate.Secret,
 		Equal:         translate.SecretEqual,
 		NeedsRecreate: translate.SecretReplace,
-		TrimCopy:      func(o *corev1.Secret) { translate.TrimMeta(&o.ObjectMeta) },
+		TrimCopy:      translate.StripSecret,
 	}
 }

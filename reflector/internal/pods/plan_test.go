@@ -51,6 +51,12 @@ func runPlan(t *testing.T, rows map[string]planRow) {
 			if got.err != nil {
 				t.Fatal(got.err)
 			}
+			if stripped := row.twin.DeepCopy(); stripped != nil {
+				translate.StripTwin(stripped)
+				if diff := cmp.Diff(got, plan(row.local, stripped, env), cmp.AllowUnexported(step{})); diff != "" {
+					t.Errorf("step (-whole twin +cached twin):\n%s", diff)
+				}
+			}
 			if diff := cmp.Diff(row.want, got.summary()); diff != "" {
 				t.Errorf("step (-want +got):\n%s\npatch %s", diff, got.patch)
 			}
