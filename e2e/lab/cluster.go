@@ -98,7 +98,8 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 	dir := filepath.Join(l.dir, "run", opts.Name)
 	c := &Cluster{lab: l, index: index, opts: opts, procs: map[string]*Proc{}, layout: layout{
 		pki: pki{dir: dir}, name: opts.Name, dir: dir, audit: l.opts.Audit, podGroups: opts.PodGroups,
-		podCIDR: opts.PodCIDR, serviceCIDR: opts.ServiceCIDR, advertise: address, egress: l.opts.InCluster,
+		podCIDR: opts.PodCIDR, serviceCIDR: opts.ServiceCIDR, advertise: address, egress: l.opts.InCluster && !opts.light,
+		light: opts.light,
 	}}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return c, fmt.Errorf("create directory of cluster %s: %w", opts.Name, err)
@@ -125,7 +126,7 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 // startProxies starts the proxy in front of the API server and, if enabled, its egress proxy.
 func (c *Cluster) startProxies(ctx context.Context) error {
 	at := "127.0.0.1"
-	if c.layout.egress {
+	if c.lab.opts.InCluster {
 		at = c.layout.port.ip // peers run in pods, which can reach this address
 	}
 	var err error
@@ -257,7 +258,7 @@ func (c *Cluster) start(component string, args []string, env ...string) error {
 	}
 	p, err := c.lab.startProcess(Process{
 		Name: c.Name() + "-" + component, Path: path, Args: args, Env: env, Dir: c.layout.dir, tuned: true,
-		prioritized: component == APIServer,
+		prioritized: component == APIServer, light: c.opts.light,
 	})
 	if err != nil {
 		return err

@@ -31,6 +31,7 @@ type layout struct {
 	advertise   string // address for the kubernetes Service, or empty
 	audit       bool
 	podGroups   bool
+	light       bool
 	egress      bool // the API server reaches the cluster through egressSocket
 }
 
@@ -102,6 +103,9 @@ func (l layout) apiServerArgs() []string {
 	if l.podGroups {
 		args = append(args, podGroupsGate, "--runtime-config=scheduling.k8s.io/v1beta1=true")
 	}
+	if l.light {
+		args = append(args, "--enable-priority-and-fairness=false")
+	}
 	if l.egress {
 		args = append(args, "--egress-selector-config-file="+l.file("egress.yaml"))
 	}
@@ -137,6 +141,9 @@ func (l layout) controllerManagerArgs() []string {
 		// This controller fetches the schemas of all kinds only to write warnings for policy authors. It stays enabled
 		// where Spillway is installed in the cluster.
 		controllers += ",-validatingadmissionpolicy-status-controller"
+	}
+	if l.light {
+		controllers = lightControllers
 	}
 	return append(l.controllerArgs(),
 		"--horizontal-pod-autoscaler-sync-period="+AutoscalerPeriod.String(),

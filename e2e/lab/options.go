@@ -76,6 +76,8 @@ type ClusterOptions struct {
 	// PodCIDR and ServiceCIDR default to 10.(100+i).0.0/16 and
 	// 10.(200+i).0.0/16 for cluster number i. Two clusters may overlap.
 	PodCIDR, ServiceCIDR string
+
+	light bool // see AddLightClusters
 }
 
 // NodeGroup is a set of identical simulated nodes, named PREFIX-1, PREFIX-2, …

@@ -36,6 +36,7 @@ type Process struct {
 
 	tuned       bool // a Kubernetes component; see package tuning
 	prioritized bool // an API server
+	light       bool // a process of a light cluster
 }
 
 // Proc is a process of a lab. It runs in its own session (so Ctrl-C reaches only the owner), carries the lab's mark and
@@ -151,6 +152,14 @@ func (p *Proc) markStopped() *run {
 }
 
 func (p Process) start(cmd *exec.Cmd) error {
+	if p.light {
+		cmd.Env = slices.Concat(cmd.Env, lightEnv())
+		err := cmd.Start()
+		if err == nil {
+			lowerPriority(cmd.Process.Pid)
+		}
+		return err
+	}
 	if !p.tuned {
 		return cmd.Start()
 	}

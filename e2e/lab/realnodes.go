@@ -144,7 +144,7 @@ func (r *realNodes) start(ctx context.Context, l *Lab) error {
 
 // names returns the names of the real nodes of cluster i.
 func (r *realNodes) names(i int) []string {
-	if r == nil {
+	if r == nil || i >= len(r.plan.Clusters) { // light clusters are not in the plan
 		return nil
 	}
 	var names []string

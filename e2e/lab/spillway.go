@@ -124,7 +124,7 @@ func (c *Cluster) startSpillway(ctx context.Context, o SpillwayOptions) error {
 		return err
 	}
 	p, err := c.lab.Start(ctx, Process{
-		Name: c.Name() + "-" + Spillwayd, Path: o.Binary, Env: o.Env,
+		Name: c.Name() + "-" + Spillwayd, Path: o.Binary, Env: o.Env, light: c.opts.light,
 		Args: slices.Concat([]string{"controller", "--kubeconfig", kubeconfig, "--context", c.Name(), "--webhook-address", "127.0.0.1:0",
 			"--kubelet-address", c.layout.port.ip}, usage, o.Args),
 	})
