@@ -148,6 +148,11 @@ bench: bin/lab ## Measure Spillway against plain Kubernetes, with the tunnel up 
 	bin/lab build
 	go run ./e2e/bench $(ARGS)
 
+.PHONY: bench-scale
+bench-scale: bin/lab ## Measure up to 10 000 pods, 1000 namespaces and 20 peers, each beside its floor (root); prints tables and writes JSON
+	bin/lab build
+	go run ./e2e/bench -scale $(ARGS)
+
 .PHONY: bench-scenarios
 bench-scenarios: bin/lab ## Measure failover, propagation and idle cost on the clusters of the scenarios (root; RUN=pattern)
 	bin/lab build

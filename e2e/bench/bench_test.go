@@ -183,13 +183,14 @@ func TestCountWrites(t *testing.T) {
 }
 
 func TestReplaceBlock(t *testing.T) {
+	const docsBegin, docsEnd = "<!-- bench: begin -->", "<!-- bench: end -->"
 	page := "# A\n" + docsBegin + "\nold\n" + docsEnd + "\nafter\n"
-	got, err := replaceBlock([]byte(page), "new\n")
+	got, err := replaceBlock([]byte(page), blockOffloading, "new\n")
 	want := "# A\n" + docsBegin + "\n```\nnew\n```\n" + docsEnd + "\nafter\n"
 	if err != nil || string(got) != want {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
-	if _, err := replaceBlock([]byte("# A\n"), "new"); err == nil {
+	if _, err := replaceBlock([]byte("# A\n"), blockOffloading, "new"); err == nil {
 		t.Error("a page without markers was accepted")
 	}
 }
@@ -200,14 +201,19 @@ func TestDocsPage_HasMarkers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := replaceBlock(page, ""); err != nil {
-		t.Error(err)
+	for _, block := range []string{blockOffloading, blockScale} {
+		if _, err := replaceBlock(page, block, ""); err != nil {
+			t.Error(err)
+		}
 	}
 }
 
 func TestRender_Golden(t *testing.T) {
-	const golden = "testdata/report.txt"
-	got := render(exampleResult())
+	checkGolden(t, "testdata/report.txt", render(exampleResult()))
+}
+
+func checkGolden(t *testing.T, golden, got string) {
+	t.Helper()
 	if *update {
 		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
 			t.Fatal(err)
@@ -235,7 +241,7 @@ func exampleResult() *result {
 		PeakWorkingSetMiB: exampleMemory(70),
 		Own: &spillwaydWrites{1000,
 			map[string]int64{"patch pods/status": 1100, "delete pods": 1000, "delete pods (404)": 10, "create serviceaccounts/token": 1000},
-			map[string]int64{"create pods": 1000, "delete pods": 1000, "create secrets": 1000, "delete secrets": 1000}},
+			map[string]int64{"create pods": 1000, "delete pods": 1000, "create secrets": 1000, "delete secrets": 100, "deletecollection secrets": 20}},
 	}
 	use := func(n float64) *costs {
 		c := cost{map[string]int64{"create pods": int64(4 * n)}, map[string]float64{roleLeader: n / 800, lab.APIServer: n / 100, lab.Etcd: n / 1000}}
@@ -245,7 +251,7 @@ func exampleResult() *result {
 		for _, n := range r.Pods {
 			for i, load := range []string{loadPlain, loadFloor, loadSpillway} {
 				seconds := float64(n*(i+1)*(round+1)) / 200
-				r.Samples = append(r.Samples, sample{Load: load, Pods: n, Round: round + 1, ReadySeconds: seconds, GoneSeconds: seconds / 2,
+				r.Samples = append(r.Samples, sample{Load: load, Pods: n, Round: round + 1, ReadySeconds: seconds, GoneSeconds: seconds / 2, SecretsGoneSeconds: seconds,
 					OtherCores: 0.2, Start: use(float64(n)), Whole: use(float64(2 * n)), WorkingSetMiB: exampleMemory(60)})
 			}
 		}

@@ -46,7 +46,7 @@ func (s *benchCluster) findContainers(ctx context.Context) error {
 		case pod.Namespace == lab.AgentNamespace:
 			role = roleGateway
 		case pod.Name == ptr.Deref(lease.Spec.HolderIdentity, ""):
-			role = roleLeader
+			role, s.leaderPod = roleLeader, pod.Name
 		}
 		if s.containers[role], err = s.labCluster.ContainerCgroup(ctx, pod.Namespace, pod.Name); err != nil {
 			return err
@@ -105,6 +105,12 @@ func (p *peakMemory) record(m memoryUsage) {
 		p.peak.Consumer[role] = max(p.peak.Consumer[role], m.Consumer[role])
 		p.peak.Provider[role] = max(p.peak.Provider[role], m.Provider[role])
 	}
+}
+
+func (p *peakMemory) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.peak = nil
 }
 
 // get returns nil when nothing was recorded.

@@ -11,19 +11,19 @@ import (
 // docsPath is the page that holds the published report, relative to the repository root.
 const docsPath = "docs/decide/benchmarks.md"
 
-// Markers that delimit the report in the page.
+// Names of the page's blocks that hold a report.
 const (
-	docsBegin = "<!-- bench: begin -->"
-	docsEnd   = "<!-- bench: end -->"
+	blockOffloading = "bench"
+	blockScale      = "bench-scale"
 )
 
-// updateDocs replaces the report in the page at path.
-func updateDocs(path, report string) error {
+// updateDocs replaces the report in a block of the page at path.
+func updateDocs(path, block, report string) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("read the page (run from the root of the checkout): %w", err)
 	}
-	page, err = replaceBlock(page, report)
+	page, err = replaceBlock(page, block, report)
 	if err != nil {
 		return fmt.Errorf("update %s: %w", path, err)
 	}
@@ -33,8 +33,9 @@ func updateDocs(path, report string) error {
 	return nil
 }
 
-// replaceBlock replaces the text between the two markers with report.
-func replaceBlock(page []byte, report string) ([]byte, error) {
+// replaceBlock replaces the text between the two markers of a block with report.
+func replaceBlock(page []byte, block, report string) ([]byte, error) {
+	docsBegin, docsEnd := "<!-- "+block+": begin -->", "<!-- "+block+": end -->"
 	before, rest, ok := strings.Cut(string(page), docsBegin)
 	_, after, ok2 := strings.Cut(rest, docsEnd)
 	if !ok || !ok2 {

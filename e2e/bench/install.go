@@ -26,8 +26,13 @@ const tunnelTimeout = 5 * time.Minute
 
 // startClusters starts the lab, installs the chart with its defaults, and peers the clusters through the link to the provider.
 // It returns when the tunnel is up.
-func (b *testbed) startClusters(ctx context.Context, logger *progressLogger, audit bool) (consumer, provider *rest.Config, err error) {
-	simulated := []lab.NodeGroup{{Count: nodesPerCluster}}
+func (b *testbed) startClusters(ctx context.Context, o options, logger *progressLogger, audit bool) (consumer, provider *rest.Config, err error) {
+	dir, err := lab.BuildSpillway(ctx, logger)
+	if err != nil {
+		return nil, nil, err
+	}
+	b.cli = filepath.Join(dir, "spillway")
+	simulated := []lab.NodeGroup{{Count: max(minNodes, o.maxPods()/podsPerNode+1)}}
 	b.lab, err = lab.Up(ctx, lab.Options{InCluster: true, Progress: logger, Audit: audit, Clusters: []lab.ClusterOptions{
 		{Name: consumerName, Real: 1, Simulated: simulated}, {Name: providerName, Real: 1, Simulated: simulated},
 	}})
@@ -37,13 +42,16 @@ func (b *testbed) startClusters(ctx context.Context, logger *progressLogger, aud
 	if err := b.scheduleOn(ctx, true); err != nil { // Spillway's pods
 		return nil, nil, err
 	}
-	if err := b.lab.StartSpillway(ctx, lab.SpillwayOptions{InCluster: true, Agents: true}); err != nil {
+	spillway := lab.SpillwayOptions{
+		InCluster: true, Agents: true, CLI: b.cli, Binary: filepath.Join(dir, lab.Spillwayd), Values: profileValues(o.profileDir),
+	}
+	if err := b.lab.StartSpillway(ctx, spillway); err != nil {
 		return nil, nil, err
 	}
 	if err := b.scheduleOn(ctx, false); err != nil { // the measured pods
 		return nil, nil, err
 	}
-	if err := b.peer(ctx); err != nil {
+	if err := b.peer(ctx, providerName); err != nil {
 		return nil, nil, err
 	}
 	for _, c := range b.lab.Clusters() {
@@ -52,9 +60,11 @@ func (b *testbed) startClusters(ctx context.Context, logger *progressLogger, aud
 		}
 	}
 	logger.printf("peered: %s is a virtual node of %s, and the tunnel is up", providerName, consumerName)
-	b.node = "spillway-" + providerName
+	b.node = virtualNode(providerName)
 	return b.lab.Cluster(consumerName).Config(), b.lab.Cluster(providerName).Config(), nil
 }
+
+func virtualNode(peer string) string { return "spillway-" + peer }
 
 func isRealNode(name string) bool { return strings.Contains(name, "-real-") }
 
@@ -80,15 +90,11 @@ func (b *testbed) scheduleOn(ctx context.Context, realNodes bool) error {
 }
 
 // peer runs `spillway peer`.
-func (b *testbed) peer(ctx context.Context) error {
-	dir, err := lab.BuildSpillway(ctx, nil)
-	if err != nil {
-		return err
-	}
-	peer := exec.CommandContext(ctx, filepath.Join(dir, "spillway"), "peer", "--kubeconfig", b.lab.Kubeconfig(),
-		"--context", consumerName, "--remote-context", providerName)
+func (b *testbed) peer(ctx context.Context, provider string) error {
+	peer := exec.CommandContext(ctx, b.cli, "peer", "--kubeconfig", b.lab.Kubeconfig(),
+		"--context", consumerName, "--remote-context", provider, "--timeout", tunnelTimeout.String())
 	if out, err := peer.CombinedOutput(); err != nil {
-		return fmt.Errorf("peer the clusters: %w\n%s", err, out)
+		return fmt.Errorf("peer with %s: %w\n%s", provider, err, out)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -21,47 +22,74 @@ const (
 	loadSpillway = "spillway"
 )
 
-// loadTimeout limits the wait for a load's pods to become Ready or be deleted.
-const loadTimeout = 5 * time.Minute
+// The wait for a load's pods to become Ready or be deleted is limited to loadTimeout, plus timeoutPerPod for each pod.
+const loadTimeout, timeoutPerPod = 5 * time.Minute, 75 * time.Millisecond
 
-// placement is where a load creates pods.
+// maxConcurrentRequests limits the requests that create or delete the objects of a load.
+const maxConcurrentRequests = 16
+
+// labelShard keeps the selectors of a load's Deployments apart.
+const labelShard = "bench.spillway.dev/shard"
+
+// shard is where an equal part of every load runs.
+type shard struct {
+	plainNamespace, offloadedNamespace string
+	provider                           *benchCluster
+	node                               string // the provider's virtual node
+}
+
+// placement is where a load creates one Deployment.
 type placement struct {
 	cluster   *benchCluster
 	namespace string
 	node      string // empty: the scheduler chooses among the cluster's own nodes
+	shard     int    // index in testbed.shards
 }
 
 func (b *testbed) placements(load string) []placement {
-	switch load {
-	case loadPlain:
-		return []placement{{b.provider, plainNamespace, ""}}
-	case loadFloor:
-		return []placement{{b.consumer, plainNamespace, ""}, {b.provider, plainNamespace, ""}}
-	case loadSpillway, loadAlways, loadBurst, loadLate:
-		return []placement{{b.consumer, offloadedNamespace, b.node}}
+	var all []placement
+	for i, s := range b.shards {
+		switch load {
+		case loadPlain:
+			all = append(all, placement{s.provider, s.plainNamespace, "", i})
+		case loadFloor:
+			all = append(all, placement{b.consumer, s.plainNamespace, "", i}, placement{s.provider, s.plainNamespace, "", i})
+		case loadSpillway, loadAlways, loadBurst, loadLate:
+			all = append(all, placement{b.consumer, s.offloadedNamespace, s.node, i})
+		default:
+			panic("bench: no such load: " + load)
+		}
 	}
-	panic("bench: no such load: " + load)
+	return all
 }
+
+// replicas returns how many of a load's n pods belong to a placement.
+func (b *testbed) replicas(p placement, n int) int {
+	return (n + len(b.shards) - 1 - p.shard) / len(b.shards)
+}
+
+func (p placement) deploymentName(load string) string { return fmt.Sprintf("%s-%d", load, p.shard) }
 
 func (b *testbed) isOffloaded(load string) bool { return b.placements(load)[0].node != "" }
 
 // forEachPlacement calls fn concurrently for all placements of a load.
 func (b *testbed) forEachPlacement(ctx context.Context, load string, fn func(context.Context, placement) error) error {
 	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentRequests)
 	for _, p := range b.placements(load) {
 		g.Go(func() error { return fn(ctx, p) })
 	}
 	return g.Wait()
 }
 
-// startLoad creates a Deployment of n pods for each placement of a load and returns the time until all pods were Ready.
+// startLoad creates a Deployment for each placement of a load of n pods and returns the time until all pods were Ready.
 func (b *testbed) startLoad(ctx context.Context, load string, n int) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	start := time.Now()
 	err := b.forEachPlacement(ctx, load, func(ctx context.Context, p placement) error {
 		deployments := p.cluster.client.AppsV1().Deployments(p.namespace)
-		if _, err := deployments.Create(ctx, b.deployment(load, p, n), metav1.CreateOptions{}); err != nil {
+		if _, err := deployments.Create(ctx, b.deployment(load, p, b.replicas(p, n)), metav1.CreateOptions{}); err != nil {
 			return fmt.Errorf("create a Deployment: %w", err)
 		}
 		return nil
@@ -69,53 +97,58 @@ func (b *testbed) startLoad(ctx context.Context, load string, n int) (time.Durat
 	if err != nil {
 		return 0, err
 	}
-	end, err := b.waitForAll(load, b.clustersRunning(load), func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, load, n) })
+	want := b.podsByCluster(load, n)
+	end, err := b.waitForAll(load, func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, load, want[s]) })
 	return end.Sub(start), err
 }
 
-// deleteLoad deletes the load's Deployments and returns the time until no pod or token Secret was left in either
-// cluster.
-func (b *testbed) deleteLoad(ctx context.Context, load string) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+// deletion holds the times from the deletion of a load until no pod was left in any cluster, and until no token Secret
+// was left either.
+type deletion struct{ pods, secrets time.Duration }
+
+// deleteLoad deletes the load's Deployments, and waits until its pods and all token Secrets are gone.
+func (b *testbed) deleteLoad(ctx context.Context, load string) (deletion, error) {
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	start := time.Now()
 	if err := b.deleteDeployments(ctx, load); err != nil {
-		return 0, err
+		return deletion{}, err
 	}
-	end, err := b.waitForAll(load, b.clusters(), func(s *benchCluster) (time.Time, error) { return s.tracker.waitGone(ctx, load) })
+	podsGone, err := b.waitForAll(load, func(s *benchCluster) (time.Time, error) { return s.tracker.waitGone(ctx, load) })
+	secretsGone := podsGone
 	if err == nil && b.isOffloaded(load) && b.lab != nil {
-		end, err = b.provider.waitTokenSecretsGone(ctx, end)
+		secretsGone, err = b.provider.waitTokenSecretsGone(ctx, podsGone)
 	}
-	return end.Sub(start), err
+	return deletion{podsGone.Sub(start), secretsGone.Sub(start)}, err
 }
 
 func (b *testbed) deleteDeployments(ctx context.Context, load string) error {
 	background := metav1.DeletePropagationBackground
 	return b.forEachPlacement(ctx, load, func(ctx context.Context, p placement) error {
 		deployments := p.cluster.client.AppsV1().Deployments(p.namespace)
-		if err := deployments.Delete(ctx, load, metav1.DeleteOptions{PropagationPolicy: &background}); err != nil {
+		if err := deployments.Delete(ctx, p.deploymentName(load), metav1.DeleteOptions{PropagationPolicy: &background}); err != nil {
 			return fmt.Errorf("delete the Deployment: %w", err)
 		}
 		return nil
 	})
 }
 
-// clustersRunning returns the clusters in which a load's pods must become Ready.
-func (b *testbed) clustersRunning(load string) []*benchCluster {
-	if b.isOffloaded(load) && b.lab != nil {
-		return b.clusters() // the provider's tracker reads the token Secrets
-	}
-	var clusters []*benchCluster
+// podsByCluster returns how many pods of a load of n must become Ready in each cluster.
+func (b *testbed) podsByCluster(load string, n int) map[*benchCluster]int {
+	pods := map[*benchCluster]int{}
 	for _, p := range b.placements(load) {
-		clusters = append(clusters, p.cluster)
+		pods[p.cluster] += b.replicas(p, n)
+		if p.node != "" && b.lab != nil { // the provider's tracker reads the token Secrets
+			pods[b.shards[p.shard].provider] += b.replicas(p, n)
+		}
 	}
-	return clusters
+	return pods
 }
 
 // waitForAll calls wait for each cluster and returns the latest of the times.
-func (b *testbed) waitForAll(load string, clusters []*benchCluster, wait func(*benchCluster) (time.Time, error)) (time.Time, error) {
+func (b *testbed) waitForAll(load string, wait func(*benchCluster) (time.Time, error)) (time.Time, error) {
 	var last time.Time
-	for _, s := range clusters {
+	for _, s := range b.allClusters() {
 		at, err := wait(s)
 		if err != nil {
 			return last, fmt.Errorf("load %s: %w", load, err)
@@ -132,9 +165,9 @@ func (b *testbed) deployment(load string, p placement, n int) *appsv1.Deployment
 	if load != loadSpillway {
 		spec.Tolerations = nil // left to the load's policy, if it has one
 	}
-	labels := map[string]string{labelLoad: load}
+	labels := map[string]string{labelLoad: load, labelShard: strconv.Itoa(p.shard)}
 	return &appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Name: load, Labels: labels},
+		ObjectMeta: metav1.ObjectMeta{Name: p.deploymentName(load), Labels: labels},
 		Spec: appsv1.DeploymentSpec{
 			Replicas: &replicas,
 			Selector: &metav1.LabelSelector{MatchLabels: labels},
@@ -152,6 +185,9 @@ func (b *testbed) podSpec(p placement) corev1.PodSpec {
 			corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("16Mi"),
 		}},
 	}}}
+	if b.noTokens {
+		spec.AutomountServiceAccountToken = new(false)
+	}
 	if p.node != "" {
 		named := corev1.NodeSelectorRequirement{Key: metav1.ObjectNameField, Operator: corev1.NodeSelectorOpIn, Values: []string{p.node}}
 		spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
@@ -176,13 +212,14 @@ func (b *testbed) measureSinglePod(ctx context.Context, load string) (time.Durat
 	if err != nil {
 		return 0, fmt.Errorf("create a pod: %w", err)
 	}
-	ready, err := b.waitForAll(label, b.clustersRunning(load), func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, label, 1) })
+	want := b.podsByCluster(load, 1)
+	ready, err := b.waitForAll(label, func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, label, want[s]) })
 	if err != nil {
 		return 0, err
 	}
 	if err := pods.Delete(ctx, pod.Name, metav1.DeleteOptions{}); err != nil {
 		return 0, fmt.Errorf("delete pod %s: %w", pod.Name, err)
 	}
-	_, err = b.waitForAll(label, b.clusters(), func(s *benchCluster) (time.Time, error) { return s.tracker.waitGone(ctx, label) })
+	_, err = b.waitForAll(label, func(s *benchCluster) (time.Time, error) { return s.tracker.waitGone(ctx, label) })
 	return ready.Sub(start), err
 }

@@ -8,6 +8,7 @@
 //
 //	go run ./e2e/bench          # starts two clusters; needs root
 //	go run ./e2e/bench -quick   # a short run
+//	go run ./e2e/bench -scale   # more pods, namespaces and peers; see scale.go
 //	go run ./e2e/bench -kubeconfig ~/.kube/config -consumer-context home -provider-context cloud -node spillway-cloud
 //
 // A missed target is reported but is not an error.
@@ -59,6 +60,9 @@ func main() {
 func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	klog.LogToStderr(false)
 	klog.SetOutput(io.Discard) // client-go logs errors for the watches that break when the clusters stop
+	if len(args) > 0 && args[0] == "-scale" {
+		return runScale(ctx, args[1:], out, progress)
+	}
 	o, err := parseFlags(args, progress)
 	if err != nil {
 		return err
@@ -89,7 +93,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if !o.writeDocs {
 		return nil
 	}
-	return updateDocs(docsPath, report)
+	return updateDocs(docsPath, blockOffloading, report)
 }
 
 // measure sets up the testbed and runs all loads.

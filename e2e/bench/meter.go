@@ -73,11 +73,16 @@ func (m *meter) read(ctx context.Context) (*costs, error) {
 	return &costs{Consumer: c[0], Provider: c[1]}, nil
 }
 
+// side returns 0 for the consumer and 1 for a provider, given an index in allClusters.
+func side(i int) int { return min(i, 1) }
+
 func (b *testbed) requestCounts(ctx context.Context) (counts [2][]lab.RequestCount, err error) {
-	for i, s := range b.clusters() {
-		if counts[i], err = s.labCluster.Requests(ctx); err != nil {
+	for i, s := range b.allClusters() {
+		requests, err := s.labCluster.Requests(ctx)
+		if err != nil {
 			return counts, err
 		}
+		counts[side(i)] = append(counts[side(i)], requests...)
 	}
 	return counts, nil
 }
@@ -87,15 +92,17 @@ const restOfNode = "rest of the real node"
 
 // cpuTimes returns the CPU times of both clusters, by component or role. No time is counted twice.
 func (b *testbed) cpuTimes() (all [2]map[string]time.Duration, err error) {
-	for i, s := range b.clusters() {
-		all[i] = map[string]time.Duration{}
+	all = [2]map[string]time.Duration{{}, {}}
+	for i, s := range b.allClusters() {
 		for _, name := range s.labCluster.Components() {
 			usage, err := s.labCluster.Component(name).Usage()
 			if err != nil {
 				return all, fmt.Errorf("read the usage of %s: %w", name, err)
 			}
-			all[i][name] = usage.CPU
+			all[side(i)][name] += usage.CPU
 		}
+	}
+	for i, s := range b.clusters() {
 		for role, cgroup := range s.containers {
 			usage, err := cgroup.Usage()
 			if err != nil {

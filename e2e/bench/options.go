@@ -13,6 +13,8 @@ import (
 	"time"
 )
 
+const defaultImage = "registry.k8s.io/pause:3.10"
+
 // errUsage reports an invalid command line. The details have already been printed.
 var errUsage = errors.New("wrong usage")
 
@@ -32,6 +34,11 @@ type options struct {
 	kubeconfig, consumer, provider string // select external clusters
 	node                           string // the virtual node
 	image                          string
+
+	// Only -scale sets the following.
+	noNamespaces bool   // the testbed starts without the namespaces of the loads
+	noTokens     bool   // the pods mount no ServiceAccount token
+	profileDir   string // where to save profiles of the leaders; empty for none
 }
 
 // isExternal reports whether the benchmark runs on existing clusters instead of starting a lab.
@@ -59,7 +66,7 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	f.StringVar(&o.consumer, "consumer-context", "", "kubeconfig context of the consumer")
 	f.StringVar(&o.provider, "provider-context", "", "kubeconfig context of the provider")
 	f.StringVar(&o.node, "node", "", "name of the consumer's virtual node")
-	f.StringVar(&o.image, "image", "registry.k8s.io/pause:3.10", "image of the pods; simulated nodes do not pull it")
+	f.StringVar(&o.image, "image", defaultImage, "image of the pods; simulated nodes do not pull it")
 	if err := f.Parse(args); err != nil {
 		return o, errUsage
 	}

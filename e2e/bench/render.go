@@ -17,7 +17,7 @@ import (
 // render returns the report as plain text, at most 120 columns wide.
 func render(r *result) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Spillway %s · Kubernetes %s · %s · %s\n%s\n", r.Spillway, r.Kubernetes, r.Go, r.Date.Format("2006-01-02 15:04 UTC"), r.Machine)
+	writeHeader(&b, r)
 	if !r.Outside {
 		b.WriteString("Spillway from the chart, in pods on real nodes, tunnel up. Measured pods on simulated nodes, each with its token.\n")
 	}
@@ -25,6 +25,7 @@ func render(r *result) string {
 	if len(r.Samples) > 0 {
 		loadTable(&b, r, "Until all pods are Ready", readySeconds)
 		loadTable(&b, r, "Until all pods are gone", goneSeconds)
+		secretsTable(&b, r)
 		roundTripTable(&b, r)
 	}
 	onePodLine(&b, r)
@@ -41,6 +42,10 @@ func render(r *result) string {
 	}
 	fmt.Fprintf(&b, "\nThe whole run took %.0f s.\n", r.TookSeconds)
 	return b.String()
+}
+
+func writeHeader(b *strings.Builder, r *result) {
+	fmt.Fprintf(b, "Spillway %s · Kubernetes %s · %s · %s\n%s\n", r.Spillway, r.Kubernetes, r.Go, r.Date.Format("2006-01-02 15:04 UTC"), r.Machine)
 }
 
 // writeTable writes aligned columns; cells are separated by tabs.
@@ -64,6 +69,17 @@ func loadTable(b *strings.Builder, r *result, title string, metric func(sample) 
 			formatRatioOf(loadSpillway, loadFloor), formatRatioOf(loadSpillway, loadPlain), formatRatioOf(loadFloor, loadPlain)))
 	}
 	writeTable(b, title, rows...)
+}
+
+func secretsTable(b *strings.Builder, r *result) {
+	if r.Outside {
+		return
+	}
+	rows := []string{"pods\tspillway"}
+	for _, n := range r.Pods {
+		rows = append(rows, fmt.Sprintf("%d\t%s", n, r.summarizeRounds(loadSpillway, n, 0, secretsGoneSeconds)))
+	}
+	writeTable(b, "Until all pods and their token Secrets are gone", rows...)
 }
 
 func roundTripTable(b *strings.Builder, r *result) {
@@ -168,17 +184,23 @@ func memoryTable(b *strings.Builder, r *result) {
 
 // verdictTable prints the targets that this run measured.
 func verdictTable(b *strings.Builder, r *result) {
-	var rows []string
-	for _, v := range verdicts(r) {
-		if !math.IsNaN(v.value) {
-			rows = append(rows, fmt.Sprintf("%s\t"+v.format+"\tat most "+v.format+"\t%s", v.name, v.value, v.limit, v.status()))
-		}
-	}
+	rows := verdictRows(verdicts(r))
 	if len(rows) == 0 {
 		fmt.Fprintf(b, "\nThe targets are about %d pods (-n %d): this run cannot judge them.\n", targetPods, targetPods)
 		return
 	}
 	writeTable(b, "Targets", rows...)
+}
+
+// verdictRows returns a table row for each target that was measured.
+func verdictRows(verdicts []verdict) []string {
+	var rows []string
+	for _, v := range verdicts {
+		if !math.IsNaN(v.value) {
+			rows = append(rows, fmt.Sprintf("%s\t"+v.format+"\tat most "+v.format+"\t%s", v.name, v.value, v.limit, v.status()))
+		}
+	}
+	return rows
 }
 
 func maxOtherCores(r *result) float64 {
@@ -188,6 +210,11 @@ func maxOtherCores(r *result) float64 {
 	}
 	for _, s := range r.Samples {
 		highest = max(highest, s.OtherCores)
+	}
+	for _, p := range r.Points {
+		for _, s := range p.Samples {
+			highest = max(highest, s.OtherCores)
+		}
 	}
 	return highest
 }

@@ -31,6 +31,7 @@ type result struct {
 	PeakWorkingSetMiB *memoryUsage         `json:"peakWorkingSetMiB,omitempty"`
 	Own               *spillwaydWrites     `json:"spillwaydWrites,omitempty"`
 	Burst             *burstResult         `json:"burst,omitempty"`
+	Points            []point              `json:"points,omitempty"` // only with -scale
 }
 
 // spillwaydWrites counts the writes of spillwayd in each cluster to start and delete Pods pods.

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,6 +19,8 @@ type sample struct {
 	Round        int     `json:"round"`
 	ReadySeconds float64 `json:"readySeconds"`
 	GoneSeconds  float64 `json:"goneSeconds"`
+	// SecretsGoneSeconds ends when no token Secret is left either.
+	SecretsGoneSeconds float64 `json:"secretsGoneSeconds"`
 	// OtherCores is the average number of cores that other programs used during the sample.
 	OtherCores float64 `json:"otherCores"`
 	// Start is the cost of starting the pods, Whole that of starting and deleting them. Both extend until the clusters
@@ -26,14 +29,20 @@ type sample struct {
 	Whole *costs `json:"whole,omitempty"`
 	// WorkingSetMiB is read when all pods are Ready.
 	WorkingSetMiB *memoryUsage `json:"workingSetMiB,omitempty"`
+
+	// Only -scale sets the following. Watches is read with WorkingSetMiB.
+	Stage   string       `json:"stage,omitempty"`
+	PeakMiB *memoryUsage `json:"peakWorkingSetMiB,omitempty"`
+	Watches *watchCounts `json:"watches,omitempty"`
 }
 
 // runner runs loads on a testbed.
 type runner struct {
-	options options
-	testbed *testbed
-	result  *result
-	logger  *progressLogger
+	options  options
+	testbed  *testbed
+	result   *result
+	logger   *progressLogger
+	profiler *profiler // nil if no profiles are taken
 }
 
 // job is one load to measure.
@@ -137,12 +146,13 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	if err != nil {
 		return out, err
 	}
+	stopProfile := s.profiler.startCPU(ctx, "start")
 	before := s.testbed.snapshotCPU()
 	ready, err := s.testbed.startLoad(ctx, j.load, j.pods)
-	if err != nil {
+	out.ReadySeconds, out.OtherCores = ready.Seconds(), s.testbed.otherCoresSince(before, ready)
+	if err := errors.Join(err, stopProfile()); err != nil {
 		return out, err
 	}
-	othersAtStart := s.testbed.otherCoresSince(before, ready)
 	if err := s.testbed.settle(ctx); err != nil {
 		return out, err
 	}
@@ -152,17 +162,24 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	if out.WorkingSetMiB, err = s.testbed.workingSets(); err != nil {
 		return out, err
 	}
-	before = s.testbed.snapshotCPU()
-	gone, err := s.testbed.deleteLoad(ctx, j.load)
-	if err != nil {
+	if out.Watches, err = s.testbed.addedWatches(ctx); err != nil {
 		return out, err
 	}
-	out.OtherCores = max(othersAtStart, s.testbed.otherCoresSince(before, gone))
+	if err := s.profiler.saveHeap(ctx); err != nil {
+		return out, err
+	}
+	stopProfile = s.profiler.startCPU(ctx, "delete")
+	before = s.testbed.snapshotCPU()
+	gone, err := s.testbed.deleteLoad(ctx, j.load)
+	out.OtherCores = max(out.OtherCores, s.testbed.otherCoresSince(before, gone.secrets))
+	if err := errors.Join(err, stopProfile()); err != nil {
+		return out, err
+	}
 	if err := s.testbed.settle(ctx); err != nil {
 		return out, err
 	}
 	out.Whole, err = meter.read(ctx)
-	out.ReadySeconds, out.GoneSeconds = ready.Seconds(), gone.Seconds()
+	out.GoneSeconds, out.SecretsGoneSeconds = gone.pods.Seconds(), gone.secrets.Seconds()
 	return out, err
 }
 

@@ -57,8 +57,9 @@ func (r *result) summarizeRounds(load string, pods int, rttMs float64, metric fu
 	return summarize(values)
 }
 
-func readySeconds(s sample) float64 { return s.ReadySeconds }
-func goneSeconds(s sample) float64  { return s.GoneSeconds }
+func readySeconds(s sample) float64       { return s.ReadySeconds }
+func goneSeconds(s sample) float64        { return s.GoneSeconds }
+func secretsGoneSeconds(s sample) float64 { return s.SecretsGoneSeconds }
 
 // cpuSeconds returns a metric that sums the CPU seconds of the given components in one cluster.
 func cpuSeconds(pick func(sample) *cost, components ...string) func(sample) float64 {

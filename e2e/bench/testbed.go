@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -31,15 +32,16 @@ const (
 
 	consumerName, providerName = "east", "west"
 
-	// nodesPerCluster nodes of 250 pods each fit twice the largest default load.
-	nodesPerCluster = 10
+	// A cluster has minNodes simulated nodes, or more to keep them at podsPerNode. Each fits 250 pods.
+	minNodes, podsPerNode = 10, 220
 )
 
 // benchCluster is one cluster under test. Its client connects directly, not through the link that adds latency.
 type benchCluster struct {
 	client     kubernetes.Interface
 	tracker    *podTracker
-	labCluster *lab.Cluster          // nil for an external cluster
+	labCluster *lab.Cluster // nil for an external cluster
+	leaderPod  string
 	containers map[string]lab.Cgroup // Spillway's containers by role; nil for an external cluster
 }
 
@@ -48,8 +50,14 @@ type testbed struct {
 	consumer, provider *benchCluster
 	node               string // the virtual node, in the consumer
 	image              string
-	lab                *lab.Lab // nil for external clusters
-	stop               context.CancelFunc
+	lab                *lab.Lab        // nil for external clusters
+	cli                string          // path of spillway; empty for external clusters
+	lightPeers         []*benchCluster // further providers; their costs are added to those of provider
+	shards             []shard
+	noTokens           bool
+	timeout            time.Duration // for a load's pods to become Ready, or to be deleted
+	baseWatches        *watchCounts  // nil if watches are not counted
+	stops              []context.CancelFunc
 	namespaces         []createdNamespace
 	peaks              peakMemory
 }
@@ -61,16 +69,16 @@ type createdNamespace struct {
 
 // newTestbed starts two peered clusters, or connects to the external ones in o. The caller must close it.
 func newTestbed(ctx context.Context, o options, logger *progressLogger, audit bool) (*testbed, error) {
-	b := &testbed{node: o.node, image: o.image, stop: func() {}}
+	b := &testbed{node: o.node, image: o.image, noTokens: o.noTokens, timeout: loadTimeout + time.Duration(o.maxPods())*timeoutPerPod}
 	var consumer, provider *rest.Config
 	var err error
 	if o.isExternal() {
 		consumer, provider, err = loadClusterConfigs(o)
 	} else {
-		consumer, provider, err = b.startClusters(ctx, logger, audit)
+		consumer, provider, err = b.startClusters(ctx, o, logger, audit)
 	}
 	if err == nil {
-		err = b.setUp(ctx, consumer, provider)
+		err = b.setUp(ctx, o, consumer, provider)
 	}
 	if err != nil {
 		b.close(context.WithoutCancel(ctx))
@@ -96,53 +104,66 @@ func loadClusterConfigs(o options) (consumer, provider *rest.Config, err error) 
 	return consumer, provider, err
 }
 
-// setUp creates the clients and namespaces, and waits for the pod informers to sync.
-func (b *testbed) setUp(ctx context.Context, consumer, provider *rest.Config) error {
-	watchCtx, stop := context.WithCancel(ctx)
-	b.stop = stop
-	for _, s := range []struct {
-		to     **benchCluster
-		config *rest.Config
-		name   string
-	}{{&b.consumer, consumer, consumerName}, {&b.provider, provider, providerName}} {
-		config := rest.CopyConfig(s.config)
-		config.QPS = -1
-		config.ContentType = runtime.ContentTypeProtobuf
-		// /version is served only as JSON
-		config.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
-		config.UserAgent = "bench"
-		client, err := kubernetes.NewForConfig(config)
-		if err != nil {
-			return fmt.Errorf("create client for %s: %w", config.Host, err)
-		}
-		cluster := &benchCluster{client: client}
-		*s.to = cluster
-		if b.lab == nil {
-			cluster.tracker = newPodTracker(watchCtx, client, nil) // real kubelets fetch the tokens
-			continue
-		}
-		cluster.labCluster, cluster.tracker = b.lab.Cluster(s.name), newPodTracker(watchCtx, client, cluster.fetchToken)
-		if err := cluster.findContainers(ctx); err != nil {
-			return err
-		}
-	}
-	if b.lab != nil {
-		go wait.UntilWithContext(watchCtx, b.samplePeaks, memorySampleInterval)
-	}
-	if err := b.createNamespaces(ctx); err != nil {
+// setUp connects to both clusters and creates the namespaces.
+func (b *testbed) setUp(ctx context.Context, o options, consumer, provider *rest.Config) (err error) {
+	if b.consumer, err = b.connect(ctx, consumerName, consumer); err != nil {
 		return err
 	}
-	for _, s := range b.clusters() {
-		select {
-		case <-s.tracker.synced:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if b.provider, err = b.connect(ctx, providerName, provider); err != nil {
+		return err
 	}
-	return nil
+	b.shards = []shard{{plainNamespace, offloadedNamespace, b.provider, b.node}}
+	if b.lab != nil {
+		if err := errors.Join(b.consumer.findContainers(ctx), b.provider.findContainers(ctx)); err != nil {
+			return err
+		}
+		go wait.UntilWithContext(b.untilClosed(ctx), b.samplePeaks, memorySampleInterval)
+	}
+	if o.noNamespaces {
+		return nil
+	}
+	return b.createNamespaces(ctx)
+}
+
+// untilClosed returns a context that close cancels.
+func (b *testbed) untilClosed(ctx context.Context) context.Context {
+	ctx, stop := context.WithCancel(ctx)
+	b.stops = append(b.stops, stop)
+	return ctx
+}
+
+// connect creates the client of a cluster, and waits for its pod informer to sync.
+func (b *testbed) connect(ctx context.Context, name string, config *rest.Config) (*benchCluster, error) {
+	config = rest.CopyConfig(config)
+	config.QPS = -1
+	config.ContentType = runtime.ContentTypeProtobuf
+	// /version is served only as JSON
+	config.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
+	config.UserAgent = "bench"
+	client, err := kubernetes.NewForConfig(config)
+	if err != nil {
+		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)
+	}
+	cluster := &benchCluster{client: client}
+	if b.lab != nil {
+		cluster.labCluster = b.lab.Cluster(name)
+	}
+	fetchToken := cluster.fetchToken
+	if b.lab == nil || b.noTokens { // outside a lab, real kubelets fetch the tokens
+		fetchToken = nil
+	}
+	cluster.tracker = newPodTracker(b.untilClosed(ctx), client, fetchToken)
+	select {
+	case <-cluster.tracker.synced:
+		return cluster, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 func (b *testbed) clusters() []*benchCluster { return []*benchCluster{b.consumer, b.provider} }
+
+func (b *testbed) allClusters() []*benchCluster { return append(b.clusters(), b.lightPeers...) }
 
 func (b *testbed) createNamespaces(ctx context.Context) error {
 	for _, want := range []struct {
@@ -186,7 +207,9 @@ func (b *testbed) setLatency(rtt time.Duration) error {
 
 // close deletes everything that the testbed created. It is safe to call after a partial setup.
 func (b *testbed) close(ctx context.Context) {
-	b.stop()
+	for _, stop := range b.stops {
+		stop()
+	}
 	if b.lab != nil {
 		if err := b.lab.Down(ctx); err != nil {
 			fmt.Fprintf(os.Stderr, "bench: failed to remove the clusters: %v\n", err)

@@ -26,13 +26,13 @@ const kubeletTokenSeconds = 3607
 
 // fetchToken makes the request by which a real kubelet gets the token of a bound pod; kwok makes none.
 func (s *benchCluster) fetchToken(ctx context.Context, pod *corev1.Pod) error {
-	switch pod.Namespace {
-	case offloadedNamespace:
+	switch {
+	case pod.Annotations[v1alpha1.AnnotationOriginUID] != "":
+		return s.readTokenSecret(ctx, pod)
+	case strings.HasPrefix(pod.Namespace, offloadedNamespace):
 		return nil // Spillway is the kubelet of the virtual node
-	case plainNamespace:
-		return s.requestToken(ctx, pod)
 	}
-	return s.readTokenSecret(ctx, pod)
+	return s.requestToken(ctx, pod)
 }
 
 func (s *benchCluster) requestToken(ctx context.Context, pod *corev1.Pod) error {
@@ -78,7 +78,7 @@ func boundPod(token string) types.UID {
 // pods.
 func (s *benchCluster) waitTokenSecretsGone(ctx context.Context, podsGone time.Time) (time.Time, error) {
 	polls := 0
-	err := wait.PollUntilContextCancel(ctx, 20*time.Millisecond, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(ctx, 100*time.Millisecond, true, func(ctx context.Context) (bool, error) {
 		polls++
 		list, err := s.client.CoreV1().Secrets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin, Limit: 10})
 		return err == nil && !slices.ContainsFunc(list.Items, func(s corev1.Secret) bool { return translate.IsTokenSecret(s.Name) }), err

@@ -32,6 +32,9 @@ func (v verdict) status() string {
 // targetPods is the pod count that the targets are defined for.
 const targetPods = 1000
 
+// maxFloorRatio is the target for the time of offloaded pods against the floor.
+const maxFloorRatio = 1.10
+
 // verdicts evaluates all targets. Targets for 1000 pods are never judged by samples of another pod count.
 func verdicts(r *result) []verdict {
 	n := targetPods
@@ -39,8 +42,8 @@ func verdicts(r *result) []verdict {
 		return medianRatio(r.byRound(load, n, rttMs, metric), r.byRound(baseline, n, 0, metric))
 	}
 	list := []verdict{
-		{"1000 pods Ready, against the floor", compare(loadSpillway, 0, loadFloor, readySeconds), 1.25, "%.2f ×"},
-		{"1000 pods deleted, against the floor", compare(loadSpillway, 0, loadFloor, goneSeconds), 1.25, "%.2f ×"},
+		{"1000 pods Ready, against the floor", compare(loadSpillway, 0, loadFloor, readySeconds), maxFloorRatio, "%.2f ×"},
+		{"1000 pods deleted, against the floor", compare(loadSpillway, 0, loadFloor, goneSeconds), maxFloorRatio, "%.2f ×"},
 		{"1000 pods Ready with 50 ms of round trip, against none", compare(loadSpillway, 50, loadSpillway, readySeconds), 1.2, "%.2f ×"},
 		{"1000 pods Ready with 200 ms of round trip, against none", compare(loadSpillway, 200, loadSpillway, readySeconds), 1.6, "%.2f ×"},
 	}
@@ -64,7 +67,7 @@ func writeVerdicts(own *spillwaydWrites) []verdict {
 		{"writes to the provider, pod creates per pod", perPod(provider, "create pods"), 1, "%.2f"},
 		{"writes to the provider, pod deletes per pod", perPod(provider, "delete pods"), 1, "%.2f"},
 		{"writes to the provider, Secret creates per pod", perPod(provider, "create secrets"), 1, "%.2f"},
-		{"writes to the provider, Secret deletes per pod", perPod(provider, "delete secrets"), 1, "%.2f"},
+		{"writes to the provider, Secret deletes per pod", perPod(provider, "delete secrets", "deletecollection secrets"), 1, "%.2f"},
 		{"writes at home, TokenRequests per pod", perPod(consumer, "create serviceaccounts/token"), 1, "%.2f"},
 		{"writes at home, status patches per pod", perPod(consumer, "patch pods/status"), 2, "%.2f"},
 		{"writes at home, deletes per pod", perPod(consumer, "delete pods"), 1, "%.2f"},
