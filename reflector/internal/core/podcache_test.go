@@ -58,8 +58,6 @@ func BenchmarkRetainedBytes(b *testing.B) {
 	b.Run("pod", func(b *testing.B) { reportRetained(b, pods, informer.WithDedup(informer.DropManagedFields)) })
 	b.Run("twin", func(b *testing.B) { reportRetained(b, twins, c.trimTwin) })
 	b.Run("token", func(b *testing.B) { reportRetained(b, secrets, translate.StripSecret) })
-		reportRetained(b, secrets, func(s *corev1.Secret) { translate.TrimMeta(&s.ObjectMeta) })
-	})
 }
 
 type encodable interface {
