@@ -51,6 +51,24 @@ func TestRun_MeasuresEverything(t *testing.T) {
 	}
 }
 
+// wireguard-go logs to stdout, here that its configuration has no valid endpoint.
+func TestCall_IgnoresWhatTheChildLogs(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root: network namespaces")
+	}
+	c, err := startChild(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.stop()
+	if _, err := c.call(request{Bare: &bareDevice{MTU: innerMTU}}); err == nil || !strings.HasPrefix(err.Error(), "configure wireguard-go") {
+		t.Errorf("error %v, want the child's own", err)
+	}
+	if _, err := c.call(request{}); err != nil {
+		t.Errorf("next request: %v", err)
+	}
+}
+
 func scenarioTitles(peers int) []string {
 	r := &result{Peers: peers}
 	var out []string

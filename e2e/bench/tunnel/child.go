@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,29 +21,36 @@ import (
 // childEnvVar is set when the program runs as a child. There is one process per network namespace, as in production.
 const childEnvVar = "SPILLWAY_BENCH_TUNNEL_CHILD"
 
+// responseFD is the descriptor on which a child responds. It is not stdout, because libraries log there.
+const responseFD = 3
+
 // child is a process with its own network and mount namespaces.
 type child struct {
-	cmd    *exec.Cmd
-	in     io.WriteCloser
-	out    *json.Decoder
-	handle *netlink.Handle // in the child's network namespace
+	cmd       *exec.Cmd
+	in        io.WriteCloser
+	out       *os.File
+	responses *json.Decoder   // reads out
+	handle    *netlink.Handle // in the child's network namespace
 }
 
 func startChild(ctx context.Context) (*child, error) {
 	c := &child{cmd: exec.CommandContext(ctx, "/proc/self/exe")}
 	c.cmd.Env = append(os.Environ(), childEnvVar+"=1")
-	c.cmd.Stderr = os.Stderr
+	c.cmd.Stdout, c.cmd.Stderr = os.Stderr, os.Stderr
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS, Setpgid: true}
 	var err error
 	if c.in, err = c.cmd.StdinPipe(); err != nil {
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
-	out, err := c.cmd.StdoutPipe()
+	out, childEnd, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
-	c.out = json.NewDecoder(bufio.NewReader(out))
-	if err := c.cmd.Start(); err != nil {
+	c.out, c.responses, c.cmd.ExtraFiles = out, json.NewDecoder(out), []*os.File{childEnd}
+	err = c.cmd.Start()
+	_ = childEnd.Close() // so that a read ends when the child exits
+	if err != nil {
+		_ = out.Close()
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
 	ns, err := netns.GetFromPid(c.pid())
@@ -74,6 +80,7 @@ func (c *child) stop() {
 	_ = c.in.Close()
 	_ = c.cmd.Process.Kill()
 	_ = c.cmd.Wait()
+	_ = c.out.Close()
 }
 
 // freeze stops the child so that it uses no CPU while other scenarios are measured.
@@ -86,7 +93,7 @@ func (c *child) call(req request) (response, error) {
 	if err := json.NewEncoder(c.in).Encode(req); err != nil {
 		return resp, fmt.Errorf("send request to node: %w", err)
 	}
-	if err := c.out.Decode(&resp); err != nil {
+	if err := c.responses.Decode(&resp); err != nil {
 		return resp, fmt.Errorf("read response from node: %w", err)
 	}
 	if resp.Error != "" {

@@ -91,7 +91,7 @@ func childMain() int {
 		log = zap.NewNop()
 	}
 	n := &node{ctx: ctx, log: log, changed: make(chan struct{}, 1)}
-	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.NewFile(responseFD, "responses"))
 	for {
 		var req request
 		if err := in.Decode(&req); err != nil {
