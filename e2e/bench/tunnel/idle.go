@@ -52,7 +52,7 @@ func measureIdle(ctx context.Context, o options, logger *progressLogger) (*idleU
 		return nil, err
 	}
 	if o.profileDir != "" {
-		if _, err := watched.call(request{Profile: o.idleDuration, ProfileTo: filepath.Join(o.profileDir, "idle.pprof"), HeapTo: filepath.Join(o.profileDir, "idle-heap.pprof")}); err != nil {
+		if _, err := watched.call(request{ProfileTo: filepath.Join(o.profileDir, "idle.pprof"), HeapTo: filepath.Join(o.profileDir, "idle-heap.pprof")}); err != nil {
 			return nil, err
 		}
 	}
@@ -70,7 +70,10 @@ func measureIdle(ctx context.Context, o options, logger *progressLogger) (*idleU
 	}
 	elapsed := time.Since(start).Seconds()
 	out := &idleUsage{Peers: o.idlePeers, Seconds: elapsed, CorePercent: 100 * (after - before) / elapsed, OtherCores: (otherCPUSeconds() - others) / elapsed}
-	out.AnonymousMiB, err = anonymousMiB(watched.pid())
+	if out.AnonymousMiB, err = anonymousMiB(watched.pid()); err != nil {
+		return nil, err
+	}
+	_, err = watched.call(request{StopProfile: true})
 	return out, err
 }
 

@@ -3,12 +3,13 @@
 // Command tunnel measures Spillway's tunnel against unmodified wireguard-go, on the same machine, in the same run.
 //
 // Every gateway, node and pod is a process in its own network namespace: pod – gateway – gateway – pod, connected by
-// veth pairs. Each round measures all scenarios in turn, with the processes of the other testbeds stopped. Ratios are
-// computed within a round. Kubernetes is not involved. Run it as root on an idle machine:
+// veth pairs. A comparison alternates short measurements of two testbeds, and stops the processes of one while it measures
+// the other. Each round repeats it with new processes. Kubernetes is not involved. Run it as root on an idle machine:
 //
-//	go run ./e2e/bench/tunnel            # four minutes
+//	go run ./e2e/bench/tunnel            # under five minutes
 //	go run ./e2e/bench/tunnel -quick     # one minute
-//	go run ./e2e/bench/tunnel -rounds 1 -profiles /tmp/profiles
+//	go run ./e2e/bench/tunnel -other-pairs 0 -idle 0 -profiles /tmp/profiles
+//	go tool pprof -top /tmp/profiles/pods-subject-*
 //
 //suite:needs cores=0.5 memory=1GiB takes=30s
 package main
@@ -20,6 +21,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -70,7 +72,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 		return err
 	}
 	result.TookSeconds = time.Since(logger.start).Seconds()
-	report := render(result)
+	report := render(result, comparisons(o))
 	fmt.Fprint(out, report)
 	if err := benchutil.Write(o.jsonPath, result); err != nil {
 		return err
@@ -83,18 +85,18 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 }
 
 func measure(ctx context.Context, o options, r *result, logger *progressLogger) error {
-	if o.rounds > 0 {
-		s, err := newRunner(ctx, o, logger)
-		if err != nil {
-			return err
-		}
-		defer s.close()
-		if r.Samples, err = s.run(ctx); err != nil {
-			return err
-		}
+	// All children are started from this thread, and inherit its timer slack.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	err := setTimerSlack(o.timerSlack)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = setTimerSlack(0) }() // it has just succeeded
+	if r.Comparisons, err = measureComparisons(ctx, o, logger); err != nil {
+		return err
 	}
 	if o.idleDuration > 0 {
-		var err error
 		if r.Idle, err = measureIdle(ctx, o, logger); err != nil {
 			return err
 		}

@@ -12,7 +12,6 @@ import (
 	"io"
 	"net/netip"
 	"os"
-	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
@@ -42,16 +41,18 @@ type request struct {
 	Probe []probe.Target
 	// Swarm starts the remote ends of many tunnels.
 	Swarm *peerSimulator
-	// Profile is the duration of a CPU profile, which is written to ProfileTo.
-	Profile    time.Duration
-	ProfileTo  string
-	HeapTo     string
-	FreeMemory bool
+	// ProfileTo is the file of a CPU profile, which runs until StopProfile.
+	ProfileTo   string
+	StopProfile bool
+	HeapTo      string
+	// Settings asks for the settings of a gateway.
+	Settings bool
 }
 
 type response struct {
-	Error  string
-	Result netbench.Result
+	Error    string
+	Result   netbench.Result
+	Settings gatewaySettings
 }
 
 // bareDevice configures a wireguard-go device with one peer.
@@ -64,12 +65,13 @@ type bareDevice struct {
 
 // node is the state of a child process.
 type node struct {
-	ctx     context.Context
-	log     *zap.Logger
-	engine  *tunnel.Engine
-	changed chan struct{}
-	prober  *probe.Prober
-	bare    *device.Device
+	ctx        context.Context
+	log        *zap.Logger
+	engine     *tunnel.Engine
+	changed    chan struct{}
+	prober     *probe.Prober
+	bare       *device.Device
+	cpuProfile *os.File
 }
 
 // childMain serves requests from stdin until it is closed, which also happens when the parent exits.
@@ -136,16 +138,11 @@ func (n *node) handle(req request, resp *response) error {
 			return err
 		}
 	}
-	if req.Profile > 0 || req.HeapTo != "" {
-		if err := n.profile(req); err != nil {
-			return err
-		}
+	err := n.profile(req)
+	if err == nil && req.Settings {
+		resp.Settings, err = readSettings()
 	}
-	if req.FreeMemory {
-		debug.FreeOSMemory()
-	}
-	var err error
-	if req.Measure != nil {
+	if err == nil && req.Measure != nil {
 		resp.Result, err = netbench.Run(n.ctx, *req.Measure)
 	}
 	return err

@@ -16,6 +16,9 @@ var errUsage = errors.New("wrong usage")
 // options holds the command-line flags.
 type options struct {
 	rounds       int
+	pairs        int // per round, in the main comparison
+	otherPairs   int // per round, in each other comparison
+	timerSlack   time.Duration
 	duration     time.Duration // per throughput run and direction
 	count        int           // round trips per latency run
 	peers        int           // peers per gateway in the many-peers scenario
@@ -32,24 +35,28 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	var quick bool
 	f := flag.NewFlagSet("tunnel", flag.ContinueOnError)
 	f.SetOutput(w)
-	f.IntVar(&o.rounds, "rounds", 3, "number of measurements per scenario; 0 skips them")
-	f.DurationVar(&o.duration, "duration", 5*time.Second, "duration of each throughput measurement, per direction")
-	f.IntVar(&o.count, "count", 2000, "number of TCP and of UDP round trips per measurement")
+	f.IntVar(&o.rounds, "rounds", 8, "number of times that each comparison runs, with new processes; 0 skips them")
+	f.IntVar(&o.pairs, "pairs", 14, "pairs of measurements per round, pod to pod against wireguard-go")
+	f.IntVar(&o.otherPairs, "other-pairs", 2, "pairs of measurements per round in each other comparison; 0 skips them")
+	f.DurationVar(&o.duration, "duration", 200*time.Millisecond, "duration of each throughput measurement, per direction")
+	f.DurationVar(&o.timerSlack, "timer-slack", 5*time.Millisecond, "timer slack of all processes, by default that of spillwayd node; 0 uses the system's")
+	f.IntVar(&o.count, "count", 500, "number of TCP and of UDP round trips per round")
 	f.IntVar(&o.peers, "peers", 250, "number of peers in the many-peers scenario, at most 250")
 	f.IntVar(&o.idlePeers, "idle-peers", 100, "number of peers of the idle gateway, at most 250")
-	f.DurationVar(&o.idleDuration, "idle", 30*time.Second, "how long to observe the idle gateway; 0 skips it")
+	f.DurationVar(&o.idleDuration, "idle", 20*time.Second, "how long to observe the idle gateway; 0 skips it")
 	f.StringVar(&o.jsonPath, "json", "bin/bench-tunnel.json", "output file for the results")
 	f.StringVar(&o.profileDir, "profiles", "", "directory for CPU profiles of the gateways; profiling adds some overhead")
-	f.BoolVar(&quick, "quick", false, "one round of short measurements")
+	f.BoolVar(&quick, "quick", false, "two short rounds")
 	f.BoolVar(&o.writeDocs, "write-docs", false, "write the table to "+docsPath)
 	if err := f.Parse(args); err != nil {
 		return o, errUsage
 	}
 	if quick {
-		setFlagDefaults(f, map[string]string{"rounds": "1", "duration": "2s", "idle": "10s"})
+		setFlagDefaults(f, map[string]string{"rounds": "2", "pairs": "6", "idle": "10s"})
 	}
 	const maxPeers = 250
-	if len(f.Args()) > 0 || o.rounds < 0 || o.peers < 1 || o.peers > maxPeers || o.idlePeers < 1 || o.idlePeers > maxPeers {
+	if len(f.Args()) > 0 || o.rounds < 0 || o.pairs < 1 || o.otherPairs < 0 || o.duration < time.Millisecond || o.timerSlack < 0 ||
+		o.peers < 1 || o.peers > maxPeers || o.idlePeers < 1 || o.idlePeers > maxPeers {
 		fmt.Fprintf(w, "Invalid arguments. See -help.\n")
 		return o, errUsage
 	}

@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"os"
 	"runtime/pprof"
-	"time"
 )
 
-// profile writes a heap profile and starts a CPU profile that stops by itself, each if requested.
+// profile writes a heap profile and starts or stops a CPU profile, each if requested.
 func (n *node) profile(req request) error {
 	if req.HeapTo != "" {
 		file, err := os.Create(req.HeapTo)
@@ -21,7 +20,11 @@ func (n *node) profile(req request) error {
 			return fmt.Errorf("write a profile: %w", err)
 		}
 	}
-	if req.Profile == 0 {
+	if req.StopProfile && n.cpuProfile != nil {
+		pprof.StopCPUProfile()
+		return n.cpuProfile.Close()
+	}
+	if req.ProfileTo == "" {
 		return nil
 	}
 	file, err := os.Create(req.ProfileTo)
@@ -31,13 +34,6 @@ func (n *node) profile(req request) error {
 	if err := pprof.StartCPUProfile(file); err != nil {
 		return fmt.Errorf("write a profile: %w", err)
 	}
-	go func() {
-		select {
-		case <-time.After(req.Profile):
-		case <-n.ctx.Done():
-		}
-		pprof.StopCPUProfile()
-		_ = file.Close()
-	}()
+	n.cpuProfile = file
 	return nil
 }

@@ -5,19 +5,23 @@ package main
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"text/tabwriter"
 )
 
 // render returns the report as plain text, at most 120 columns wide.
-func render(r *result) string {
+func render(r *result, list []comparison) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Spillway %s · %s · %s\n%s\n", r.Spillway, r.Go, r.Date.Format("2006-01-02 15:04 UTC"), r.Machine)
-	fmt.Fprintf(&b, "%d rounds, ways taking turns, %.0f s each way. Figures as min / median / max; ratios are medians of each round's ratio.\n",
-		r.Rounds, r.DurationSeconds)
-	throughputTable(&b, r)
-	ratioTable(&b, r)
-	latencyTable(&b, r)
+	if rounds := r.Comparisons[spillwayPods]; len(rounds) > 0 {
+		fmt.Fprintf(&b, "All gateways: %s\n", rounds[0].Settings)
+		fmt.Fprintf(&b, "%d rounds of alternating pairs, %g s per direction. a / b / c are quartiles; (a–b) is a 95 %% confidence interval.\n",
+			r.Rounds, r.DurationSeconds)
+		throughputTable(&b, r, list)
+		ratioTable(&b, r, list)
+		latencyTable(&b, r, list)
+	}
 	idleLine(&b, r.Idle)
 	verdictTable(&b, r)
 	fmt.Fprintf(&b, "\nOther programs used at most %.1f cores during a measurement.", maxOtherCores(r))
@@ -43,44 +47,50 @@ func (r *result) title(name string) string {
 	return strings.Replace(name, "bare", "wireguard-go", 1)
 }
 
-func throughputTable(b *strings.Builder, r *result) {
-	if len(r.Samples) == 0 {
-		return
+// scenarioRows returns a row for each scenario of the comparisons. cells formats a scenario's samples in the first
+// comparison that has it.
+func scenarioRows(r *result, list []comparison, cells func(rounds []round, name string) string) []string {
+	var rows []string
+	seen := map[string]bool{}
+	for _, c := range list {
+		for _, name := range []string{c.baseline.name, c.subject.name} {
+			if !seen[name] {
+				seen[name] = true
+				rows = append(rows, r.title(name)+"\t"+cells(r.Comparisons[c.subject.name], name))
+			}
+		}
 	}
-	const giga = 1e9
-	rows := []string{"\tGb/s, both ways\tCPU seconds per GB, whole machine"}
-	for _, sc := range scenarios() {
-		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", r.title(sc.name),
-			r.summarizeRounds(sc.name, func(s sample) float64 { return bitsPerSecond(s) / giga }), r.summarizeRounds(sc.name, cpuPerGB)))
-	}
-	writeTable(b, "TCP, one connection", rows...)
+	return rows
 }
 
-func ratioTable(b *strings.Builder, r *result) {
-	if len(r.Samples) == 0 {
-		return
-	}
-	rows := []string{"\tthroughput\tCPU per GB"}
-	for _, pair := range [][2]string{
-		{spillwayPods, barePods}, {spillwayGateways, bareGateways}, {spillwayPods, bareGateways}, {barePods, bareGateways},
-		{manyPeers, spillwayPods}, {overlapping, spillwayPods}, {fromNode, spillwayPods},
-	} {
-		rows = append(rows, fmt.Sprintf("%s / %s\t%s\t%s", r.title(pair[0]), r.title(pair[1]),
-			formatRatio(r.medianRatio(pair[0], pair[1], bitsPerSecond)), formatRatio(r.medianRatio(pair[0], pair[1], cpuPerGB))))
-	}
-	writeTable(b, "Against each other", rows...)
+func throughputTable(b *strings.Builder, r *result, list []comparison) {
+	gigabits := func(s sample) float64 { return bitsPerSecond(s) / 1e9 }
+	rows := scenarioRows(r, list, func(rounds []round, name string) string {
+		return summarize(rounds, name, gigabits).format(2) + "\t" + summarize(rounds, name, cpuPerGB).format(2)
+	})
+	writeTable(b, "TCP, one connection", slices.Insert(rows, 0, "\tGb/s, mean of both directions\tCPU seconds per GB, all processes")...)
 }
 
-func latencyTable(b *strings.Builder, r *result) {
-	if len(r.Samples) == 0 {
-		return
+func ratioTable(b *strings.Builder, r *result, list []comparison) {
+	rows := []string{"\tagainst\tpairs\tthroughput\tsingle pairs\tCPU per GB"}
+	for _, c := range list {
+		rounds := r.Comparisons[c.subject.name]
+		throughput := compare(rounds, bitsPerSecond)
+		baseline, _, _ := strings.Cut(r.title(c.baseline.name), ",")
+		rows = append(rows, fmt.Sprintf("%s\t%s\t%d\t%s\t%s\t%s", strings.TrimPrefix(r.title(c.subject.name), "spillway, "), baseline,
+			throughput.count, throughput, throughput.pairs.format(2), compare(rounds, cpuPerGB)))
 	}
-	rows := []string{"\tTCP\tUDP"}
-	for _, name := range []string{barePods, spillwayPods, fromNode} {
-		rows = append(rows, fmt.Sprintf("%s\t%s\t%s", r.title(name), r.summarizeRounds(name, tcpMicros).roundedString(), r.summarizeRounds(name, udpMicros).roundedString()))
-	}
-	rows = append(rows, fmt.Sprintf("spillway / wireguard-go\t%s\t%s", formatRatio(r.medianRatio(spillwayPods, barePods, tcpMicros)), formatRatio(r.medianRatio(spillwayPods, barePods, udpMicros))))
-	writeTable(b, "Round trips of 64 bytes, median, µs", rows...)
+	writeTable(b, "Ratios of spillway", rows...)
+}
+
+func latencyTable(b *strings.Builder, r *result, list []comparison) {
+	list = slices.DeleteFunc(slices.Clone(list), func(c comparison) bool { return !c.latency })
+	rows := scenarioRows(r, list, func(rounds []round, name string) string {
+		return summarize(rounds, name, tcpMicros).format(0) + "\t" + summarize(rounds, name, udpMicros).format(0)
+	})
+	rounds := r.Comparisons[spillwayPods]
+	rows = append(rows, fmt.Sprintf("spillway / wireguard-go\t%s\t%s", compare(rounds, tcpMicros), compare(rounds, udpMicros)))
+	writeTable(b, "Round trips of 64 bytes, median, µs", slices.Insert(rows, 0, "\tTCP\tUDP")...)
 }
 
 func idleLine(b *strings.Builder, i *idleUsage) {
@@ -107,8 +117,10 @@ func verdictTable(b *strings.Builder, r *result) {
 
 func maxOtherCores(r *result) float64 {
 	var highest float64
-	for _, s := range r.Samples {
-		highest = max(highest, s.OtherCores)
+	for _, rounds := range r.Comparisons {
+		for _, round := range rounds {
+			highest = max(highest, round.OtherCores)
+		}
 	}
 	if r.Idle != nil {
 		highest = max(highest, r.Idle.OtherCores)
@@ -116,23 +128,19 @@ func maxOtherCores(r *result) float64 {
 	return highest
 }
 
-func (s summary) String() string {
-	if s.n == 0 {
+func (q quartiles) format(decimals int) string {
+	if math.IsNaN(q.median) {
 		return "–"
 	}
-	return fmt.Sprintf("%.2f / %.2f / %.2f", s.min, s.median, s.max)
+	return fmt.Sprintf("%.*f / %.*f / %.*f", decimals, q.lower, decimals, q.median, decimals, q.upper)
 }
 
-func (s summary) roundedString() string {
-	if s.n == 0 {
+func (r ratio) String() string {
+	switch {
+	case math.IsNaN(r.value):
 		return "–"
+	case math.IsNaN(r.low):
+		return fmt.Sprintf("%.2f ×", r.value)
 	}
-	return fmt.Sprintf("%.0f / %.0f / %.0f", s.min, s.median, s.max)
-}
-
-func formatRatio(ratio float64) string {
-	if math.IsNaN(ratio) {
-		return "–"
-	}
-	return fmt.Sprintf("%.2f ×", ratio)
+	return fmt.Sprintf("%.2f × (%.2f–%.2f)", r.value, r.low, r.high)
 }

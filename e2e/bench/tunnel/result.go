@@ -24,8 +24,8 @@ type result struct {
 	DurationSeconds float64   `json:"durationSeconds"`
 	Peers           int       `json:"peers"` // per gateway in the many-peers scenario
 
-	Samples []sample   `json:"samples"`
-	Idle    *idleUsage `json:"idle,omitempty"`
+	Comparisons map[string][]round `json:"comparisons"` // keyed by the name of the subject
+	Idle        *idleUsage         `json:"idle,omitempty"`
 }
 
 // machine describes the host that ran the benchmark.

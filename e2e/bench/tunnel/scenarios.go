@@ -3,9 +3,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spillway-dev/spillway/internal/netbench"
@@ -22,34 +25,53 @@ const (
 	fromNode         = "spillway, from an ordinary node"
 )
 
-// scenario is one traffic path in one testbed.
+// scenario is one traffic path in one kind of testbed.
 type scenario struct {
 	name    string
-	testbed string
+	testbed testbedConfig
 	path    trafficPath
 }
 
-func scenarios() []scenario {
-	return []scenario{
-		{barePods, "bare", podToPod}, {spillwayPods, "ours", podToPod}, {manyPeers, "many", podToPod}, {overlapping, "overlap", podToPod},
-		{fromNode, "ours", nodePodToPod}, {bareGateways, "bare", gatewayToGateway}, {spillwayGateways, "ours", gatewayToGateway},
-	}
+// comparison is a scenario and the baseline that it alternates with.
+type comparison struct {
+	name              string // of its profiles
+	subject, baseline scenario
+	pairs             int  // per round
+	latency           bool // also measure round trips, once per round
 }
 
-func testbedConfigs(o options) map[string]testbedConfig {
-	return map[string]testbedConfig{
-		"bare": {bare: true}, "ours": {node: true}, "overlap": {overlap: true}, "many": {peers: o.peers},
-	}
+// comparisons returns the comparisons that o asks for. The main one is first.
+func comparisons(o options) []comparison {
+	bare, spillway := testbedConfig{bare: true}, scenario{spillwayPods, testbedConfig{}, podToPod}
+	return slices.DeleteFunc([]comparison{
+		{"pods", spillway, scenario{barePods, bare, podToPod}, o.pairs, true},
+		{"gateways", scenario{spillwayGateways, testbedConfig{}, gatewayToGateway}, scenario{bareGateways, bare, gatewayToGateway}, o.otherPairs, false},
+		{"peers", scenario{manyPeers, testbedConfig{peers: o.peers}, podToPod}, spillway, o.otherPairs, false},
+		{"overlap", scenario{overlapping, testbedConfig{overlap: true}, podToPod}, spillway, o.otherPairs, false},
+		{"node", scenario{fromNode, testbedConfig{node: true}, nodePodToPod}, spillway, o.otherPairs, true},
+	}, func(c comparison) bool { return c.pairs == 0 })
 }
 
-// sample is the measurement of one scenario in one round.
+// sample is one measurement of one scenario.
 type sample struct {
-	Way   string `json:"way"`
-	Round int    `json:"round"`
+	Way string `json:"way"`
 	netbench.Result
 	// CPUSecondsPerGB is the CPU time of all processes of the testbed per 10⁹ bytes of payload.
 	CPUSecondsPerGB float64 `json:"cpuSecondsPerGB"`
-	// OtherCores is the average number of cores that other programs used during the sample.
+}
+
+// pair is two consecutive samples, so that a change in the machine's speed affects both.
+type pair struct {
+	Subject  sample `json:"subject"`
+	Baseline sample `json:"baseline"`
+}
+
+// round is the pairs of one comparison that were measured with the same processes.
+type round struct {
+	Pairs []pair `json:"pairs"`
+	// Settings are those of the gateways of both scenarios.
+	Settings gatewaySettings `json:"settings"`
+	// OtherCores is the average number of cores that other programs used.
 	OtherCores float64 `json:"otherCores"`
 }
 
@@ -59,97 +81,124 @@ func cpuPerGB(s sample) float64      { return s.CPUSecondsPerGB }
 func tcpMicros(s sample) float64     { return s.TCP.MedianMicros }
 func udpMicros(s sample) float64     { return s.UDP.MedianMicros }
 
-// runner measures all scenarios in turn.
-type runner struct {
-	options
-	testbeds map[string]*testbed
-	logger   *progressLogger
-}
-
-// newRunner creates all testbeds and leaves them frozen.
-func newRunner(ctx context.Context, o options, logger *progressLogger) (*runner, error) {
-	s := &runner{options: o, testbeds: map[string]*testbed{}, logger: logger}
-	for name, config := range testbedConfigs(o) {
-		start := time.Now()
-		p, err := newTestbed(ctx, config)
-		if err != nil {
-			s.close()
-			return nil, fmt.Errorf("create testbed %s: %w", name, err)
-		}
-		s.testbeds[name] = p
-		if err := p.freeze(); err != nil {
-			s.close()
-			return nil, err
-		}
-		logger.printf("testbed %s is up, %d processes, after %.1f s", name, len(p.children), time.Since(start).Seconds())
-	}
-	return s, nil
-}
-
-func (s *runner) close() {
-	for _, p := range s.testbeds {
-		p.close()
-	}
-}
-
-func (s *runner) run(ctx context.Context) ([]sample, error) {
-	var out []sample
-	all := scenarios()
-	for _, sc := range all { // warm up each scenario once
-		short := s.options
-		short.duration = min(s.duration, 500*time.Millisecond)
-		if _, err := s.runScenario(ctx, sc, short, -1); err != nil {
-			return nil, err
-		}
-	}
-	for round := range s.rounds {
-		for i := range all { // rotate the order
-			sample, err := s.runScenario(ctx, all[(i+round)%len(all)], s.options, round)
+// measureComparisons returns the rounds of each comparison, keyed by the name of its subject.
+func measureComparisons(ctx context.Context, o options, logger *progressLogger) (map[string][]round, error) {
+	out := map[string][]round{}
+	for number := range o.rounds {
+		for _, c := range comparisons(o) {
+			r, err := measureRound(ctx, o, c, number)
 			if err != nil {
 				return nil, err
 			}
-			out = append(out, sample)
-			s.logger.printf("round %d: %-30s %6.2f Gb/s, %.2f CPU s/GB, UDP %.0f µs", round+1, sample.Way, bitsPerSecond(sample)/1e9, sample.CPUSecondsPerGB, sample.UDP.MedianMicros)
+			out[c.subject.name] = append(out[c.subject.name], r)
+			logger.printf("round %d: %s / %s: %.2f ×", number+1, c.subject.name, c.baseline.name, compare([]round{r}, bitsPerSecond).value)
 		}
 	}
 	return out, nil
 }
 
-// runScenario measures a scenario while all other testbeds are frozen.
-func (s *runner) runScenario(ctx context.Context, sc scenario, o options, round int) (sample, error) {
-	if err := ctx.Err(); err != nil {
-		return sample{}, err
+// measureRound measures a comparison in new testbeds, because a process can be faster than an identical one for as long
+// as it runs.
+func measureRound(ctx context.Context, o options, c comparison, number int) (round, error) {
+	var runners [2]*runner
+	for i, sc := range []scenario{c.subject, c.baseline} {
+		var profilePrefix string
+		if o.profileDir != "" {
+			profilePrefix = filepath.Join(o.profileDir, fmt.Sprintf("%s-%s-%d", c.name, []string{"subject", "baseline"}[i], number+1))
+		}
+		r, err := newRunner(ctx, sc, o, profilePrefix)
+		if err != nil {
+			return round{}, fmt.Errorf("set up %s: %w", sc.name, err)
+		}
+		defer r.testbed.close()
+		runners[i] = r
 	}
-	p := s.testbeds[sc.testbed]
+	out := round{Settings: runners[0].settings}
+	if other := runners[1].settings; other != out.Settings {
+		return round{}, fmt.Errorf("the gateways are not comparable: %s has %s, but %s has %s", c.subject.name, out.Settings, c.baseline.name, other)
+	}
+	start, others := time.Now(), otherCPUSeconds()
+	for n := range c.pairs {
+		var samples [2]sample
+		first := (n + number) % 2 // alternate the order
+		for _, i := range []int{first, 1 - first} {
+			var err error
+			if samples[i], err = runners[i].measure(o, c.latency && n == 0); err != nil {
+				return round{}, cmp.Or(ctx.Err(), fmt.Errorf("measure %s: %w", runners[i].name, err))
+			}
+		}
+		out.Pairs = append(out.Pairs, pair{samples[0], samples[1]})
+	}
+	out.OtherCores = (otherCPUSeconds() - others) / time.Since(start).Seconds()
+	return out, errors.Join(runners[0].stopProfiles(), runners[1].stopProfiles())
+}
+
+// runner measures one scenario. Its testbed is frozen between measurements.
+type runner struct {
+	name     string
+	path     trafficPath
+	testbed  *testbed
+	settings gatewaySettings
+}
+
+// newRunner creates a testbed and warms it up. With a profilePrefix, it then starts CPU profiles of the gateways.
+func newRunner(ctx context.Context, sc scenario, o options, profilePrefix string) (*runner, error) {
+	p, err := newTestbed(ctx, sc.testbed)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := p.gateways[0].call(request{Settings: true})
+	if err == nil {
+		_, err = p.measure(sc.path, o.duration, 0)
+	}
+	for i, gateway := range p.gateways {
+		if err == nil && profilePrefix != "" {
+			_, err = gateway.call(request{ProfileTo: fmt.Sprintf("%s-%d.pprof", profilePrefix, i)})
+		}
+	}
+	if err = cmp.Or(err, p.freeze()); err != nil {
+		p.close()
+		return nil, err
+	}
+	return &runner{name: sc.name, path: sc.path, testbed: p, settings: resp.Settings}, nil
+}
+
+func (r *runner) measure(o options, latency bool) (sample, error) {
+	p := r.testbed
 	if err := p.thaw(); err != nil {
 		return sample{}, err
 	}
-	if err := s.profile(p, sc, round); err != nil {
+	before, err := p.cpuSeconds()
+	if err != nil {
 		return sample{}, err
 	}
-	start, others, before := time.Now(), otherCPUSeconds(), p.cpuSeconds()
-	result, err := p.measure(sc.path, sc.testbed == "bare", o)
-	if err != nil {
-		return sample{}, fmt.Errorf("measure %s: %w", sc.name, err)
+	out, start := sample{Way: r.name}, time.Now()
+	if out.Result, err = p.measure(r.path, o.duration, 0); err != nil {
+		return sample{}, err
 	}
-	out := sample{Way: sc.name, Round: round, Result: result, OtherCores: (otherCPUSeconds() - others) / time.Since(start).Seconds()}
-	if moved := 2 * bitsPerSecond(out) * o.duration.Seconds() / 8; moved > 0 {
-		const giga = 1e9
-		out.CPUSecondsPerGB = (p.cpuSeconds() - before) / (moved / giga)
+	gigabytes := bitsPerSecond(out) * time.Since(start).Seconds() / 8e9
+	after, err := p.cpuSeconds()
+	if err != nil {
+		return sample{}, err
+	}
+	if gigabytes > 0 {
+		out.CPUSecondsPerGB = (after - before) / gigabytes
+	}
+	if latency {
+		trips, err := p.measure(r.path, 0, o.count)
+		if err != nil {
+			return sample{}, err
+		}
+		out.TCP, out.UDP = trips.TCP, trips.UDP
 	}
 	return out, p.freeze()
 }
 
-// profile starts CPU profiles of the gateways in the first round, if -profiles is set.
-func (s *runner) profile(p *testbed, sc scenario, round int) error {
-	if s.profileDir == "" || round != 0 {
-		return nil
+func (r *runner) stopProfiles() error {
+	errs := []error{r.testbed.thaw()}
+	for _, gateway := range r.testbed.gateways {
+		_, err := gateway.call(request{StopProfile: true})
+		errs = append(errs, err)
 	}
-	for i, gateway := range p.gateways {
-		name := filepath.Join(s.profileDir, fmt.Sprintf("%s-%s-%d.pprof", sc.testbed, []string{"pods", "gateways", "node"}[sc.path], i))
-		if _, err := gateway.call(request{Profile: 2 * s.duration, ProfileTo: name}); err != nil {
-			return err
-		}
-	}
-	return nil
+	return errors.Join(errs...)
 }

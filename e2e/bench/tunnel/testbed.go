@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"time"
 
 	"github.com/spillway-dev/spillway/internal/netbench"
 )
@@ -14,6 +15,7 @@ import (
 // testbed is two gateways connected by a veth pair, each with a pod behind it. The first cluster may also have an
 // ordinary node with another pod. Each of these is a process in its own network namespace.
 type testbed struct {
+	bare     bool
 	clusters [2]cluster
 	gateways [2]*child
 	pods     [2]*child
@@ -31,7 +33,7 @@ type testbedConfig struct {
 }
 
 func newTestbed(ctx context.Context, config testbedConfig) (*testbed, error) {
-	p := &testbed{}
+	p := &testbed{bare: config.bare}
 	err := p.setUp(ctx, config)
 	if err != nil {
 		p.close()
@@ -225,10 +227,10 @@ const (
 )
 
 // measure runs netbench over the given path.
-func (p *testbed) measure(path trafficPath, bare bool, o options) (netbench.Result, error) {
+func (p *testbed) measure(path trafficPath, duration time.Duration, count int) (netbench.Result, error) {
 	client, target := p.pods[0], p.clusters[1].podAlias(0)
 	switch {
-	case path == gatewayToGateway && bare:
+	case path == gatewayToGateway && p.bare:
 		client, target = p.gateways[0], bareAddr(1)
 	case path == gatewayToGateway:
 		client, target = p.gateways[0], p.clusters[1].nodeAlias(0)
@@ -236,7 +238,7 @@ func (p *testbed) measure(path trafficPath, bare bool, o options) (netbench.Resu
 		client = p.nodePod
 	}
 	resp, err := client.call(request{Measure: &netbench.Options{
-		Target: netip.AddrPortFrom(target, netbench.DefaultPort), Duration: o.duration, Count: o.count, Wait: startupTimeout,
+		Target: netip.AddrPortFrom(target, netbench.DefaultPort), Duration: duration, Count: count, Wait: startupTimeout,
 	}})
 	return resp.Result, err
 }

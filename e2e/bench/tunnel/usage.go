@@ -18,8 +18,7 @@ const secondsPerTick = 0.01
 type process struct {
 	pid, parent     int
 	kernel          bool
-	cpu             float64 // seconds
-	cpuWithChildren float64 // cpu plus the time of children that have exited
+	cpuWithChildren float64 // seconds, including those of children that have exited
 }
 
 func readProcess(pid int) (process, error) {
@@ -39,8 +38,7 @@ func readProcess(pid int) (process, error) {
 	}
 	const kernelThread = 0x00200000
 	p := process{pid: pid, parent: int(number(parent)), kernel: int(number(flags))&kernelThread != 0}
-	p.cpu = secondsPerTick * (number(utime) + number(utime+1))
-	p.cpuWithChildren = p.cpu + secondsPerTick*(number(cstime-1)+number(cstime))
+	p.cpuWithChildren = secondsPerTick * (number(utime) + number(utime+1) + number(cstime-1) + number(cstime))
 	return p, nil
 }
 
@@ -103,12 +101,14 @@ func anonymousMiB(pid int) (float64, error) {
 	return 0, fmt.Errorf("the status of process %d has no RssAnon", pid)
 }
 
-func (p *testbed) cpuSeconds() float64 {
+func (p *testbed) cpuSeconds() (float64, error) {
 	var total float64
 	for _, c := range p.children {
-		if s, err := readProcess(c.pid()); err == nil {
-			total += s.cpu
+		seconds, err := threadCPUSeconds(c.pid())
+		if err != nil {
+			return 0, err
 		}
+		total += seconds
 	}
-	return total
+	return total, nil
 }

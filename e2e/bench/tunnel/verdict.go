@@ -10,7 +10,8 @@ type verdict struct {
 	value        float64 // NaN if not measured
 	bound        float64
 	isLowerBound bool
-	format       string // for value and bound
+	format       string  // for value and bound
+	low, high    float64 // the confidence interval of value, if it has one
 }
 
 // isMet compares at the printed precision: 0.8996 is printed as 0.90.
@@ -21,10 +22,14 @@ func (v verdict) isMet() bool {
 }
 
 func (v verdict) status() string {
+	status := "missed"
 	if v.isMet() {
-		return "met"
+		status = "met"
 	}
-	return "missed"
+	if v.low < v.bound && v.bound < v.high {
+		status += ", within the noise"
+	}
+	return status
 }
 
 func (v verdict) comparison() string {
@@ -35,17 +40,18 @@ func (v verdict) comparison() string {
 }
 
 func verdicts(r *result) []verdict {
-	list := []verdict{
-		{"pod to pod, against wireguard-go pod to pod", r.medianRatio(spillwayPods, barePods, bitsPerSecond), 0.90, true, "%.2f ×"},
-		{"250 peers, against one", math.NaN(), 0.97, true, "%.2f ×"},
+	throughput := func(name, subject string) verdict {
+		x := compare(r.Comparisons[subject], bitsPerSecond)
+		return verdict{name: name, value: x.value, low: x.low, high: x.high, bound: 0.97, isLowerBound: true, format: "%.2f ×"}
 	}
+	list := []verdict{throughput("pod to pod, against wireguard-go pod to pod", spillwayPods)}
 	if r.Peers == 250 {
-		list[1].value = r.medianRatio(manyPeers, spillwayPods, bitsPerSecond)
+		list = append(list, throughput("250 peers, against one", manyPeers))
 	}
 	if r.Idle != nil && r.Idle.Peers == 100 {
 		list = append(list,
-			verdict{"100 idle peers, processor", r.Idle.CorePercent, 1, false, "%.2f %% of a core"},
-			verdict{"100 idle peers, anonymous memory", r.Idle.AnonymousMiB, 60, false, "%.0f MiB"})
+			verdict{name: "100 idle peers, processor", value: r.Idle.CorePercent, bound: 1, format: "%.2f %% of a core"},
+			verdict{name: "100 idle peers, anonymous memory", value: r.Idle.AnonymousMiB, bound: 60, format: "%.0f MiB"})
 	}
 	return list
 }
