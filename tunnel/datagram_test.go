@@ -45,6 +45,47 @@ func TestLargeDatagrams(t *testing.T) {
 	}
 }
 
+// TestMSSClamping checks that TCP segments fit the tunnel without path MTU discovery.
+func TestMSSClamping(t *testing.T) {
+	t.Parallel()
+	const mtu = 1400 // testNetwork.topology sets this MTU
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 1)
+	a, b := w.clusters[0], w.clusters[1]
+	w.dialIdle(a, b, aliasAll) // waits for the tunnel
+	enterNetNS(t, a.pods[1])
+	for i, headers := range []int{40, 60} { // IPv4, IPv6
+		to := netip.AddrPortFrom(podEndpoints(b, a, 1)[i].Addr(), podPort)
+		conn, err := net.DialTimeout("tcp", to.String(), callTimeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		file, err := conn.(*net.TCPConn).File()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer file.Close()
+		if mss, err := unix.GetsockoptInt(int(file.Fd()), unix.IPPROTO_TCP, unix.TCP_MAXSEG); err != nil || mss > mtu-headers {
+			t.Errorf("%s: MSS %d, error %v, want at most %d", to, mss, err, mtu-headers)
+		}
+	}
+}
+
+// enterNetNS moves the test into the network namespace of a pod.
+func enterNetNS(t *testing.T, pod *process) {
+	t.Helper()
+	ns, err := netns.GetFromPid(pod.cmd.Process.Pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ns.Close()
+	runtime.LockOSThread() // never unlocked, so that the thread ends with the test
+	if err := netns.Set(ns); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // listenUDPInside moves the test into the network namespace of a pod, and opens a socket there.
 func listenUDPInside(t *testing.T, pod *process, discovery int) *net.UDPConn {
 	t.Helper()
@@ -54,11 +95,7 @@ func listenUDPInside(t *testing.T, pod *process, discovery int) *net.UDPConn {
 			t.Fatal(err)
 		}
 	}
-	ns, err := netns.GetFromPid(pod.cmd.Process.Pid)
-	must(err)
-	defer ns.Close()
-	runtime.LockOSThread() // never unlocked, so that the thread ends with the test
-	must(netns.Set(ns))
+	enterNetNS(t, pod)
 	conn, err := net.ListenUDP("udp", nil)
 	must(err)
 	t.Cleanup(func() { _ = conn.Close() })

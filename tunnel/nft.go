@@ -215,10 +215,12 @@ func (b *tableBuilder) countAndDrop(c *nftables.Chain, counter string, matches .
 }
 
 func (b *tableBuilder) addMSSClamping() {
-	c := b.addChain("segments", nftables.ChainTypeFilter, nftables.ChainHookForward, -150)
+	c := b.addChain("clamp-mss", "", nil, 0)
+	b.addRule(b.addChain("segments", nftables.ChainTypeFilter, nftables.ChainHookForward, -150),
+		matchSYN(), []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: c.Name}})
 	for _, f := range families() {
-		b.addRule(c, f.match(), matchProtocol(unix.IPPROTO_TCP), []expr.Any{f.loadDestination(1), lookupFamily("remote", f)}, clampMSS())
-		b.addRule(c, f.match(), matchProtocol(unix.IPPROTO_TCP), []expr.Any{f.loadSource(1), lookupFamily("remote", f)}, clampMSS())
+		b.addRule(c, f.match(), []expr.Any{f.loadDestination(1), lookupFamily("remote", f)}, clampMSS())
+		b.addRule(c, f.match(), []expr.Any{f.loadSource(1), lookupFamily("remote", f)}, clampMSS())
 	}
 }
 

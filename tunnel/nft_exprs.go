@@ -132,25 +132,21 @@ func (f family) prefixNAT(kind expr.NATType) expr.Any {
 // tcpSyn is the SYN flag (RFC 9293).
 const tcpSyn = 0x02
 
-// matchTCPFlag matches TCP segments in which the flag is set, or unset.
-func matchTCPFlag(bit byte, set bool) []expr.Any {
-	op := expr.CmpOpEq
-	if set {
-		op = expr.CmpOpNeq
-	}
-	return []expr.Any{
+// matchSYN matches TCP segments that have the SYN flag.
+func matchSYN() []expr.Any {
+	return append(matchProtocol(unix.IPPROTO_TCP),
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 13, Len: 1},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{bit}, Xor: []byte{0}},
-		&expr.Cmp{Op: op, Register: 1, Data: []byte{0}},
-	}
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{tcpSyn}, Xor: []byte{0}},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte{0}})
 }
 
 // clampMSS lowers the MSS option of a SYN segment to fit the routes in both directions.
 func clampMSS() []expr.Any {
-	return append(matchTCPFlag(tcpSyn, true),
+	return []expr.Any{
 		&expr.Rt{Register: 1, Key: expr.RtTCPMSS},
 		&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 2, Size: 2},
-		&expr.Exthdr{SourceRegister: 1, Type: 2, Offset: 2, Len: 2, Op: expr.ExthdrOpTcpopt})
+		&expr.Exthdr{SourceRegister: 1, Type: 2, Offset: 2, Len: 2, Op: expr.ExthdrOpTcpopt},
+	}
 }
 
 // flowHash loads the slot of a flow into register 1. It hashes the low bits of both addresses, which aliases preserve,

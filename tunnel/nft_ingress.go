@@ -43,7 +43,6 @@ func (b *tableBuilder) addTransitFilter(c *nftables.Chain, peer int, p PacketPee
 		}
 	}
 	transit := b.addChain(fmt.Sprintf("to-others-%d", peer), "", nil, 0)
-	b.addRule(transit, matchEstablished(), []expr.Any{accept()})
 	if len(p.Doors) > 0 {
 		b.acceptPortSets(transit, externalPortSet(peer, families()[0]), externalPortSet(peer, families()[1]))
 	}
@@ -54,10 +53,9 @@ func (b *tableBuilder) addTransitFilter(c *nftables.Chain, peer int, p PacketPee
 	}
 }
 
-// addCommonPeerChain adds the chain that accepts what every peer may send: replies, API server traffic and probes.
+// addCommonPeerChain adds the chain that accepts what every peer may send: API server traffic and probes.
 func (b *tableBuilder) addCommonPeerChain() *nftables.Chain {
 	c := b.addChain("any-peer", "", nil, 0)
-	b.addRule(c, matchEstablished(), []expr.Any{accept()})
 	for _, f := range families() {
 		b.addRule(c, f.match(), b.matchAPIServer(f), []expr.Any{f.loadDestination(1), lookupFamily("endpoints", f), accept()})
 		b.addRule(c, f.match(), matchProtocol(unix.IPPROTO_UDP), matchPort(ProbePort),
@@ -105,7 +103,7 @@ func linkNameElements(links []string) []nftables.SetElement {
 // priorityFilter runs the tunnel's filters before other filter chains.
 const priorityFilter = -10
 
-// addIngressFilter dispatches packets from peers to the chain of their peer.
+// addIngressFilter accepts established connections, and dispatches other packets from peers to the chain of their peer.
 func (b *tableBuilder) addIngressFilter() {
 	for _, f := range families() {
 		var cidrs []netip.Prefix
@@ -131,12 +129,12 @@ func (b *tableBuilder) addIngressFilter() {
 		if hook.name == "forward" {
 			b.answerPodProbes(c)
 		}
+		b.addRule(c, matchEstablished(), []expr.Any{accept()}) // most packets, which thus need no set lookup
 		for _, f := range families() {
 			b.addRule(c, f.match(),
 				[]expr.Any{f.loadSource(1), &expr.Lookup{SourceRegister: 1, SetName: "peers" + f.name, IsDestRegSet: true}})
 		}
 		for _, device := range b.packets.Devices {
-			b.addRule(c, fromLink(device), matchEstablished(), []expr.Any{accept()})
 			b.countAndDrop(c, unattributedCounter, fromLink(device))
 		}
 	}
