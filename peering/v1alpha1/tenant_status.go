@@ -32,8 +32,7 @@ type Tenant struct {
 
 	// namespaces lists the namespaces that the tenant has requested and may use.
 	// +optional
-	// +listType=map
-	// +listMapKey=name
+	// +listType=atomic
 	Namespaces []TenantNamespace `json:"namespaces,omitempty"`
 
 	// dns specifies the name servers that resolve the consumer's DNS names for the tenant's pods, even where its

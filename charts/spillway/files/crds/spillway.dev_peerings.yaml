@@ -1527,9 +1527,7 @@ spec:
                       - remoteName
                       type: object
                     type: array
-                    x-kubernetes-list-map-keys:
-                    - name
-                    x-kubernetes-list-type: map
+                    x-kubernetes-list-type: atomic
                   renewalSecretName:
                     description: |-
                       renewalSecretName is the name of the Secret in that namespace that holds the consumer's long-lived credential.
