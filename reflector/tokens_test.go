@@ -1,18 +1,27 @@
 package reflector
 
 import (
+	"errors"
+	"fmt"
 	"net/netip"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/objects"
 	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // podWithToken returns a pod that mounts a token, the objects at home for it, and a function that makes home issue
@@ -70,13 +79,81 @@ func TestPair_Tokens(t *testing.T) {
 		env.expectWrites("at half of its lifetime", requested, []string{"update " + secret})
 		env.remove(env.home, "pods", "shop", "web")
 		env.settle()
-		gone := env.writes(env.peer)
-		env.writes(env.home)
-		for _, w := range gone {
-			if w == "delete "+secret {
-				return
-			}
-		}
-		t.Errorf("the pod is gone, writes at the peer: %v", gone)
+		env.expectPeerWrites("the pod is gone", "delete pods shop-1f2e/web")
+		env.advance(time.Minute)
+		env.expectPeerWrites("soon after", "delete-collection secrets shop-1f2e/")
+		env.expectTokenSecrets()
 	})
+}
+
+// expectTokenSecrets fails the test unless the peer has the token Secrets of exactly these pods.
+func (env *testEnv) expectTokenSecrets(uids ...types.UID) {
+	env.Helper()
+	list, err := env.peer.CoreV1().Secrets("shop-1f2e").List(env.Context(), metav1.ListOptions{})
+	if err != nil {
+		env.Fatal(err)
+	}
+	var got, want []string
+	for _, s := range list.Items {
+		got = append(got, s.Name)
+	}
+	for _, uid := range uids {
+		want = append(want, translate.TokenSecretName(uid))
+	}
+	if !slices.Equal(got, want) {
+		env.Errorf("Secrets in the peer: got %v, want %v", got, want)
+	}
+}
+
+// The peer has the token Secrets of one running pod and of many deleted ones.
+func TestPair_TokenCleanup(t *testing.T) {
+	const orphans = 50 // the watch of a fake server holds 100 events
+	forbidden := apierrors.NewForbidden(corev1.Resource("secrets"), "", errors.New("cannot deletecollection"))
+	for name, row := range map[string]struct {
+		unlabeled            bool
+		firstError           error
+		wantBatches, wantOne int
+	}{
+		"one request deletes all":                    {wantBatches: 1},
+		"a failed request is repeated":               {firstError: apierrors.NewServiceUnavailable("later"), wantBatches: 2},
+		"an older provider gets single deletes":      {firstError: forbidden, wantBatches: 1, wantOne: orphans},
+		"Secrets of an older consumer have no label": {unlabeled: true, wantOne: orphans},
+	} {
+		t.Run(name, func(t *testing.T) {
+			local, atHome, enableTokens := podWithToken()
+			var atPeer []runtime.Object
+			for i := range orphans {
+				gone := LocalPod(func(pod *corev1.Pod) { pod.UID = types.UID(fmt.Sprint("gone-", i)) })
+				s := translate.TokenSecret(gone, translate.Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e"}, nil, "", time.Time{})
+				if row.unlabeled {
+					delete(s.Labels, v1alpha1.LabelTokenOwner)
+				}
+				atPeer = append(atPeer, s)
+			}
+			prepare := func(env *testEnv) {
+				enableTokens(env)
+				next := row.firstError
+				env.peer.PrependReactor("delete-collection", "secrets", func(clienttesting.Action) (bool, runtime.Object, error) {
+					err := next
+					next = nil
+					return err != nil, nil, err
+				})
+			}
+			runPair(t, atHome, atPeer, prepare, func(env *testEnv) {
+				env.advance(time.Minute)
+				batches, deleted := 0, sets.New[string]()
+				for _, w := range env.writes(env.peer) {
+					if strings.HasPrefix(w, "delete-collection secrets") {
+						batches++
+					} else if strings.HasPrefix(w, "delete secrets") {
+						deleted.Insert(w)
+					}
+				}
+				if batches != row.wantBatches || deleted.Len() != row.wantOne {
+					t.Errorf("got %d batches and %d single deletes, want %d and %d", batches, deleted.Len(), row.wantBatches, row.wantOne)
+				}
+				env.expectTokenSecrets(local.UID)
+			})
+		})
+	}
 }

@@ -603,6 +603,10 @@ rules:
   - apiGroups: [""]
     resources: [configmaps, secrets, services, persistentvolumeclaims]
     verbs: [get, list, watch, create, update, delete]
+  # Delete the token Secrets of deleted pods in batches.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [deletecollection]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch, create, update, delete]

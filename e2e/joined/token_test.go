@@ -6,11 +6,13 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,6 +20,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
+	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
 // TestHomeAPI checks that a twin has a token issued by home and can use it at home's API server, like an in-cluster
@@ -57,6 +60,10 @@ func TestHomeAPI(t *testing.T) {
 		}
 		return nil
 	})
+	before, err := env.clusters[west].Requests(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	if err := env.clusters[east].Kube.CoreV1().Pods(ns).Delete(t.Context(), away.pod, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +71,13 @@ func TestHomeAPI(t *testing.T) {
 		if _, err := env.clusters[west].Kube.CoreV1().Secrets(remote).Get(ctx, secret.Name, metav1.GetOptions{}); err == nil {
 			return fmt.Errorf("%s still exists", secret.Name)
 		}
-		return nil
+		after, err := env.clusters[west].Requests(ctx)
+		if err == nil && !slices.ContainsFunc(lab.DiffRequests(before, after), func(r lab.RequestCount) bool {
+			return r.Verb == "deletecollection" && r.Resource == "secrets" && r.Code == http.StatusOK
+		}) {
+			return errors.New("the provider has not accepted a DeleteCollection of Secrets")
+		}
+		return err
 	})
 	t.Logf("the twin reaches home's API server at %s as %s", server, user)
 }

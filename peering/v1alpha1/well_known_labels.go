@@ -100,6 +100,10 @@ const (
 	// it too, with its own name.
 	LabelNode = "spillway.dev/virtual-node"
 
+	// LabelTokenOwner on a Secret with TokenSecretPrefix is the UID of the original pod. The consumer selects by it to
+	// delete many such Secrets with one request.
+	LabelTokenOwner = "spillway.dev/token-owner"
+
 	// LabelIsolated marks a twin pod that an ingress NetworkPolicy of the consumer selects. The provider's default
 	// policy allows no traffic to such a pod, so only the copied policies do.
 	LabelIsolated = "spillway.dev/isolated"

@@ -65,6 +65,7 @@ func IsTokenSecret(name string) bool { return strings.HasPrefix(name, v1alpha1.T
 // certificate.
 func TokenSecret(local *corev1.Pod, env Env, tokens map[string]string, caPEM string, renewAt time.Time) *corev1.Secret {
 	meta := twinMeta(&metav1.ObjectMeta{Name: TokenSecretName(local.UID), Namespace: local.Namespace, UID: local.UID}, env)
+	meta.Labels[v1alpha1.LabelTokenOwner] = string(local.UID)
 	meta.Annotations[v1alpha1.AnnotationRenewAt] = renewAt.UTC().Format(time.RFC3339)
 	data := map[string][]byte{caKey: []byte(caPEM)}
 	for key, token := range tokens {

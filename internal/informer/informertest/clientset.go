@@ -4,9 +4,12 @@
 package informertest
 
 import (
+	"errors"
 	"sync"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
@@ -17,11 +20,27 @@ import (
 
 // NewClientset returns a fake clientset with two fixes to its watches. Events carry copies, whereas client-go sends the
 // tracker's own objects if they predate the watch. And deletions between the list and the watch are replayed, whereas
-// client-go replays only additions.
+// client-go replays only additions. It also implements DeleteCollection for Secrets.
 func NewClientset(objects ...runtime.Object) *fake.Clientset {
 	client := fake.NewClientset(objects...)
 	fixWatches(&client.Fake, client.Tracker())
+	deleteSecretCollections(client)
 	return client
+}
+
+func deleteSecretCollections(server *fake.Clientset) {
+	server.PrependReactor("delete-collection", "secrets", func(a clienttesting.Action) (bool, runtime.Object, error) {
+		list, err := server.Tracker().List(a.GetResource(), corev1.SchemeGroupVersion.WithKind("Secret"), a.GetNamespace())
+		if err != nil {
+			return true, nil, err
+		}
+		for _, s := range list.(*corev1.SecretList).Items {
+			if a.(clienttesting.DeleteCollectionAction).GetListRestrictions().Labels.Matches(labels.Set(s.Labels)) {
+				err = errors.Join(err, server.Tracker().Delete(a.GetResource(), s.Namespace, s.Name))
+			}
+		}
+		return true, nil, err
+	})
 }
 
 func fixWatches(client *clienttesting.Fake, tracker clienttesting.ObjectTracker) {

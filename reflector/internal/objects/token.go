@@ -47,9 +47,13 @@ func planTokens(local *corev1.Pod, have *corev1.Secret, enabled bool, now time.T
 // ReconcileToken reconciles the Secret with the tokens of one pod. The tokens are issued by home, bound to the pod, and
 // valid only at home.
 func (c *Controller) ReconcileToken(ctx context.Context, ns *core.RemoteNamespace, k core.Key) (time.Duration, error) {
+	if k.Name == tokenCleanupName {
+		return c.cleanUpTokens(ctx, ns)
+	}
 	p := ns.Pair
 	local := p.TokenOwner(k.Namespace, k.Name)
 	have, _ := c.secrets.CopiesIn(ns).Get(ns.Remote, k.Name)
+	podDeleted := local == nil
 	action := p.Decide(k.Namespace, k.Name, residency.Object{Kind: residency.Token, Present: have != nil})
 	if action == residency.Remove && local != nil && !p.IsRunning(local) {
 		local = nil
@@ -67,6 +71,9 @@ func (c *Controller) ReconcileToken(ctx context.Context, ns *core.RemoteNamespac
 		p.SetSyncError(k, core.SyncError{}) // clear the error of an earlier attempt
 		return requeueAfter, nil
 	case core.StepDeleteTwin:
+		if podDeleted && scheduleTokenCleanup(ns, have) {
+			break
+		}
 		err = client.Delete(ctx, k.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(have.UID))})
 		if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 			err = nil
