@@ -11,12 +11,14 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/spillway-dev/spillway/e2e/bench/benchutil"
+	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
 // The dimensions that -scale grows, one at a time.
@@ -126,6 +128,9 @@ func measureScale(ctx context.Context, o scaleOptions, logger *progressLogger) (
 	if warning := r.Machine.busyWarning(); warning != "" {
 		logger.printf("%s", warning)
 	}
+	if err := buildOnce(ctx, logger); err != nil {
+		return nil, err
+	}
 	s := &scaleRunner{runner{result: r, logger: logger}, o}
 	defer s.closeTestbed(ctx)
 	for _, dimension := range dimensions() {
@@ -152,6 +157,21 @@ func measureScale(ctx context.Context, o scaleOptions, logger *progressLogger) (
 	}
 	logger.printf("results are in %s", o.jsonPath)
 	return r, nil
+}
+
+// buildOnce builds Spillway for all testbeds, so that a change to the checkout during the run affects no point.
+func buildOnce(ctx context.Context, logger *progressLogger) error {
+	environment, err := lab.Build(ctx, logger)
+	if err != nil {
+		return err
+	}
+	for _, variable := range environment {
+		name, value, _ := strings.Cut(variable, "=")
+		if err := os.Setenv(name, value); err != nil {
+			return fmt.Errorf("set %s: %w", name, err)
+		}
+	}
+	return nil
 }
 
 func (s *scaleRunner) closeTestbed(ctx context.Context) {
@@ -263,8 +283,11 @@ func (s *scaleRunner) measureStage(p *point, stage string, measure func(load str
 		}
 		out.Stage, out.Round, out.PeakMiB = stage, 1, s.testbed.peaks.get()
 		p.Samples = append(p.Samples, out)
-		s.logger.printf("%s, %s, %s: Ready after %s s, gone after %s s, the consumer's leader at %.0f MiB%s", p, stage, load,
-			formatSeconds(out.ReadySeconds), formatSeconds(out.GoneSeconds), out.PeakMiB.Consumer[roleLeader], noiseSuffix(out.OtherCores))
+		times := fmt.Sprintf("Ready after %.2f s", out.ReadySeconds)
+		if stage == stagePods {
+			times += fmt.Sprintf(", gone after %.2f s", out.GoneSeconds)
+		}
+		s.logger.printf("%s, %s, %s: %s, the consumer's leader at %.0f MiB%s", p, stage, load, times, out.PeakMiB.Consumer[roleLeader], noiseSuffix(out.OtherCores))
 	}
 	return nil
 }

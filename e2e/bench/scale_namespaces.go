@@ -115,7 +115,32 @@ func (b *testbed) createObjects(ctx context.Context, stage objectStage, load str
 			return 0, fmt.Errorf("%s has %d of %d objects: %w", s.labCluster.Name(), added, len(b.shards), err)
 		}
 	}
+	if stage.name == stageEmpty && load == loadSpillway {
+		if err := b.waitForTenantNamespaces(ctx, interval); err != nil {
+			return 0, err
+		}
+	}
 	return time.Since(start), nil
+}
+
+// waitForTenantNamespaces waits until the provider's Peering lists one namespace for each shard.
+func (b *testbed) waitForTenantNamespaces(ctx context.Context, interval time.Duration) error {
+	peerings, err := peeringclient.New(b.provider.labCluster.Config())
+	if err != nil {
+		return fmt.Errorf("create a client for %s: %w", providerName, err)
+	}
+	var listed int
+	err = wait.PollUntilContextCancel(ctx, interval, true, func(ctx context.Context) (bool, error) {
+		p, err := peerings.Get(ctx, consumerName, metav1.GetOptions{})
+		if err == nil && p.Status.Tenant != nil {
+			listed = len(p.Status.Tenant.Namespaces)
+		}
+		return listed >= len(b.shards), err
+	})
+	if err != nil {
+		return fmt.Errorf("the tenant has %d of %d namespaces: %w", listed, len(b.shards), err)
+	}
+	return nil
 }
 
 // createNamespace creates the namespace of a placement, and opens it if the placement is on a virtual node.
