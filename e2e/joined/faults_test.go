@@ -22,6 +22,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
@@ -124,7 +125,35 @@ func TestFailover(t *testing.T) {
 	home, away := env.connectedPods(t)
 	for range framework.ShortOrLong(2, 4) {
 		env.killGatewayAgent(t, home, away)
+		env.awaitReportedEndpoint(t, east, west)
+		env.awaitReportedEndpoint(t, west, east)
 	}
+}
+
+// awaitReportedEndpoint waits until the Peering, which status reads, and the gateway's report, which doctor reads, show
+// the address of the peer's active gateway.
+func (env *testEnv) awaitReportedEndpoint(t *testing.T, cluster, peer string) {
+	t.Helper()
+	holder, peerHolder := env.slotHolder(t, cluster), env.slotHolder(t, peer)
+	node, err := env.clusters[peer].Kube.CoreV1().Nodes().Get(t.Context(), peerHolder, metav1.GetOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := net.JoinHostPort(node.Status.Addresses[0].Address, fmt.Sprint(v1alpha1.TunnelPort))
+	framework.Eventually(t, waitTimeout, cluster+" reports the endpoint "+want, func(ctx context.Context) error {
+		p, err := env.clusters[cluster].Peerings.Get(ctx, peer, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		if paths := p.Status.Tunnel.Paths; len(paths) != 1 || paths[0].Node != holder || paths[0].Endpoint != want {
+			return fmt.Errorf("the Peering has the paths %+v", paths)
+		}
+		r, err := env.agentReport(ctx, holder)
+		if err == nil && !slices.ContainsFunc(r.Paths, func(p report.Path) bool { return p.Peer == peer && p.Endpoint == want }) {
+			err = fmt.Errorf("%s reports the paths %+v", holder, r.Paths)
+		}
+		return err
+	})
 }
 
 // connectedPods returns a pod on each node of east, and one in west that they reach.

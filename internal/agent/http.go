@@ -119,11 +119,11 @@ func (a *Agent) Report() report.Node {
 func (a *Agent) pathReport(p path, counts map[probe.Key]traffic) report.Path {
 	key := probe.Key{Peer: p.peer.Name, Slot: p.slot}
 	state, _ := a.prober.State(key)
-	selected := a.chooser.Current(endpoint.Key(key))
-	r := probeReport(key, netip.Addr{}, state)
-	r.Remote, r.Transport, r.Endpoint = selected.Addr.String(), selected.Transport, selected.Name
-	r.PeerPublicKey, r.RemoteAnnounce = p.peer.Slots[p.slot].PublicKey, p.peer.Slots[p.slot].OurEndpoints
 	t := counts[key]
+	inUse := a.chooser.InUse(endpoint.Key(key), t.endpoint)
+	r := probeReport(key, netip.Addr{}, state)
+	r.Remote, r.Transport, r.Endpoint = inUse.Addr.String(), inUse.Transport, inUse.Name
+	r.PeerPublicKey, r.RemoteAnnounce = p.peer.Slots[p.slot].PublicKey, p.peer.Slots[p.slot].OurEndpoints
 	r.RxBytes, r.TxBytes = t.rx, t.tx
 	if !t.handshake.IsZero() {
 		r.HandshakeUnix = t.handshake.Unix()
@@ -145,17 +145,19 @@ func probeReport(key probe.Key, remote netip.Addr, s probe.State) report.Path {
 	return r
 }
 
-// traffic holds WireGuard's counters for one tunnel.
+// traffic holds WireGuard's counters and endpoint for one tunnel.
 type traffic struct {
 	rx, tx    uint64
 	handshake time.Time
+	endpoint  netip.AddrPort // zero if the device has none
 }
 
 // traffic reads the counters of the WireGuard peers on this node's devices.
 func (a *Agent) traffic() map[probe.Key]traffic {
 	out := map[probe.Key]traffic{}
 	for _, p := range a.engine.Peers() {
-		out[probe.Key{Peer: p.Peer, Slot: p.Slot}] = traffic{p.RxBytes, p.TxBytes, p.Handshake}
+		addr, _ := netip.ParseAddrPort(p.Endpoint)
+		out[probe.Key{Peer: p.Peer, Slot: p.Slot}] = traffic{p.RxBytes, p.TxBytes, p.Handshake, addr}
 	}
 	return out
 }

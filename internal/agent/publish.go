@@ -136,9 +136,9 @@ func (a *Agent) pathStatuses() map[probe.Key]view.Path {
 				unreached = append(unreached, pod.String())
 			}
 		}
-		selected := a.chooser.Current(endpoint.Key(key))
+		inUse := a.chooser.InUse(endpoint.Key(key), counts[key].endpoint)
 		out[key] = view.Path{
-			Slot: p.slot, Node: a.cfg.Node, Up: state.Up, Reason: downReason(state), Transport: selected.Transport, Endpoint: selected.Name,
+			Slot: p.slot, Node: a.cfg.Node, Up: state.Up, Reason: downReason(state), Transport: inUse.Transport, Endpoint: inUse.Name,
 			RTT: state.RTT.Round(100 * time.Microsecond), LossPercent: state.LossPercent, MTU: state.MTU,
 			ReceivedBytes: int64(counts[key].rx), SentBytes: int64(counts[key].tx), Since: state.Since.Truncate(time.Second),
 			Unreached: unreached,

@@ -169,6 +169,32 @@ func (c *Chooser) Current(key Key) Selection {
 	return Selection{}
 }
 
+// InUse returns the endpoint that a path really uses, given the one that its WireGuard device has. The two differ after
+// the device has roamed to the source of the peer's packets, as when another gateway of the peer has taken over. Name is
+// the address itself if no candidate has it, and empty if the peer has connected to this node's relay server.
+func (c *Chooser) InUse(key Key, device netip.AddrPort) Selection {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entries[key]
+	if e == nil {
+		return Selection{}
+	}
+	device = netip.AddrPortFrom(device.Addr().Unmap(), device.Port())
+	i := slices.IndexFunc(e.state.udp, func(t target) bool { return t.addr == device })
+	switch {
+	case !device.IsValid() || device == e.selection.Addr:
+		return e.selection
+	case i >= 0:
+		return Selection{Addr: device, Transport: UDP, Name: e.state.udp[i].name}
+	case !e.state.up:
+		return e.selection // the port of a NAT would be misleading in advice about firewalls
+	case device.Addr().IsLoopback():
+		return Selection{Addr: device, Transport: TLS}
+	default:
+		return Selection{Addr: device, Transport: UDP, Name: device.String()}
+	}
+}
+
 // enqueue makes Run reconcile all paths.
 func (c *Chooser) enqueue() {
 	select {
