@@ -86,11 +86,10 @@ type Agent struct {
 	poolFailed        atomic.Bool // pool has stopped with an error; also written by the pool's goroutine
 	keysMissingSince  time.Time   // since when this node has been a gateway without keys, or zero
 	pathMTUs          map[probe.Key]pathMTU
-	transports        map[endpoint.Key]string // from the last reconcile
-	saved             view.Snapshot           // the content of the state file
-	lastSessionReset  map[probe.Key]time.Time // when each WireGuard session was last reset
-	localPaths        []path                  // the tunnels of this node, from the last reconcile
-	lastFullReconcile time.Time               // time of the last full reconcile
+	saved             view.Snapshot         // the content of the state file
+	sessions          map[probe.Key]session // of localPaths
+	localPaths        []path                // the tunnels of this node, from the last reconcile
+	lastFullReconcile time.Time             // time of the last full reconcile
 }
 
 // debounceDelay is how long changes are batched before a reconcile.
@@ -99,7 +98,7 @@ const debounceDelay = 5 * time.Millisecond
 // New returns an Agent that does nothing until Run is called.
 func New(cfg Config) (*Agent, error) {
 	a := &Agent{cfg: cfg, wake: make(chan struct{}, 1), holdersChanged: make(chan struct{}, 1),
-		problems: map[string]error{}, lastSessionReset: map[probe.Key]time.Time{}, pathMTUs: map[probe.Key]pathMTU{}}
+		problems: map[string]error{}, pathMTUs: map[probe.Key]pathMTU{}}
 	var err error
 	if a.view, err = view.New(view.Config{
 		REST: cfg.REST, Client: cfg.Client, Node: cfg.Node, DNS: !cfg.DNS.Off, Changed: a.viewChanged, Log: cfg.Log.Named("view"),
@@ -266,6 +265,9 @@ func (a *Agent) reconcile(ctx context.Context) {
 	}
 	a.chooser.Exclude(s.InternalCIDRs())
 	a.chooser.Set(endpoints)
+	for i, p := range localPaths { // before buildTopology, so that no session is reset for an endpoint that the engine lacks
+		localPaths[i].selected = a.chooser.Current(endpoint.Key{Peer: p.peer.Name, Slot: p.slot})
+	}
 	a.prober.Set(probeTargets(s, local, a.maxMTU))
 	a.prober.Answer(probeSources(s))
 	a.podProber.Set(samplePods(s, local, func(k probe.Key) bool { state, _ := a.prober.State(k); return state.Up }))
@@ -278,8 +280,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 
 // runPeriodicChecks does the part of a reconcile that depends on time and not only on changes.
 func (a *Agent) runPeriodicChecks(localPaths []path) {
-	a.syncTransports(localPaths)
-	a.syncPathHealth(localPaths)
+	a.syncSessions(localPaths)
 	a.lostPeers.update(a.snapshot, time.Now())
 	a.publisher.wake()
 }
@@ -391,49 +392,6 @@ func (f localState) heldSlots() []int {
 	}
 	return out
 }
-
-// syncTransports resets the WireGuard session of a path that switches from TLS to UDP. This side then sends
-// immediately, and packets that are still in the relay do not make WireGuard roam back to it.
-func (a *Agent) syncTransports(localPaths []path) {
-	transports := map[endpoint.Key]string{}
-	for _, p := range localPaths {
-		key := endpoint.Key{Peer: p.peer.Name, Slot: p.slot}
-		transports[key] = a.chooser.Current(key).Transport
-		if a.transports[key] == endpoint.TLS && transports[key] == endpoint.UDP {
-			a.engine.Renew(key.Peer, key.Slot, time.Now())
-		}
-	}
-	a.transports = transports
-}
-
-// syncPathHealth reports the probe results to the endpoint chooser, and resets the WireGuard session with an
-// unresponsive peer. Nothing else recovers quickly after a restart of the side that knows no endpoint. Only the
-// initiator of the probes resets, because two sides would keep destroying each other's sessions.
-func (a *Agent) syncPathHealth(localPaths []path) {
-	for _, p := range localPaths {
-		key := probe.Key{Peer: p.peer.Name, Slot: p.slot}
-		state, ok := a.prober.State(key)
-		if !ok || state.Undecided {
-			continue
-		}
-		a.chooser.Report(endpoint.Key(key), state.Up)
-		if state.Up || !isInitiator(a.snapshot.ClusterID, p.peer, p.slot) {
-			delete(a.lastSessionReset, key)
-			continue
-		}
-		if now := time.Now(); now.Sub(a.lastSessionReset[key]) >= sessionResetInterval+4*state.RTT {
-			a.lastSessionReset[key] = now
-			a.engine.Renew(p.peer.Name, p.slot, now.Add(-minSessionAge))
-		}
-	}
-}
-
-// sessionResetInterval is how often an unresponsive peer is removed from the device and added again.
-const sessionResetInterval = 900 * time.Millisecond
-
-// minSessionAge protects a session from a reset until the probes can have confirmed it. Another gateway of the peer may
-// have just taken over from the unresponsive one.
-const minSessionAge = 2 * time.Second
 
 // setProblem records a component's error for the report, or clears it if err is nil. It logs each new error once.
 func (a *Agent) setProblem(component string, err error) {

@@ -114,8 +114,9 @@ func eligibleGateways(s view.Snapshot, self string) []string {
 
 // path is one tunnel of this node: a peer, and a slot that both clusters have and this node holds.
 type path struct {
-	peer view.Peer
-	slot int
+	peer     view.Peer
+	slot     int
+	selected endpoint.Selection // set by reconcile
 }
 
 // heldPaths returns the tunnels of the slots that this node holds.
@@ -127,7 +128,7 @@ func heldPaths(s view.Snapshot, state localState) []path {
 		}
 		for _, p := range s.Peers {
 			if k < len(p.Slots) {
-				out = append(out, path{p, k})
+				out = append(out, path{peer: p, slot: k})
 			}
 		}
 	}
