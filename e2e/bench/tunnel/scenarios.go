@@ -101,7 +101,8 @@ func measureComparisons(ctx context.Context, o options, logger *progressLogger) 
 // as it runs.
 func measureRound(ctx context.Context, o options, c comparison, number int) (round, error) {
 	var runners [2]*runner
-	for i, sc := range []scenario{c.subject, c.baseline} {
+	for _, i := range []int{number % 2, 1 - number%2} { // alternate which is created first
+		sc := []scenario{c.subject, c.baseline}[i]
 		var profilePrefix string
 		if o.profileDir != "" {
 			profilePrefix = filepath.Join(o.profileDir, fmt.Sprintf("%s-%s-%d", c.name, []string{"subject", "baseline"}[i], number+1))
