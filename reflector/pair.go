@@ -17,6 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/internal/inventory"
 	"github.com/spillway-dev/spillway/reflector/internal/pods"
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // Pair reconciles the pods on the virtual nodes of one peer, and the objects that they use, with their twins. The nodes
@@ -39,7 +40,8 @@ func newPair(h *Home, cfg PairConfig) *Pair {
 			p.pods.OnPodChange(before, after)
 		},
 		OnTwinChange: p.pods.OnTwinChange,
-		StartWatches: h.events.StartWatches,
+		OnWatchStart: h.events.OnWatchStart,
+		HasVolumes:   h.volumes.HasVolumes,
 	}
 	return p
 }
@@ -80,6 +82,9 @@ func (p *Pair) reconcile(ctx context.Context, k core.Key) (time.Duration, error)
 	case ns == nil || !ns.HasSynced() || p.core.IsLost():
 		return 0, nil // all keys of the namespace are requeued when that changes
 	case k.Kind == core.KindToken:
+		if translate.CanDeliverTokens(ns.Env()) {
+			ns.Watch(core.KindSecret)
+		}
 		return p.home.objects.ReconcileToken(ctx, ns, k)
 	default:
 		return p.home.core.Copiers[k.Kind].Reconcile(ctx, ns, k)
@@ -166,6 +171,9 @@ func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
 		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 			errs = append(errs, fmt.Errorf("delete pod %s/%s: %w", pod.Namespace, pod.Name, err))
 		}
+	}
+	if !force && len(pods) == 0 && p.core.IsListing() && !p.core.IsLost() {
+		return 0, fmt.Errorf("drain node %s: the tenant namespaces have not been listed yet", p.core.Config.Node)
 	}
 	return len(pods), errors.Join(errs...)
 }

@@ -13,7 +13,7 @@ import (
 
 // Copies implements core.CopyCache for one kind.
 type Copies[T informer.Object] struct {
-	*informer.Cache[T]
+	*core.RemoteCache[T]
 	namespace string
 }
 
@@ -53,24 +53,25 @@ func (c *Copies[T]) LocalNames() []string {
 
 // NewCopyCache implements core.Copier.
 func (c *Copier[T]) NewCopyCache(ns *core.RemoteNamespace) core.CopyCache {
-	lw := c.ListWatch(ns.Pair.Config.Remote, ns.Remote, ns.OriginSelector(c.CopyLabels))
-	if c.Optional {
-		lw = informer.IfAllowed(lw)
-	}
+	options := func() informer.Options[T] { return c.copyCacheOptions(ns) }
+	return &Copies[T]{namespace: ns.Remote, RemoteCache: core.AddCache(ns, c.Kind, c.Optional, options)}
+}
+
+func (c *Copier[T]) copyCacheOptions(ns *core.RemoteNamespace) informer.Options[T] {
 	var indexers cache.Indexers
 	if c.Overrides != nil {
 		indexers = maps.Clone(c.Overrides.CopyIndexers)
 	}
-	return &Copies[T]{namespace: ns.Remote, Cache: core.NewRemoteCache(ns, c.Kind, informer.Options[T]{
+	return informer.Options[T]{
 		Name: string(c.Kind) + "s in " + ns.Remote, Trim: c.TrimCopy,
-		ListWatch: lw, Indexers: indexers,
+		ListWatch: c.ListWatch(ns.Pair.Config.Remote, ns.Remote, ns.OriginSelector(c.CopyLabels)), Indexers: indexers,
 		Changed: func(before, after T) {
 			ns.OnCopyChange(c.Kind, cmp.Or(after, before))
 			if c.Overrides != nil {
 				c.Overrides.OnCopyChange(ns, before, after)
 			}
 		},
-	})}
+	}
 }
 
 // CopiesIn returns the cache of the copies in a tenant namespace.

@@ -92,6 +92,7 @@ func (in Input[T]) write(ctx context.Context, ns *core.RemoteNamespace, k core.K
 	p, client, sent := ns.Pair, in.Client(ns.Pair.Config.Remote, ns.Remote), in.Want
 	switch next {
 	case core.StepCreate:
+		ns.Watch(in.Kind)
 		if got, err = in.create(ctx, client, k, p); err == nil {
 			p.Expectations.ExpectCreate(k, time.Now())
 		}

@@ -17,7 +17,7 @@ type Copier interface {
 	IsDisabled(namespace, name string) bool
 	// IsMissing reports whether an object exists at home and has not reached the peer yet.
 	IsMissing(ns *RemoteNamespace, name string) bool
-	// NewCopyCache returns a cache, not yet running, of the copies in a tenant namespace.
+	// NewCopyCache adds the cache of the copies to a tenant namespace that is being constructed.
 	NewCopyCache(ns *RemoteNamespace) CopyCache
 	// Reconcile performs the next step for an object.
 	Reconcile(ctx context.Context, ns *RemoteNamespace, k Key) (time.Duration, error)
@@ -29,8 +29,6 @@ type Copier interface {
 
 // CopyCache caches the copies of one kind in one tenant namespace.
 type CopyCache interface {
-	Run(ctx context.Context)
-	Synced() <-chan struct{}
 	Len() int
 	// Has reports whether a local object has a copy. RemoteName returns the name of that copy, or name if there is
 	// none.

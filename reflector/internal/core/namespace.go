@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"net/netip"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,25 +19,33 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// RemoteNamespace caches the objects with our origin label in one tenant namespace. Its caches run once, until stop is
-// called.
+// RemoteNamespace caches the objects with our origin label in one tenant namespace. It runs once, until stop is called.
 type RemoteNamespace struct {
 	Pair          *Pair
 	Local, Remote string // names of the namespace at home and in the peer
-	Twins         *informer.Cache[*corev1.Pod]
+	Twins         *RemoteCache[*corev1.Pod]
 	Copies        map[Kind]CopyCache // immutable
-	synced        atomic.Bool        // all caches have synced
-	closed        atomic.Bool        // the tenant namespace is no longer watched
-	stop          context.CancelFunc // stops the caches
+
+	kinds    map[Kind]*kindState       // immutable; has the twins and all copies
+	synced   atomic.Bool               // all caches have synced
+	closed   atomic.Bool               // the tenant namespace is no longer watched
+	listedAt atomic.Pointer[time.Time] // when the kinds without a watch were last listed
+
+	mu            sync.Mutex
+	ctx           context.Context    // guarded by mu; nil unless it is running
+	cancel        context.CancelFunc // guarded by mu
+	skipListQueue func()             // guarded by mu; lets the first list start at once
 }
 
 func newRemoteNamespace(p *Pair, local, remote string) *RemoteNamespace {
-	ns := &RemoteNamespace{Pair: p, Local: local, Remote: remote, stop: func() {}}
+	ns := &RemoteNamespace{Pair: p, Local: local, Remote: remote, kinds: map[Kind]*kindState{}}
 	client := p.Config.Remote
-	ns.Twins = NewRemoteCache(ns, KindPod, informer.Options[*corev1.Pod]{
-		Name: "twins in " + remote, ListWatch: informer.ListWatch(client, client.CoreV1().Pods(remote), ns.OriginSelector(nil)),
-		Trim:    p.Pods.trimTwin,
-		Changed: func(before, after *corev1.Pod) { p.Hooks.OnTwinChange(ns, before, after) },
+	ns.Twins = AddCache(ns, KindPod, false, func() informer.Options[*corev1.Pod] {
+		return informer.Options[*corev1.Pod]{
+			Name: "twins in " + remote, ListWatch: informer.ListWatch(client, client.CoreV1().Pods(remote), ns.OriginSelector(nil)),
+			Trim:    p.Pods.trimTwin,
+			Changed: func(before, after *corev1.Pod) { p.Hooks.OnTwinChange(ns, before, after) },
+		}
 	})
 	ns.Copies = make(map[Kind]CopyCache, len(p.Home.Copiers))
 	for k, c := range p.Home.Copiers {

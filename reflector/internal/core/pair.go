@@ -23,9 +23,11 @@ type PairHooks struct {
 	// an added pod, and after for a deleted one.
 	OnPodChange  func(before, after *corev1.Pod)
 	OnTwinChange func(ns *RemoteNamespace, before, after *corev1.Pod)
-	// StartWatches starts further watches of a tenant namespace in wg. They must stop when ctx is canceled, and nothing
-	// waits for them to sync. It is called with the pair's lock held.
-	StartWatches func(ctx context.Context, ns *RemoteNamespace, wg *sync.WaitGroup)
+	// OnWatchStart may start further watches in wg when the watch of a kind starts. They must stop when ctx is canceled,
+	// and nothing waits for them to sync. It is called with the lock of the tenant namespace held.
+	OnWatchStart func(ctx context.Context, ns *RemoteNamespace, k Kind, wg *sync.WaitGroup)
+	// HasVolumes reports whether a tenant namespace has, or will have, the data of a volume.
+	HasVolumes func(ns *RemoteNamespace) bool
 }
 
 // Pair is the state of one peer and its virtual nodes that all controllers share. It is safe for concurrent use.
@@ -45,6 +47,9 @@ type Pair struct {
 	suspended      atomic.Bool   // the budget was exceeded, and the watches are stopped
 	inactive       atomic.Bool   // the peer runs no pod of home, and may run none
 	inventoryStale chan struct{} // has a value when the inventory may be out of date; capacity 1
+	reconnected    chan struct{} // has a value when the peer has become reachable again; capacity 1
+	listSlots      chan struct{} // semaphore for the first lists of tenant namespaces
+	unlisted       atomic.Int32  // tenant namespaces that have not finished their first attempt to list
 
 	mu         sync.RWMutex
 	ctx        context.Context             // guarded by mu; nil unless Run is running
@@ -59,6 +64,7 @@ func NewPair(h *Home, cfg PairConfig) *Pair {
 	p := &Pair{
 		Home: h, Config: cfg, Metrics: newPairMetrics(cfg.Peer), Changes: newChangeTracker(), Expectations: newExpectations(),
 		Budget: newPeerBudget(), inventoryStale: make(chan struct{}, 1),
+		reconnected: make(chan struct{}, 1), listSlots: make(chan struct{}, maxConcurrentLists),
 		namespaces: map[string]*RemoteNamespace{}, syncErrors: map[Key]SyncError{},
 	}
 	p.state.Store(&State{})
@@ -73,9 +79,10 @@ func (p *Pair) Run(ctx context.Context) {
 	p.mu.Lock()
 	p.ctx, p.startedAt = ctx, time.Now()
 	for _, ns := range p.namespaces {
-		p.startLocked(ns)
+		ns.start(ctx)
 	}
 	p.mu.Unlock()
+	p.wg.Go(func() { p.runWatchChecks(ctx) })
 
 	p.Pods.run(ctx)
 
@@ -88,27 +95,6 @@ func (p *Pair) Run(ctx context.Context) {
 	p.wg.Wait()
 }
 
-// startLocked starts the caches of a tenant namespace. p.ctx must be set.
-func (p *Pair) startLocked(ns *RemoteNamespace) {
-	ctx, cancel := context.WithCancel(p.ctx)
-	ns.stop = cancel
-	p.wg.Go(func() { ns.Twins.Run(ctx) })
-	synced := []<-chan struct{}{ns.Twins.Synced()}
-	for _, copies := range ns.Copies {
-		p.wg.Go(func() { copies.Run(ctx) })
-		synced = append(synced, copies.Synced())
-	}
-	p.Hooks.StartWatches(ctx, ns, &p.wg)
-	p.wg.Go(func() {
-		if !WaitForAll(ctx, synced...) {
-			return
-		}
-		ns.synced.Store(true)
-		p.enqueueNamespace(ns.Local)
-		p.NotifyWantedChanged() // an empty tenant namespace may no longer be needed
-	})
-}
-
 // NotifyWantedChanged calls PairConfig.WantedChanged.
 func (p *Pair) NotifyWantedChanged() {
 	if p.Config.WantedChanged != nil {
@@ -117,9 +103,12 @@ func (p *Pair) NotifyWantedChanged() {
 }
 
 // MarkInventoryStale requests a new count. It does not block.
-func (p *Pair) MarkInventoryStale() {
+func (p *Pair) MarkInventoryStale() { Trigger(p.inventoryStale) }
+
+// Trigger sends to c without blocking.
+func Trigger(c chan<- struct{}) {
 	select {
-	case p.inventoryStale <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

@@ -22,6 +22,9 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 	if after.Lost != before.Lost {
 		p.enqueueAllNow()
 	}
+	if before.Lost && !after.Lost {
+		Trigger(p.reconnected)
+	}
 	if !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) ||
 		!apiequality.Semantic.DeepEqual(before.Pools, after.Pools) {
 		for _, pod := range p.Pods.List() {
@@ -120,7 +123,7 @@ func (p *Pair) openNamespaces(mapping map[string]string) (opened bool) {
 			p.namespaces[local] = ns
 			opened = true
 			if p.ctx != nil {
-				p.startLocked(ns)
+				ns.start(p.ctx)
 			}
 		}
 	}

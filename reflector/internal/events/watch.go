@@ -3,7 +3,6 @@ package events
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,40 +14,46 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// watcher has the triggers of the Event watches of one tenant namespace. Warnings about pods are always watched, and
-// other Events only on demand.
+// watcher has the trigger of the watch of Normal Events in one tenant namespace. They are forwarded only for pods that
+// opt in, because each pod has three or four, and they are rarely read.
 type watcher struct {
-	hasVolumes chan struct{} // starts the watch of PVC Events; capacity 1
-
-	// Normal Events are forwarded only for pods that opt in, because each pod has three or four, and they are rarely
-	// read.
-	normalRequested atomic.Bool
-	restartNormal   chan struct{} // (re)starts their watch, which lists past Events too; capacity 1
+	start         func()        // starts the goroutine that receives from restartNormal
+	requested     bool          // guarded by Controller.mu
+	restartNormal chan struct{} // (re)starts the watch, which lists past Events too; capacity 1
 }
 
-// StartWatches watches the Events in a tenant namespace until ctx is canceled. It adds its goroutines to wg.
-func (c *Controller) StartWatches(ctx context.Context, ns *core.RemoteNamespace, wg *sync.WaitGroup) {
-	w := &watcher{hasVolumes: make(chan struct{}, 1), restartNormal: make(chan struct{}, 1)}
-	c.mu.Lock()
-	c.watchers[ns] = w
-	c.mu.Unlock()
-	wg.Go(func() {
-		<-ctx.Done()
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.watchers, ns)
-	})
-	wg.Go(func() { c.watch(ctx, ns, "events", podEvents(corev1.EventTypeWarning)) })
-	wg.Go(func() { c.watchNormalEvents(ctx, ns, w) })
-	wg.Go(func() {
+// OnWatchStart watches the Events about twins or PVCs for as long as those are watched, that is, until ctx is canceled.
+// It adds its goroutines to wg.
+func (c *Controller) OnWatchStart(ctx context.Context, ns *core.RemoteNamespace, k core.Kind, wg *sync.WaitGroup) {
+	switch k {
+	case core.KindPod:
+		wg.Go(func() { c.watchPodEvents(ctx, ns) })
+	case core.KindPVC:
 		// Normal Events are included, because Kubernetes reports a missing provisioner or default StorageClass with
 		// that type.
-		if core.WaitForAll(ctx, w.hasVolumes) {
-			c.watch(ctx, ns, "PVC events", fields.Set{"involvedObject.kind": core.PVCKind})
-		}
-	})
+		wg.Go(func() { c.watch(ctx, ns, "PVC events", fields.Set{"involvedObject.kind": core.PVCKind}) })
+	}
+}
+
+// watchPodEvents watches Warnings, and Normal Events on demand, until ctx is canceled.
+func (c *Controller) watchPodEvents(ctx context.Context, ns *core.RemoteNamespace) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	w := &watcher{restartNormal: make(chan struct{}, 1)}
+	w.start = func() { wg.Go(func() { c.watchNormalEvents(ctx, ns, w) }) }
+	c.mu.Lock()
+	if ctx.Err() == nil { // otherwise the next watcher may be registered already
+		c.watchers[ns] = w
+	}
+	c.mu.Unlock()
 	for _, pod := range ns.Pair.Pods.Index(cache.NamespaceIndex, ns.Local) {
-		w.onPodChange(nil, pod)
+		c.requestNormalEvents(ns, nil, pod)
+	}
+	c.watch(ctx, ns, "events", podEvents(corev1.EventTypeWarning))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.watchers[ns] == w {
+		delete(c.watchers, ns)
 	}
 }
 
@@ -79,49 +84,31 @@ func (c *Controller) watchNormalEvents(ctx context.Context, ns *core.RemoteNames
 	stop()
 }
 
-// watcherOf returns the watcher of a tenant namespace, or nil if s is nil or is not watched.
-func (c *Controller) watcherOf(ns *core.RemoteNamespace) *watcher {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.watchers[ns]
-}
-
-// WatchPVCEvents starts watching the Events about PVCs in a tenant namespace. It is idempotent and does not block.
-func (c *Controller) WatchPVCEvents(ns *core.RemoteNamespace) {
-	if w := c.watcherOf(ns); w != nil {
-		trigger(w.hasVolumes)
-	}
-}
-
 // OnPodChange is called for each change of a local pod. Either pod may be nil.
 func (c *Controller) OnPodChange(p *core.Pair, before, after *corev1.Pod) {
 	if before != nil && (after == nil || before.UID != after.UID) {
 		c.Forget(before.UID)
 	}
-	if after == nil {
-		return
-	}
-	if w := c.watcherOf(p.Namespace(after.Namespace)); w != nil {
-		w.onPodChange(before, after)
+	if after != nil {
+		c.requestNormalEvents(p.Namespace(after.Namespace), before, after)
 	}
 }
 
-// onPodChange starts the watch of Normal Events for the first pod that opts in, and restarts it for a pod that opts in
-// later in its life. before may be nil.
-func (w *watcher) onPodChange(before, after *corev1.Pod) {
+// requestNormalEvents starts the watch of Normal Events for the first pod that opts in, and restarts it for a pod that
+// opts in later in its life. ns and before may be nil.
+func (c *Controller) requestNormalEvents(ns *core.RemoteNamespace, before, after *corev1.Pod) {
 	if !translate.WantsAllEvents(after) {
 		return
 	}
-	late := before != nil && !translate.WantsAllEvents(before)
-	if first := !w.normalRequested.Swap(true); first || late {
-		trigger(w.restartNormal)
-	}
-}
-
-// trigger sends to c without blocking.
-func trigger(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch w := c.watchers[ns]; {
+	case w == nil:
+	case !w.requested:
+		w.requested = true
+		w.start()
+		core.Trigger(w.restartNormal)
+	case before != nil && !translate.WantsAllEvents(before):
+		core.Trigger(w.restartNormal)
 	}
 }

@@ -30,7 +30,7 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 		return core.ReloadInterval, c.loadPod(ctx, local)
 	}
 	ns := c.pair.Namespace(k.Namespace)
-	if ns == nil || !ns.HasSynced() {
+	if ns == nil || !watchTwins(ns, local) || !ns.HasSynced() {
 		return c.reconcileWithoutNamespace(ctx, local)
 	}
 	twin, _ := ns.Twins.Get(ns.Remote, k.Name)
@@ -74,6 +74,19 @@ func (c *Controller) Reconcile(ctx context.Context, k core.Key) (time.Duration, 
 		return statusDebounce, nil // the status must not wait for the rejected patch
 	}
 	return 0, err
+}
+
+// watchTwins watches the twins for a local pod, which may be nil, and reports whether the pod can be reconciled. A new
+// pod does not wait for the watch, but for one that has run, a missing twin would mean that it was deleted.
+func watchTwins(ns *core.RemoteNamespace, local *corev1.Pod) bool {
+	if local == nil {
+		return true
+	}
+	if core.HasStarted(local) {
+		return ns.WatchSynced(core.KindPod)
+	}
+	ns.Watch(core.KindPod)
+	return true
 }
 
 // applyCreate creates the twin of a pod whose PVCs are still bound. It returns when to retry after a rejection.

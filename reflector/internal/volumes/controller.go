@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	indexUID  = "uid"  // indexes local PVCs by UID, and twins and volumes by volumeID
-	indexPeer = "peer" // indexes volumes by peer
+	indexUID        = "uid"        // indexes local PVCs by UID, and twins and volumes by volumeID
+	indexPeer       = "peer"       // indexes volumes by peer
+	indexNamespace  = "namespace"  // indexes volumes by peer/namespace of their data
+	indexUnrecorded = "unrecorded" // indexes by peer the volumes whose twin may be in any namespace
 )
 
 // Events forwards the peers' Events about twin PVCs.
 type Events interface {
-	// WatchPVCEvents is called when a tenant namespace has a volume. It must not block.
-	WatchPVCEvents(ns *core.RemoteNamespace)
 	// Forget is called when a local PVC is deleted.
 	Forget(uid types.UID)
 }
@@ -54,6 +54,16 @@ func New(h *core.Home, events Events) *Controller {
 		}),
 		Indexers: cache.Indexers{
 			indexPeer: func(obj any) ([]string, error) { return []string{peerOf(obj.(*corev1.PersistentVolume))}, nil },
+			indexNamespace: func(obj any) ([]string, error) {
+				pv := obj.(*corev1.PersistentVolume)
+				return []string{peerOf(pv) + "/" + namespaceOf(pv)}, nil
+			},
+			indexUnrecorded: func(obj any) ([]string, error) {
+				if pv := obj.(*corev1.PersistentVolume); stateOf(pv) == twinUnrecorded {
+					return []string{peerOf(pv)}, nil
+				}
+				return nil, nil
+			},
 			indexUID: func(obj any) (keys []string, _ error) {
 				for _, id := range volumeIDs(obj.(*corev1.PersistentVolume)) {
 					keys = append(keys, string(id))
@@ -74,6 +84,17 @@ func (c *Controller) InPeer(peer string) []*corev1.PersistentVolume {
 	}
 	return c.pvs.Index(indexPeer, peer)
 }
+
+// inNamespace returns the volumes whose data a tenant namespace has, or will have.
+func (c *Controller) inNamespace(ns *core.RemoteNamespace) []*corev1.PersistentVolume {
+	if ns.Pair.Config.Peer == "" {
+		return nil
+	}
+	return c.pvs.Index(indexNamespace, ns.Pair.Config.Peer+"/"+ns.Local)
+}
+
+// HasVolumes implements core.PairHooks.HasVolumes.
+func (c *Controller) HasVolumes(ns *core.RemoteNamespace) bool { return len(c.inNamespace(ns)) > 0 }
 
 // volumeOf returns the Spillway volume that a PVC is bound to, or nil. Both objects must show the binding, because
 // their watches report a deletion in either order.

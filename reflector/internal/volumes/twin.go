@@ -80,10 +80,11 @@ func (c *pvcCopier) SyncedChannels() []<-chan struct{} {
 // EnqueueLocal enqueues the PVCs of a namespace, and the volumes whose twins may be in its tenant namespace.
 func (c *pvcCopier) EnqueueLocal(ns *core.RemoteNamespace) {
 	c.Copier.EnqueueLocal(ns)
-	for _, pv := range c.volumes.InPeer(ns.Pair.Config.Peer) {
-		if namespaceOf(pv) == ns.Local || stateOf(pv) == twinUnrecorded {
-			c.volumes.home.Queue.Add(core.Key{Kind: core.KindVolume, Name: pv.Name})
-		}
+	if ns.Pair.Config.Peer == "" {
+		return
+	}
+	for _, pv := range append(c.volumes.inNamespace(ns), c.volumes.pvs.Index(indexUnrecorded, ns.Pair.Config.Peer)...) {
+		c.volumes.home.Queue.Add(core.Key{Kind: core.KindVolume, Name: pv.Name})
 	}
 }
 
@@ -98,7 +99,11 @@ func (c *pvcCopier) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k c
 		in.Have = twin
 		return copier.Sync(ctx, ns, k, in)
 	}
+	watched := v.HasVolumes(ns) && ns.WatchSynced(core.KindPVC) // first, so that true implies a complete input
 	planInput := v.twinInputFor(ns, k.Name)
+	if planInput.isInPeer() && !watched && namespaceOf(planInput.pv) == ns.Local {
+		return 0, nil // the key is requeued when the watch has synced, or by the event of a volume that was just added
+	}
 	if planInput.isInPeer() && planInput.twin == nil {
 		v.addCreationInput(ns, planInput)
 	}

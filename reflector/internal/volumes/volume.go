@@ -75,7 +75,6 @@ func (c *Controller) recordTwin(ctx context.Context, pv *corev1.PersistentVolume
 	if ns == nil {
 		return 0, false, nil
 	}
-	c.events.WatchPVCEvents(ns)
 	twin, class := twinOfVolume(ns, pv), classOf(pv)
 	if pvc != nil && !hasDataSource(pvc) && isClassCorrectable(pv, twin) {
 		requeueAfter = core.RejectedRetryInterval
@@ -134,7 +133,7 @@ func (c *Controller) remoteNamespaceOf(pv *corev1.PersistentVolume) (found *core
 			return
 		}
 		if ns := p.Namespace(namespaceOf(pv)); ns != nil {
-			if !ns.HasSynced() {
+			if !ns.WatchSynced(core.KindPVC) || !ns.HasSynced() {
 				return // it may have a newer twin than another namespace
 			}
 			found = ns
