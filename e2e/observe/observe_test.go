@@ -52,6 +52,7 @@ func TestObserve(t *testing.T) {
 	f.Run("Metrics", func(t *testing.T) { f.withT(t).checkMetrics() })
 	f.Run("RequestCounts", func(t *testing.T) { f.withT(t).checkRequestCounts() })
 	f.Run("Traces", func(t *testing.T) { f.withT(t).checkTraces() })
+	f.Run("Watches", func(t *testing.T) { f.withT(t).checkWatches() })
 }
 
 func (f *fixture) withT(t *testing.T) *fixture {
