@@ -262,3 +262,24 @@ func TestPeerWatches_RunningPodWaitsForTheTwins(t *testing.T) {
 		}
 	})
 }
+
+// The watch never reports a twin that is created and deleted before its first list.
+func TestPeerWatches_TwinDeletedBeforeTheFirstListIsRecreated(t *testing.T) {
+	var failing atomic.Bool
+	prepare := func(env *testEnv) {
+		env.peer.PrependReactor("list", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
+			return failing.Load(), nil, apierrors.NewServiceUnavailable("later")
+		})
+	}
+	runPair(t, nil, nil, prepare, func(env *testEnv) {
+		failing.Store(true)
+		env.add(LocalPod())
+		env.advance(time.Minute)
+		env.remove(env.peer, "pods", "shop-1f2e", "web")
+		failing.Store(false)
+		env.advance(10 * time.Second)
+		if got := len(env.twins()); got != 1 {
+			env.Errorf("%d twins after the watch has synced, want 1", got)
+		}
+	})
+}

@@ -98,6 +98,7 @@ func (c *Controller) applyCreate(ctx context.Context, ns *core.RemoteNamespace, 
 	if err := c.apply(ctx, ns, local, nil, next); err != nil {
 		return c.handleCreateError(ctx, ns, local, next.twin, err)
 	}
+	ns.WatchSynced(core.KindPod) // requeues the pod, because a twin that is deleted before the first list causes no event
 	k := c.pair.PodKey(local.Namespace, local.Name)
 	c.history.recordRejection(k, nil, now)
 	c.home.Budget.Reserve(k, TwinCost(local))
