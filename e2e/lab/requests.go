@@ -117,20 +117,22 @@ func parseRequests(text []byte) ([]RequestCount, error) {
 		}
 		code, _ := strconv.Atoi(l["code"])
 		counts[RequestKey{
-			Verb: metricVerb(l["verb"]), Group: l["group"], Resource: l["resource"],
+			Verb: metricVerb(l["verb"], l["scope"]), Group: l["group"], Resource: l["resource"],
 			Subresource: l["subresource"], Code: code,
 		}] += int64(v)
 	})
 	return sortedCounts(counts), err
 }
 
-// metricVerb converts a metric's HTTP verb to the Kubernetes verb.
-func metricVerb(v string) string {
-	switch v {
-	case "POST":
+// metricVerb converts a metric's HTTP verb to the Kubernetes verb. Only the scope tells a deletecollection from a delete.
+func metricVerb(v, scope string) string {
+	switch {
+	case v == "POST":
 		return "create"
-	case "PUT":
+	case v == "PUT":
 		return "update"
+	case v == "DELETE" && scope != "resource":
+		return "deletecollection"
 	default:
 		return strings.ToLower(v)
 	}

@@ -22,6 +22,8 @@ apiserver_request_total{code="201",component="apiserver",dry_run="",group="",res
 apiserver_request_total{code="200",component="apiserver",dry_run="",group="",resource="pods",scope="resource",subresource="status",verb="PATCH",version="v1"} 1e+06
 apiserver_request_total{code="200",component="apiserver",dry_run="",group="apps",resource="deployments",scope="resource",subresource="",verb="APPLY",version="v1"} 1
 apiserver_request_total{code="200",component="apiserver",dry_run="",group="",resource="",scope="",subresource="/readyz",verb="GET",version=""} 99
+apiserver_request_total{code="200",component="apiserver",dry_run="",group="",resource="secrets",scope="resource",subresource="",verb="DELETE",version="v1"} 4
+apiserver_request_total{code="200",component="apiserver",dry_run="",group="",resource="secrets",scope="namespace",subresource="",verb="DELETE",version="v1"} 2
 apiserver_request_total_other{code="200",resource="pods",verb="GET"} 7
 `
 	got, err := parseRequests([]byte(text))
@@ -31,6 +33,8 @@ apiserver_request_total_other{code="200",resource="pods",verb="GET"} 7
 	want := []RequestCount{
 		{RequestKey{Verb: "create", Resource: "pods", Code: 201}, 15},
 		{RequestKey{Verb: "patch", Resource: "pods", Subresource: "status", Code: 200}, 1000000},
+		{RequestKey{Verb: "delete", Resource: "secrets", Code: 200}, 4},
+		{RequestKey{Verb: "deletecollection", Resource: "secrets", Code: 200}, 2},
 		{RequestKey{Verb: "apply", Group: "apps", Resource: "deployments", Code: 200}, 1},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
