@@ -603,10 +603,6 @@ rules:
   - apiGroups: [""]
     resources: [configmaps, secrets, services, persistentvolumeclaims]
     verbs: [get, list, watch, create, update, delete]
-  # Delete the token Secrets of deleted pods in batches.
-  - apiGroups: [""]
-    resources: [secrets]
-    verbs: [deletecollection]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch, create, update, delete]
@@ -616,6 +612,10 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, update, delete]
+  # Delete the token Secrets of deleted pods in batches.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [deletecollection]
 ---
 # Source: templates/rbac.yaml
 # Permissions of a tenant in its identity namespace.

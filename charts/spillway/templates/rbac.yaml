@@ -593,10 +593,6 @@ rules:
   - apiGroups: [""]
     resources: [configmaps, secrets, services, persistentvolumeclaims]
     verbs: [get, list, watch, create, update, delete]
-  # Delete the token Secrets of deleted pods in batches.
-  - apiGroups: [""]
-    resources: [secrets]
-    verbs: [deletecollection]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch, create, update, delete]
@@ -606,6 +602,10 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, update, delete]
+  # Delete the token Secrets of deleted pods in batches.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [deletecollection]
 ---
 # Permissions of a tenant in its identity namespace.
 apiVersion: rbac.authorization.k8s.io/v1
