@@ -140,16 +140,18 @@ func (env *testEnv) awaitReportedEndpoint(t *testing.T, cluster, peer string) {
 		t.Fatal(err)
 	}
 	want := net.JoinHostPort(node.Status.Addresses[0].Address, fmt.Sprint(v1alpha1.TunnelPort))
+	// A tunnel may still be on TLS after an earlier partition. The side that accepted that connection knows no address.
+	matches := func(endpoint, transport string) bool { return endpoint == want || endpoint == "" && transport == "TLS" }
 	framework.Eventually(t, waitTimeout, cluster+" reports the endpoint "+want, func(ctx context.Context) error {
 		p, err := env.clusters[cluster].Peerings.Get(ctx, peer, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		if paths := p.Status.Tunnel.Paths; len(paths) != 1 || paths[0].Node != holder || paths[0].Endpoint != want {
+		if paths := p.Status.Tunnel.Paths; len(paths) != 1 || paths[0].Node != holder || !matches(paths[0].Endpoint, paths[0].Transport) {
 			return fmt.Errorf("the Peering has the paths %+v", paths)
 		}
 		r, err := env.agentReport(ctx, holder)
-		if err == nil && !slices.ContainsFunc(r.Paths, func(p report.Path) bool { return p.Peer == peer && p.Endpoint == want }) {
+		if err == nil && !slices.ContainsFunc(r.Paths, func(p report.Path) bool { return p.Peer == peer && matches(p.Endpoint, p.Transport) }) {
 			err = fmt.Errorf("%s reports the paths %+v", holder, r.Paths)
 		}
 		return err
