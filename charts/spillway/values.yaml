@@ -140,7 +140,8 @@ controller:
     interval: 10s
     # Skip the verification of kubelet certificates. Use it if the cluster's CA does not sign them.
     kubeletInsecureTLS: false
-  # Resource requests and limits of a replica. Do not set a CPU limit: it only slows the controller down.
+  # Resource requests and limits of a replica. The memory limit holds 10,000 offloaded pods, and the request about 2000.
+  # Do not set a CPU limit: it only slows the controller down.
   resources:
     requests:
       cpu: 50m
