@@ -22,7 +22,7 @@ func components() []component {
 		{"charts", nil, "charts embeds and renders the chart"},
 		{"cmd/spillway", []string{
 			"charts", "cmd/spillway/cluster", "cmd/spillway/console", "cmd/spillway/exchanged",
-			"cmd/spillway/nodegroups", "cmd/spillway/peerings", "internal/address", "internal/clidoc",
+			"cmd/spillway/nodegroups", "cmd/spillway/peerings", "internal/address", "internal/clidoc", "internal/cost",
 			"internal/eviction", "internal/netbench", "internal/nodepool", "internal/podaffinity", "internal/podstatus",
 			"internal/reachability", "internal/residency", "internal/version", "internal/volumes", "peering/clusterset",
 			"internal/invitation", "peering/podnet", "peering/policy", "peering/v1alpha1", "provider/placement",
@@ -58,6 +58,7 @@ func components() []component {
 		{"internal/clidoc", nil, library},
 		{"internal/clusterprofile", []string{"internal/informer", "peering/v1alpha1"},
 			"clusterprofile reads Peerings and virtual nodes, and does not access peers"},
+		{"internal/cost", []string{"internal/podstatus", "peering/v1alpha1"}, "cost is pure: the controller and the CLI share it"},
 		{"internal/eviction", nil, library},
 		{"internal/exposition", nil, library},
 		{"internal/fairqueue", []string{"internal/metrics"}, library},

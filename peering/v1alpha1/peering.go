@@ -206,6 +206,10 @@ type Borrow struct {
 	// +optional
 	// +kubebuilder:validation:Enum=Allowed;All
 	OpenServices OpenServices `json:"openServices,omitempty"`
+
+	// prices apply to all pods in this peer, unless their pool has its own. Without prices, the cost is unknown.
+	// +optional
+	Prices *Prices `json:"prices,omitempty"`
 }
 
 // Condition types of a Peering. All have positive polarity. A condition that does not apply to the spec is absent.

@@ -110,6 +110,11 @@ type BorrowedPool struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(t, t.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?(=([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?)?$'))",message="taints must have the form KEY or KEY=VALUE, without an effect, for example kubernetes.io/arch=arm64"
 	// +kubebuilder:validation:XValidation:rule="self.all(t, !t.startsWith('spillway.dev/') && !t.startsWith('node.kubernetes.io/'))",message="taints in spillway.dev/ and node.kubernetes.io/ are reserved for Spillway and Kubernetes: remove them"
 	Taints []string `json:"taints,omitempty"`
+
+	// prices apply to the pods in this pool. A price that is not set defaults to that of borrow.prices, if the currency is
+	// the same.
+	// +optional
+	Prices *Prices `json:"prices,omitempty"`
 }
 
 // PoolStatus is what a provider offers in one pool.

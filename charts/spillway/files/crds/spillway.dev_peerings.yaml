@@ -210,6 +210,52 @@ spec:
                           minLength: 1
                           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                           type: string
+                        prices:
+                          description: |-
+                            prices apply to the pods in this pool. A price that is not set defaults to that of borrow.prices, if the currency is
+                            the same.
+                          properties:
+                            cpuHour:
+                              description: cpuHour is the price of one CPU for one
+                                hour.
+                              maxLength: 32
+                              type: string
+                              x-kubernetes-validations:
+                              - message: a price must be a decimal number with a point
+                                  and without a unit, such as "0.04"
+                                rule: self.matches('^[0-9]{1,12}([.][0-9]{1,12})?$')
+                            currency:
+                              description: currency is the ISO 4217 code of the prices,
+                                such as USD or EUR. Amounts in different currencies
+                                are never added.
+                              maxLength: 16
+                              type: string
+                              x-kubernetes-validations:
+                              - message: currency must be three capital letters, such
+                                  as USD or EUR
+                                rule: self.matches('^[A-Z]{3}$')
+                            gibHour:
+                              description: gibHour is the price of one GiB of memory
+                                for one hour.
+                              maxLength: 32
+                              type: string
+                              x-kubernetes-validations:
+                              - message: a price must be a decimal number with a point
+                                  and without a unit, such as "0.04"
+                                rule: self.matches('^[0-9]{1,12}([.][0-9]{1,12})?$')
+                            gpuHour:
+                              description: |-
+                                gpuHour is the price of one GPU for one hour. A GPU is one unit of an extended resource named VENDOR/gpu, such as
+                                nvidia.com/gpu, or gpu.intel.com/i915 or gpu.intel.com/xe.
+                              maxLength: 32
+                              type: string
+                              x-kubernetes-validations:
+                              - message: a price must be a decimal number with a point
+                                  and without a unit, such as "0.04"
+                                rule: self.matches('^[0-9]{1,12}([.][0-9]{1,12})?$')
+                          required:
+                          - currency
+                          type: object
                         taints:
                           description: |-
                             taints are added to the pool's virtual node with the effect NoSchedule, as KEY or KEY=VALUE. The node also has
@@ -238,6 +284,50 @@ spec:
                     x-kubernetes-validations:
                     - message: 'at most 16 pools can be borrowed: remove some'
                       rule: size(self) <= 16
+                  prices:
+                    description: prices apply to all pods in this peer, unless their
+                      pool has its own. Without prices, the cost is unknown.
+                    properties:
+                      cpuHour:
+                        description: cpuHour is the price of one CPU for one hour.
+                        maxLength: 32
+                        type: string
+                        x-kubernetes-validations:
+                        - message: a price must be a decimal number with a point and
+                            without a unit, such as "0.04"
+                          rule: self.matches('^[0-9]{1,12}([.][0-9]{1,12})?$')
+                      currency:
+                        description: currency is the ISO 4217 code of the prices,
+                          such as USD or EUR. Amounts in different currencies are
+                          never added.
+                        maxLength: 16
+                        type: string
+                        x-kubernetes-validations:
+                        - message: currency must be three capital letters, such as
+                            USD or EUR
+                          rule: self.matches('^[A-Z]{3}$')
+                      gibHour:
+                        description: gibHour is the price of one GiB of memory for
+                          one hour.
+                        maxLength: 32
+                        type: string
+                        x-kubernetes-validations:
+                        - message: a price must be a decimal number with a point and
+                            without a unit, such as "0.04"
+                          rule: self.matches('^[0-9]{1,12}([.][0-9]{1,12})?$')
+                      gpuHour:
+                        description: |-
+                          gpuHour is the price of one GPU for one hour. A GPU is one unit of an extended resource named VENDOR/gpu, such as
+                          nvidia.com/gpu, or gpu.intel.com/i915 or gpu.intel.com/xe.
+                        maxLength: 32
+                        type: string
+                        x-kubernetes-validations:
+                        - message: a price must be a decimal number with a point and
+                            without a unit, such as "0.04"
+                          rule: self.matches('^[0-9]{1,12}([.][0-9]{1,12})?$')
+                    required:
+                    - currency
+                    type: object
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .nodeName

@@ -1,0 +1,168 @@
+// Package cost computes what the pods in peers cost per hour, from their requests and the prices in a Peering. The
+// controller's counters, `spillway cost` and the dashboard share it. It does not access clusters or clocks.
+package cost
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	podresource "k8s.io/component-helpers/resource"
+
+	"github.com/spillway-dev/spillway/internal/podstatus"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// Resource is a resource that has a price.
+type Resource string
+
+// The resources that have a price, with their units.
+const (
+	CPU    Resource = "cpu"    // cores
+	Memory Resource = "memory" // GiB
+	GPU    Resource = "gpu"    // devices
+)
+
+// Resources returns all resources, in the order in which reports list them.
+func Resources() []Resource { return []Resource{CPU, Memory, GPU} }
+
+// Amounts holds a number for each resource, in the resource's unit.
+type Amounts map[Resource]float64
+
+// Requests returns the nonzero requests of pod, as the scheduler counts them. It returns nil for a pod that holds no
+// capacity in a peer: one that has terminated, a guard pod, or a DaemonSet's pod, which has no twin.
+func Requests(pod *corev1.Pod) Amounts {
+	_, guard := pod.Labels[v1alpha1.LabelGuard]
+	owner := metav1.GetControllerOfNoCopy(pod)
+	if guard || podstatus.IsTerminalPhase(pod.Status.Phase) || owner != nil && owner.Kind == "DaemonSet" {
+		return nil
+	}
+	amounts := Amounts{}
+	for name, quantity := range podresource.PodRequests(pod, podresource.PodResourcesOptions{}) {
+		switch value := quantity.AsApproximateFloat64(); {
+		case value <= 0:
+		case name == corev1.ResourceCPU:
+			amounts[CPU] = value
+		case name == corev1.ResourceMemory:
+			amounts[Memory] = value / (1 << 30)
+		case strings.HasSuffix(string(name), "/gpu"), name == "gpu.intel.com/i915", name == "gpu.intel.com/xe":
+			amounts[GPU] += value
+		}
+	}
+	return amounts
+}
+
+// Prices are the hourly prices of one pool. PerHour has no entry for a resource whose price is unknown.
+type Prices struct {
+	Currency string
+	PerHour  Amounts
+}
+
+// PricesOf returns the prices of a pool of p. p may be nil, and pool is empty for a peer without pools.
+func PricesOf(p *v1alpha1.Peering, pool string) Prices {
+	prices := Prices{PerHour: Amounts{}}
+	if p == nil || p.Spec.Borrow == nil {
+		return prices
+	}
+	prices.override(p.Spec.Borrow.Prices)
+	for _, borrowed := range p.Spec.Borrow.Pools {
+		if borrowed.Name == pool {
+			prices.override(borrowed.Prices)
+		}
+	}
+	return prices
+}
+
+func (p *Prices) override(with *v1alpha1.Prices) {
+	if with == nil {
+		return
+	}
+	if with.Currency != p.Currency {
+		clear(p.PerHour)
+	}
+	p.Currency = with.Currency
+	for resource, price := range map[Resource]v1alpha1.Price{CPU: with.CPUHour, Memory: with.GiBHour, GPU: with.GPUHour} {
+		if value, err := strconv.ParseFloat(string(price), 64); err == nil && value >= 0 {
+			p.PerHour[resource] = value
+		}
+	}
+}
+
+// Key identifies the pods of one namespace in one pool of a peer.
+type Key struct {
+	Namespace string `json:"namespace"`
+	Peer      string `json:"peer"`
+	Pool      string `json:"pool,omitempty"`
+}
+
+// Compare orders keys by namespace, peer and pool.
+func (k Key) Compare(other Key) int {
+	return cmp.Or(cmp.Compare(k.Namespace, other.Namespace), cmp.Compare(k.Peer, other.Peer), cmp.Compare(k.Pool, other.Pool))
+}
+
+// Rate is the hourly cost of the pods of one Key.
+type Rate struct {
+	Key
+	Pods     int     `json:"pods"`
+	Requests Amounts `json:"requests"`
+	Currency string  `json:"currency,omitempty"`
+	// PerHour is the cost of the resources that have a price. It is the whole cost only if Unpriced is empty.
+	PerHour float64 `json:"perHour"`
+	// Unpriced lists the requested resources that have no price.
+	Unpriced []Resource `json:"unpriced,omitempty"`
+}
+
+// Rates returns the rates of the pods that are bound to the virtual nodes among nodes, sorted by key.
+func Rates(peerings []*v1alpha1.Peering, nodes []*corev1.Node, pods []*corev1.Pod) []Rate {
+	virtual := map[string]Key{}
+	for _, node := range nodes {
+		if peer := node.Labels[v1alpha1.LabelPeer]; peer != "" {
+			virtual[node.Name] = Key{Peer: peer, Pool: node.Labels[v1alpha1.LabelPool]}
+		}
+	}
+	byKey := map[Key]Rate{}
+	for _, pod := range pods {
+		key, offloaded := virtual[pod.Spec.NodeName]
+		if !offloaded {
+			continue
+		}
+		requests := Requests(pod)
+		if requests == nil {
+			continue
+		}
+		key.Namespace = pod.Namespace
+		rate, found := byKey[key]
+		if !found {
+			rate = Rate{Key: key, Requests: Amounts{}}
+		}
+		rate.Pods++
+		for resource, amount := range requests {
+			rate.Requests[resource] += amount
+		}
+		byKey[key] = rate
+	}
+	byName := map[string]*v1alpha1.Peering{}
+	for _, p := range peerings {
+		byName[p.Name] = p
+	}
+	rates := slices.SortedFunc(maps.Values(byKey), func(a, b Rate) int { return a.Compare(b.Key) })
+	for i := range rates {
+		rates[i].price(PricesOf(byName[rates[i].Peer], rates[i].Pool))
+	}
+	return rates
+}
+
+func (r *Rate) price(prices Prices) {
+	r.Currency = prices.Currency
+	for _, resource := range Resources() {
+		price, known := prices.PerHour[resource]
+		r.PerHour += r.Requests[resource] * price
+		if r.Requests[resource] > 0 && !known {
+			r.Unpriced = append(r.Unpriced, resource)
+		}
+	}
+}
