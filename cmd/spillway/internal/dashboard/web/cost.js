@@ -1,0 +1,55 @@
+import { bytes, count, money, sum } from "./format.js";
+import { Card, colorOf, Empty, html, Limited, Swatch } from "./ui.js";
+
+// add sums up rates for each currency. A missing price makes the result unknown or a lower bound, never zero.
+function add(rates) {
+  const byCurrency = new Map();
+  for (const { currency, perHour, unpriced } of rates) {
+    if (currency && (perHour > 0 || !unpriced)) byCurrency.set(currency, (byCurrency.get(currency) ?? 0) + perHour);
+  }
+  const unpriced = [...new Set(rates.flatMap((r) => r.unpriced ?? []))];
+  const known = [...byCurrency].map(([currency, amount]) => money(amount, currency)).join(" + ");
+  if (!unpriced.length) return { text: known || "0" };
+  return known ? { text: known, detail: "+ unknown" } : { text: "unknown", detail: "no prices" };
+}
+
+export function totalRate(state) {
+  if (state.cost.length) return add(state.cost);
+  return state.peers.some((p) => p.pods > 0) ? { text: "unknown" } : { text: "0", detail: "no pods in peers" };
+}
+
+export function Cost({ state }) {
+  const groups = new Map();
+  for (const rate of state.cost) {
+    const id = `${rate.namespace}/${rate.peer}`;
+    if (!groups.has(id)) groups.set(id, []);
+    groups.get(id).push(rate);
+  }
+  const rows = [...groups].map(([id, rates]) => ({ id, rates, perHour: sum(rates, (r) => r.perHour) }));
+  rows.sort((a, b) => b.perHour - a.perHour);
+  const table = (items) => html`
+    <table>
+      <thead><tr><th>Namespace</th><th>Peer</th><th class="number">CPU</th><th class="number">Memory</th><th class="number">GPU</th><th class="number">Per hour</th></tr></thead>
+      <tbody>${items.map(Row)}</tbody>
+    </table>`;
+  return html`
+    <${Card} id="cost" title="Cost" aside=${rows.length > 0 && html`<span class="muted">requests × price</span>`}>
+      ${rows.length ? html`<${Limited} items=${rows} limit=${8} render=${table} />` : html`<${Empty}>Pods that run in a peer appear here with their hourly cost.<//>`}
+      ${state.cost.some((r) => r.unpriced) && html`<p class="hint">Prices come from <code>spec.borrow.prices</code> of the Peering.</p>`}
+    <//>`;
+}
+
+function Row({ id, rates }) {
+  const { namespace, peer } = rates[0];
+  const requested = (resource) => sum(rates, (r) => r.requests?.[resource] ?? 0);
+  const { text, detail } = add(rates);
+  return html`
+    <tr key=${id} data-cost=${id}>
+      <td>${namespace}</td>
+      <td><${Swatch} color=${colorOf(`peer/${peer}`)} />${peer}</td>
+      <td class="number">${count(requested("cpu"))}</td>
+      <td class="number">${bytes(requested("memory") * 2 ** 30)}</td>
+      <td class="number">${requested("gpu") ? count(requested("gpu")) : "–"}</td>
+      <td class="number"><strong>${text}</strong>${detail && text !== "unknown" && html` <span class="muted">${detail}</span>`}</td>
+    </tr>`;
+}

@@ -1,0 +1,41 @@
+import { bytes, count, plural } from "./format.js";
+import { Badge, Bar, Card, colorOf, Empty, html, isForbidden, Limited } from "./ui.js";
+
+export function Pools({ state }) {
+  const key = state.pools.length > 0 && html`
+    <span class="key muted" aria-hidden="true"><i class="used"></i>used<i class="free"></i>free<i class="growth"></i>can grow</span>`;
+  return html`
+    <${Card} id="pools" title="Pools" aside=${key}>
+      <${Limited} items=${state.pools} limit=${8} render=${(pools) => pools.map(Pool)} />
+      ${!state.pools.length && html`
+        <${Empty}>${isForbidden(state, "nodes") ? "You have no permission to watch Nodes." : "No capacity is borrowed or shared."}<//>`}
+    <//>`;
+}
+
+function Pool(pool) {
+  const id = `${pool.peer}/${pool.name ?? ""}`;
+  const tone = { grows: "active", exhausted: "warning", removed: "warning" }[pool.state];
+  return html`
+    <div class="item" key="${pool.role}/${id}" data-pool=${id}>
+      <div class="item-head">
+        <h3>${pool.peer}${pool.name && ` / ${pool.name}`}</h3>
+        <${Badge} tone=${tone}>${pool.state}<//>
+        ${pool.role === "share" && html`<${Badge}>shared with the peer<//>`}
+        ${pool.cordoned && html`<${Badge} tone="warning">cordoned<//>`}
+        <span class="muted end">${plural(pool.pods, "pod")}${pool.nodes !== undefined && ` · ${plural(pool.nodes, "node")}`}</span>
+      </div>
+      ${(pool.resources ?? []).map((r) => Resource(r, colorOf(`peer/${pool.peer}`)))}
+    </div>`;
+}
+
+function Resource({ name, used, free, canGrowTo = 0 }, color) {
+  const format = name === "memory" ? bytes : count;
+  const total = Math.max(used + free, canGrowTo);
+  const parts = [{ kind: "used", value: used }, { kind: "free", value: free }, { kind: "growth", value: total - used - free }];
+  return html`
+    <div class="resource" style=${{ "--color": color }}>
+      <span class="muted">${{ cpu: "CPU", memory: "Memory" }[name] ?? name}</span>
+      <${Bar} parts=${parts} total=${total} />
+      <span>${format(used)} used<span class="muted"> · ${format(free)} free${canGrowTo > 0 && ` · can grow to ${format(canGrowTo)}`}</span></span>
+    </div>`;
+}
