@@ -69,7 +69,7 @@ const Pod = (pod, selected, select) => html`
     <span>${pod.name}</span>
     <span class="item-head muted">
       <span><${Swatch} color=${colorOf(pod.peer ? `peer/${pod.peer}` : pod.node ? "home" : "unscheduled")} />${pod.peer ?? pod.node ?? "unscheduled"}</span>
-      <${Badge} tone=${pod.ready ? "good" : "warning"}>${pod.status}<//>
+      <${Badge} tone=${pod.ready ? "good" : "warning"}>${pod.status}${!pod.ready && pod.status === "Running" && ", not ready"}<//>
     </span>
   </button>`;
 

@@ -12,17 +12,13 @@ export function Migrations({ state }) {
     <//>`;
 }
 
-function toneOf({ phase, finished, steps }) {
-  if (phase === "Succeeded") return "good";
-  if (phase === "Failed" || steps?.some((s) => s.state === "failed")) return "error";
-  return finished || phase === "Paused" || phase === "RollingBack" ? "warning" : "active";
-}
+const tones = { Moving: "active", Gating: "active", Paused: "warning", RollingBack: "warning", RolledBack: "warning", Refused: "error", Completed: "good" };
 
 const Migration = (m) => html`
   <div class="item" key="${m.namespace}/${m.name}" data-migration="${m.namespace}/${m.name}" data-phase=${m.phase}>
     <div class="item-head">
       <h3>${m.namespace} / ${m.name}</h3>
-      <${Badge} tone=${toneOf(m)}>${m.phase}<//>
+      <${Badge} tone=${tones[m.phase]}>${m.phase}<//>
       <span class="muted end">${count(m.moved)} of ${plural(m.pods, "pod")} moved to ${m.to}</span>
     </div>
     <ol class="steps" aria-label="Steps">
