@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/validation"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
@@ -150,6 +151,17 @@ func explain(ctx context.Context, opts options) (printer, error) {
 	facts, err := gatherPod(ctx, opts)
 	if err != nil {
 		return nil, err
+	}
+	return newPodReport(facts), nil
+}
+
+// Pod explains a pod of home, without accessing the provider. kubeconfig is used to suggest the provider's context.
+func Pod(ctx context.Context, kubeconfig *clientcmdapi.Config, home *cluster.Cluster, namespace, name string) (PodReport, error) {
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	facts, err := readPodFacts(ctx, kubeconfig, home, options{namespace: namespace, name: name})
+	if err != nil {
+		return PodReport{}, err
 	}
 	return newPodReport(facts), nil
 }

@@ -42,8 +42,14 @@ func gatherPod(ctx context.Context, opts options) (podFacts, error) {
 	if err != nil {
 		return podFacts{}, err
 	}
-	f := podFacts{context: home.Context, flags: home.Flags}
-	if f.pod, err = readPod(ctx, home, namespace, opts.name); err != nil {
+	opts.namespace = namespace
+	return readPodFacts(ctx, raw, home, opts)
+}
+
+// readPodFacts is gatherPod for a cluster that is already open. raw is its kubeconfig.
+func readPodFacts(ctx context.Context, raw *clientcmdapi.Config, home *cluster.Cluster, opts options) (f podFacts, err error) {
+	f = podFacts{context: home.Context, flags: home.Flags}
+	if f.pod, err = readPod(ctx, home, opts.namespace, opts.name); err != nil {
 		return f, err
 	}
 	if err := f.gatherHome(ctx, home); err != nil {
@@ -70,6 +76,7 @@ func readPod(ctx context.Context, c *cluster.Cluster, namespace, name string) (*
 	if !apierrors.IsNotFound(err) {
 		return nil, cluster.WrapError(c, fmt.Sprintf("read pod %s/%s", namespace, name), err)
 	}
+	notFound := err
 	elsewhere, err := cluster.ListPods(ctx, c, cluster.ByName(name))
 	if err != nil {
 		return nil, err
@@ -86,7 +93,9 @@ func readPod(ctx context.Context, c *cluster.Cluster, namespace, name string) (*
 		names = append(names, list.Items[i].Name)
 	}
 	advice := cmp.Or(suggestName("pod", name, namespaces, names), "To list pods: "+c.Ref().Kubectl("get pods --all-namespaces"))
-	return nil, console.Problemf(advice, "there is no pod %q in namespace %q of %s", name, namespace, c.Title())
+	p := console.Problemf(advice, "there is no pod %q in namespace %q of %s", name, namespace, c.Title())
+	p.Cause = notFound
+	return nil, p
 }
 
 // suggestName returns a hint for a name that was not found, or "" if there is none. It suggests siblings in the

@@ -323,12 +323,18 @@ func eventEntries(events []corev1.Event, source string) []timelineEntry {
 
 // print writes the report as text.
 func (s PodReport) print(w io.Writer) error {
-	style := console.StyleFor(w)
 	var text strings.Builder
 	fmt.Fprintln(&text, s.Verdict)
 	for _, next := range s.Next {
 		fmt.Fprintf(&text, "  → %s\n", next)
 	}
+	_, err := io.WriteString(w, text.String()+s.Details(console.StyleFor(w)))
+	return err
+}
+
+// Details returns the text output that follows the verdict and the suggested actions.
+func (s PodReport) Details(style console.Style) string {
+	var text strings.Builder
 	s.printLocation(&text)
 	s.printPools(&text)
 	s.printTwin(&text)
@@ -345,6 +351,5 @@ func (s PodReport) print(w io.Writer) error {
 	for _, entry := range s.Timeline {
 		entry.print(&text)
 	}
-	_, err := io.WriteString(w, text.String())
-	return err
+	return text.String()
 }

@@ -29,14 +29,14 @@ import (
 // Overview is the output of `spillway status services`.
 type Overview struct {
 	Context  string `json:"context"`
-	Services []row  `json:"services"`
+	Services []Row  `json:"services"`
 	Note     string `json:"note,omitempty"`
 
 	flags cluster.KubeconfigRef // for suggested commands
 }
 
-// row summarizes the exports and the import of one Service name.
-type row struct {
+// Row summarizes the exports and the import of one Service name.
+type Row struct {
 	Namespace string         `json:"namespace"`
 	Name      string         `json:"name"`
 	Type      string         `json:"type,omitempty"`
@@ -127,18 +127,18 @@ func gather(ctx context.Context, ref cluster.KubeconfigRef, namespace string) (O
 	if err != nil {
 		return Overview{}, cluster.WrapError(c, "list EndpointSlices", err)
 	}
-	return Overview{Context: c.Context, Services: buildRows(exports.Items, imports.Items, endpoints.Items, clusters),
+	return Overview{Context: c.Context, Services: BuildRows(exports.Items, imports.Items, endpoints.Items, clusters),
 		Note: note, flags: c.Flags}, nil
 }
 
-// buildRows joins exports, imports and endpoints by Service name.
-func buildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []discoveryv1.EndpointSlice,
-	clusters exchanged.Clusters) []row {
-	all := map[string]*row{}
-	rowFor := func(o metav1.ObjectMeta) *row {
+// BuildRows joins exports, imports and endpoints by Service name.
+func BuildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoints []discoveryv1.EndpointSlice,
+	clusters exchanged.Clusters) []Row {
+	all := map[string]*Row{}
+	rowFor := func(o metav1.ObjectMeta) *Row {
 		key := o.Namespace + "/" + o.Name
 		if all[key] == nil {
-			all[key] = &row{Namespace: o.Namespace, Name: o.Name}
+			all[key] = &Row{Namespace: o.Namespace, Name: o.Name}
 		}
 		return all[key]
 	}
@@ -166,15 +166,15 @@ func buildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoin
 		}
 		r.addProblems(withoutReady(conditions))
 	}
-	out := []row{}
+	out := []Row{}
 	for _, r := range all {
 		out = append(out, *r)
 	}
-	slices.SortFunc(out, func(a, b row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
+	slices.SortFunc(out, func(a, b Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	return out
 }
 
-func (r *row) addProblems(conditions []metav1.Condition) {
+func (r *Row) addProblems(conditions []metav1.Condition) {
 	for _, c := range faults(conditions) {
 		if !slices.Contains(r.Problems, c.Message) {
 			r.Problems = append(r.Problems, c.Message)

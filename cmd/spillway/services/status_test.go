@@ -13,7 +13,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// Each Service gets one row with its ready endpoints per cluster. Problems follow the table.
+// Each Service gets one Row with its ready endpoints per cluster. Problems follow the table.
 func TestOverview(t *testing.T) {
 	objectMeta := func(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Namespace: "shop", Name: name} }
 	condition := func(kind mcs.ServiceExportConditionType, status metav1.ConditionStatus, message string) metav1.Condition {
@@ -27,7 +27,7 @@ func TestOverview(t *testing.T) {
 		}
 		return s
 	}
-	o := Overview{Services: buildRows(
+	o := Overview{Services: BuildRows(
 		[]mcs.ServiceExport{
 			{ObjectMeta: objectMeta("web"), Status: mcs.ServiceExportStatus{Conditions: []metav1.Condition{
 				condition(mcs.ServiceExportConditionReady, metav1.ConditionTrue, "exported to cloud"),

@@ -28,7 +28,7 @@ type accessRow struct {
 
 // addAccess adds the peer's access to this cluster, and this cluster's credential for the peer. now is the cluster's
 // time.
-func (r *peeringRow) addAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, now time.Time) {
+func (r *PeeringRow) addAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, now time.Time) {
 	if p.Spec.Borrow != nil && p.Status.Credential != nil {
 		r.Credential = p.Status.Credential.DeepCopy()
 		r.Credential.Invitation = peerings.InvitationAt(r.Credential.Invitation, now)

@@ -75,12 +75,12 @@ func TestAccess(t *testing.T) {
 		change(p)
 		row := newPeeringRow(cluster.KubeconfigRef{}, p, nil, nil, nil)
 		row.addAccess(cluster.KubeconfigRef{}, p, now)
-		o := Overview{ControllerAlive: true, Peerings: []peeringRow{row}}
+		o := Overview{ControllerAlive: true, Peerings: []PeeringRow{row}}
 		var text strings.Builder
 		if err := o.printAccess(&text, now); err != nil {
 			t.Fatal(err)
 		}
-		printNotes(&text, row.Name, row.Notes)
+		printProblems(&text, PeeringRow{Name: row.Name, Notes: row.Notes}.problems(cluster.KubeconfigRef{}))
 		for _, problem := range row.Troubles {
 			text.WriteString("problem: " + problem.Condition + " " + problem.Reason + "\n")
 		}

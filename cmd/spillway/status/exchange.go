@@ -1,12 +1,10 @@
 package status
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
 
-	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -17,13 +15,9 @@ const maxServiceProblems = 5
 
 // addExchange adds the Service exchange to o.Peerings, which must correspond to selected by index. With onlySelected,
 // it omits the problems of Services that are not exchanged with these peers.
-func (o *Overview) addExchange(ctx context.Context, c *cluster.Cluster, selected []v1alpha1.Peering, onlySelected bool) error {
-	if !slices.ContainsFunc(selected, func(p v1alpha1.Peering) bool { return p.Spec.Services != nil }) {
-		return nil
-	}
-	objects, err := cluster.IgnoreForbidden(services.List(ctx, c))
-	if err != nil {
-		return err
+func (o *Overview) addExchange(selected []v1alpha1.Peering, objects *services.Objects, onlySelected bool) {
+	if !exchangesServices(selected) {
+		return
 	}
 	var names []string
 	for i := range selected {
@@ -36,7 +30,10 @@ func (o *Overview) addExchange(ctx context.Context, c *cluster.Cluster, selected
 			return onlySelected && !slices.Contains(names, p.Namespace+"/"+p.Name)
 		})
 	}
-	return nil
+}
+
+func exchangesServices(all []v1alpha1.Peering) bool {
+	return slices.ContainsFunc(all, func(p v1alpha1.Peering) bool { return p.Spec.Services != nil })
 }
 
 func (o Overview) printExchange(w io.Writer) {
@@ -52,11 +49,7 @@ func (o Overview) printExchange(w io.Writer) {
 		fmt.Fprintf(w, "%s%s: %s Services of %s\n", separator, r.Name, verb, r.Services)
 		separator = ""
 	}
-	for _, p := range o.ServiceProblems[:min(len(o.ServiceProblems), maxServiceProblems)] {
-		fmt.Fprintf(w, "\n%s %s/%s: %s is %s (%s): %s\n  → For details: %s\n",
-			p.Kind, p.Namespace, p.Name, p.Condition, p.Status, p.Reason, console.Sentence(console.OrDash(p.Message)),
-			o.ref().Spillway("explain", "service/"+p.Name, "-n", p.Namespace))
-	}
+	printProblems(w, o.serviceProblems()[:min(len(o.ServiceProblems), maxServiceProblems)])
 	if more := len(o.ServiceProblems) - maxServiceProblems; more > 0 {
 		fmt.Fprintf(w, "\nFor %s of Services: %s\n", console.Plural(more, "more problem"), o.ref().Spillway("status services"))
 	}

@@ -1,15 +1,13 @@
 package status
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
@@ -28,26 +26,19 @@ type burstRow struct {
 	Unreachable string `json:"unreachable,omitempty"` // message of the Reachable condition
 }
 
-// addMoves adds the active Migrations and the OffloadPolicies, filtered by peer unless it is empty. It skips kinds that
-// the user may not list or whose CRD an older installation lacks.
-func (o *Overview) addMoves(ctx context.Context, c *cluster.Cluster, peer string) error {
-	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(c, "list Migrations", err)
-	}
-	for i := 0; migrations != nil && i < len(migrations.Items); i++ {
-		m := &migrations.Items[i]
+// addMoves adds the active Migrations and the OffloadPolicies, filtered by peer unless it is empty.
+func (o *Overview) addMoves(migrations []v1alpha1.Migration, policies []v1alpha1.OffloadPolicy, peer string) {
+	for _, m := range cluster.Pointers(migrations) {
 		o.addUnreadable(v1alpha1.MigrationKind, m)
-		if !migrate.IsFinished(m) && (peer == "" || involvesPeer(m, peer)) {
+		if peer != "" && !involvesPeer(m, peer) {
+			continue
+		}
+		o.addMigrationFailure(m)
+		if !migrate.IsFinished(m) {
 			o.Migrations = append(o.Migrations, migrate.NewRow(m))
 		}
 	}
-	policies, err := cluster.IgnoreForbidden(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(c, "list OffloadPolicies", err)
-	}
-	for i := 0; policies != nil && i < len(policies.Items); i++ {
-		p := &policies.Items[i]
+	for _, p := range cluster.Pointers(policies) {
 		if peer == "" || mayUsePeer(p, peer) {
 			o.addPolicy(p)
 		}
@@ -58,7 +49,25 @@ func (o *Overview) addMoves(ctx context.Context, c *cluster.Cluster, peer string
 	}
 	slices.SortFunc(o.Migrations, func(a, b migrate.Row) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
 	slices.SortFunc(o.Bursts, func(a, b burstRow) int { return strings.Compare(a.Namespace+"/"+a.Name, b.Namespace+"/"+b.Name) })
-	return nil
+}
+
+// addMigrationFailure records m if it has failed, or waits for the user to allow a longer downtime.
+func (o *Overview) addMigrationFailure(m *v1alpha1.Migration) {
+	severity, action := SeverityError, migrate.NextAction(o.flags, m)
+	switch failed := migrate.HasFailed(m); {
+	case migrate.IsFinished(m):
+		if !failed || !o.isRecent(m.Status.CompletionTime) {
+			return
+		}
+		severity = SeverityWarning
+	case failed:
+	case action == "" || m.Spec.Paused || m.Spec.Rollback && m.Status.Phase != v1alpha1.MigrationRollingBack:
+		return
+	default:
+		severity = SeverityWarning
+	}
+	o.failures = append(o.failures, newProblem(severity, "Migration "+m.Namespace+"/"+m.Name,
+		console.Sentence(cmp.Or(m.Status.Message, string(m.Status.Phase))), action))
 }
 
 // involvesPeer reports whether m moves a workload to or from peer.

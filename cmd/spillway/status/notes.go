@@ -2,7 +2,6 @@ package status
 
 import (
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -11,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
-	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -38,9 +36,9 @@ func peeringNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 }
 
 // clusterNotes reports permissive cluster-wide defaults kept through an upgrade. spillwayd records them in annotations
-// on the agents' namespace.
+// on the agents' namespace, which may be nil.
 func clusterNotes(ref cluster.KubeconfigRef, agents *corev1.Namespace) []note {
-	if agents.Annotations[v1alpha1.AnnotationKeyReaders] != v1alpha1.KeyReadersNodes {
+	if agents == nil || agents.Annotations[v1alpha1.AnnotationKeyReaders] != v1alpha1.KeyReadersNodes {
 		return nil
 	}
 	return []note{{
@@ -112,13 +110,4 @@ func installationNotes(ref cluster.KubeconfigRef, controller *appsv1.Deployment)
 		Action: "To require credentials, as new installations do: " + ref.Spillway("upgrade") +
 			" --set metrics.access=Authorized. To keep the current behavior, set it to Everybody",
 	}}
-}
-
-func printNotes(w io.Writer, subject string, notes []note) {
-	for _, n := range notes {
-		fmt.Fprintf(w, "\n%s: %s\n", subject, console.Sentence(n.Message))
-		if n.Action != "" {
-			fmt.Fprintf(w, "  → %s\n", console.Sentence(n.Action))
-		}
-	}
 }

@@ -1,13 +1,9 @@
 package status
 
 import (
-	"fmt"
-	"io"
-
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -23,17 +19,10 @@ type policyRow struct {
 // addPolicy adds a policy if it is not ready.
 func (o *Overview) addPolicy(p *v1alpha1.OffloadPolicy) {
 	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady)
-	// printUnreadable reports unreadable policies
+	// addUnreadable reports unreadable policies
 	if c == nil || c.Status != metav1.ConditionFalse || v1alpha1.Unreadable(p, "") != "" {
 		return
 	}
 	o.Policies = append(o.Policies, policyRow{p.Namespace, p.Name, c.Reason, c.Message,
 		"Correct it: " + o.ref().Kubectl("edit offloadpolicy", p.Name, "-n", p.Namespace)})
-}
-
-// printPolicies prints the policies that are not ready, each with the command to edit it.
-func (o Overview) printPolicies(w io.Writer) {
-	for _, r := range o.Policies {
-		fmt.Fprintf(w, "\nOffloadPolicy %s/%s: %s\n  → %s\n", r.Namespace, r.Name, console.Sentence(r.Message), r.Action)
-	}
 }

@@ -26,8 +26,8 @@ const (
 	poolRemoved   = "removed" // no longer offered or borrowed
 )
 
-// poolRow summarizes one borrowed or shared pool.
-type poolRow struct {
+// PoolRow summarizes one borrowed or shared pool.
+type PoolRow struct {
 	Name        string `json:"name"`
 	State       string `json:"state"`
 	VirtualNode string `json:"virtualNode,omitempty"` // set for a borrowed pool
@@ -38,6 +38,8 @@ type poolRow struct {
 	Free      corev1.ResourceList `json:"free"`
 	CanGrowTo corev1.ResourceList `json:"canGrowTo,omitempty"`
 	Exhausted *exhaustion         `json:"exhausted,omitempty"`
+
+	Capacity v1alpha1.PoolCapacity `json:"-"` // as the provider publishes it
 }
 
 // exhaustion describes why a pool offers only its existing nodes.
@@ -48,33 +50,32 @@ type exhaustion struct {
 
 // borrowedPools returns a row for each virtual node that represents a pool, in the order of borrow.pools. Removed pools
 // are last.
-func borrowedPools(nodes []corev1.Node, pods []corev1.Pod) (rows []poolRow) {
-	order := map[string]int{}
+func borrowedPools(nodes []corev1.Node, pods []*corev1.Pod) (rows []PoolRow) {
+	order, byNode := map[string]int{}, groupByNode(pods)
 	for i := range nodes {
 		node := &nodes[i]
 		name := node.Labels[v1alpha1.LabelPool]
 		if name == "" {
 			continue
 		}
-		bound := slices.DeleteFunc(slices.Clone(pods), func(pod corev1.Pod) bool { return pod.Spec.NodeName != node.Name })
 		published := nodepool.InfoOf(node)
 		info := cmp.Or(published, &nodepool.Info{Order: v1alpha1.MaxPools})
 		// Allocatable would include the pod slots of the guards.
-		row := newPoolRow(name, newUsage(bound, node.Status.Capacity), info.PoolCapacity)
+		row := newPoolRow(name, newUsage(byNode[node.Name], node.Status.Capacity), info.PoolCapacity)
 		if published == nil {
 			row.State = poolRemoved
 		}
 		row.VirtualNode, row.Cordoned = node.Name, node.Spec.Unschedulable
 		rows, order[name] = append(rows, row), info.Order
 	}
-	slices.SortStableFunc(rows, func(a, b poolRow) int { return cmp.Compare(order[a.Name], order[b.Name]) })
+	slices.SortStableFunc(rows, func(a, b PoolRow) int { return cmp.Compare(order[a.Name], order[b.Name]) })
 	return rows
 }
 
 // sharedPools returns a row for each offered pool. As at the provider, a twin without a known pool counts towards the
 // first.
-func sharedPools(pools []v1alpha1.PoolStatus, twins []corev1.Pod) (rows []poolRow) {
-	byPool := map[int][]corev1.Pod{}
+func sharedPools(pools []v1alpha1.PoolStatus, twins []*corev1.Pod) (rows []PoolRow) {
+	byPool := map[int][]*corev1.Pod{}
 	for _, twin := range twins {
 		i := max(0, slices.IndexFunc(pools, func(p v1alpha1.PoolStatus) bool { return p.Name == twin.Labels[v1alpha1.LabelPool] }))
 		byPool[i] = append(byPool[i], twin)
@@ -97,8 +98,8 @@ func totalOffer(p *v1alpha1.Peering) corev1.ResourceList {
 	return total
 }
 
-func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) poolRow {
-	row := poolRow{Name: name, State: poolFixed, Nodes: c.Nodes, usage: *u, Free: corev1.ResourceList{}}
+func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) PoolRow {
+	row := PoolRow{Name: name, State: poolFixed, Nodes: c.Nodes, usage: *u, Free: corev1.ResourceList{}, Capacity: c}
 	for kind, offered := range u.Offered {
 		free, used := offered.DeepCopy(), u.Used[kind]
 		if kind == corev1.ResourcePods {
@@ -118,6 +119,19 @@ func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) poolRow {
 			fmt.Sprintf("no node was added within %s (startsWithin) for a pod that needed one", duration.HumanDuration(c.Grows.Timeout()))}
 	}
 	return row
+}
+
+// Pools returns the borrowed and the shared pools of r. A provider without pools has one without a name.
+func (r PeeringRow) Pools() (borrowed, shared []PoolRow) {
+	borrowed, shared = r.BorrowedPools, r.SharedPools
+	if len(borrowed) == 0 && len(r.Nodes) > 0 {
+		borrowed = []PoolRow{newPoolRow("", r.Borrowed, v1alpha1.PoolCapacity{})}
+		borrowed[0].Cordoned = r.Cordoned
+	}
+	if len(shared) == 0 && r.Shared != nil && len(r.Shared.Offered) > 0 {
+		shared = []PoolRow{newPoolRow("", r.Shared, v1alpha1.PoolCapacity{})}
+	}
+	return borrowed, shared
 }
 
 // printPools prints a table of all pools, with one line for each resource.
@@ -140,20 +154,25 @@ func (o Overview) printPools(w io.Writer) error {
 	return table.Flush()
 }
 
-// lines returns the table lines of p: for CPU, memory and each extended resource.
-func (p poolRow) lines(peering, role string) (lines []string) {
-	state := p.State
-	if p.Cordoned {
-		state += ", cordoned"
-	}
+// Resources returns CPU, memory and the extended resources of p.
+func (p PoolRow) Resources() []corev1.ResourceName {
 	all := corev1.ResourceList{}
 	for _, list := range []corev1.ResourceList{p.Offered, p.Used, p.CanGrowTo} {
 		maps.Copy(all, list)
 	}
 	extended := slices.DeleteFunc(slices.Sorted(maps.Keys(all)),
 		func(name corev1.ResourceName) bool { return !strings.Contains(string(name), "/") })
+	return append([]corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory}, extended...)
+}
+
+// lines returns a table line for each resource of p.
+func (p PoolRow) lines(peering, role string) (lines []string) {
+	state := p.State
+	if p.Cordoned {
+		state += ", cordoned"
+	}
 	prefix := fmt.Sprintf("%s/%s\t%s\t%s\t%d\t%d/%d running", peering, p.Name, role, state, p.Nodes, p.Running, p.Pods)
-	for _, name := range append([]corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory}, extended...) {
+	for _, name := range p.Resources() {
 		limit := "-"
 		if p.CanGrowTo != nil {
 			limit = formatResource(p.CanGrowTo, name)
@@ -176,7 +195,7 @@ func formatResource(list corev1.ResourceList, name corev1.ResourceName) string {
 }
 
 // poolNotes reports the pools that are exhausted or removed. owner is the provider, as the suggested action names it.
-func poolNotes(pools []poolRow, owner string) (notes []note) {
+func poolNotes(pools []PoolRow, owner string) (notes []note) {
 	for _, p := range pools {
 		switch p.State {
 		case poolExhausted:

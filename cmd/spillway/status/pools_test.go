@@ -70,9 +70,9 @@ func TestOverview_Pools(t *testing.T) {
 		Reason: v1alpha1.ReasonUnknownPool, Message: "spec.borrow.pools names old, but the provider offers only spot, gpu, arm"}}
 	home := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}},
 		Status: v1alpha1.PeeringStatus{Conditions: []metav1.Condition{ready}, Offer: offeredPools()[0].Offer, Pools: offeredPools()}}
-	rows := map[string]peeringRow{
-		"borrowed": newPeeringRow(cluster.KubeconfigRef{}, cloud, nodes, poolPods(), nil),
-		"shared":   newPeeringRow(cluster.KubeconfigRef{}, home, nil, nil, poolPods()),
+	rows := map[string]PeeringRow{
+		"borrowed": newPeeringRow(cluster.KubeconfigRef{}, cloud, nodes, cluster.Pointers(poolPods()), nil),
+		"shared":   newPeeringRow(cluster.KubeconfigRef{}, home, nil, nil, cluster.Pointers(poolPods())),
 	}
 	data, err := json.MarshalIndent(rows["borrowed"].BorrowedPools[1], "", "  ")
 	if err != nil {
@@ -81,7 +81,7 @@ func TestOverview_Pools(t *testing.T) {
 	got := map[string]string{"an exhausted pool as JSON": string(data)}
 	for name, row := range rows {
 		var text strings.Builder
-		if err := (Overview{ControllerAlive: true, Peerings: []peeringRow{row}}).print(&text, false); err != nil {
+		if err := (Overview{ControllerAlive: true, Peerings: []PeeringRow{row}}).print(&text, false); err != nil {
 			t.Fatal(err)
 		}
 		got[name] = text.String()

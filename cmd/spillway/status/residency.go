@@ -1,11 +1,7 @@
 package status
 
 import (
-	"fmt"
-	"io"
-
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
-	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -21,22 +17,6 @@ func violationsOf(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []violation {
 		out = append(out, violation{v, "For the objects and how to remove them: " + ref.Spillway("audit", p.Name, "-n", v.Namespace)})
 	}
 	return out
-}
-
-func (r peeringRow) printViolations(w io.Writer, ref cluster.KubeconfigRef) {
-	for _, v := range r.Violations {
-		pods := ""
-		if v.Pods > 0 {
-			pods = " with " + console.Plural(int(v.Pods), "running pod")
-		}
-		fmt.Fprintf(w, "\n%s: namespace %s violates a data residency rule%s: %s\n  → %s\n", r.Name, v.Namespace, pods,
-			console.Sentence(v.Message),
-			console.Sentence(v.Action))
-	}
-	if len(r.Violations) >= v1alpha1.MaxViolations {
-		fmt.Fprintf(w, "\n%s: only the first %d namespaces with violations are shown.\n  → For all: %s.\n", r.Name,
-			v1alpha1.MaxViolations, ref.Spillway("audit", r.Name))
-	}
 }
 
 // servicesNotes reports a Peering that kept openServices: All through an upgrade. It is silent with a single provider,

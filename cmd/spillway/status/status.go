@@ -1,7 +1,8 @@
 // Package status implements `spillway status` and `spillway check`, which report a cluster's Peerings, their capacity,
 // active Migrations and problems.
 //
-// The commands are read-only. The advice for each condition comes from package peerings.
+// The commands are read-only. gather reads Objects, and Summarize turns them into an Overview without accessing the
+// cluster, so that the dashboard can call it with its caches. The advice for each condition comes from package peerings.
 package status
 
 import (
@@ -10,14 +11,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // options holds the parsed command line.
@@ -106,87 +103,4 @@ func runStatus(ctx context.Context, term console.Terminal, opts options) error {
 		err = overview.print(term.Out, opts.format == console.FormatWide)
 	}
 	return cmp.Or(waitErr, err)
-}
-
-// gather reads the Overview from the cluster.
-func gather(ctx context.Context, opts options) (Overview, *cluster.Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
-	defer cancel()
-	c, err := cluster.Open(opts.local, "cluster")
-	if err != nil {
-		return Overview{}, nil, err
-	}
-	if err := cluster.Probe(ctx, c); err != nil {
-		return Overview{}, nil, err
-	}
-	selected, err := peerings.List(ctx, c, opts.name)
-	all := selected
-	if err == nil && opts.name != "" {
-		all, err = peerings.List(ctx, c, "")
-	}
-	if err != nil {
-		return Overview{}, nil, err
-	}
-	overview := Overview{Context: c.Context, Peerings: []peeringRow{}, flags: c.Flags, now: c.Clock.Now(), named: opts.name != ""}
-	alive, reason, err := cluster.ControllerAlive(ctx, c, false)
-	if overview.ControllerAlive = alive; !alive && err == nil {
-		overview.ControllerReason = reason
-	}
-	for i := range selected {
-		r, err := readPeering(ctx, c, &selected[i])
-		if err != nil {
-			return Overview{}, nil, err
-		}
-		r.Notes = append(r.Notes, servicesNotes(c.Flags, &selected[i], all)...)
-		overview.Peerings = append(overview.Peerings, r)
-		overview.addUnreadable(v1alpha1.PeeringKind, &selected[i])
-	}
-	if err := overview.addExchange(ctx, c, selected, opts.name != ""); err != nil {
-		return Overview{}, nil, err
-	}
-	if err := overview.addMoves(ctx, c, opts.name); err != nil {
-		return Overview{}, nil, err
-	}
-	if err := overview.addTransfers(ctx, c, opts.name); err != nil {
-		return Overview{}, nil, err
-	}
-	controller := cluster.ControllerDeployment(ctx, c)
-	overview.Version, overview.Notes = cluster.VersionOf(controller), installationNotes(c.Ref(), controller)
-	// the user may lack permission to read it
-	if agents, err := c.Kube.CoreV1().Namespaces().Get(ctx, cluster.NodeNamespace, metav1.GetOptions{}); err == nil {
-		overview.Notes = append(overview.Notes, clusterNotes(c.Flags, agents)...)
-	}
-	return overview, c, nil
-}
-
-// readPeering reads the nodes and pods of p and summarizes them. It omits objects that the user may not read.
-func readPeering(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (peeringRow, error) {
-	var nodes []corev1.Node
-	var pods, twins []corev1.Pod
-	if p.Spec.Borrow != nil {
-		list, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + p.Name})
-		if err != nil && !apierrors.IsForbidden(err) {
-			return peeringRow{}, cluster.WrapError(c, "list the virtual nodes", err)
-		}
-		if err == nil {
-			nodes = list.Items
-		}
-		for i := range nodes {
-			nodePods, err := cluster.ListPods(ctx, c, cluster.OffloadedTo(nodes[i].Name))
-			if err != nil {
-				return peeringRow{}, err
-			}
-			pods = append(pods, nodePods...)
-		}
-	}
-	if p.Spec.Share != nil && p.Spec.ClusterID != "" {
-		var err error
-		twins, err = cluster.ListPods(ctx, c, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + p.Spec.ClusterID})
-		if err != nil {
-			return peeringRow{}, err
-		}
-	}
-	row := newPeeringRow(c.Flags, p, nodes, pods, twins)
-	row.addAccess(c.Flags, p, c.Clock.Now())
-	return row, nil
 }

@@ -30,7 +30,7 @@ type Overview struct {
 	Version          string        `json:"version,omitempty"` // installed Spillway version
 	ControllerAlive  bool          `json:"controllerAlive"`
 	ControllerReason string        `json:"controllerWhy,omitempty"` // why the controller is considered down
-	Peerings         []peeringRow  `json:"peerings"`
+	Peerings         []PeeringRow  `json:"peerings"`
 	Migrations       []migrate.Row `json:"migrations,omitempty"` // active ones only
 	Bursts           []burstRow    `json:"bursts,omitempty"`
 	// Transfers are the VolumeTransfers in progress.
@@ -47,6 +47,9 @@ type Overview struct {
 	// Error is the reason why --wait failed.
 	Error *console.JSONError `json:"error,omitempty"`
 
+	// failures are the Migrations and transfers that need attention. The text output shows their progress instead.
+	failures []Problem
+
 	flags cluster.KubeconfigRef // for suggested commands
 	now   time.Time             // by the cluster's clock
 	named bool                  // the user selected one Peering
@@ -54,8 +57,8 @@ type Overview struct {
 
 func (o Overview) ref() cluster.KubeconfigRef { return o.flags.WithContext(o.Context) }
 
-// peeringRow summarizes one Peering.
-type peeringRow struct {
+// PeeringRow summarizes one Peering.
+type PeeringRow struct {
 	Name      string             `json:"name"`
 	Role      string             `json:"role"` // borrow, share or both
 	Ready     string             `json:"ready"`
@@ -68,13 +71,13 @@ type peeringRow struct {
 	Borrowed  *usage             `json:"borrowed,omitempty"`
 	Shared    *usage             `json:"shared,omitempty"`
 	Tenant    string             `json:"tenantNamespace,omitempty"`
-	Tunnel    *tunnelRow         `json:"tunnel,omitempty"`
+	Tunnel    *TunnelRow         `json:"tunnel,omitempty"`
 	Since     *time.Time         `json:"since,omitempty"` // last transition of the Ready condition
 	Troubles  []conditionProblem `json:"troubles,omitempty"`
 	Notes     []note             `json:"notes,omitempty"`
 	// BorrowedPools and SharedPools divide Borrowed and Shared, if the provider has pools.
-	BorrowedPools []poolRow `json:"borrowedPools,omitempty"`
-	SharedPools   []poolRow `json:"sharedPools,omitempty"`
+	BorrowedPools []PoolRow `json:"borrowedPools,omitempty"`
+	SharedPools   []PoolRow `json:"sharedPools,omitempty"`
 	// Services is absent if the Peering exchanges none.
 	Services *services.Exchange `json:"services,omitempty"`
 	// Violations has at most v1alpha1.MaxViolations entries.
@@ -105,8 +108,8 @@ type conditionProblem struct {
 
 // newPeeringRow summarizes p. nodes are its virtual nodes, pods the pods bound to them, and twins the peer's pods that
 // run in this cluster.
-func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev1.Node, pods, twins []corev1.Pod) peeringRow {
-	r := peeringRow{Name: p.Name, Role: peerings.RoleOf(p), Ready: "Unknown", Removing: p.DeletionTimestamp != nil,
+func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev1.Node, pods, twins []*corev1.Pod) PeeringRow {
+	r := PeeringRow{Name: p.Name, Role: peerings.RoleOf(p), Ready: "Unknown", Removing: p.DeletionTimestamp != nil,
 		ClusterID: p.Spec.ClusterID}
 	if ready := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
 		r.Old = ready.ObservedGeneration < p.Generation
@@ -148,7 +151,7 @@ func conditionProblems(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []conditi
 	for i := range p.Status.Conditions {
 		c := &p.Status.Conditions[i]
 		switch {
-		case c.Status == metav1.ConditionTrue, c.Type == v1alpha1.ConditionReadable: // printUnreadable reports Readable
+		case c.Status == metav1.ConditionTrue, c.Type == v1alpha1.ConditionReadable: // addUnreadable reports Readable
 		case c.Type == v1alpha1.ConditionReady:
 			ready = c
 		default:
@@ -170,7 +173,7 @@ func newConditionProblem(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav
 	return conditionProblem{c.Type, string(c.Status), c.Reason, c.Message, peerings.Advise(ref, p, c)}
 }
 
-func newUsage(pods []corev1.Pod, offered corev1.ResourceList) *usage {
+func newUsage(pods []*corev1.Pod, offered corev1.ResourceList) *usage {
 	u := &usage{Offered: offered, Used: corev1.ResourceList{}}
 	for i := range pods {
 		phase := pods[i].Status.Phase
@@ -181,7 +184,7 @@ func newUsage(pods []corev1.Pod, offered corev1.ResourceList) *usage {
 		if phase == corev1.PodRunning {
 			u.Running++
 		}
-		addResources(u.Used, podresource.PodRequests(&pods[i], podresource.PodResourcesOptions{}))
+		addResources(u.Used, podresource.PodRequests(pods[i], podresource.PodResourcesOptions{}))
 	}
 	return u
 }
@@ -196,24 +199,18 @@ func addResources(sum, list corev1.ResourceList) {
 
 // print writes o as a table, followed by details and problems.
 func (o Overview) print(w io.Writer, wide bool) error {
-	if !o.ControllerAlive && o.ControllerReason != "" {
-		fmt.Fprintf(w, "No spillwayd controller is running in context %s (%s): the status below may be stale.\n\n",
-			o.Context, o.ControllerReason)
-	}
-	if warning := cluster.SkewWarning(o.Version, o.ref()); warning != "" {
-		fmt.Fprintf(w, "%s\n\n", warning)
+	for _, p := range o.controllerProblems() {
+		fmt.Fprintf(w, "%s\n\n", p.Message)
 	}
 	if len(o.Peerings) == 0 {
 		_, err := fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", o.Context, peerings.HowToPeer(o.ref()))
 		o.printTransfers(w, time.Now())
-		o.printPolicies(w)
-		o.printUnreadable(w)
-		printNotes(w, "Spillway in "+o.Context, o.Notes)
+		printProblems(w, o.objectProblems())
 		return err
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	header := "NAME\tROLE\tREADY\tNODES\tPODS\tCPU USED/OFFERED\tMEMORY USED/OFFERED\tSINCE"
-	showTunnel := slices.ContainsFunc(o.Peerings, func(r peeringRow) bool { return r.Tunnel != nil })
+	showTunnel := slices.ContainsFunc(o.Peerings, func(r PeeringRow) bool { return r.Tunnel != nil })
 	if showTunnel {
 		header += "\tTUNNEL"
 	}
@@ -239,23 +236,12 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	o.printExchange(w)
 	o.printMoves(w)
 	o.printTransfers(w, time.Now())
-	o.printPolicies(w)
-	o.printUnreadable(w)
-	for _, r := range o.Peerings {
-		for _, t := range r.Troubles {
-			fmt.Fprintf(w, "\n%s: %s is %s (%s): %s\n  → %s\n", r.Name, t.Condition, t.Status, t.Reason,
-				console.Sentence(console.OrDash(t.Message)),
-				console.Sentence(t.Action))
-		}
-		r.printViolations(w, o.flags)
-		printNotes(w, r.Name, r.Notes)
-	}
-	printNotes(w, "Spillway in "+o.Context, o.Notes)
+	printProblems(w, o.objectProblems())
 	return nil
 }
 
 // cells returns the table cells of r.
-func (r peeringRow) cells(showTunnel, wide bool) []string {
+func (r PeeringRow) cells(showTunnel, wide bool) []string {
 	ready := r.Ready
 	if r.Removing {
 		ready += ", removing"
@@ -270,7 +256,7 @@ func (r peeringRow) cells(showTunnel, wide bool) []string {
 		r.formatUsage(func(u *usage) string { return formatMemory(u.Used) + "/" + formatMemory(u.Offered) }),
 		since}
 	if showTunnel {
-		cells = append(cells, r.Tunnel.summary())
+		cells = append(cells, r.Tunnel.Summary())
 	}
 	if wide {
 		cells = append(cells, console.OrDash(r.ClusterID), console.OrDash(r.Server), console.OrDash(r.Tenant))
@@ -279,7 +265,7 @@ func (r peeringRow) cells(showTunnel, wide bool) []string {
 }
 
 // formatUsage formats the borrowed or the shared usage. If r has both, the shared usage follows in parentheses.
-func (r peeringRow) formatUsage(format func(*usage) string) string {
+func (r PeeringRow) formatUsage(format func(*usage) string) string {
 	switch {
 	case r.Borrowed == nil && r.Shared == nil:
 		return "-"

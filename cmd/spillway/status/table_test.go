@@ -33,7 +33,7 @@ func TestOverview_Print(t *testing.T) {
 		"memory": resource.MustParse("512Mi")}}}}
 	terminal := corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodSucceeded}}
 	o := Overview{Context: "home", ControllerAlive: true,
-		Peerings: []peeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, []corev1.Node{node}, []corev1.Pod{pod, terminal}, nil)}}
+		Peerings: []PeeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, []corev1.Node{node}, []*corev1.Pod{&pod, &terminal}, nil)}}
 	var text strings.Builder
 	if err := o.print(&text, false); err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestNotes_Volumes(t *testing.T) {
 			p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{Volumes: tc.status}}
 			var text strings.Builder
 			o := Overview{Context: "cloud", ControllerAlive: true,
-				Peerings: []peeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, nil, nil, nil)}}
+				Peerings: []PeeringRow{newPeeringRow(cluster.KubeconfigRef{}, p, nil, nil, nil)}}
 			if err := o.print(&text, false); err != nil {
 				t.Fatal(err)
 			}
@@ -123,7 +123,7 @@ func TestNotes_GatewayKeys(t *testing.T) {
 	for readers, want := range map[string]int{"": 0, v1alpha1.KeyReadersNodes: 1} {
 		agents := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationKeyReaders: readers}}}
 		var text strings.Builder
-		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []peeringRow{{Name: "home"}},
+		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []PeeringRow{{Name: "home"}},
 			Notes: clusterNotes(cluster.KubeconfigRef{}, agents)}
 		if err := o.print(&text, false); err != nil {
 			t.Fatal(err)

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -22,16 +22,20 @@ type transferRow struct {
 }
 
 // addTransfers adds the transfers in progress and the retained disks, filtered by peer unless it is empty.
-func (o *Overview) addTransfers(ctx context.Context, c *cluster.Cluster, peer string) error {
-	all, err := transfers.List(ctx, c)
-	all = slices.DeleteFunc(all, func(t v1alpha1.VolumeTransfer) bool { return !transfers.Involves(&t, peer) })
+func (o *Overview) addTransfers(all []v1alpha1.VolumeTransfer, peer string) {
+	all = slices.DeleteFunc(slices.Clone(all), func(t v1alpha1.VolumeTransfer) bool { return !transfers.Involves(&t, peer) })
 	for _, t := range cluster.Pointers(all) {
 		if t.Status.Phase.IsInProgress() {
 			o.Transfers = append(o.Transfers, transferRow{t.Spec.Namespace, t.Spec.From, transfers.Summary(t)})
 		}
+		// a Migration reports the failures of its own transfers
+		if t.Labels[v1alpha1.LabelMigration] == "" && (t.Status.Phase == v1alpha1.TransferAborting ||
+			t.Status.Phase == v1alpha1.TransferAborted && o.isRecent(t.Status.ProgressTime)) {
+			o.failures = append(o.failures, newProblem(SeverityWarning, "VolumeTransfer "+t.Name,
+				console.Sentence(transfers.Describe(transfers.Summary(t))), "For details: "+o.flags.Kubectl("describe volumetransfer", t.Name)))
+		}
 	}
-	o.RetainedDisks = transfers.Retained(c.Flags, all)
-	return err
+	o.RetainedDisks = transfers.Retained(o.flags, all)
 }
 
 func (o Overview) printTransfers(w io.Writer, now time.Time) {

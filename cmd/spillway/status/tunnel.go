@@ -16,8 +16,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// tunnelRow summarizes the tunnel of one Peering.
-type tunnelRow struct {
+// TunnelRow summarizes the tunnel of one Peering.
+type TunnelRow struct {
 	Mode       string              `json:"mode"`
 	Up         string              `json:"up,omitempty"`    // status of the TunnelUp condition, if there is one
 	Since      *time.Time          `json:"since,omitempty"` // last transition of TunnelUp
@@ -43,11 +43,11 @@ type pathRow struct {
 }
 
 // newTunnelRow summarizes the tunnel of p. It returns nil if p has no spec.tunnel.
-func newTunnelRow(p *v1alpha1.Peering) *tunnelRow {
+func newTunnelRow(p *v1alpha1.Peering) *TunnelRow {
 	if p.Spec.Tunnel == nil {
 		return nil
 	}
-	r := &tunnelRow{Mode: string(peerings.ModeOf(p))}
+	r := &TunnelRow{Mode: string(peerings.ModeOf(p))}
 	if up := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp); up != nil {
 		r.Up, r.Since = string(up.Status), console.TimeOf(up.LastTransitionTime)
 	}
@@ -73,8 +73,8 @@ func newTunnelRow(p *v1alpha1.Peering) *tunnelRow {
 	return r
 }
 
-// summary returns the TUNNEL cell of the Peering table. r may be nil.
-func (r *tunnelRow) summary() string {
+// Summary returns up, down or starting, or the mode if it is not Tunnel. r may be nil.
+func (r *TunnelRow) Summary() string {
 	switch {
 	case r == nil:
 		return "-"
@@ -137,7 +137,7 @@ func (p pathRow) cells() []string {
 }
 
 // aliasLines formats the CIDR aliases of both clusters. r may be nil.
-func (r *tunnelRow) aliasLines(name string) []string {
+func (r *TunnelRow) aliasLines(name string) []string {
 	if r == nil {
 		return nil
 	}

@@ -3,11 +3,11 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -26,19 +26,18 @@ func (o *Overview) addUnreadable(kind string, object metav1.Object) {
 	}
 }
 
-// printUnreadable prints each unreadable object, the consequence, and the command to edit it.
-func (o Overview) printUnreadable(w io.Writer) {
-	for _, r := range o.Unreadable {
-		name, namespaceFlag := r.Name, ""
-		if r.Namespace != "" {
-			name, namespaceFlag = r.Namespace+"/"+r.Name, " -n "+r.Namespace
-		}
-		consequence := map[string]string{
-			v1alpha1.OffloadPolicyKind: "it applies to no new pods, and running pods stay where they are",
-			v1alpha1.MigrationKind:     "it is paused",
-		}[r.Kind]
-		consequence = cmp.Or(consequence, "only its other fields apply")
-		fmt.Fprintf(w, "\n%s %s cannot be read, so %s: %s\n  → Correct it: %s\n",
-			r.Kind, name, consequence, r.Why, o.ref().Kubectl("edit", strings.ToLower(r.Kind), r.Name+namespaceFlag))
+// problem describes the consequence of r, and the command to edit the object.
+func (r UnreadableRow) problem(ref cluster.KubeconfigRef) Problem {
+	name, namespaceFlag := r.Name, ""
+	if r.Namespace != "" {
+		name, namespaceFlag = r.Namespace+"/"+r.Name, " -n "+r.Namespace
 	}
+	consequence := map[string]string{
+		v1alpha1.OffloadPolicyKind: "it applies to no new pods, and running pods stay where they are",
+		v1alpha1.MigrationKind:     "it is paused",
+	}[r.Kind]
+	subject := r.Kind + " " + name
+	return Problem{Severity: SeverityError, Subject: subject, prefix: subject + " ",
+		Message: fmt.Sprintf("cannot be read, so %s: %s", cmp.Or(consequence, "only its other fields apply"), r.Why),
+		Action:  "Correct it: " + ref.Kubectl("edit", strings.ToLower(r.Kind), r.Name+namespaceFlag)}
 }

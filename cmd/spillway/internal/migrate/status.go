@@ -168,7 +168,7 @@ func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migratio
 	if unreadable := v1alpha1.Unreadable(m, ""); unreadable != "" {
 		fmt.Fprintf(&text, "  It is paused until it can be read: %s\n  → Fix it: %s\n", unreadable,
 			ref.Kubectl("edit migration", m.Name, "-n", m.Namespace))
-	} else if action := nextAction(ref, m); action != "" {
+	} else if action := NextAction(ref, m); action != "" {
 		fmt.Fprintf(&text, "  → %s\n", action)
 	}
 	if m.Status.StepTime != nil && !IsFinished(m) {
@@ -202,8 +202,8 @@ func printMigration(w io.Writer, ref cluster.KubeconfigRef, m *v1alpha1.Migratio
 	return err
 }
 
-// nextAction suggests what the user can do about m, or returns "".
-func nextAction(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
+// NextAction suggests what the user can do about m, or returns "".
+func NextAction(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 	switch phaseOf(m) {
 	case v1alpha1.MigrationPaused:
 		return "To continue: " + subcommand(ref, "resume", m) + "; to roll back: " + subcommand(ref, "rollback", m)
@@ -216,6 +216,20 @@ func nextAction(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 		return "Fix the cause and try again: " + subcommand(ref, "resume", m)
 	}
 	return downtimeAction(ref, m)
+}
+
+// HasFailed reports whether m was refused, has paused or rolled back although the user did not ask for it, or cannot
+// roll back.
+func HasFailed(m *v1alpha1.Migration) bool {
+	switch m.Status.Phase {
+	case v1alpha1.MigrationRefused:
+		return true
+	case v1alpha1.MigrationPaused:
+		return !m.Spec.Paused && m.Status.ObservedGeneration >= m.Generation
+	case v1alpha1.MigrationRollingBack, v1alpha1.MigrationRolledBack:
+		return !m.Spec.Rollback || isRollbackBlocked(m)
+	}
+	return false
 }
 
 func listCommand(term console.Terminal) *cobra.Command {

@@ -1,0 +1,114 @@
+package status
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/cmd/spillway/services"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// gather reads the Overview from the cluster.
+func gather(ctx context.Context, opts options) (Overview, *cluster.Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
+	defer cancel()
+	c, err := cluster.Open(opts.local, "cluster")
+	if err != nil {
+		return Overview{}, nil, err
+	}
+	if err := cluster.Probe(ctx, c); err != nil {
+		return Overview{}, nil, err
+	}
+	objects := Objects{Context: c.Context, Flags: c.Flags}
+	if err := objects.read(ctx, c, opts.name); err != nil {
+		return Overview{}, nil, err
+	}
+	return Summarize(objects, opts.name), c, nil
+}
+
+// read reads the objects for the named Peering, or for all if name is empty. Except for Peerings, it omits those that
+// the user may not read.
+func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) error {
+	selected, err := peerings.List(ctx, c, name)
+	if o.Peerings = selected; err == nil && name != "" {
+		o.Peerings, err = peerings.List(ctx, c, "")
+	}
+	if err != nil {
+		return err
+	}
+	o.Now = c.Clock.Now()
+	o.ControllerAlive, o.ControllerReason, _ = cluster.ControllerAlive(ctx, c, false) // unknown after an error
+	for i := range selected {
+		if err := o.readPods(ctx, c, &selected[i]); err != nil {
+			return err
+		}
+	}
+	if exchangesServices(selected) {
+		if o.Services, err = cluster.IgnoreForbidden(services.List(ctx, c)); err != nil {
+			return err
+		}
+	}
+	if err := o.readMoves(ctx, c); err != nil {
+		return err
+	}
+	if o.Transfers, err = transfers.List(ctx, c); err != nil {
+		return err
+	}
+	o.Controller = cluster.ControllerDeployment(ctx, c)
+	if agents, err := c.Kube.CoreV1().Namespaces().Get(ctx, cluster.NodeNamespace, metav1.GetOptions{}); err == nil {
+		o.AgentNamespace = agents
+	}
+	return nil
+}
+
+// readPods reads the virtual nodes of p, their pods, and the twins of the peer's pods.
+func (o *Objects) readPods(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) error {
+	if p.Spec.Borrow != nil {
+		nodes, err := cluster.VirtualNodes(ctx, c, p.Name)
+		if err != nil && !apierrors.IsForbidden(err) {
+			return err
+		}
+		o.Nodes = append(o.Nodes, nodes...)
+		for i := range nodes {
+			pods, err := cluster.ListPods(ctx, c, cluster.OffloadedTo(nodes[i].Name))
+			if err != nil {
+				return err
+			}
+			o.Offloaded = append(o.Offloaded, cluster.Pointers(pods)...)
+		}
+	}
+	if p.Spec.Share == nil || p.Spec.ClusterID == "" {
+		return nil
+	}
+	twins, err := cluster.ListPods(ctx, c, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + p.Spec.ClusterID})
+	if o.Twins == nil {
+		o.Twins = map[string][]*corev1.Pod{}
+	}
+	o.Twins[p.Spec.ClusterID] = cluster.Pointers(twins)
+	return err
+}
+
+// readMoves reads the Migrations and the OffloadPolicies. An older installation may lack their CRDs.
+func (o *Objects) readMoves(ctx context.Context, c *cluster.Cluster) error {
+	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
+	if err != nil && !apierrors.IsNotFound(err) {
+		return cluster.WrapError(c, "list Migrations", err)
+	}
+	if migrations != nil {
+		o.Migrations = migrations.Items
+	}
+	policies, err := cluster.IgnoreForbidden(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
+	if err != nil && !apierrors.IsNotFound(err) {
+		return cluster.WrapError(c, "list OffloadPolicies", err)
+	}
+	if policies != nil {
+		o.Policies = policies.Items
+	}
+	return nil
+}
