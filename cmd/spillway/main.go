@@ -33,6 +33,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/explain"
 	"github.com/spillway-dev/spillway/cmd/spillway/install"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/access"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/dashboard"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/repatriate"
@@ -132,6 +133,9 @@ const rootExample = `  # install Spillway in both clusters
   # show the peerings, their capacity and their problems
   spillway status
 
+  # follow the same in a browser
+  spillway dashboard
+
   # explain a pod's placement and its status in the provider
   spillway explain pod/web-0 -n shop
 
@@ -196,7 +200,7 @@ func subcommands(term console.Terminal) []*cobra.Command {
 		drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term),
 		access.RotateCommand(term), access.RevokeCommand(term),
 		services.ExportCommand(term), services.UnexportCommand(term),
-		audit.Command(term), versionCommand(term), clidoc.Command(),
+		audit.Command(term), dashboard.Command(term), versionCommand(term), clidoc.Command(),
 	}
 }
 

@@ -23,7 +23,7 @@ func components() []component {
 		{"cmd/spillway", []string{
 			"charts", "cmd/spillway/cluster", "cmd/spillway/console", "cmd/spillway/exchanged",
 			"cmd/spillway/nodegroups", "cmd/spillway/peerings", "internal/address", "internal/clidoc", "internal/cost",
-			"internal/eviction", "internal/netbench", "internal/nodepool", "internal/podaffinity", "internal/podstatus",
+			"internal/eviction", "internal/httpserver", "internal/netbench", "internal/nodepool", "internal/podaffinity", "internal/podstatus",
 			"internal/reachability", "internal/residency", "internal/version", "internal/volumes", "peering/clusterset",
 			"internal/invitation", "peering/podnet", "peering/policy", "peering/v1alpha1", "provider/placement",
 			"provider/placement/migration", "reflector/translate", "tunnel/report",

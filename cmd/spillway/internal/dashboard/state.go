@@ -3,6 +3,7 @@ package dashboard
 import (
 	"time"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/status"
 	"github.com/spillway-dev/spillway/internal/cost"
 )
 
@@ -18,28 +19,21 @@ type state struct {
 	// Forbidden lists the resources that the user may not watch at all, such as "nodes" or "peerings".
 	Forbidden []string `json:"forbidden,omitempty"`
 
-	Problems   []problem   `json:"problems,omitempty"` // errors first
-	Home       home        `json:"home"`
-	Peers      []peer      `json:"peers,omitempty"`
-	HowToPeer  string      `json:"howToPeer,omitempty"` // set if there are no peers
-	Pools      []pool      `json:"pools,omitempty"`
-	Workloads  []workload  `json:"workloads,omitempty"`  // sorted by namespace and name
-	Migrations []migration `json:"migrations,omitempty"` // active ones first, then the latest finished ones
-	Services   []service   `json:"services,omitempty"`
-	Cost       []cost.Rate `json:"cost,omitempty"`
+	Problems   []status.Problem `json:"problems,omitempty"` // errors first
+	Home       home             `json:"home"`
+	Peers      []peer           `json:"peers,omitempty"`
+	HowToPeer  string           `json:"howToPeer,omitempty"` // set if there are no peers
+	Pools      []pool           `json:"pools,omitempty"`
+	Workloads  []workload       `json:"workloads,omitempty"`  // sorted by namespace and name
+	Migrations []migration      `json:"migrations,omitempty"` // active ones first, then the latest finished ones
+	Services   []service        `json:"services,omitempty"`
+	Cost       []cost.Rate      `json:"cost,omitempty"`
 }
 
 // staleness describes why the state may no longer match the cluster.
 type staleness struct {
 	Since  time.Time `json:"since"` // on this machine's clock
 	Reason string    `json:"reason"`
-}
-
-type problem struct {
-	Severity string `json:"severity"` // error or warning
-	Subject  string `json:"subject"`  // for example "Peering cloud"
-	Message  string `json:"message"`
-	Action   string `json:"action,omitempty"`
 }
 
 type home struct {
@@ -83,6 +77,9 @@ type pool struct {
 	Nodes     *int32     `json:"nodes,omitempty"` // the provider's nodes that exist, if known
 	Pods      int        `json:"pods"`
 	Resources []capacity `json:"resources"` // cpu, memory, then extended resources
+	// FreeAtMost is true if Free is an upper bound: the provider does not publish what the existing nodes of a pool that
+	// grows have free, and Used omits the namespaces that the state does not cover.
+	FreeAtMost bool `json:"freeAtMost,omitempty"`
 }
 
 // capacity is one resource of a pool, in cores, bytes or devices.

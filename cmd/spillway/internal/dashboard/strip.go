@@ -1,0 +1,120 @@
+package dashboard
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	podresource "k8s.io/component-helpers/resource"
+	"k8s.io/utils/ptr"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/provider/placement"
+)
+
+// strip returns the form in which the cache keeps object. It may modify object.
+func strip(object runtime.Object) runtime.Object {
+	switch o := object.(type) {
+	case *corev1.Pod:
+		return stripPod(o)
+	case *corev1.Node:
+		return stripNode(o)
+	}
+	object.(metav1.Object).SetManagedFields(nil)
+	return object
+}
+
+// stripPod returns a pod with only the fields that are read. Its controller is the workload, its only container has the
+// requests of the whole pod, and status.reason is the status that the page shows.
+func stripPod(pod *corev1.Pod) *corev1.Pod {
+	out := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name,
+		Labels: onlyKeys(pod.Labels, v1alpha1.LabelGuard, v1alpha1.LabelOrigin, v1alpha1.LabelPool)}}
+	if kind, name := controllerOf(pod); kind != "" {
+		out.OwnerReferences = []metav1.OwnerReference{{Kind: kind, Name: name, Controller: ptr.To(true)}}
+	}
+	out.Spec.NodeName = pod.Spec.NodeName
+	out.Spec.Containers = []corev1.Container{{
+		Resources: corev1.ResourceRequirements{Requests: podresource.PodRequests(pod, podresource.PodResourcesOptions{})}}}
+	if i := slices.IndexFunc(pod.Spec.Tolerations, mayTolerateVirtualNode); i >= 0 {
+		out.Spec.Tolerations = []corev1.Toleration{pod.Spec.Tolerations[i]}
+	}
+	out.Status.Phase, out.Status.Reason = pod.Status.Phase, displayStatus(pod)
+	if isReady(pod) {
+		out.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	}
+	return out
+}
+
+func mayTolerateVirtualNode(t corev1.Toleration) bool {
+	return t.Key == v1alpha1.TaintVirtualNode || t.Key == "" && t.Effect != corev1.TaintEffectNoExecute
+}
+
+func isReady(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Status.Conditions,
+		func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue })
+}
+
+// controllerOf returns the pod's Deployment, or else its controller, or else empty strings.
+func controllerOf(pod *corev1.Pod) (kind, name string) {
+	hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
+	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
+		kind, name = owner.Kind, owner.Name
+	}
+	var moving placement.Moving // a pod that is being replaced is detached from its ReplicaSet
+	if text := pod.Annotations[v1alpha1.AnnotationMoving]; text != "" && json.Unmarshal([]byte(text), &moving) == nil && moving.Controller != "" {
+		kind, name, hash = "ReplicaSet", moving.Controller, moving.Hash
+	}
+	if deployment, found := strings.CutSuffix(name, "-"+hash); found && kind == "ReplicaSet" {
+		return "Deployment", deployment
+	}
+	return kind, name
+}
+
+// displayStatus returns the pod's phase, or a more specific reason.
+func displayStatus(pod *corev1.Pod) string {
+	if pod.DeletionTimestamp != nil {
+		return "Terminating"
+	}
+	for _, c := range pod.Status.Conditions {
+		if (c.Type == corev1.PodScheduled || c.Type == v1alpha1.PodConditionOffloaded) && c.Status == corev1.ConditionFalse && c.Reason != "" {
+			return c.Reason
+		}
+	}
+	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
+		if waiting := c.State.Waiting; waiting != nil && waiting.Reason != "" {
+			return waiting.Reason
+		}
+	}
+	return cmp.Or(pod.Status.Reason, string(pod.Status.Phase), string(corev1.PodPending))
+}
+
+func stripNode(node *corev1.Node) *corev1.Node {
+	out := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: onlyKeys(node.Labels, v1alpha1.LabelPeer, v1alpha1.LabelPool)}}
+	for _, c := range node.Status.Conditions {
+		if c.Type == corev1.NodeReady {
+			out.Status.Conditions = []corev1.NodeCondition{{Type: c.Type, Status: c.Status}}
+		}
+	}
+	if node.Labels[v1alpha1.LabelPeer] != "" {
+		out.Annotations, out.Spec.Unschedulable = onlyKeys(node.Annotations, v1alpha1.AnnotationCapacity), node.Spec.Unschedulable
+		out.Status.Capacity, out.Status.Allocatable = node.Status.Capacity, node.Status.Allocatable
+	}
+	return out
+}
+
+func onlyKeys(all map[string]string, keys ...string) (kept map[string]string) {
+	for _, key := range keys {
+		if value, found := all[key]; found {
+			if kept == nil {
+				kept = map[string]string{}
+			}
+			kept[key] = value
+		}
+	}
+	return kept
+}
