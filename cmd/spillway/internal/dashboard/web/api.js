@@ -41,9 +41,9 @@ export class Connection {
 }
 
 // get resolves to {value} or {error}.
-export async function get(path, query) {
+export async function get(path, query, signal) {
   try {
-    const response = await fetch(`api/${path}?${new URLSearchParams(query)}`);
+    const response = await fetch(`api/${path}?${new URLSearchParams(query)}`, { signal });
     return response.ok ? { value: await response.json() } : { error: await response.text() };
   } catch {
     return { error: "The `spillway dashboard` command does not answer." };

@@ -98,10 +98,12 @@ function Header({ state, stale, theme }) {
 function Scope({ state: { namespaces, forbidden } }) {
   if (!namespaces && !forbidden.length) return null;
   const more = namespaces?.length > 10 ? ` and ${namespaces.length - 10} more` : "";
+  // These three are watched only for Spillway's own objects.
+  const hidden = new Set(forbidden.map((r) => (["deployments", "leases", "namespaces"].includes(r) ? "Spillway's installation" : r)));
   return html`
     <p id="scope">
       ${namespaces && `Showing only these namespaces: ${namespaces.slice(0, 10).join(", ") || "none"}${more}. `}
-      ${forbidden.length > 0 && `You have no permission to watch: ${forbidden.join(", ")}.`}
+      ${forbidden.length > 0 && `You have no permission to watch: ${[...hidden].join(", ")}.`}
     </p>`;
 }
 

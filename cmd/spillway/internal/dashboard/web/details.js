@@ -77,7 +77,7 @@ const Pod = (pod, selected, select) => html`
 // does not follow every change of the state.
 class Explanation extends Component {
   state = {};
-  #latest;
+  #request;
 
   componentDidMount() {
     this.#load();
@@ -87,10 +87,15 @@ class Explanation extends Component {
     if (version !== this.props.version) this.#load();
   }
 
+  componentWillUnmount() {
+    this.#request.abort();
+  }
+
   async #load() {
-    const request = (this.#latest = get("explain", { namespace: this.props.namespace, name: this.props.name }));
-    const result = await request;
-    if (request === this.#latest) this.setState({ result });
+    this.#request?.abort();
+    const { signal } = (this.#request = new AbortController());
+    const result = await get("explain", { namespace: this.props.namespace, name: this.props.name }, signal);
+    if (!signal.aborted) this.setState({ result });
   }
 
   render({ name }, { result }) {

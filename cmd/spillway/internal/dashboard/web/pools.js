@@ -24,18 +24,18 @@ function Pool(pool) {
         ${pool.cordoned && html`<${Badge} tone="warning">cordoned<//>`}
         <span class="muted end">${plural(pool.pods, "pod")}${pool.nodes !== undefined && ` · ${plural(pool.nodes, "node")}`}</span>
       </div>
-      ${(pool.resources ?? []).map((r) => Resource(r, colorOf(`peer/${pool.peer}`)))}
+      ${(pool.resources ?? []).map((r) => Resource(r, pool))}
     </div>`;
 }
 
-function Resource({ name, used, free, canGrowTo = 0 }, color) {
+function Resource({ name, used, free, canGrowTo = 0 }, pool) {
   const format = name === "memory" ? bytes : count;
   const total = Math.max(used + free, canGrowTo);
   const parts = [{ kind: "used", value: used }, { kind: "free", value: free }, { kind: "growth", value: total - used - free }];
   return html`
-    <div class="resource" style=${{ "--color": color }}>
+    <div class="resource" style=${{ "--color": colorOf(`peer/${pool.peer}`) }}>
       <span class="muted">${{ cpu: "CPU", memory: "Memory" }[name] ?? name}</span>
       <${Bar} parts=${parts} total=${total} />
-      <span>${format(used)} used<span class="muted"> · ${format(free)} free${canGrowTo > 0 && ` · can grow to ${format(canGrowTo)}`}</span></span>
+      <span>${format(used)} used<span class="muted"> · ${pool.freeAtMost && free > 0 && "≤ "}${format(free)} free${canGrowTo > 0 && ` · can grow to ${format(canGrowTo)}`}</span></span>
     </div>`;
 }

@@ -5,7 +5,7 @@ export function Services({ state }) {
   const table = (items) => html`
     <table>
       <thead><tr><th>Service</th><th>Export</th><th>Ready endpoints</th></tr></thead>
-      <tbody>${items.map(Row)}</tbody>
+      <tbody>${items.map((service) => Row(service, isForbidden(state, "endpointslices") ? "unknown" : "none"))}</tbody>
     </table>`;
   const empty = isForbidden(state, "serviceexports")
     ? "You have no permission to watch ServiceExports."
@@ -16,9 +16,9 @@ export function Services({ state }) {
     <//>`;
 }
 
-const Row = ({ namespace, name, exported, ips = [], endpoints = {}, problems = [] }) => html`
+const Row = ({ namespace, name, exported, ips = [], endpoints = {}, problems = [] }, noEndpoints) => html`
   <tr key="${namespace}/${name}" data-service="${namespace}/${name}">
     <td><strong>${name}</strong><div class="muted">${[namespace, ...ips].join(" · ")}</div></td>
     <td>${exported ?? html`<span class="muted">imported</span>`}${problems.map((text) => html`<div class="failure">${text}</div>`)}</td>
-    <td>${Object.entries(endpoints).map(([cluster, n]) => `${count(n)} in ${cluster}`).join(", ") || "none"}</td>
+    <td>${Object.entries(endpoints).map(([cluster, n]) => `${count(n)} in ${cluster}`).join(", ") || noEndpoints}</td>
   </tr>`;
