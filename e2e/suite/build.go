@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -76,10 +77,36 @@ func listPackages(ctx context.Context, patterns []string) ([]testPackage, error)
 		if err != nil {
 			return nil, fmt.Errorf("package %s: %w", path, err)
 		}
+		unit, err := unitTests(path, p.Dir, tests)
+		if err != nil {
+			return nil, fmt.Errorf("package %s: %w", path, err)
+		}
 		for _, part := range n {
+			part.excluded = slices.Concat(part.excluded, unit)
 			all = append(all, testPackage{path: path, dir: p.Dir, requirements: part})
 		}
 	}
+}
+
+// unitTests returns the tests of a package that `make test-unit` runs: outside e2e, those that do not need privilegedTag.
+func unitTests(path, dir string, files []string) (names []string, err error) {
+	if strings.HasPrefix(path, "e2e/") {
+		return nil, nil
+	}
+	privileged, test := regexp.MustCompile(`(?m)^//go:build .*\bprivileged\b`), regexp.MustCompile(`(?m)^func (Test\w*)\(`)
+	for _, name := range files {
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			return nil, err
+		}
+		if privileged.Match(text) {
+			continue
+		}
+		for _, match := range test.FindAllSubmatch(text, -1) {
+			names = append(names, string(match[1]))
+		}
+	}
+	return names, nil
 }
 
 // compile builds the test binary of a package and selects the tests of each of its parts. It skips vet, which runs
