@@ -8,6 +8,10 @@
 //
 //	go test -v -run TestForeignPod ./e2e/scenario
 //
-//suite:needs cores=1.5 memory=6GiB takes=10m
-//suite:needs main cores=0.6 memory=6GiB takes=4m only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
+// TestDisruptions has its own process, because it would start last and leave the other labs idle. So has
+// TestPodDeletion_RealNodes, because the API servers of many labs starve a real node.
+//
+//suite:needs cores=1.7 memory=9GiB takes=5m30s
+//suite:needs cores=0.6 memory=3GiB takes=3m only=TestDisruptions,TestPodDeletion_RealNodes
+//suite:needs main cores=1.7 memory=7GiB takes=2m30s only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
 package scenario

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -32,9 +33,19 @@ const (
 
 // fixtures gives each test exclusive use of a fixture, because some tests kill spillwayd or disconnect a cluster.
 var fixtures = framework.Pool[*fixture]{
-	Size:  3,
+	Size:  poolSize(),
 	Start: func(ctx context.Context) (*fixture, error) { return newFixture(ctx, lab.DefaultClusters(4)) },
 	Down:  func(ctx context.Context, w *fixture) error { return w.lab.Down(ctx) },
+}
+
+// poolSize returns the number of labs. The tests mostly wait, so it takes five to keep two cores busy. Each lab needs over
+// 1 GiB of memory, and the long form needs more CPU.
+func poolSize() int {
+	var machine syscall.Sysinfo_t
+	if err := syscall.Sysinfo(&machine); err != nil || uint64(machine.Totalram)*uint64(machine.Unit) < 12<<30 {
+		return 3
+	}
+	return framework.ShortOrLong(5, 3)
 }
 
 func TestMain(m *testing.M) { os.Exit(fixtures.Main(m)) }
