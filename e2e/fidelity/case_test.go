@@ -38,6 +38,8 @@ type testCase struct {
 	want view
 	// rejected means that the peer's Pod Security level rejects the pod. The pods are not compared.
 	rejected bool
+	// longOnly leaves a variant of another test case to the long form.
+	longOnly bool
 }
 
 // The suffixes of pod names. They have the same length, so that truncation affects both pods equally.

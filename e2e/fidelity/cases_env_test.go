@@ -32,7 +32,7 @@ func envCases() []testCase {
     {name: F, valueFrom: {secretKeyRef: {name: none, key: X, optional: true}}},
     {name: G, valueFrom: {configMapKeyRef: {name: settings, key: NOPE, optional: true}}}], args: ` +
 				yamlList([]string{"see", "env:A", "env:B", "env:C", "env:D", "env:E", "env:F", "env:G"}))},
-		{name: "env-of-missing-config-map", wantWarning: "Failed", until: waiting("CreateContainerConfigError"),
+		{name: "env-of-missing-config-map", longOnly: true, wantWarning: "Failed", until: waiting("CreateContainerConfigError"),
 			spec: once(`env: [{name: A, valueFrom: {configMapKeyRef: {name: none, key: X}}}], args: [see]`)},
 		{name: "env-of-missing-secret", wantWarning: "Failed", until: waiting("CreateContainerConfigError"),
 			spec: once(`env: [{name: A, valueFrom: {secretKeyRef: {name: none, key: X}}}], args: [see]`)},
@@ -45,7 +45,7 @@ func envCases() []testCase {
 		{name: "env-of-resources", spec: once(limits + yamlList([]string{"see", "env:CPU", "env:CPUS", "env:MEMORY", "env:DISK"}))},
 		{name: "env-from", spec: once(`envFrom: [{configMapRef: {name: settings}}, {prefix: S_, secretRef: {name: credentials}}, {prefix: "E_", configMapRef: {name: empty}}], args: ` +
 			yamlList([]string{"see", "env:COLOUR", "env:SIZE", "env:app.conf", "env:S_USER", "env:S_PASSWORD", "env:USER"}))},
-		{name: "env-from-missing", until: waiting("CreateContainerConfigError"),
+		{name: "env-from-missing", longOnly: true, until: waiting("CreateContainerConfigError"),
 			spec: once(`envFrom: [{configMapRef: {name: none}}], args: [see]`)},
 		{name: "address-of-the-api-server", spec: see("env:KUBERNETES_SERVICE_HOST", "env:KUBERNETES_SERVICE_PORT"),
 			differs: map[string]difference{"app sees env:KUBERNETES_SERVICE_HOST": diffAPIServerHost}},
@@ -77,12 +77,12 @@ func volumeCases() []testCase {
 				"volumes: [{name: v, configMap: {name: empty}}, {name: w, secret: {secretName: none, optional: true}}]")},
 		{name: "volume-of-missing-config-map", wantWarning: "FailedMount", until: waiting("ContainerCreating"),
 			spec: mounted(`configMap: {name: none}`, "")},
-		{name: "volume-of-missing-secret", wantWarning: "FailedMount", until: waiting("ContainerCreating"),
+		{name: "volume-of-missing-secret", longOnly: true, wantWarning: "FailedMount", until: waiting("ContainerCreating"),
 			spec: mounted(`secret: {secretName: none}`, "")},
-		{name: "volume-of-missing-key", wantWarning: "FailedMount", until: waiting("ContainerCreating"),
+		{name: "volume-of-missing-key", longOnly: true, wantWarning: "FailedMount", until: waiting("ContainerCreating"),
 			spec: mounted(`configMap: {name: settings, items: [{key: NOPE, path: x}]}`, "")},
 		{name: "volume-of-secret", spec: mounted(`secret: {secretName: credentials}`, "", "tree:/v", "mount:/v")},
-		{name: "volume-of-secret-mode",
+		{name: "volume-of-secret-mode", longOnly: true,
 			spec: mounted(`secret: {secretName: credentials, defaultMode: 0400, items: [{key: USER, path: user}]}`, "", "tree:/v")},
 		{name: "volume-of-fields", spec: mounted(downward, withLimits, "tree:/v")},
 		{name: "volume-of-all-labels-and-annotations",
@@ -93,7 +93,7 @@ func volumeCases() []testCase {
 			spec: mounted(`projected: {defaultMode: 0440, sources: [{configMap: {name: settings, items: [{key: COLOUR, path: colour}]}}, {secret: {name: credentials}}, {`+
 				downward+`}]}`, withLimits, "tree:/v")},
 		{name: "empty-dir-in-memory", spec: mounted(`emptyDir: {medium: Memory, sizeLimit: 1Mi}`, "", "write:/v/x", "tree:/v", "mount:/v")},
-		{name: "empty-dir-with-limit", spec: mounted(`emptyDir: {sizeLimit: 8Mi}`, "", "write:/v/x", "tree:/v")},
+		{name: "empty-dir-with-limit", longOnly: true, spec: mounted(`emptyDir: {sizeLimit: 8Mi}`, "", "write:/v/x", "tree:/v")},
 		{name: "empty-dir-shared", spec: "restartPolicy: Never\n" + emptyDir + `
 containers:
 - {name: writer, args: [see, "touch:/w/x"], volumeMounts: [{name: data, mountPath: /w}]}

@@ -11,7 +11,7 @@ func identityCases() []testCase {
 	const identity = `args: [see, id, "status:CapEff", "status:CapBnd", "status:NoNewPrivs", "status:Seccomp", "write:/tmp/x", "write:/x"]`
 	return []testCase{
 		{name: "names", spec: once(hosts)},
-		{name: "hostname", spec: once(hosts, "hostname: db")},
+		{name: "hostname", longOnly: true, spec: once(hosts, "hostname: db")},
 		{name: "hostname-and-subdomain", spec: once(hosts, "hostname: db\nsubdomain: heads"),
 			differs: map[string]difference{"app sees file:/etc/hosts": diffHostDomain}},
 		{name: "hostname-as-fqdn", spec: once(hosts, "hostname: db\nsubdomain: heads\nsetHostnameAsFQDN: true"),
@@ -69,7 +69,7 @@ func appTerminated(pod *corev1.Pod) bool {
 func schedulingCases() []testCase {
 	const limited = `args: [see, "env:X"], `
 	return []testCase{
-		{name: "burstable", spec: once(limited + `resources: {requests: {cpu: 10m, memory: 16Mi}}`)},
+		{name: "burstable", longOnly: true, spec: once(limited + `resources: {requests: {cpu: 10m, memory: 16Mi}}`)},
 		{name: "guaranteed", spec: once(limited + `resources: {limits: {cpu: 50m, memory: 32Mi}}`)},
 		{name: "resources-of-the-pod",
 			spec: once(limited+`env: []`, "resources: {requests: {cpu: 20m, memory: 32Mi}, limits: {cpu: 200m, memory: 64Mi}}")},

@@ -39,7 +39,7 @@ func updateCases() []testCase {
 	return []testCase{
 		{name: "image-changed", updateWhen: isReady, update: patchApp(`"image":"` + otherImage + `"`),
 			until: restarted(1), spec: always(`args: [sleep]`)},
-		{name: "image-changed-to-none", updateWhen: isReady, update: patchApp(`"image":"spillway.dev/lab/none:v2"`),
+		{name: "image-changed-to-none", longOnly: true, updateWhen: isReady, update: patchApp(`"image":"spillway.dev/lab/none:v2"`),
 			until: waiting("ErrImageNeverPull"), spec: always(`args: [sleep]`),
 			wantWarning: "ErrImageNeverPull"},
 		{name: "ephemeral-container", updateWhen: isReady, until: ephemeralTerminated,
@@ -62,7 +62,7 @@ func updateCases() []testCase {
 			update: patchApp(`"resources":{"requests":{"cpu":"30m"},"limits":{"cpu":"150m"}}`, "resize")},
 		{name: "memory-resized", updateWhen: isReady, until: resized(corev1.ResourceMemory, "24Mi"), spec: always(sized),
 			update: patchApp(`"resources":{"requests":{"memory":"24Mi"},"limits":{"memory":"96Mi"}}`, "resize")},
-		{name: "memory-shrunk", updateWhen: isReady, until: resized(corev1.ResourceMemory, "12Mi"), spec: always(sized),
+		{name: "memory-shrunk", longOnly: true, updateWhen: isReady, until: resized(corev1.ResourceMemory, "12Mi"), spec: always(sized),
 			update: patchApp(`"resources":{"requests":{"memory":"12Mi"},"limits":{"memory":"48Mi"}}`, "resize")},
 		{name: "resized-by-restart", updateWhen: isReady, until: restarted(1),
 			spec:   always(sized + `, resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]`),

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -57,7 +58,9 @@ func TestFidelity(t *testing.T) {
 	s := &suite{fixture: getFixture(t), seen: map[difference]bool{}}
 	s.createNamespace(t, namespace)
 	for _, shape := range testCases() {
-		s.pairs = append(s.pairs, &podPair{testCase: shape, failure: "never compared"})
+		if framework.IsLong() || !shape.longOnly {
+			s.pairs = append(s.pairs, &podPair{testCase: shape, failure: "never compared"})
+		}
 	}
 	s.watchPods(t)
 	s.started = time.Now()

@@ -5,10 +5,10 @@
 //
 //	go test -v -run TestInstall ./e2e/install
 //
-//suite:needs cores=0.75 memory=4GiB takes=9m
-//suite:needs cores=0.6 memory=4GiB only=TestUninstall,TestUpgradeFromFirstRelease takes=8m
+//suite:needs cores=0.75 memory=4GiB takes=11m
+//suite:needs cores=0.6 memory=4GiB only=TestUninstall,TestUpgradeFromFirstRelease takes=10m
 //suite:needs cores=2 memory=4GiB only=TestUpgrade takes=100s
-//suite:needs cores=0.6 memory=1GiB only=TestChart,TestChart_FlagsExist,TestCommand takes=2m
+//suite:needs cores=0.6 memory=1GiB only=TestChart,TestChart_FlagsExist,TestCommand takes=3m30s
 //suite:needs cores=0.75 memory=4GiB only=TestUpgradeFromPreviousRelease,TestUpgradeRemovesCopies takes=2m
-//suite:needs cores=0.6 memory=3GiB only=TestIdle,TestManyPods takes=2m30s
+//suite:needs cores=0.6 memory=3GiB only=TestManyPods takes=90s
 package install

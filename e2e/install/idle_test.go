@@ -21,16 +21,17 @@ import (
 
 const idlePods = 100
 
-// TestIdle runs 100 offloaded pods with one peer and a tunnel, and checks that no Spillway container restarts under the
-// chart's memory limits.
-func TestIdle(t *testing.T) {
-	runIdlePods(t).expectNoRestarts(t)
-}
-
 // runIdlePods returns a dedicated lab in which idlePods offloaded pods run on simulated nodes and the tunnel is up.
 func runIdlePods(t testing.TB) *testEnv {
 	t.Helper()
 	env := newDedicatedEnv(t, lab.ClusterOptions{Name: homeName, Real: 2})
+	env.offloadIdlePods(t)
+	return env
+}
+
+// offloadIdlePods creates idlePods offloaded pods, and waits until they run and the tunnel is up.
+func (env *testEnv) offloadIdlePods(t testing.TB) {
+	t.Helper()
 	const ns = "idle"
 	env.createNamespace(t, ns, offloadLabels())
 	for i := range idlePods {
@@ -47,7 +48,6 @@ func runIdlePods(t testing.TB) *testEnv {
 		return err
 	})
 	env.awaitTunnels(t)
-	return env
 }
 
 // expectNoRestarts fails the test unless each cluster has two controller replicas and an agent on every real node, all

@@ -22,10 +22,12 @@ import (
 )
 
 // TestManyPods runs 200 pods on 10 nodes at home (20,000 on 500 in the long form), on a network where Nodes do not list
-// the CIDRs of all pods. It checks that every pod's node is published to the gateways, and that no Spillway container
-// restarts under the chart's memory limits.
+// the CIDRs of all pods. It checks that every pod's node is published to the gateways. It then offloads 100 more pods,
+// and checks that no Spillway container has restarted under the chart's memory limits.
 func TestManyPods(t *testing.T) {
-	runManyPods(t).expectNoRestarts(t)
+	env := runManyPods(t)
+	env.offloadIdlePods(t)
+	env.expectNoRestarts(t)
 }
 
 // runManyPods returns a dedicated lab in which many pods run at home, their nodes are published, and the tunnel is up.

@@ -21,8 +21,8 @@ import (
 )
 
 // TestUninstall checks that uninstall refuses, and lists the offloaded pods, unless it is told to bring them home.
-// Afterwards the objects, kernel state and files of clusters and nodes must match the baseline. Spillway is then
-// reinstalled, and uninstalled while the peer is unreachable.
+// Afterwards the objects, kernel state and files of clusters and nodes must match the baseline. The long form then
+// reinstalls Spillway, and uninstalls it while the peer is unreachable.
 func TestUninstall(t *testing.T) {
 	env := sharedEnv(t)
 	env.ensurePeered(t)
@@ -45,7 +45,9 @@ func TestUninstall(t *testing.T) {
 	if t.Failed() {
 		t.FailNow()
 	}
-	t.Run("PeerDead", env.uninstallWithoutPeer)
+	if framework.IsLong() {
+		t.Run("PeerDead", env.uninstallWithoutPeer)
+	}
 }
 
 // awaitTunnels waits until each cluster has exactly one Peering and reports TunnelUp.

@@ -5,7 +5,7 @@
 //
 //	go test -v -run TestMatrix ./e2e/joined
 //
-//suite:needs cores=0.7 memory=5GiB takes=12m
+//suite:needs cores=0.7 memory=5GiB takes=14m
 //suite:needs cores=0.6 memory=4GiB only=TestNetworks takes=2m
 //suite:needs cores=0.6 memory=3GiB only=TestIPTables takes=1m
 package joined

@@ -25,7 +25,7 @@ func BenchmarkStreams(b *testing.B) {
 	})
 	// The anonymous memory of home's spillwayd without streams, and with 200 `logs -f` and 50 execs open.
 	b.Run("ManyStreams", func(b *testing.B) {
-		idle, busy := f.manyStreams(b)
+		idle, busy := f.manyStreams(b, numFollows, numExecs)
 		b.ReportMetric(0, "ns/op")
 		b.ReportMetric(float64(idle)/(1<<20), "idle-anon-MiB")
 		b.ReportMetric(float64(busy)/(1<<20), "streaming-anon-MiB")

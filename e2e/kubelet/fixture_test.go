@@ -65,7 +65,9 @@ func TestKubelet(t *testing.T) {
 			})
 		}
 	})
-	t.Run("ManyStreams", func(t *testing.T) { f.manyStreams(t) })
+	t.Run("ManyStreams", func(t *testing.T) { // each number must exceed leakTolerance
+		f.manyStreams(t, framework.ShortOrLong(40, numFollows), framework.ShortOrLong(20, numExecs))
+	})
 	t.Run("Autoscaler", func(t *testing.T) {
 		if err := <-scaled; err != nil {
 			t.Error(err)

@@ -148,15 +148,15 @@ func (f *fixture) countResources(ctx context.Context) (resourceCounts, error) {
 	return l, err
 }
 
-// manyStreams opens 200 followed logs and 50 execs at once, and checks that they leak no goroutines or file
+// manyStreams opens followed logs and execs at once, and checks that they leak no goroutines or file
 // descriptors. It returns spillwayd's anonymous memory in bytes, before and while they are open.
-func (f *fixture) manyStreams(t testing.TB) (idle, busy int64) {
+func (f *fixture) manyStreams(t testing.TB, follows, execs int) (idle, busy int64) {
 	idle = f.anonymousMemory(t)
 	before, err := f.countResources(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := f.openStreams(t, numFollows, numExecs)
+	l := f.openStreams(t, follows, execs)
 	busy = f.anonymousMemory(t)
 	l.cancel()
 	l.wait(t)

@@ -25,11 +25,11 @@ type situation struct {
 
 func situations() []situation {
 	return []situation{
-		{"take-back", testTakeBack, false},
-		{"too-large", testTooLarge, false},
+		{"take-back", testTakeBack, true},
+		{"too-large", testTooLarge, true},
 		{"fragments", testFragments, false},
 		{"fragments-always", testFragmentsAlways, true},
-		{"one-per-host", testOnePerHost, false},
+		{"one-per-host", testOnePerHost, true},
 		{"zones", testZones, true},
 		{"way-home", testWayHome, true},
 		{"dra-claim", testResourceClaims, true},

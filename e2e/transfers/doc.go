@@ -7,6 +7,6 @@
 //
 //	go test -v -timeout 30m ./e2e/transfers
 //
-//suite:needs cores=1.7 memory=5GiB takes=6m
-//suite:needs cores=0.6 memory=4GiB takes=10m only=TestFaults,TestGuards,TestRehearse,TestRollback_DeadPeer,TestRollback_PeeringDeleted
+//suite:needs cores=1.7 memory=5GiB takes=5m
+//suite:needs cores=0.6 memory=4GiB takes=14m only=TestFaults,TestGuards,TestRehearse,TestRollback_DeadPeer,TestRollback_PeeringDeleted
 package transfers

@@ -19,21 +19,25 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/transfers/testbed"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestStatefulSet moves three writers and a scaled-down ordinal in steps, and then uses the StatefulSet as at home.
+// TestStatefulSet moves two writers (three in the long form) and a scaled-down ordinal in steps, and then uses the
+// StatefulSet as at home.
 func TestStatefulSet(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, nil)
+	n, steps := framework.ShortOrLong(2, 3), framework.ShortOrLong("50,100", "33,66,100")
 	set := testbed.StatefulSet("db", f.writerSpec(testbed.PodName), lab.ClassDisk, "320Mi") // XFS needs 300Mi
-	set.Spec.Replicas, set.Spec.PodManagementPolicy = new(int32(4)), appsv1.ParallelPodManagement
+	set.Spec.Replicas, set.Spec.PodManagementPolicy = new(int32(n+1)), appsv1.ParallelPodManagement
 	f.create(set)
 	var writers []*writer
-	for i := range 5 {
-		writers = append(writers, f.newWriter(fmt.Sprint("db-", i)))
+	var pvcs []string
+	for i := range n + 2 {
+		writers, pvcs = append(writers, f.newWriter(fmt.Sprint("db-", i))), append(pvcs, fmt.Sprint("data-db-", i))
 	}
 	expectServing := func(cluster string, replicas int) {
 		t.Helper()
@@ -41,20 +45,20 @@ func TestStatefulSet(t *testing.T) {
 			f.expectServing(cluster, w)
 		}
 	}
-	expectServing(home, 4)
-	f.scale("db", 3)
-	f.awaitPodGone("db-3")
+	expectServing(home, n+1)
+	f.scale("db", n)
+	f.awaitPodGone(writers[n].name)
 	before, retained := f.pvc(statefulPVC), f.disks(home)
 
-	f.migrate(statefulSet, peer, "--steps", "33,66,100", "--storage-class", lab.ClassDisk+"="+lab.ClassXFS)
-	expectServing(peer, 3)
-	f.expectStoppedInTurn("data-db-2", "data-db-1", "data-db-0")
+	f.migrate(statefulSet, peer, "--steps", steps, "--storage-class", lab.ClassDisk+"="+lab.ClassXFS)
+	expectServing(peer, n)
+	f.expectStoppedInReverse(pvcs[:n])
 	if after := f.pvc(statefulPVC); after.UID != before.UID || *after.Spec.StorageClassName != lab.ClassDisk {
 		t.Errorf("the PVC was %s, and is %s of class %s", before.UID, after.UID, *after.Spec.StorageClassName)
 	}
 
-	f.scale("db", 5) // ordinal 3 has old records, and 4 is new
-	expectServing(peer, 5)
+	f.scale("db", n+2) // ordinal n has old records, and the last is new
+	expectServing(peer, n+2)
 	twins, err := f.Provider.CoreV1().PersistentVolumeClaims(f.NamespaceIn(peer, f.namespace)).List(t.Context(), metav1.ListOptions{})
 	f.check(err)
 	for _, twin := range twins.Items {
@@ -66,13 +70,13 @@ func TestStatefulSet(t *testing.T) {
 	f.expectDisks(home, retained)
 
 	f.release()
-	f.expectOnlyVolumes(0, 5)
-	f.scale("db", 3)
-	for _, pvc := range []string{"data-db-3", "data-db-4"} {
+	f.expectOnlyVolumes(0, n+2)
+	f.scale("db", n)
+	for _, pvc := range pvcs[n:] {
 		f.check(f.Home.CoreV1().PersistentVolumeClaims(f.namespace).Delete(t.Context(), pvc, metav1.DeleteOptions{}))
 	}
-	f.expectOnlyVolumes(0, 3)
-	expectServing(peer, 3)
+	f.expectOnlyVolumes(0, n)
+	expectServing(peer, n)
 	f.expectDeletionLeavesNothing()
 }
 
@@ -87,11 +91,11 @@ func (f *fixture) awaitPodGone(name string) {
 	})
 }
 
-// expectStoppedInTurn checks that the pod of each PVC was stopped after the transfer of the previous one had committed.
-func (f *fixture) expectStoppedInTurn(pvcs ...string) {
+// expectStoppedInReverse checks that the pod of each PVC was stopped after the transfer of the next PVC had committed.
+func (f *fixture) expectStoppedInReverse(pvcs []string) {
 	f.Helper()
 	var previous time.Time
-	for _, pvc := range pvcs {
+	for _, pvc := range slices.Backward(pvcs) {
 		status := f.awaitTransfer("has moved "+pvc, func(t v1alpha1.VolumeTransfer) bool {
 			return t.Spec.PVCs[0].Name == pvc && t.Status.StopTime != nil && t.Status.CommitTime != nil
 		}).Status
@@ -262,7 +266,8 @@ func TestLongCopy(t *testing.T) {
 	f.expectOnlyVolumes(0, 1)
 }
 
-// TestLossyRollback checks that each flag loses what it names, and nothing else.
+// TestLossyRollback checks that each flag loses what it names, and nothing else. The short form leaves
+// --discard-writes to TestRollback_DeadPeer.
 func TestLossyRollback(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct {
@@ -272,6 +277,9 @@ func TestLossyRollback(t *testing.T) {
 		"overwrite": {"--overwrite-retained-disks", false},
 		"discard":   {"--discard-writes", true},
 	} {
+		if row.discards && !framework.IsLong() {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t, nil)

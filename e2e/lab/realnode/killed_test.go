@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
@@ -36,14 +37,16 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestRealNodes_OwnerKilled checks that the next owner cleans up a lab whose owner was killed, at whatever stage.
+// TestRealNodes_OwnerKilled checks that the next owner cleans up a lab whose owner was killed. The long form
+// also kills it while the lab is starting.
 func TestRealNodes_OwnerKilled(t *testing.T) {
 	requireRealNodes(t)
 	if _, err := lab.Binaries(t.Context(), logWriter{t}, lab.BinaryNames(true)...); err != nil {
 		t.Fatal(err)
 	}
 	before := readHostState(t)
-	for i, trigger := range []string{"API server ready", "real nodes joining", "ready after"} {
+	triggers := framework.ShortOrLong([]string{"ready after"}, []string{"API server ready", "real nodes joining", "ready after"})
+	for i, trigger := range triggers {
 		name := fmt.Sprintf("killed-%d-%d", os.Getpid(), i)
 		plan := killOwner(t, name, trigger)
 		start := time.Now()

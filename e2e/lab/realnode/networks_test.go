@@ -19,17 +19,19 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
 // TestNetworks checks that every network type works, and that the network's own objects describe the pod IPs where
-// podCIDRs do not. Each cluster is named after its network.
+// podCIDRs do not. Each cluster is named after its network. The short form leaves the networks pools and flat to
+// TestNetworks in e2e/joined, which also adds a block and enforces policies.
 func TestNetworks(t *testing.T) {
 	requireRealNodes(t)
 	c := &testLab{T: t, kube: map[string]kubernetes.Interface{}, pods: map[string][]corev1.Pod{}}
 	var options []lab.ClusterOptions
-	for _, network := range realnode.Networks()[1:] {
+	for _, network := range framework.ShortOrLong([]realnode.Network{realnode.Blocks, realnode.Flannel}, realnode.Networks()[1:]) {
 		c.names = append(c.names, string(network))
 		options = append(options, lab.ClusterOptions{Name: string(network), Real: 2, Network: network,
 			Policies: network == enforcingNetwork})
@@ -47,19 +49,22 @@ func TestNetworks(t *testing.T) {
 	})
 	c.lab, c.nodes = l, l.RealNodes()
 	c.startPods()
-	for _, step := range []struct {
+	type step struct {
 		name string
 		run  func(*testLab)
-	}{
+	}
+	steps := []step{
 		{"PodToPod", (*testLab).podToPod},
 		{"NodeToPod", (*testLab).nodeToPod},
 		{"ServiceAndDNS", (*testLab).serviceAndDNS},
 		{"Outside", (*testLab).egressMasquerade},
 		{"AddressesAreWhereTheNetworkSays", (*testLab).podIPAllocation},
-		{"Policies", (*testLab).policies},
-		{"AddBlock", (*testLab).addBlock},
-		{"Reboot", (*testLab).reboot},
-	} {
+	}
+	if framework.IsLong() {
+		steps = append(steps, step{"Policies", (*testLab).policies}, step{"AddBlock", (*testLab).addBlock},
+			step{"Reboot", (*testLab).reboot})
+	}
+	for _, step := range steps {
 		t.Run(step.name, func(t *testing.T) {
 			sub := *c
 			sub.T = t

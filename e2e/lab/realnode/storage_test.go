@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
@@ -52,15 +53,18 @@ func TestStorage(t *testing.T) {
 	}
 	t.Cleanup(func() { downWithMountedVolumes(t, l) })
 	client := kubernetes.NewForConfigOrDie(l.Cluster("east").Config())
-	for name, run := range map[string]func(storageTest){
+	tests := map[string]func(storageTest){
 		"FillExpandAndMove": storageTest.fillExpandAndMove,
 		"ExpandMounted":     storageTest.expandMounted,
 		"CloneAndDelete":    storageTest.cloneAndDelete,
 		"TwoPVsOneDisk":     storageTest.twoPVsOneDisk,
 		"OneNodeAtATime":    storageTest.oneNodeAtATime,
 		"ReadWriteMany":     storageTest.readWriteMany,
-		"DatabaseImage":     storageTest.databaseImage,
-	} {
+	}
+	if framework.IsLong() { // TestPostgreSQL in e2e/transfers also runs this image
+		tests["DatabaseImage"] = storageTest.databaseImage
+	}
+	for name, run := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(storageTest{&testLab{T: t, lab: l, nodes: l.RealNodes(), kube: map[string]kubernetes.Interface{"east": client}}, client})
