@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
@@ -30,7 +31,7 @@ func addAccessFlag(f *pflag.FlagSet, access *string, paths string) {
 }
 
 // newGuard returns a Guard that authorizes callers against the cluster of config, or nil if access is unrestricted.
-func newGuard(access string, config *rest.Config, log *zap.Logger) (*httpserver.AuthFilter, error) {
+func newGuard(access string, config *rest.Config, log *zap.Logger) (*httpauth.AuthFilter, error) {
 	switch access {
 	case accessEverybody:
 		return nil, nil
@@ -38,15 +39,15 @@ func newGuard(access string, config *rest.Config, log *zap.Logger) (*httpserver.
 	default:
 		return nil, fmt.Errorf("--http-access %q: use %s or %s", access, accessEverybody, accessAuthorized)
 	}
-	client, err := httpserver.NewReviewClient(config)
+	client, err := httpauth.NewReviewClient(config)
 	if err != nil {
 		return nil, err
 	}
-	reviews, err := httpserver.NewDelegatedAuth(client, nil)
+	reviews, err := httpauth.NewDelegatedAuth(client, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &httpserver.AuthFilter{Auth: reviews, Header: report.TokenHeader, Audience: report.Audience, Log: log.Named("http")}, nil
+	return &httpauth.AuthFilter{Auth: reviews, Header: report.TokenHeader, Audience: report.Audience, Log: log.Named("http")}, nil
 }
 
 // serveDebug serves pprof profiles until ctx is done. There is no write timeout, because the client chooses a profile's

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/spillway-dev/spillway/internal/health"
-	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
 	"github.com/spillway-dev/spillway/internal/leader"
 )
 
@@ -73,7 +73,7 @@ func replicaPort(listener net.Listener) uint16 {
 }
 
 // newHealthServer returns the controller's health server, at which standby replicas also watch the leader.
-func newHealthServer(candidate *leader.Candidate, ready health.Check, guard *httpserver.AuthFilter, log *zap.Logger) health.Server {
+func newHealthServer(candidate *leader.Candidate, ready health.Check, guard *httpauth.AuthFilter, log *zap.Logger) health.Server {
 	return health.Server{
 		Live: candidate.Healthy, Ready: ready, Guard: guard, Log: log,
 		Extra: map[string]http.Handler{"GET " + leader.Path: candidate},

@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
 	"github.com/spillway-dev/spillway/peering/view"
 	"github.com/spillway-dev/spillway/tunnel"
 	"github.com/spillway-dev/spillway/tunnel/endpoint"
@@ -42,7 +42,7 @@ type Config struct {
 	// protocol. HTTPPort serves /metrics, /report, /healthz and /readyz.
 	Port, GossipPort, HTTPPort uint16
 	// Guard authorizes requests for /metrics and /report. If nil, all are allowed.
-	Guard *httpserver.AuthFilter
+	Guard *httpauth.AuthFilter
 	// StateFile stores the last snapshot, so that the agent can start without an API server.
 	StateFile string
 	// Userspace uses wireguard-go even where the kernel has WireGuard.

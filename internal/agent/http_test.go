@@ -10,13 +10,13 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
 )
 
 // TestHandler_RequiresCredentials checks that a remote client needs credentials for the report and the metrics, but not
 // for the liveness check.
 func TestHandler_RequiresCredentials(t *testing.T) {
-	a := &Agent{cfg: Config{Guard: &httpserver.AuthFilter{Log: zap.NewNop()}}}
+	a := &Agent{cfg: Config{Guard: &httpauth.AuthFilter{Log: zap.NewNop()}}}
 	a.lastReconcile.Store(time.Now().Add(-2 * livenessTimeout).UnixNano())
 	for path, want := range map[string]int{
 		"/report": http.StatusUnauthorized, "/metrics": http.StatusUnauthorized, "/healthz": http.StatusServiceUnavailable,

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
 	"github.com/spillway-dev/spillway/internal/metrics"
 )
 
@@ -32,7 +33,7 @@ func (c Check) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type Server struct {
 	Live, Ready Check
 	// Guard authorizes requests for /metrics. If nil, all are allowed.
-	Guard *httpserver.AuthFilter
+	Guard *httpauth.AuthFilter
 	// Extra maps [http.ServeMux] patterns to additional handlers, which Guard does not protect.
 	Extra map[string]http.Handler
 	Log   *zap.Logger

@@ -83,8 +83,8 @@ func (c *replayConn) Read(p []byte) (int, error) {
 // connKey is the context key of a request's connection.
 type connKey struct{}
 
-// isTLS reports whether a request arrived over TLS.
-func isTLS(r *http.Request) bool {
+// IsTLS reports whether a request arrived over TLS.
+func IsTLS(r *http.Request) bool {
 	conn, ok := r.Context().Value(connKey{}).(*optionalTLSConn)
 	return r.TLS != nil || ok && conn.tlsConn.Load() != nil
 }

@@ -1,5 +1,4 @@
-// Package httpserver runs the HTTP servers of Spillway's programs, with timeouts, connection limits, and authentication
-// and authorization that are delegated to the API server.
+// Package httpserver runs the HTTP servers of Spillway's programs, with timeouts and connection limits.
 //
 //	err := httpserver.Run(ctx, listener, httpserver.Config{Handler: mux, Limits: httpserver.SmallLimits(), Log: log})
 package httpserver

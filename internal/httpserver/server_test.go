@@ -96,7 +96,7 @@ func TestRun_PlainAndTLS(t *testing.T) {
 	}
 	addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			_, _ = fmt.Fprint(w, isTLS(r))
+			_, _ = fmt.Fprint(w, IsTLS(r))
 		})})
 	for scheme, want := range map[string]string{"http": "false", "https": "true"} {
 		if status, text := get(t, scheme+"://"+addr, nil); status != http.StatusOK || text != want {

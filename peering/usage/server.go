@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
 )
 
 const (
@@ -82,7 +83,7 @@ type Server struct {
 
 // New opens the listener, and fails if the address is in use. No request is served before Run.
 func New(cfg Config) (*Server, error) {
-	reviews, err := httpserver.NewReviewClient(cfg.REST)
+	reviews, err := httpauth.NewReviewClient(cfg.REST)
 	if err != nil {
 		return nil, err
 	}

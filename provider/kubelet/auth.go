@@ -13,7 +13,7 @@ import (
 	"k8s.io/apiserver/pkg/server/dynamiccertificates"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
 )
 
 // Access authenticates and authorizes callers of a node's kubelet API. virtual-kubelet's nodeutil.Auth implements it
@@ -35,12 +35,12 @@ type AuthConfig struct {
 
 // Auth authenticates and authorizes the callers of all kubelet APIs of this process, which share its caches. It is safe
 // for concurrent use.
-type Auth struct{ reviews httpserver.DelegatedAuth }
+type Auth struct{ reviews httpauth.DelegatedAuth }
 
 // NewAuth returns an Auth that behaves like a kubelet with --anonymous-auth=false, webhook authentication and webhook
 // authorization.
 func NewAuth(config AuthConfig) (*Auth, error) {
-	reviews, err := httpserver.NewDelegatedAuth(config.Client, config.ClientCA)
+	reviews, err := httpauth.NewDelegatedAuth(config.Client, config.ClientCA)
 	if err != nil {
 		return nil, fmt.Errorf("set up kubelet API authentication: %w", err)
 	}

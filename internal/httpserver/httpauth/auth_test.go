@@ -1,7 +1,10 @@
-package httpserver
+package httpauth
 
 import (
+	"crypto/tls"
 	"encoding/json"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -15,6 +18,8 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
 const (
@@ -71,6 +76,41 @@ func withRemoteAddr(address string, next http.Handler) http.Handler {
 	})
 }
 
+// run serves until the test ends, and returns the address.
+func run(t *testing.T, c httpserver.Config) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- httpserver.Run(t.Context(), listener, c) }()
+	t.Cleanup(func() {
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+	return listener.Addr().String()
+}
+
+func get(t *testing.T, url string, header http.Header) (int, string) {
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Header = header
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
+	response, err := client.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = response.Body.Close() }()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return response.StatusCode, string(body)
+}
+
 func TestAuthFilter(t *testing.T) {
 	const remote, loopback = "192.0.2.7:4000", "127.0.0.1:4000"
 	for name, row := range map[string]struct {
@@ -98,13 +138,13 @@ func TestAuthFilter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var api fakeReviewServer
-			config, err := SelfSigned()
+			config, err := httpserver.SelfSigned()
 			if err != nil {
 				t.Fatal(err)
 			}
 			filter := &AuthFilter{Auth: api.delegatedAuth(t), Header: header, Audience: audience, Log: zap.NewNop()}
 			ok := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-			addr := run(t, Config{TLS: config, AllowPlainHTTP: true, Limits: SmallLimits(),
+			addr := run(t, httpserver.Config{TLS: config, AllowPlainHTTP: true, Limits: httpserver.SmallLimits(), Log: zap.NewNop(),
 				Handler: withRemoteAddr(row.from, filter.Protect(ok))})
 			for range 2 {
 				if status, text := get(t, row.scheme+"://"+addr+row.path, row.header); status != row.want {

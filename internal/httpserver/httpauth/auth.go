@@ -1,8 +1,11 @@
-package httpserver
+// Package httpauth delegates the authentication and authorization of HTTP requests to the API server. It is separate
+// from httpserver, so that the CLI does not link k8s.io/apiserver.
+package httpauth
 
 import (
 	"fmt"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"go.uber.org/zap"
@@ -14,6 +17,8 @@ import (
 	"k8s.io/apiserver/pkg/server/dynamiccertificates"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/internal/httpserver"
 )
 
 // The cache TTLs are the kubelet's defaults.
@@ -93,7 +98,7 @@ func (f *AuthFilter) Protect(next http.Handler) http.Handler {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !parseHost(r.RemoteAddr).IsLoopback() {
+		if client, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !client.Addr().Unmap().IsLoopback() {
 			if status, message := f.check(r); message != "" {
 				if status == http.StatusUnauthorized {
 					w.Header().Set("WWW-Authenticate", "Bearer")
@@ -109,7 +114,7 @@ func (f *AuthFilter) Protect(next http.Handler) http.Handler {
 // check returns the status and message with which to reject a request. The message is empty if the request is
 // authorized.
 func (f *AuthFilter) check(r *http.Request) (status int, message string) {
-	if !isTLS(r) { // reject tokens sent in clear text, so that clients stop sending them
+	if !httpserver.IsTLS(r) { // reject tokens sent in clear text, so that clients stop sending them
 		return http.StatusUnauthorized, "Unauthorized: use HTTPS and a bearer token"
 	}
 	response, ok, err := f.Auth.AuthenticateRequest(f.withToken(r))
