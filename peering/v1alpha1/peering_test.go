@@ -93,6 +93,25 @@ func TestPeering_Create(t *testing.T) {
 			edit: func(p *Peering) { p.Spec.Borrow.NodeName = strings.Repeat("a", 64) },
 			want: []string{"spec.borrow.nodeName: may not be more than 63 bytes"},
 		},
+		"prices are accepted": {
+			edit: func(p *Peering) {
+				p.Spec.Borrow.Prices = &Prices{Currency: "USD", CPUHour: "0.04", GiBHour: "0", GPUHour: "12"}
+			},
+		},
+		"a currency symbol is rejected": {
+			edit: func(p *Peering) { p.Spec.Borrow.Prices = &Prices{Currency: "$"} },
+			want: []string{"spec.borrow.prices.currency: currency must be three capital letters, such as USD or EUR"},
+		},
+		"a price with a comma is rejected": {
+			edit: func(p *Peering) { p.Spec.Borrow.Prices = &Prices{Currency: "EUR", CPUHour: "0,04"} },
+			want: []string{`spec.borrow.prices.cpuHour: a price must be a decimal number with a point and without a unit, such as "0.04"`},
+		},
+		"a negative price of a pool is rejected": {
+			edit: func(p *Peering) {
+				p.Spec.Borrow.Pools = []BorrowedPool{{Name: "gpu", Prices: &Prices{Currency: "USD", GPUHour: "-1"}}}
+			},
+			want: []string{`spec.borrow.pools[0].prices.gpuHour: a price must be a decimal number with a point and without a unit, such as "0.04"`},
+		},
 		"a share above 100 percent is rejected": {
 			edit: func(p *Peering) { p.Spec.Share.Percent = 101 },
 			want: []string{"spec.share.percent: should be less than or equal to 100"},

@@ -62,6 +62,34 @@ func TestJoinBorrow_Pools(t *testing.T) {
 	}
 }
 
+func TestBorrow_KeepsPrices(t *testing.T) {
+	ofPeer, ofPool := &v1alpha1.Prices{Currency: "USD", CPUHour: "0.04"}, &v1alpha1.Prices{Currency: "USD", GPUHour: "2"}
+	existing := newPeering("cloud", v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{
+		Prices: ofPeer, Pools: []v1alpha1.BorrowedPool{{Name: "gpu", Prices: ofPool}},
+	}})
+	labels := map[string]string{"a": "b"}
+	for name, options := range map[string]peerOptions{
+		"no flags":    {},
+		"node labels": {nodeLabels: labels},
+		"pool flags":  {pools: []poolOptions{{name: "web", chosen: true}, {name: "gpu", chosen: true, nodeLabels: labels}}},
+	} {
+		joined, err := joinBorrow(existing, []string{"web", "gpu"}, options)
+		if err != nil {
+			t.Fatalf("join with %s: %v", name, err)
+		}
+		peered := &poolPlan{peered: true, borrow: desiredBorrow(existing, "cloud", options),
+			share: &v1alpha1.Share{Pools: []v1alpha1.SharedPool{linuxPool("web", nil), linuxPool("gpu", []string{"gpu"})}}}
+		if err := peered.apply(options.pools); err != nil {
+			t.Fatalf("peer with %s: %v", name, err)
+		}
+		for command, borrow := range map[string]*v1alpha1.Borrow{"join": joined.borrow, "peer": peered.borrow} {
+			if !cmp.Equal(borrow.Prices, ofPeer) || !cmp.Equal(borrow.Pools[0].Prices, ofPool) {
+				t.Errorf("%s with %s changes prices: %+v", command, name, borrow)
+			}
+		}
+	}
+}
+
 func TestChooseJoinMode_ExternalNeedsTheFlag(t *testing.T) {
 	external := v1alpha1.TunnelModeExternal
 	if got := chooseJoinMode(nil, nil, external, gatewayInfo{gateways: 1}); got.mode != "" {
