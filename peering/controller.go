@@ -62,7 +62,10 @@ type Config struct {
 	Network network.Config
 	// Services enables the exchange of exported Services with peers that request it.
 	Services bool
-	Log      *zap.Logger
+	// OnPeeringChange is called for each change of a Peering. before is nil for an added one, and after for a deleted
+	// one. It must not block or modify them. May be nil.
+	OnPeeringChange func(before, after *v1alpha1.Peering)
+	Log             *zap.Logger
 }
 
 // Controller reconciles all Peerings of one cluster. Create it with New and call Run once.
@@ -118,6 +121,9 @@ func New(cfg Config) (*Controller, error) {
 	c.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings", ListWatch: informer.ListWatch(peerings, peerings, nil), Trim: trimPeering,
 		Changed: func(before, current *v1alpha1.Peering) {
+			if cfg.OnPeeringChange != nil {
+				cfg.OnPeeringChange(before, current)
+			}
 			if before == nil || current == nil || !isUnchanged(before, current) {
 				c.queue.Add(nameOf(before, current))
 			}

@@ -40,8 +40,10 @@ type Config struct {
 	Kubelet *kubelet.Server
 	// Changed is called with the name of a peer whose State may have changed. It must not block.
 	Changed func(peer string)
-	Events  record.EventRecorder
-	Log     *zap.Logger
+	// WatchPods observes the pods on the nodes; see reflector.HomeConfig. May be nil.
+	WatchPods func(peer, node string) (changed func(before, after *corev1.Pod), synced func())
+	Events    record.EventRecorder
+	Log       *zap.Logger
 }
 
 // Peer is the desired state of a peer's virtual nodes, with a working client for the peer.
@@ -170,7 +172,7 @@ func NewNodes(cfg Config) *Nodes {
 	n := &Nodes{cfg: cfg, guards: newGuardManager(&cfg), peers: map[string]*runningPeer{}, ciliumKnown: make(chan struct{})}
 	n.home = reflector.NewHome(reflector.HomeConfig{
 		Client: cfg.Client, Origin: cfg.ClusterID, Rules: cfg.Rules, Events: cfg.Events, Log: cfg.Log,
-		VolumeNamespace: cfg.VolumeNamespace, OpenChanged: n.guards.openNamespacesChanged,
+		VolumeNamespace: cfg.VolumeNamespace, OpenChanged: n.guards.openNamespacesChanged, WatchPods: cfg.WatchPods,
 	})
 	if n.guards != nil {
 		n.guards.home = n.home

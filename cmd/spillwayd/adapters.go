@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/cost/meter"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/offload"
@@ -15,9 +16,19 @@ import (
 )
 
 // virtualNodes adapts provider.Nodes to the interfaces of the peering controller.
-type virtualNodes struct{ nodes *provider.Nodes }
+type virtualNodes struct {
+	nodes *provider.Nodes
+	costs *meter.Meter
+}
 
-func (v virtualNodes) Ensure(n peering.Node) { v.nodes.Ensure(provider.Peer(n)) }
+func (v virtualNodes) Ensure(n peering.Node) {
+	pools := map[string]string{n.NodeName: ""}
+	for _, node := range n.Pools {
+		pools[node.Name] = node.Pool
+	}
+	v.costs.SetPools(n.Peer, pools)
+	v.nodes.Ensure(provider.Peer(n))
+}
 
 func (v virtualNodes) Pods() ([]*corev1.Pod, bool) { return v.nodes.Pods() }
 

@@ -22,9 +22,11 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/spillway-dev/spillway/internal/clusterprofile"
+	"github.com/spillway-dev/spillway/internal/cost/meter"
 	"github.com/spillway-dev/spillway/internal/health"
 	"github.com/spillway-dev/spillway/internal/leader"
 	"github.com/spillway-dev/spillway/internal/resolvconf"
+	"github.com/spillway-dev/spillway/internal/serverclock"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/admission"
 	"github.com/spillway-dev/spillway/peering/offload"
@@ -241,14 +243,14 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 	defer events.Shutdown()
 
 	recorder := events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "spillway"})
+	costs := meter.New(meter.Config{ConfigMaps: cfg.Client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace), Now: serverclock.Home.Now, Log: cfg.Log})
 	var controller *peering.Controller
 	nodes := provider.NewNodes(provider.Config{
 		Client: cfg.Client, ClusterID: cfg.ClusterID, Rules: policyRules{cfg.Policies}, Log: cfg.Log,
 		VolumeNamespace: v1alpha1.SystemNamespace, PodName: os.Getenv("POD_NAME"), Kubelet: kubelets.newServer(),
-		Changed: func(peer string) { controller.Wake(peer) },
-		Events:  recorder,
+		Changed: func(peer string) { controller.Wake(peer) }, WatchPods: costs.WatchPods, Events: recorder,
 	})
-	cfg.Nodes = virtualNodes{nodes}
+	cfg.Nodes, cfg.OnPeeringChange = virtualNodes{nodes, costs}, costs.OnPeeringChange
 	controller, err := peering.New(cfg)
 	if err != nil {
 		return err
@@ -280,6 +282,7 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 	loops.Go(func() { placer.Run(ctx) })
 	loops.Go(func() { runTransfers(ctx) })
 	loops.Go(func() { profiles.Run(ctx) })
+	loops.Go(func() { costs.Run(ctx) })
 	defer loops.Wait() // must stop before the Lease is released
 	defer cfg.Policies.Notify(nodes.RulesChanged)()
 	if webhook != nil {

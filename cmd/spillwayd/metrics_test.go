@@ -56,10 +56,10 @@ func renderPage(families []metrics.Family) []byte {
 
 The controller serves ` + "`/metrics`" + ` on port 9641 of its pods, the node agent on port 9640 of its node, and the log collector
 on port 9641 of its pod. Values are in base units, which are part of the name. Histograms are both classic and native. No label contains a pod name, so cardinality is bounded by the number of peers, kinds and
-actions. All programs also export the metrics of the Go runtime (` + "`go_*`" + `) and of the process (` + "`process_*`" +
+actions, and for cost by the namespaces that have pods in peers. All programs also export the metrics of the Go runtime (` + "`go_*`" + `) and of the process (` + "`process_*`" +
 		`: memory, CPU, open files).
 
-A peer's series are removed with its Peering. Kubelet API requests and container streams do not count as API server requests.
+A peer's series are removed with its Peering, and its [cost](guides/cost.md) counters an hour later. Kubelet API requests and container streams do not count as API server requests.
 
 The chart has a dashboard and alerts for these metrics (` + "`metrics.dashboard`, `metrics.prometheusRule`" +
 		`), and objects that make Prometheus scrape them

@@ -43,7 +43,7 @@ func components() []component {
 		}, "peerings interprets Peerings for all commands and imports no command"},
 		{"cmd/spillwayd", []string{
 			"internal/address", "internal/agent", "internal/clidoc", "internal/clusterprofile", "internal/health", "internal/httpserver",
-			"internal/leader", "internal/metrics", "internal/mover", "internal/netbench", "internal/nodeclean",
+			"internal/cost/meter", "internal/leader", "internal/metrics", "internal/mover", "internal/netbench", "internal/nodeclean",
 			"internal/oneport", "internal/predelete", "internal/recovery", "internal/residency", "internal/resolvconf",
 			"internal/scratchdata", "internal/serverclock", "internal/tracing", "internal/transfer/controller",
 			"internal/transfer/movers", "internal/version", "peering", "peering/network",
@@ -59,6 +59,8 @@ func components() []component {
 		{"internal/clusterprofile", []string{"internal/informer", "peering/v1alpha1"},
 			"clusterprofile reads Peerings and virtual nodes, and does not access peers"},
 		{"internal/cost", []string{"internal/podstatus", "peering/v1alpha1"}, "cost is pure: the controller and the CLI share it"},
+		{"internal/cost/meter", []string{"internal/cost", "internal/metrics", "peering/v1alpha1"},
+			"meter counts cost, and is given the changes of pods and Peerings"},
 		{"internal/eviction", nil, library},
 		{"internal/exposition", nil, library},
 		{"internal/fairqueue", []string{"internal/metrics"}, library},

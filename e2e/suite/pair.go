@@ -15,6 +15,7 @@ import (
 
 	"github.com/spillway-dev/spillway/e2e/footprint"
 	"github.com/spillway-dev/spillway/e2e/framework"
+	"github.com/spillway-dev/spillway/internal/cost/meter"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -163,6 +164,10 @@ func isExpectedDiff(diff string) bool {
 	}
 	// written a few seconds after peering
 	if strings.HasPrefix(diff, "+ configmaps "+v1alpha1.SystemNamespace+"/"+v1alpha1.InventoryPrefix) {
+		return true
+	}
+	// written with the first offloaded pod, and deleted with the Peering
+	if strings.HasPrefix(rest, "configmaps "+v1alpha1.SystemNamespace+"/"+meter.CheckpointPrefix) {
 		return true
 	}
 	object, _, _ := strings.Cut(rest, ": ")

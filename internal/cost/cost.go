@@ -17,6 +17,20 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
+// The metrics that the controller exports and `spillway cost` queries.
+const (
+	MetricSeconds = "spillway_requested_resource_seconds_total"
+	MetricCost    = "spillway_cost_total"
+	// MetricFailing has one series for as long as a leader counts.
+	MetricFailing = "spillway_cost_checkpoints_failing"
+)
+
+// Unknown stands for the currency and the cost of usage without a price.
+const Unknown = "unknown"
+
+// maxAmount caps a request. The API server accepts quantities that overflow a float64.
+const maxAmount = 1e6
+
 // Resource is a resource that has a price.
 type Resource string
 
@@ -34,23 +48,27 @@ func Resources() []Resource { return []Resource{CPU, Memory, GPU} }
 type Amounts map[Resource]float64
 
 // Requests returns the nonzero requests of pod, as the scheduler counts them. It returns nil for a pod that holds no
-// capacity in a peer: one that has terminated, a guard pod, or a DaemonSet's pod, which has no twin.
+// capacity in a peer: one that has terminated, that the peer has refused or has no node for, a guard pod, or a
+// DaemonSet's pod, which has no twin.
 func Requests(pod *corev1.Pod) Amounts {
 	_, guard := pod.Labels[v1alpha1.LabelGuard]
 	owner := metav1.GetControllerOfNoCopy(pod)
-	if guard || podstatus.IsTerminalPhase(pod.Status.Phase) || owner != nil && owner.Kind == "DaemonSet" {
+	waits := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == v1alpha1.PodConditionOffloaded && c.Status == corev1.ConditionFalse
+	})
+	if guard || waits || podstatus.IsTerminalPhase(pod.Status.Phase) || owner != nil && owner.Kind == "DaemonSet" {
 		return nil
 	}
 	amounts := Amounts{}
 	for name, quantity := range podresource.PodRequests(pod, podresource.PodResourcesOptions{}) {
 		switch value := quantity.AsApproximateFloat64(); {
-		case value <= 0:
+		case !(value > 0): // also NaN
 		case name == corev1.ResourceCPU:
-			amounts[CPU] = value
+			amounts[CPU] = min(value, maxAmount)
 		case name == corev1.ResourceMemory:
-			amounts[Memory] = value / (1 << 30)
+			amounts[Memory] = min(value/(1<<30), maxAmount)
 		case strings.HasSuffix(string(name), "/gpu"), name == "gpu.intel.com/i915", name == "gpu.intel.com/xe":
-			amounts[GPU] += value
+			amounts[GPU] += min(value, maxAmount)
 		}
 	}
 	return amounts

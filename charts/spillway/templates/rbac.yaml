@@ -113,8 +113,8 @@ rules:
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, watch, deletecollection]
-  # Copy the ConfigMaps and Secrets that offloaded pods reference. As a provider, manage a tenant's credential and
-  # namespace requests.
+  # Copy the ConfigMaps and Secrets that offloaded pods reference, and save the cost counters. As a provider, manage a
+  # tenant's credential and namespace requests.
   - apiGroups: [""]
     resources: [configmaps, secrets]
     verbs: [get, list, watch, create, patch]

@@ -28,6 +28,9 @@ type HomeConfig struct {
 	VolumeNamespace string
 	// OpenChanged is called when Open may have changed. It must not block. May be nil.
 	OpenChanged func()
+	// WatchPods is called for each new watch of the pods on a virtual node. It returns a handler for the changes, and
+	// one that is called when the first list is complete. None of the three may block. May be nil.
+	WatchPods func(peer, node string) (changed func(before, after *corev1.Pod), synced func())
 	// Events records Events for the user.
 	Events record.EventRecorder
 	Log    *zap.Logger

@@ -31,8 +31,9 @@ type PodCache struct {
 // nodeWatch caches the pods on one node.
 type nodeWatch struct {
 	*informer.Cache[*corev1.Pod]
-	node string
-	stop context.CancelFunc // guarded by PodCache.mu
+	node     string
+	onSynced func()
+	stop     context.CancelFunc // guarded by PodCache.mu
 }
 
 func newPodCache(p *Pair) *PodCache {
@@ -43,7 +44,11 @@ func newPodCache(p *Pair) *PodCache {
 
 func (c *PodCache) newWatch(node string) *nodeWatch {
 	p, client := c.pair, c.pair.Home.Config.Client
-	return &nodeWatch{node: node, stop: func() {}, Cache: informer.New(informer.Options[*corev1.Pod]{
+	onChange, onSynced := func(_, _ *corev1.Pod) {}, func() {}
+	if watchPods := p.Home.Config.WatchPods; watchPods != nil {
+		onChange, onSynced = watchPods(p.Config.Peer, node)
+	}
+	return &nodeWatch{node: node, onSynced: onSynced, stop: func() {}, Cache: informer.New(informer.Options[*corev1.Pod]{
 		Name: "pods on " + node,
 		ListWatch: informer.ListWatch(client, client.CoreV1().Pods(""), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", node).String()
@@ -62,6 +67,7 @@ func (c *PodCache) newWatch(node string) *nodeWatch {
 			c.dedup.Dedup(pod)
 		},
 		Changed: func(before, after *corev1.Pod) {
+			onChange(before, after)
 			p.Hooks.OnPodChange(before, after)
 			if after == nil && !p.isListed(node) && c.updateWatches() {
 				p.onNodesChange()
@@ -97,7 +103,11 @@ func (c *PodCache) startLocked(w *nodeWatch) {
 	w.stop = cancel
 	c.wg.Go(func() { w.Run(ctx) })
 	c.wg.Go(func() {
-		if WaitForAll(ctx, append(c.pair.Home.syncedChannels(), w.Synced())...) {
+		if !WaitForAll(ctx, w.Synced()) {
+			return
+		}
+		w.onSynced()
+		if WaitForAll(ctx, c.pair.Home.syncedChannels()...) {
 			c.pair.NotifyWantedChanged()
 		}
 	})
