@@ -33,6 +33,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/explain"
 	"github.com/spillway-dev/spillway/cmd/spillway/install"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/access"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/costreport"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/dashboard"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
@@ -142,6 +143,9 @@ const rootExample = `  # install Spillway in both clusters
   # list the objects in each peer and data residency violations
   spillway audit
 
+  # show what the pods in peers cost
+  spillway cost
+
   # diagnose pod connectivity between the clusters
   spillway doctor
 
@@ -200,7 +204,7 @@ func subcommands(term console.Terminal) []*cobra.Command {
 		drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term),
 		access.RotateCommand(term), access.RevokeCommand(term),
 		services.ExportCommand(term), services.UnexportCommand(term),
-		audit.Command(term), dashboard.Command(term), versionCommand(term), clidoc.Command(),
+		audit.Command(term), costreport.Command(term), dashboard.Command(term), versionCommand(term), clidoc.Command(),
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,6 +64,8 @@ type testCluster struct {
 	*framework.ClusterClients
 	id        string
 	spillwayd *lab.Proc
+	// metricsURL is where spillwayd serves its metrics.
+	metricsURL string
 }
 
 // newFixture starts a lab with the given clusters, consumer first, and runs spillwayd in each.
@@ -107,10 +110,18 @@ func startCluster(ctx context.Context, w *fixture, c *lab.Cluster) (*testCluster
 	if err != nil {
 		return nil, err
 	}
+	// Not 127.0.0.1, where a client could take the port while spillwayd restarts.
+	listener, err := net.Listen("tcp", "127.0.48.1:0")
+	if err != nil {
+		return nil, err
+	}
+	address := listener.Addr().String()
+	_ = listener.Close()
+	s.metricsURL = "http://" + address + "/metrics"
 	s.spillwayd, err = w.lab.Start(ctx, lab.Process{
 		Name: c.Name() + "-spillwayd", Path: filepath.Join(w.binDir, "spillwayd"),
 		Args: []string{"controller", "--kubeconfig", kubeconfig, "--context", c.Name(), "--log-level", "debug",
-			"--webhook-address", "127.0.0.1:0"},
+			"--webhook-address", "127.0.0.1:0", "--http-address", address},
 	})
 	return s, err
 }

@@ -60,8 +60,8 @@ func (s *scenario) expectNoReflectionWrites(when string, counted ...*writeCounte
 			if verb == "apply" && w.cluster == s.provider {
 				continue // on startup, the provider's spillwayd reapplies its tenants' objects, which is a no-op
 			}
-			if name == "apply configmaps" {
-				continue // the consumer's inventory, which TestWriteBudget counts
+			if resource == "configmaps" && w.cluster == s.consumer {
+				continue // the inventory and the cost checkpoint, which TestWriteBudget counts
 			}
 			switch resource {
 			case "configmaps", "secrets", "services", "endpointslices", "ingresses", "networkpolicies", "persistentvolumeclaims":

@@ -65,11 +65,12 @@ func (w *writeCounter) read(ctx context.Context) (map[string]int64, error) {
 }
 
 // TestWriteBudget limits the API writes for starting and deleting 100 pods (30 in the short form), for a restart of
-// spillwayd, and for idle time.
+// spillwayd, for a change of prices, and for idle time.
 func TestWriteBudget(t *testing.T) {
 	s := newScenario(t)
 	s.expectPodLifecycleWrites(framework.ShortOrLong[int64](30, 100))
 	s.expectNoWritesOnRestart(20)
+	s.expectPriceChange(21)
 	s.awaitCapacity()
 	s.expectIdleWrites(framework.ShortOrLong(20*time.Second, time.Minute))
 }
@@ -152,7 +153,8 @@ func (s *scenario) expectPodLifecycleWrites(pods int64) {
 	s.Logf("writes for %d pods: provider %v, consumer %v", pods, remote, home)
 	s.expectWrites(withoutResync(remote), "provider", map[string]int64{"create pods": pods, "delete pods": pods})
 	s.expectWritesAtMost(home, "consumer",
-		map[string]int64{"patch pods/status": 2 * pods, "delete pods": pods, "apply configmaps": maxInventoryWrites(start)})
+		map[string]int64{"patch pods/status": 2 * pods, "delete pods": pods, "apply configmaps": maxInventoryWrites(start),
+			"create configmaps": 1, "patch configmaps": int64(time.Since(start)/(5*time.Second)) + 1}) // the cost checkpoint
 }
 
 // maxInventoryWrites returns the write budget of the inventory since a time: one write every three seconds, regardless
@@ -245,11 +247,13 @@ func (s *scenario) expectNoWritesOnRestart(pods int32) {
 	s.createRemoteDeployment("kept", pods)
 	s.eventually(longTimeout, "the pods are Ready", func(ctx context.Context) error { return s.checkReplicas(ctx, "kept", pods) })
 	s.awaitInventory(int(pods))
+	s.awaitCostCheckpoint(int(pods), "")
 	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
 	s.must(s.consumer.spillwayd.Restart())
 	s.createPod(s.remotePod("canary")) // once it runs, the new process has synced all pods
 	s.awaitRunning("canary")
 	s.awaitInventory(int(pods) + 1)
+	s.awaitCostCheckpoint(int(pods)+1, "")
 
 	remote, err := atProvider.read(s.ctx)
 	s.must(err)
@@ -257,7 +261,7 @@ func (s *scenario) expectNoWritesOnRestart(pods int32) {
 	s.must(err)
 	s.Logf("writes of a restart and one new pod: provider %v, consumer %v", remote, home)
 	s.expectWrites(withoutResync(remote), "provider", map[string]int64{"create pods": 1})
-	s.expectWritesAtMost(home, "consumer", map[string]int64{"patch pods/status": 2, "apply configmaps": 1})
+	s.expectWritesAtMost(home, "consumer", map[string]int64{"patch pods/status": 2, "apply configmaps": 1, "patch configmaps": 1})
 	s.eventually(shortTimeout, "the new process has registered its webhook", func(ctx context.Context) error {
 		home, err := atConsumer.read(ctx)
 		if err == nil && home["apply mutatingwebhookconfigurations"] == 0 {
