@@ -20,5 +20,5 @@ const Row = ({ namespace, name, exported, ips = [], endpoints = {}, problems = [
   <tr key="${namespace}/${name}" data-service="${namespace}/${name}">
     <td><strong>${name}</strong><div class="muted">${[namespace, ...ips].join(" · ")}</div></td>
     <td>${exported ?? html`<span class="muted">imported</span>`}${problems.map((text) => html`<div class="failure">${text}</div>`)}</td>
-    <td>${Object.entries(endpoints).map(([cluster, n]) => `${count(n)} in ${cluster}`).join(", ") || noEndpoints}</td>
+    <td>${Object.entries(endpoints).map(([cluster, n]) => `${count(n)} ${cluster === "here" ? "" : "in "}${cluster}`).join(", ") || noEndpoints}</td>
   </tr>`;
