@@ -184,3 +184,14 @@ func (r *Rate) price(prices Prices) {
 		}
 	}
 }
+
+// NodesOf returns the virtual nodes that the statuses of Peerings name, for a caller that may not list nodes.
+func NodesOf(peerings []v1alpha1.Peering) (nodes []*corev1.Node) {
+	for _, p := range peerings {
+		for _, node := range p.Status.Nodes {
+			nodes = append(nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name,
+				Labels: map[string]string{v1alpha1.LabelPeer: p.Name, v1alpha1.LabelPool: node.Pool}}})
+		}
+	}
+	return nodes
+}

@@ -50,8 +50,8 @@ type exhaustion struct {
 
 // borrowedPools returns a row for each virtual node that represents a pool, in the order of borrow.pools. Removed pools
 // are last.
-func borrowedPools(nodes []corev1.Node, pods []*corev1.Pod) (rows []PoolRow) {
-	order, byNode := map[string]int{}, groupByNode(pods)
+func borrowedPools(nodes []corev1.Node, byNode map[string]*usage) (rows []PoolRow) {
+	order := map[string]int{}
 	for i := range nodes {
 		node := &nodes[i]
 		name := node.Labels[v1alpha1.LabelPool]
@@ -60,8 +60,11 @@ func borrowedPools(nodes []corev1.Node, pods []*corev1.Pod) (rows []PoolRow) {
 		}
 		published := nodepool.InfoOf(node)
 		info := cmp.Or(published, &nodepool.Info{Order: v1alpha1.MaxPools})
-		// Allocatable would include the pod slots of the guards.
-		row := newPoolRow(name, newUsage(byNode[node.Name], node.Status.Capacity), info.PoolCapacity)
+		u := newUsage(nil, node.Status.Capacity) // Allocatable would include the pod slots of the guards
+		if bound := byNode[node.Name]; bound != nil {
+			u.add(bound)
+		}
+		row := newPoolRow(name, u, info.PoolCapacity)
 		if published == nil {
 			row.State = poolRemoved
 		}

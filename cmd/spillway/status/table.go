@@ -119,17 +119,21 @@ func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev
 		}
 	}
 	if p.Spec.Borrow != nil {
-		offered := corev1.ResourceList{}
-		r.Cordoned = len(nodes) > 0
+		r.Borrowed, r.Cordoned = newUsage(nil, corev1.ResourceList{}), len(nodes) > 0
+		byNode := map[string]*usage{}
+		for node, bound := range groupByNode(pods) {
+			byNode[node] = newUsage(bound, nil)
+			r.Borrowed.add(byNode[node])
+		}
 		for i := range nodes {
 			r.Cordoned = r.Cordoned && nodes[i].Spec.Unschedulable
 			r.Nodes = append(r.Nodes, nodes[i].Name)
-			addResources(offered, nodes[i].Status.Allocatable)
+			addResources(r.Borrowed.Offered, nodes[i].Status.Allocatable)
 		}
 		if p.Spec.API != nil {
 			r.Server = p.Spec.API.Server
 		}
-		r.Borrowed, r.BorrowedPools = newUsage(pods, offered), borrowedPools(nodes, pods)
+		r.BorrowedPools = borrowedPools(nodes, byNode)
 	}
 	if p.Spec.Share != nil {
 		r.Shared, r.SharedPools = newUsage(twins, totalOffer(p)), sharedPools(p.Status.Pools, twins)
@@ -187,6 +191,12 @@ func newUsage(pods []*corev1.Pod, offered corev1.ResourceList) *usage {
 		addResources(u.Used, podresource.PodRequests(pods[i], podresource.PodResourcesOptions{}))
 	}
 	return u
+}
+
+// add adds the pods of other to u.
+func (u *usage) add(other *usage) {
+	u.Pods, u.Running = u.Pods+other.Pods, u.Running+other.Running
+	addResources(u.Used, other.Used)
 }
 
 func addResources(sum, list corev1.ResourceList) {

@@ -73,18 +73,7 @@ func listPeers(ctx context.Context, c *cluster.Cluster) (peerings []*v1alpha1.Pe
 	case peeringList == nil:
 		return nil, cluster.Pointers(nodeList.Items), []string{"You may not list Peerings, so all prices are unknown. " + action}, nil
 	case nodeList == nil:
-		return cluster.Pointers(peeringList.Items), nodesOf(peeringList.Items), nil, nil
+		return cluster.Pointers(peeringList.Items), cost.NodesOf(peeringList.Items), nil, nil
 	}
 	return cluster.Pointers(peeringList.Items), cluster.Pointers(nodeList.Items), nil, nil
-}
-
-// nodesOf returns the virtual nodes that the statuses of Peerings name.
-func nodesOf(peerings []v1alpha1.Peering) (nodes []*corev1.Node) {
-	for _, p := range peerings {
-		for _, node := range p.Status.Nodes {
-			nodes = append(nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name,
-				Labels: map[string]string{v1alpha1.LabelPeer: p.Name, v1alpha1.LabelPool: node.Pool}}})
-		}
-	}
-	return nodes
 }

@@ -231,10 +231,13 @@ func buildServices(s *snapshot) (all []service) {
 	return all
 }
 
-// buildCost returns the rates. Without nodes, the pools and therefore the prices are unknown.
+// buildCost returns the rates. Without nodes, it takes the pools from the Peerings.
 func buildCost(s *snapshot, inv inventory) []cost.Rate {
 	if s.has(resourceNodes) {
 		return cost.Rates(cluster.Pointers(s.peerings), s.nodes, inv.offloaded)
+	}
+	if s.has(resourcePeerings) {
+		return cost.Rates(cluster.Pointers(s.peerings), cost.NodesOf(s.peerings), inv.offloaded)
 	}
 	var nodes []*corev1.Node
 	for name, peer := range inv.peerOf {

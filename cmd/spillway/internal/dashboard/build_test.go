@@ -143,6 +143,33 @@ func TestBuildState(t *testing.T) {
 	golden.Compare(t, "state", got)
 }
 
+func TestBuildCost(t *testing.T) {
+	const spot = "spillway-cloud.spot"
+	waits := func(p *corev1.Pod) {
+		p.Status = corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{{Type: v1alpha1.PodConditionOffloaded, Status: "False"}}}
+	}
+	for name, tc := range map[string]struct {
+		forbidden []string
+		perHour   float64
+		unpriced  int
+	}{
+		"a pod that waits for the peer is free":       {perHour: 0.75},
+		"without nodes, the Peering names the pool":   {forbidden: []string{resourceNodes}, perHour: 0.75},
+		"without Peerings, the prices are unknown":    {forbidden: []string{resourcePeerings}, unpriced: 2},
+		"without either, the pod is listed, unpriced": {forbidden: []string{resourceNodes, resourcePeerings}, unpriced: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := cloudPeering()
+			p.Status.Nodes = []v1alpha1.VirtualNode{{Name: spot, Pool: "spot"}}
+			s := newSnapshot(p, poolNode(spot, "spot"), webPod("shop", "runs", spot), webPod("shop", "waits", spot, waits))
+			got := buildState(s.forbid(tc.forbidden...)).Cost
+			if len(got) != 1 || got[0].Pods != 1 || got[0].PerHour != tc.perHour || len(got[0].Unpriced) != tc.unpriced {
+				t.Errorf("got %+v, want one pod at %v per hour with %d unpriced resources", got, tc.perHour, tc.unpriced)
+			}
+		})
+	}
+}
+
 func TestInventory_WithoutNodes(t *testing.T) {
 	custom := cloudPeering()
 	custom.Spec.Borrow.NodeName = "burst"

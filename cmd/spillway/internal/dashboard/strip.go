@@ -44,8 +44,10 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 		out.Spec.Tolerations = []corev1.Toleration{pod.Spec.Tolerations[i]}
 	}
 	out.Status.Phase, out.Status.Reason = pod.Status.Phase, displayStatus(pod)
-	if isReady(pod) {
-		out.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	for _, c := range pod.Status.Conditions {
+		if c.Type == corev1.PodReady || c.Type == v1alpha1.PodConditionOffloaded {
+			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: c.Type, Status: c.Status})
+		}
 	}
 	return out
 }
