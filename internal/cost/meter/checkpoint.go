@@ -219,5 +219,10 @@ func (s *store) createOrPatch(ctx context.Context, want *corev1.ConfigMap) (*cor
 	if err != nil {
 		return nil, err
 	}
-	return s.client.Patch(ctx, s.name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
+	written, err := s.client.Patch(ctx, s.name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
+	if apierrors.IsNotFound(err) { // deleted with an earlier Peering of the same name
+		want.ResourceVersion = ""
+		return s.client.Create(ctx, want, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
+	}
+	return written, err
 }

@@ -160,6 +160,7 @@ func (m *Meter) expire() {
 		case inUse && p.synced && age >= refreshInterval:
 			p.dirty = true
 		case inUse && !p.synced && age >= maxCheckpointAge:
+			m.cfg.Log.Warn("the cost counters stop until the peer's virtual nodes are running", zap.String("peer", name))
 			p.counters.stop(now)
 		}
 	}

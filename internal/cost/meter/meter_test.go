@@ -70,6 +70,9 @@ func (f *fakeConfigMaps) Patch(ctx context.Context, _ string, _ types.PatchType,
 	if err := json.Unmarshal(patch, &c); err != nil {
 		return nil, err
 	}
+	if _, err := f.Get(ctx, c.Name, metav1.GetOptions{}); err != nil {
+		return nil, err
+	}
 	return f.Create(ctx, &c, metav1.CreateOptions{})
 }
 
@@ -362,6 +365,20 @@ func TestMeter_RetriesFailedRequests(t *testing.T) {
 		f.failRequests(nil)
 		f.advance(time.Minute)
 		f.expectCPUSeconds(240)
+	})
+}
+
+func TestMeter_RecreatesDeletedCheckpoint(t *testing.T) {
+	inBubble(t, func(f *fixture) {
+		f.run("web", "1")
+		f.advance(time.Minute)
+		f.api.locked(func() { f.api.stored = nil })
+		f.run("api", "1")
+		f.advance(checkpointInterval)
+		f.expect(cost.MetricFailing, map[string]float64{"": 0})
+		if got := f.writes(); got != 2 {
+			f.Errorf("got %d writes, want 2", got)
+		}
 	})
 }
 

@@ -8,7 +8,7 @@ import { Migrations } from "./migrations.js";
 import { Pools } from "./pools.js";
 import { Problems } from "./problems.js";
 import { Services } from "./services.js";
-import { html, Prose } from "./ui.js";
+import { html, isForbidden, Prose } from "./ui.js";
 import { Workloads } from "./workloads.js";
 
 const history = new History();
@@ -110,13 +110,14 @@ function Scope({ state: { namespaces, forbidden } }) {
 function Totals({ state }) {
   const used = state.peers.filter((p) => p.pods > 0);
   const rate = totalRate(state);
+  const pods = (n) => (isForbidden(state, "pods") ? "unknown" : count(n));
   const total = (label, value, detail, id) => html`
     <div class="card"><dt>${label}</dt><dd><strong id=${id}>${value}</strong><span class="muted">${detail}</span></dd></div>`;
   return html`
     <dl class="totals">
-      ${total("Pods at home", count(state.home.pods))}
-      ${total("Pods in peers", count(sum(used, (p) => p.pods)), used.length > 0 && `in ${plural(used.length, "peer")}`)}
-      ${total("Unscheduled pods", count(state.home.unscheduled))}
+      ${total("Pods at home", pods(state.home.pods))}
+      ${total("Pods in peers", pods(sum(used, (p) => p.pods)), used.length > 0 && `in ${plural(used.length, "peer")}`)}
+      ${total("Unscheduled pods", pods(state.home.unscheduled))}
       ${total("Cost per hour", rate.text, rate.detail, "rate")}
     </dl>`;
 }

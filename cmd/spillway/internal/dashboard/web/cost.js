@@ -1,21 +1,22 @@
 import { bytes, count, money, sum } from "./format.js";
-import { Card, colorOf, Empty, html, Limited, Swatch } from "./ui.js";
+import { Card, colorOf, Empty, html, isForbidden, Limited, Swatch } from "./ui.js";
+
+const isComplete = (rate) => rate.currency && !rate.unpriced;
+
+const hasPrice = (rate) => isComplete(rate) || rate.unpriced?.length < Object.keys(rate.requests).length;
 
 // add sums up rates for each currency. A missing price makes the result unknown or a lower bound, never zero.
 function add(rates) {
   const byCurrency = new Map();
-  for (const { currency, perHour, unpriced } of rates) {
-    if (currency && (perHour > 0 || !unpriced)) byCurrency.set(currency, (byCurrency.get(currency) ?? 0) + perHour);
-  }
-  const unpriced = [...new Set(rates.flatMap((r) => r.unpriced ?? []))];
+  for (const { currency, perHour } of rates.filter(hasPrice)) byCurrency.set(currency, (byCurrency.get(currency) ?? 0) + perHour);
   const known = [...byCurrency].map(([currency, amount]) => money(amount, currency)).join(" + ");
-  if (!unpriced.length) return { text: known || "0" };
+  if (rates.every(isComplete)) return { text: known };
   return known ? { text: known, detail: "+ unknown" } : { text: "unknown", detail: "no prices" };
 }
 
 export function totalRate(state) {
   if (state.cost.length) return add(state.cost);
-  return state.peers.some((p) => p.pods > 0) ? { text: "unknown" } : { text: "0", detail: "no pods in peers" };
+  return isForbidden(state, "pods") ? { text: "unknown" } : { text: "0", detail: "nothing runs in peers" };
 }
 
 export function Cost({ state }) {
@@ -35,7 +36,7 @@ export function Cost({ state }) {
   return html`
     <${Card} id="cost" title="Cost" aside=${rows.length > 0 && html`<span class="muted">requests × price</span>`}>
       ${rows.length ? html`<${Limited} items=${rows} limit=${8} render=${table} />` : html`<${Empty}>Pods that run in a peer appear here with their hourly cost.<//>`}
-      ${state.cost.some((r) => r.unpriced) && html`<p class="hint">Prices come from <code>spec.borrow.prices</code> of the Peering.</p>`}
+      ${!state.cost.every(isComplete) && html`<p class="hint">Prices come from <code>spec.borrow.prices</code> of the Peering.</p>`}
     <//>`;
 }
 

@@ -2,7 +2,8 @@ import { bytes, count, milliseconds, plural } from "./format.js";
 import { Badge, Card, colorOf, Empty, html, isForbidden, Limited, Prose, Swatch } from "./ui.js";
 
 export const ClusterMap = ({ state }) => html`
-  <${Card} id="map" title="Clusters">
+  <${Card} id="map" title="Clusters"
+    aside=${state.peers.some((p) => p.tunnel?.paths) && html`<span class="muted">round trip and traffic update once a minute</span>`}>
     <div class="map">
       <div class="cluster home">
         <h3><${Swatch} color=${colorOf("home")} />${state.context}</h3>

@@ -8,7 +8,7 @@ export function Pools({ state }) {
     <${Card} id="pools" title="Pools" aside=${key}>
       <${Limited} items=${state.pools} limit=${8} render=${(pools) => pools.map(Pool)} />
       ${!state.pools.length && html`
-        <${Empty}>${isForbidden(state, "nodes") ? "You have no permission to watch Nodes." : "No capacity is borrowed or shared."}<//>`}
+        <${Empty}>${isForbidden(state, "nodes") || isForbidden(state, "peerings") ? "Pools need permission to watch Nodes and Peerings." : "No capacity is borrowed or shared."}<//>`}
     <//>`;
 }
 
