@@ -25,7 +25,7 @@ UNITS := go test -vet=off -ldflags=-s -p 4 -parallel 6
 
 # RUN is a pattern of test or benchmark names; empty: all.
 RUN  ?=
-# KEEP=1 leaves the clusters of `make demo` running.
+# KEEP=1 leaves the clusters of `make demo` and `make screenshot` running.
 KEEP ?=
 # DOWNLOAD=1 takes the official release files of Kubernetes and the like, instead of building them.
 DOWNLOAD ?= $(SPILLWAY_LAB_DOWNLOAD)
@@ -98,6 +98,11 @@ generate: ## Write deepcopy functions and CRDs from the types, and the pages of 
 	$(CONTROLLER_GEN) object crd:crdVersions=v1 paths=./peering/v1alpha1/... output:crd:dir=charts/spillway/files/crds
 	$(UNITS) ./cmd/spillwayd -run '^TestMetrics_Page$$' -update
 	go run ./build/docs
+
+.PHONY: screenshot
+screenshot: ## Take docs/dashboard.png and the pictures in bin/screenshots on a lab (root; KEEP=1 keeps it busy until Ctrl-C)
+	go build -ldflags=-s -o bin/screenshot ./e2e/dashboard/screenshot
+	KEEP=$(KEEP) exec bin/screenshot
 
 .PHONY: clean
 clean: ## Remove what was built here (the lab's binaries stay in the user's cache)

@@ -25,6 +25,9 @@ tests=(
 	"curl|curl|the scenarios of the tunnel read what agents report"
 	"sysctl|procps|the tests of the tunnel set up networks"
 	"qemu-system-x86_64|qemu-system-x86|a test starts a machine whose kernel has WireGuard; it is skipped without"
+	"chromium|chromium|a test opens the dashboard in it"
+	"chromedriver|chromium-driver|that test controls Chromium through it"
+	"/usr/share/fonts/*/inter/Inter*|fonts-inter|the dashboard's font, for that test and for screenshots"
 )
 wanted=("${nodes[@]}")
 quiet=yes

@@ -1,0 +1,9 @@
+// Package dashboard drives `spillway dashboard` in Chromium. It has what the test, the benchmark and the program in
+// the folder screenshot share: a lab with the real CLI, and a small WebDriver client.
+//
+// The test runs on simulated nodes and needs no root, but it needs chromium and chromedriver.
+//
+//	go test -v ./e2e/dashboard
+//
+//suite:needs cores=0.7 memory=2GiB takes=1m
+package dashboard
