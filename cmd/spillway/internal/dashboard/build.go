@@ -45,7 +45,7 @@ func buildState(s *snapshot) state {
 	out.Workloads = inv.workloads()
 	out.Home, out.Peers = buildHome(s.nodes, out.Workloads), buildPeers(s, overview, out.Workloads)
 	if s.has(resourcePeerings) && len(out.Peers) == 0 {
-		out.HowToPeer = peerings.HowToPeer(s.flags.WithContext(s.context))
+		out.PeerCommand = s.flags.WithContext(s.context).Spillway("peer") + " --remote-context OTHER"
 	}
 	out.Pools = buildPools(overview, s.scope.namespaces != nil || !s.has(resourcePods))
 	out.Migrations, out.Services, out.Cost = buildMigrations(s.migrations), buildServices(s), buildCost(s, inv)

@@ -19,15 +19,15 @@ type state struct {
 	// Forbidden lists the resources that the user may not watch at all, such as "nodes" or "peerings".
 	Forbidden []string `json:"forbidden,omitempty"`
 
-	Problems   []status.Problem `json:"problems,omitempty"` // errors first
-	Home       home             `json:"home"`
-	Peers      []peer           `json:"peers,omitempty"`
-	HowToPeer  string           `json:"howToPeer,omitempty"` // set if there are no peers
-	Pools      []pool           `json:"pools,omitempty"`
-	Workloads  []workload       `json:"workloads,omitempty"`  // sorted by namespace and name
-	Migrations []migration      `json:"migrations,omitempty"` // active ones first, then the latest finished ones
-	Services   []service        `json:"services,omitempty"`
-	Cost       []cost.Rate      `json:"cost,omitempty"`
+	Problems    []status.Problem `json:"problems,omitempty"` // errors first
+	Home        home             `json:"home"`
+	Peers       []peer           `json:"peers,omitempty"`
+	PeerCommand string           `json:"peerCommand,omitempty"` // set if there are no peers
+	Pools       []pool           `json:"pools,omitempty"`
+	Workloads   []workload       `json:"workloads,omitempty"`  // sorted by namespace and name
+	Migrations  []migration      `json:"migrations,omitempty"` // active ones first, then the latest finished ones
+	Services    []service        `json:"services,omitempty"`
+	Cost        []cost.Rate      `json:"cost,omitempty"`
 }
 
 // staleness describes why the state may no longer match the cluster.

@@ -1,5 +1,5 @@
 import { bytes, count, milliseconds, plural } from "./format.js";
-import { Badge, Card, colorOf, Empty, html, isForbidden, Limited, Prose, Swatch } from "./ui.js";
+import { Badge, Card, colorOf, Empty, html, isForbidden, Limited, Swatch } from "./ui.js";
 
 export const ClusterMap = ({ state }) => html`
   <${Card} id="map" title="Clusters"
@@ -15,7 +15,7 @@ export const ClusterMap = ({ state }) => html`
         <${Limited} items=${state.peers} limit=${6} render=${(peers) => peers.map((p) => html`<${Peer} key=${p.name} peer=${p} />`)} />
         ${!state.peers.length && html`
           <${Empty}>
-            ${isForbidden(state, "peerings") ? "You have no permission to watch Peerings." : html`No peers yet. <${Prose} text=${state.howToPeer ?? ""} />`}
+            ${isForbidden(state, "peerings") ? "You have no permission to watch Peerings." : html`No peers yet.${state.peerCommand && html` To add one:<br /><code>${state.peerCommand}</code>`}`}
           <//>`}
       </div>
     </div>

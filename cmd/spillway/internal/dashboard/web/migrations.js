@@ -22,7 +22,7 @@ const Migration = (m) => html`
       <span class="muted end">${count(m.moved)} of ${plural(m.pods, "pod")} moved to ${m.to}</span>
     </div>
     <ol class="steps" aria-label="Steps">
-      ${(m.steps ?? []).map((s) => html`<li class="step" data-state=${s.state}>${s.percent}% <span class="muted">${s.state}</span></li>`)}
+      ${(m.steps ?? []).map((s) => html`<li class="step" data-state=${s.state}>to ${s.percent}% <span class="muted">${s.state}</span></li>`)}
     </ol>
     ${m.message && html`<p><${Prose} text=${m.message} /></p>`}
     ${(m.gates ?? []).map(Gate)}
