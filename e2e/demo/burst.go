@@ -137,7 +137,22 @@ func (d *demo) burst(ctx context.Context) error {
 	if err := d.expectPlacement(ctx, cart, fit, cartPods-fit); err != nil {
 		return err
 	}
-	return d.showPlacementReason(ctx)
+	if err := d.showPlacementReason(ctx); err != nil {
+		return err
+	}
+	return d.showCost(ctx)
+}
+
+// pricesPatch is a merge patch for the Peering cloud.
+const pricesPatch = `{"spec":{"borrow":{"prices":{"currency":"USD","cpuHour":"0.04","gibHour":"0.005"}}}}`
+
+// showCost sets the cloud's prices, and prints what the pods there cost.
+func (d *demo) showCost(ctx context.Context) error {
+	d.out.line("   With the cloud's prices in the Peering, Spillway also says what the peak costs.")
+	if err := d.runCommand(ctx, "kubectl", "--context", home, "patch", "peering", cloud, "--type=merge", "-p", pricesPatch); err != nil {
+		return err
+	}
+	return d.runCommand(ctx, "spillway", "cost", "--context", home)
 }
 
 // showPlacementReason prints the placement annotation of one offloaded pod.

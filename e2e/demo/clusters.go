@@ -218,19 +218,26 @@ func (d *demo) printNextSteps() {
 			kubectlCommand = d.kubectl
 		}
 	}
-	d.out.line(`
+	d.out.line("%s", nextSteps(d.kubeconfig, filepath.Join(d.root, "bin"), kubectlCommand))
+}
+
+func nextSteps(kubeconfig, binDir, kubectlCommand string) string {
+	return fmt.Sprintf(`
 The clusters stay, unpeered, with the Deployment shop/web at home. In a shell:
 
   export KUBECONFIG=%s PATH=%s:$PATH
 
+  spillway dashboard --context home &                                 # shows what follows, live in your browser
   spillway peer --context home --remote-context cloud
+  %[3]s --context home patch peering cloud --type=merge -p '%[4]s'
   %[3]s --context home get nodes
   %[3]s --context home -n shop scale deployment/web --replicas=30
   %[3]s --context home -n shop get pods -o wide
   %[3]s --context cloud get pods -A -l spillway.dev/origin -o wide      # the twins
   spillway status --context home
+  spillway cost --context home
   lab slow cloud --rtt 200ms; lab cut cloud; lab restore cloud        # the link to the cloud's API server
   spillway unpeer cloud --context home
 
-The contexts are home and cloud. Remove everything with: make lab-down`, d.kubeconfig, filepath.Join(d.root, "bin"), kubectlCommand)
+The contexts are home and cloud. Remove everything with: make lab-down`, kubeconfig, binDir, kubectlCommand, pricesPatch)
 }

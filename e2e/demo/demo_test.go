@@ -168,6 +168,26 @@ func TestPrinter_ColorOnlyOnTerminal(t *testing.T) {
 	}
 }
 
+func TestPrinter_QuotesArgumentsForTheShell(t *testing.T) {
+	var b strings.Builder
+	(&printer{w: &b}).command([]string{"kubectl", "two words", `{"a":1}`})
+	if got, want := b.String(), `   $ kubectl "two words" '{"a":1}'`+"\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestNextSteps(t *testing.T) {
+	text := nextSteps("/lab/kubeconfig", "/checkout/bin", "kubectl")
+	for _, want := range []string{
+		"export KUBECONFIG=/lab/kubeconfig PATH=/checkout/bin:$PATH", "spillway dashboard --context home",
+		"kubectl --context home patch peering cloud --type=merge -p '" + pricesPatch + "'", "spillway cost --context home",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("%q is missing in:%s", want, text)
+		}
+	}
+}
+
 type plainError string
 
 func (e plainError) Error() string { return string(e) }

@@ -72,7 +72,9 @@ func (s *printer) failed(err error) {
 func (s *printer) command(argv []string) {
 	words := slices.Clone(argv)
 	for i, word := range words {
-		if strings.Contains(word, " ") {
+		if strings.HasPrefix(word, "{") {
+			words[i] = "'" + word + "'" // JSON
+		} else if strings.Contains(word, " ") {
 			words[i] = strconv.Quote(word)
 		}
 	}
