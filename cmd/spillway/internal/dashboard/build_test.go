@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -167,6 +168,33 @@ func TestBuildCost(t *testing.T) {
 				t.Errorf("got %+v, want one pod at %v per hour with %d unpriced resources", got, tc.perHour, tc.unpriced)
 			}
 		})
+	}
+}
+
+func TestPodProblems(t *testing.T) {
+	const virtual = "spillway-cloud"
+	notOffloaded := func(reason string) func(*corev1.Pod) {
+		return func(p *corev1.Pod) {
+			p.Status.Conditions = []corev1.PodCondition{{Type: v1alpha1.PodConditionOffloaded, Status: "False", Reason: reason}}
+		}
+	}
+	crashes := func(p *corev1.Pod) {
+		p.Status.ContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}}}}
+	}
+	s := newSnapshot(cloudPeering(), poolNode(virtual, "spot"), ptr.To(clustertest.RealNode("a")),
+		webPod("crashes", "web-1", virtual, crashes), webPod("crashes", "web-2", virtual, crashes), webPod("crashes", "web-3", virtual),
+		webPod("refused", "web-1", virtual, notOffloaded(v1alpha1.ReasonTwinRefused)),
+		webPod("waits", "web-1", virtual, notOffloaded(v1alpha1.ReasonTwinUnschedulable)), webPod("at-home", "web-1", "a", crashes))
+	var got []string
+	for _, p := range podProblems(s, newInventory(s)) {
+		got = append(got, p.Subject+": "+p.Message)
+	}
+	want := []string{
+		"Deployment crashes/web: Pod web-1 does not run in cloud: CrashLoopBackOff. In total, 2 pods of this workload fail in peers.",
+		"Deployment refused/web: Pod web-1 does not run in cloud: RefusedByProvider.",
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("problems (-want +got):\n%s", diff)
 	}
 }
 

@@ -1,7 +1,7 @@
 import { Component, render } from "./lib/preact.js";
 import { Connection } from "./api.js";
 import { Cost, totalRate } from "./cost.js";
-import { age, clock, count, plural, sum } from "./format.js";
+import { age, capitalize, clock, count, plural, sum } from "./format.js";
 import { History, HistoryChart } from "./history.js";
 import { ClusterMap } from "./map.js";
 import { Migrations } from "./migrations.js";
@@ -45,7 +45,7 @@ const Page = ({ state, stale, theme }) => html`
     <${Header} state=${state} stale=${stale} theme=${theme} />
     ${stale && html`
       <div id="stale">
-        <span role="alert"><strong>${state.loading ? "No data." : "This data is stale."}</strong> <${Prose} text=${stale.reason} /></span>
+        <span role="alert"><strong>${state.loading ? "No data." : "This data is stale."}</strong> <${Prose} text=${capitalize(stale.reason)} /></span>
         ${!state.loading && html`<span class="since">Last current at ${clock(stale.since)}, ${age(Date.now() - new Date(stale.since))} ago</span>`}
       </div>`}
   </div>

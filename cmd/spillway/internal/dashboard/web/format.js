@@ -6,6 +6,8 @@ export const count = (n) => (n < 1 ? small : decimal).format(n);
 
 export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 
+export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
 export const sum = (items, value) => items.reduce((total, item) => total + value(item), 0);
 
 export function bytes(n) {

@@ -6,13 +6,13 @@ export function Pools({ state }) {
     <span class="key muted" aria-hidden="true"><i class="used"></i>used<i class="free"></i>free<i class="growth"></i>can grow</span>`;
   return html`
     <${Card} id="pools" title="Pools" aside=${key}>
-      <${Limited} items=${state.pools} limit=${8} render=${(pools) => pools.map(Pool)} />
+      <${Limited} items=${state.pools} limit=${8} render=${(pools) => pools.map((pool) => Pool(pool, state.peers.find((p) => p.name === pool.peer)))} />
       ${!state.pools.length && html`
         <${Empty}>${isForbidden(state, "nodes") || isForbidden(state, "peerings") ? "Pools need permission to watch Nodes and Peerings." : "No capacity is borrowed or shared."}<//>`}
     <//>`;
 }
 
-function Pool(pool) {
+function Pool(pool, peer) {
   const id = `${pool.peer}/${pool.name ?? ""}`;
   const tone = { grows: "active", exhausted: "warning", removed: "warning" }[pool.state];
   return html`
@@ -21,6 +21,7 @@ function Pool(pool) {
         <h3>${pool.peer}${pool.name && ` / ${pool.name}`}</h3>
         <${Badge} tone=${tone}>${pool.state}<//>
         ${pool.role === "share" && html`<${Badge}>shared with the peer<//>`}
+        ${peer?.ready === "False" && html`<${Badge} tone="error">peer not ready<//>`}
         ${pool.cordoned && html`<${Badge} tone="warning">cordoned<//>`}
         <span class="muted end">${plural(pool.pods, "pod")}${pool.nodes !== undefined && ` · ${plural(pool.nodes, "node")}`}</span>
       </div>
