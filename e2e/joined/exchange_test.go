@@ -191,6 +191,17 @@ func (x *exchange) testTypeConflict(t *testing.T) {
 	if err := services.Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	older, err := x.mcs[east].ServiceExports(x.ns).Get(t.Context(), "web", metav1.GetOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	// A creationTimestamp has whole seconds, and the cluster ID breaks a tie.
+	framework.Eventually(t, waitTimeout, "a new export would be newer than that of east", func(context.Context) error {
+		if time.Since(older.CreationTimestamp.Time) < time.Second {
+			return errors.New("it would have the same creationTimestamp")
+		}
+		return nil
+	})
 	x.export(t, far) // before its Service exists
 	x.awaitExportCondition(t, far, mcs.ServiceExportConditionValid, metav1.ConditionFalse, string(mcs.ServiceExportReasonNoService))
 	headless := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.ServiceSpec{
@@ -204,6 +215,9 @@ func (x *exchange) testTypeConflict(t *testing.T) {
 	x.awaitExportCondition(t, far, mcs.ServiceExportConditionReady, metav1.ConditionTrue, string(mcs.ServiceExportReasonExported))
 	x.awaitImportedFrom(t, east, east, west, far)
 	x.awaitBackends(t, west, east, west)
+	if _, err := x.importAddr(t.Context(), far); err != nil {
+		t.Fatalf("the newer export has changed the import in its own cluster: %v", err)
+	}
 	export, err := x.mcs[far].ServiceExports(x.ns).Get(t.Context(), "web", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
