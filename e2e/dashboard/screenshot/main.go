@@ -90,7 +90,7 @@ func (s *session) captureEmpty(ctx context.Context) (err error) {
 	return s.capturePage(ctx, "empty")
 }
 
-// load loads the page, which begins its chart anew.
+// load reloads the page, which resets its chart.
 func (s *session) load(ctx context.Context) error {
 	if err := s.browser.Open(ctx, s.server.URL); err != nil {
 		return err

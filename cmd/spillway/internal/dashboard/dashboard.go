@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"os/exec"
@@ -38,7 +39,7 @@ const loopback = "127.0.0.1"
 type options struct {
 	local      cluster.KubeconfigRef
 	namespaces []string
-	port       uint16
+	port       int
 	noBrowser  bool
 	format     string
 
@@ -77,7 +78,7 @@ can see the page.`,
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &opts.local, nil)
 	flags.StringSliceVarP(&opts.namespaces, "namespace", "n", nil, "only these namespaces (default: all that you may see)")
-	flags.Uint16Var(&opts.port, "port", 0, "port on 127.0.0.1 (default: a free one)")
+	flags.IntVar(&opts.port, "port", 0, "port on 127.0.0.1 (default: a free one)")
 	flags.BoolVar(&opts.noBrowser, "no-browser", false, "only print the URL")
 	flags.StringVarP(&opts.format, "output", "o", "", "print the URL as json or yaml")
 	return cmd
@@ -85,6 +86,9 @@ can see the page.`,
 
 // complete validates the flags and sorts the namespaces.
 func (o *options) complete() error {
+	if o.port < 0 || o.port > math.MaxUint16 {
+		return console.Usagef("Use a number from 1 to 65535, or omit the flag to get a free port.", "--port %d is not a port", o.port)
+	}
 	slices.Sort(o.namespaces)
 	o.namespaces = slices.DeleteFunc(slices.Compact(o.namespaces), func(name string) bool { return name == "" })
 	for _, name := range o.namespaces {
@@ -112,7 +116,7 @@ func run(ctx context.Context, term console.Terminal, opts options) error {
 	if err != nil {
 		return err
 	}
-	listener, err := net.Listen("tcp4", net.JoinHostPort(loopback, strconv.Itoa(int(opts.port))))
+	listener, err := net.Listen("tcp4", net.JoinHostPort(loopback, strconv.Itoa(opts.port)))
 	if err != nil {
 		return console.Problemf("Choose another --port, or omit it to get a free one.", "cannot listen on port %d: %s",
 			opts.port, cmp.Or(errors.Unwrap(err), err))

@@ -345,8 +345,17 @@ func TestRun_PortInUse(t *testing.T) {
 	}
 	defer listener.Close()
 	err = run(t.Context(), console.Terminal{}, options{local: cluster.KubeconfigRef{Kubeconfig: clustertest.New(t).Kubeconfig},
-		port: uint16(listener.Addr().(*net.TCPAddr).Port)})
+		port: listener.Addr().(*net.TCPAddr).Port})
 	if err == nil || !strings.Contains(err.Error(), "Choose another --port") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestOptions_RejectInvalidPort(t *testing.T) {
+	for _, port := range []int{-1, 65536} {
+		opts := options{port: port}
+		if err := opts.complete(); err == nil || !strings.Contains(err.Error(), "from 1 to 65535") {
+			t.Errorf("--port %d: got %v, want an error that names the valid ports", port, err)
+		}
 	}
 }
