@@ -140,7 +140,12 @@ type API struct {
 	Endpoints []netip.AddrPort
 }
 
-// BaseMTU fits into a tunnel over any path that carries IPv6's minimum MTU of 1280 bytes.
+// BaseMTU fits into a tunnel over any path that carries IPv6's minimum MTU of 1280 bytes. A UDP payload fits if
+// it is at most the tunnel's MTU minus 28 bytes, or 48 with IPv6.
+//
+// A larger datagram with the don't-fragment bit is lost, and the node returns an ICMP error, which a connected socket
+// reports once as EMSGSIZE. The sender's kernel then fragments until it forgets the MTU. The tunnel does not clear the
+// bit, because QUIC and other protocols rely on it.
 const BaseMTU = 1200
 
 // ProbePort is the UDP port of probes, on slot addresses and nodes.

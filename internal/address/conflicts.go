@@ -6,6 +6,7 @@ import (
 )
 
 // usedByOtherSoftware returns the parts of the default pools that other software uses without a route that covers them.
+// Only new aliases avoid them: an existing one stays until the administrator reserves its CIDR.
 func usedByOtherSoftware(routes []netip.Prefix) []netip.Prefix {
 	// Tailscale drops packets from its whole CIDR that reach the node on another link. It has routes only to single
 	// addresses, and one of them is always its own service address.

@@ -33,7 +33,8 @@ const (
 )
 
 // Load reads what Check needs for the pods of some namespaces. It skips resources that the cluster does not serve.
-// Lists that are forbidden or too large are not errors: Incomplete names them.
+// Lists that are forbidden or too large are not errors: Incomplete names them. After an error, a Migration without
+// allowUnreachable stays Pending until the check succeeds.
 func Load(ctx context.Context, client rest.Interface, namespaces ...string) (*Snapshot, error) {
 	s := &Snapshot{services: map[string][]service{}, loadBalancers: map[types.NamespacedName]string{},
 		namespaceLabels: map[string]map[string]string{}, cidrRules: map[ruleScope][]rule{}, podCIDRs: map[string][]netip.Prefix{}}

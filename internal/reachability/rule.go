@@ -144,7 +144,7 @@ func (s *Snapshot) identity(pod *corev1.Pod) map[string]string {
 }
 
 // checkPolicies finds the rules that allow the pods by labels only. A pod in a peer has no Cilium identity at home, so
-// only CIDRs match it.
+// only CIDRs match it. The check cannot know whether a connection is in use, or whether a policy applies to any pod.
 func (s *Snapshot) checkPolicies(pods []*corev1.Pod, peers []string) []Finding {
 	if len(s.labelRules) == 0 {
 		return nil

@@ -72,7 +72,7 @@ const dnsPort = 53
 
 // TenantDNS returns the DNS settings for a tenant, with the first nameserver of an IP family that this cluster's pods
 // have. It returns nil if there is no such nameserver, no known upstream, or no tunnel, without which no agent runs the
-// resolver.
+// resolver. New twins then query the cluster DNS directly, which knows only this cluster's namespace names.
 func (c DNSConfig) TenantDNS(spec *v1alpha1.PeeringSpec, status *v1alpha1.PeeringStatus) *v1alpha1.TenantDNS {
 	if !HasTunnel(spec) || status.Tunnel == nil || status.Tunnel.Local == nil || len(c.Upstream) == 0 {
 		return nil

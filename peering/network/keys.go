@@ -24,8 +24,8 @@ const (
 type Secrets map[string]map[string][]byte
 
 // SlotSecretName returns the name of the Secret with the private keys of the gateway slots, normally the one that only
-// gateways can read. Keys that an earlier version stored in the Secret that all nodes read stay there, because its
-// agents expect them there.
+// gateways can read. Keys that the first build of chart 0.2 stored in the Secret that all nodes read stay there, because
+// its agents expect them there.
 func (s Secrets) SlotSecretName() string {
 	for name := range s[v1alpha1.TunnelSecret] {
 		if strings.HasPrefix(name, keySlot) {

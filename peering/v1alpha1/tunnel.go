@@ -5,8 +5,8 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // Tunnel specifies how the pod networks of the two clusters are connected.
 type Tunnel struct {
 	// mode is Tunnel, External or Off. Tunnel: Spillway connects the networks. External: you route between them;
-	// Spillway configures nothing and uses the peer's addresses untranslated. Off: pods cannot reach the other cluster.
-	// Defaults to Tunnel.
+	// Spillway configures nothing and uses the peer's addresses untranslated. Off: pods cannot reach the other cluster,
+	// and the agents remove what they have created for the tunnel. Defaults to Tunnel.
 	// +optional
 	// +kubebuilder:default=Tunnel
 	// +kubebuilder:validation:Enum=Tunnel;External;Off
@@ -19,7 +19,8 @@ type Tunnel struct {
 
 	// acceptedRanges lists the peer's pod CIDRs that this cluster may route to the peer without translation, for
 	// example 10.101.0.0/16. `spillway peer` adds those that are unused here. Any other CIDR gets an alias, as does one
-	// that overlaps a CIDR of this cluster or of another peer, or a route of a node. Defaults to none.
+	// that overlaps a CIDR of this cluster or of another peer, or a route of a node. A CIDR keeps its alias if you accept
+	// it later. Defaults to none.
 	// +optional
 	// +listType=set
 	// +kubebuilder:validation:MaxItems=64
@@ -29,8 +30,8 @@ type Tunnel struct {
 	// aliases maps each CIDR of the peer to the CIDR under which this cluster sees it. The controller adds the entries.
 	// If a CIDR needs no translation (see acceptedRanges), `as` equals `range`; otherwise `as` is allocated from a
 	// pool. Node and API server addresses are always translated. An entry is kept as long as the peer has the CIDR and
-	// the alias overlaps no CIDR or node route of this cluster. Entries that you set are never changed. No traffic is
-	// sent to a CIDR without an entry.
+	// the alias overlaps no CIDR or node route of this cluster. Entries that you set are never changed, and their
+	// aliases may overlap node routes. No traffic is sent to a CIDR without an entry.
 	// +optional
 	// +listType=map
 	// +listMapKey=range
@@ -39,8 +40,8 @@ type Tunnel struct {
 
 	// endpoints lists the addresses at which the peer reaches this cluster's gateways, one per gateway slot starting at
 	// slot 0, as HOST:PORT with an IP address or a DNS name. The single entry "none" means that this cluster accepts no
-	// inbound connections and initiates the tunnel itself. Defaults to the addresses of the gateway nodes, or of the
-	// Services spillway-gateway-0, spillway-gateway-1 and so on.
+	// inbound connections and initiates the tunnel itself. Defaults to the addresses of the gateway nodes, external
+	// ones first, or of the Services spillway-gateway-0, spillway-gateway-1 and so on.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
@@ -72,8 +73,8 @@ type ClusterNetwork struct {
 	// +kubebuilder:validation:MaxItems=8
 	Gateways []GatewaySlot `json:"gateways,omitempty"`
 
-	// keyVersion increases whenever a key in gateways changes, so that the recipient can tell which of two
-	// announcements has the newer keys. Versions of Spillway that cannot rotate keys do not set it.
+	// keyVersion increases whenever a key in gateways changes, so that the recipient can determine which of two
+	// announcements has the newer keys. Chart 0.2 does not set it.
 	// +optional
 	KeyVersion int64 `json:"keyVersion,omitempty"`
 
@@ -132,7 +133,7 @@ type ClusterNetwork struct {
 	TakenRanges []string `json:"takenRanges,omitempty"`
 
 	// takesOthers is true if the advertiser accepts transit CIDRs and can allocate aliases for them. Transit CIDRs
-	// belong to third clusters in which the recipient's Services have pods. Early versions of Spillway do not set it.
+	// belong to third clusters in which the recipient's Services have pods. The first build of chart 0.2 does not set it.
 	// +optional
 	TakesOthers bool `json:"takesOthers,omitempty"`
 
@@ -202,7 +203,8 @@ type GatewaySlot struct {
 	NextPublicKey string `json:"nextPublicKey,omitempty"`
 
 	// endpoints lists UDP addresses in order of preference, as HOST:PORT with an IP address or a DNS name. If empty,
-	// the slot accepts no inbound connections and initiates the tunnel itself.
+	// the slot accepts no inbound connections and initiates the tunnel itself. The recipient resolves a name again while
+	// the tunnel is down. It never uses loopback, link-local or multicast addresses, or those of its own pods and Services.
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=8
@@ -231,7 +233,7 @@ const (
 
 // NetworkRange is a CIDR of a cluster.
 type NetworkRange struct {
-	// cidr is the address range, for example 10.244.0.0/16.
+	// cidr is the block of addresses, for example 10.244.0.0/16.
 	// +required
 	// +kubebuilder:validation:MaxLength=49
 	// +kubebuilder:validation:XValidation:rule="isCIDR(self)",message="cidr must be a CIDR such as 10.244.0.0/16 or fd00:1::/48"
@@ -337,12 +339,12 @@ type TunnelPath struct {
 	// +kubebuilder:validation:MaxItems=8
 	Unreached []string `json:"unreached,omitempty"`
 
-	// leadsOn is true if the gateway forwards the peer's packets to pods in other peers. Early versions of Spillway do
-	// not.
+	// leadsOn is true if the gateway forwards the peer's packets to pods in other peers. The first build of chart 0.2
+	// does not.
 	// +optional
 	LeadsOn bool `json:"leadsOn,omitempty"`
 
-	// transport is UDP, or TLS if UDP is blocked.
+	// transport is UDP, or TLS if UDP is blocked. UDP is then retried every 5 minutes.
 	// +optional
 	Transport string `json:"transport,omitempty"`
 
@@ -358,7 +360,8 @@ type TunnelPath struct {
 	// +optional
 	LossPercent int32 `json:"lossPercent,omitempty"`
 
-	// mtu is the size of the largest packet that fits through the tunnel, in bytes.
+	// mtu is the size of the largest packet that fits through the tunnel, in bytes. It is up to 80 less than the MTU of
+	// the path, and 1200 until that has been measured.
 	// +optional
 	MTU int32 `json:"mtu,omitempty"`
 

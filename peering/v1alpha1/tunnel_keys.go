@@ -42,8 +42,9 @@ type KeyRotation struct {
 	Switched bool `json:"switched,omitempty"`
 
 	// peer is Acknowledged if the peer has accepted the keys that this cluster announces now, and Pending if it has
-	// not yet. Unsupported: the peer's version of Spillway acknowledges no keys. NoTunnel: the peer has no tunnel that
-	// the rotation could break. Pending and Unsupported delay the switch.
+	// not yet. Unsupported: the peer runs chart 0.2, which acknowledges no keys. NoTunnel: the peer has no tunnel that
+	// the rotation could break, for example because it is revoked or its network is unknown. Pending and Unsupported
+	// delay the switch.
 	// +required
 	Peer PeerKeyState `json:"peer"`
 }

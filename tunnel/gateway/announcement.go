@@ -109,7 +109,7 @@ const (
 	msgAnnouncement byte = 1 // sent directly to every member, because gossip is slower
 	msgPingRequest  byte = 2 // asks the receiver to ping target (an indirect ping)
 	msgPingAck      byte = 3 // the sender reached target
-	msgHeartbeat    byte = 4 // the sender is alive; older versions ignore it
+	msgHeartbeat    byte = 4 // the sender is alive; chart 0.2 ignores it
 )
 
 func (m message) encode() []byte {

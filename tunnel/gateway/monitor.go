@@ -33,7 +33,7 @@ func (t *slotTable) monitored() []string {
 	return names
 }
 
-// pingTargets returns the monitored members whose heartbeat is overdue, including older versions that send none. If the
+// pingTargets returns the monitored members whose heartbeat is overdue, including those of chart 0.2, which send none. If the
 // caller runs on schedule, a heartbeat that has just become overdue counts as a missed ping.
 func (t *slotTable) pingTargets(now time.Time, onSchedule bool) []string {
 	return slices.DeleteFunc(t.monitored(), func(name string) bool {
