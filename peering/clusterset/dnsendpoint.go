@@ -60,7 +60,8 @@ func Properties(export *mcs.ServiceExport) (properties []Property, invalid []str
 
 // Weight returns the DNS weight of a cluster that has ready of the total ready endpoints behind a public name. The
 // weight is the number of endpoints, so clusters agree without coordination. It is scaled down if total exceeds the
-// maximum weight. The current weight, 0 for a new record, is kept while it is within 10%.
+// maximum weight. The current weight, 0 for a new record, is kept while it is within 10%. Without ready endpoints the
+// weight is 0. If that is so in all clusters, Route 53 uses all records.
 func Weight(ready, total, current int) int {
 	weight := ready
 	if total > maxWeight {

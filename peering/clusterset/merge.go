@@ -31,7 +31,8 @@ type ClusterSlice struct {
 	Slice
 }
 
-// Merge merges one or more exports of the same name. The oldest export wins conflicts.
+// Merge merges one or more exports of the same name. The oldest export wins conflicts. Of those created in the same
+// second, that is the one with the lowest cluster ID.
 func Merge(exports []ClusterExport) Import {
 	exports = slices.Clone(exports)
 	slices.SortFunc(exports, func(a, b ClusterExport) int {

@@ -68,7 +68,8 @@ func ownerReferences(owner *mcs.ServiceImport) []metav1.OwnerReference {
 }
 
 // Service builds the derived Service, whose cluster IP kube-proxy routes to the import's endpoints. A headless import
-// has one too, for DNS servers that do not support ServiceImports.
+// has one too, for DNS servers that do not support ServiceImports. CoreDNS also returns its name in reverse lookups,
+// which the agents hide only from offloaded pods.
 func (i Import) Service(owner *mcs.ServiceImport) *corev1.Service {
 	out := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: i.Namespace, Name: ServiceName(i.Name), Labels: i.labels(),
@@ -141,7 +142,7 @@ func (i Import) EndpointSlices(owner *mcs.ServiceImport, own, exportedTo string)
 }
 
 // setHostnames names the endpoints without a hostname after their address in the exporting cluster, so that they have
-// the same DNS name in every cluster.
+// the same DNS name in every cluster. SRV records point to these names.
 func setHostnames(endpoints []discoveryv1.Endpoint, origins map[string]string) {
 	for n := range endpoints {
 		if e := &endpoints[n]; ptr.Deref(e.Hostname, "") == "" {

@@ -58,8 +58,8 @@ func (s *peerSyncer) isAlreadyExported(export *mcs.ServiceExport) bool {
 	return s.message(key, side) != nil
 }
 
-// statusListsPeer reports whether the conditions of a ServiceExport show that it is addressed to a peer. Older versions
-// write no condition for each peer, so their Ready condition stands for all peers.
+// statusListsPeer reports whether the conditions of a ServiceExport show that it is addressed to a peer. Chart 0.2
+// writes no condition for each peer, so its Ready condition stands for all peers.
 func statusListsPeer(conditions []metav1.Condition, peer string) bool {
 	if slices.ContainsFunc(conditions, func(c metav1.Condition) bool { return strings.HasPrefix(c.Type, v1alpha1.ConditionExportPeerPrefix) }) {
 		return meta.FindStatusCondition(conditions, v1alpha1.ConditionExportPeerPrefix+peer) != nil
