@@ -53,7 +53,8 @@ type OffloadPolicySpec struct {
 	// +kubebuilder:validation:Enum=Always;Allowed;Burst;Never
 	When OffloadWhen `json:"when,omitempty"`
 
-	// peers lists the peers where the pods may run, in order of preference. Defaults to any peer.
+	// peers lists the peers where the pods may run, in order of preference. With when: Always or Allowed, the scheduler
+	// weighs that order against its other rules. Defaults to any peer, which when: Burst tries in order of name.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
@@ -65,8 +66,8 @@ type OffloadPolicySpec struct {
 	Burst *Burst `json:"burst,omitempty"`
 
 	// namespace specifies the name of this namespace in a provider, if the provider allows it
-	// (spec.share.namespaceNames of its Peering). A namespace that already exists there is not renamed. If several
-	// policies set this field, the first applies.
+	// (spec.share.namespaceNames of its Peering, or `spillway peer --same-namespaces`). A namespace that already exists
+	// there is not renamed. If several policies set this field, the first applies.
 	// +optional
 	Namespace *RemoteNamespace `json:"namespace,omitempty"`
 
@@ -75,9 +76,9 @@ type OffloadPolicySpec struct {
 	// +optional
 	Reflect Reflect `json:"reflect,omitempty"`
 
-	// misfits specifies what happens to pods that run in a peer which this policy no longer allows. Keep: they keep
-	// running, and the status lists them. Evict: Spillway evicts them a few at a time, respecting PodDisruptionBudgets.
-	// Defaults to Keep.
+	// misfits specifies what happens to pods that run in a peer which this policy or a data residency rule no longer
+	// allows. Keep: they keep running, and the status lists them. Evict: Spillway evicts a tenth of them at a time,
+	// respecting PodDisruptionBudgets. Defaults to Keep.
 	// +optional
 	// +kubebuilder:default=Keep
 	// +kubebuilder:validation:Enum=Keep;Evict
@@ -111,7 +112,7 @@ const (
 //
 // +kubebuilder:validation:XValidation:rule="has(self.name) || has(self.selector)",message="set name, selector or both"
 type PeerChoice struct {
-	// name is the name of a Peering.
+	// name is the name of a Peering. It allows all pools of that peer.
 	// +optional
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=40
@@ -282,7 +283,7 @@ const (
 type PeerLost struct {
 	// action is Keep or RecreateAfter. Keep: the pods stay bound to the peer indefinitely. RecreateAfter: after a
 	// timeout, Spillway deletes the pods that have a controller, which recreates them elsewhere. The old pods may keep
-	// running in the peer until it is reachable again. Defaults to Keep.
+	// running in the peer until it is reachable again, and then terminate within seconds. Defaults to Keep.
 	// +optional
 	// +kubebuilder:default=Keep
 	// +kubebuilder:validation:Enum=Keep;RecreateAfter
@@ -333,9 +334,11 @@ type OffloadPolicyStatus struct {
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 
-	// conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Two more are present only while they
-	// are False: Readable, if a field cannot be parsed, and, for when: Burst, Reachable, if a load balancer or a
-	// network policy would cut off the pods in a peer.
+	// conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Bursting is True (Overflowed) while
+	// pods are in peers, and otherwise False (AtHome). ComingHome is True (Returning) while pods return, and otherwise
+	// False (NothingToReturn, or Held with the cause). Two more are present only while they are False: Readable, if a
+	// field cannot be parsed, and, for when: Burst, Reachable, if a load balancer or a network policy would cut off the
+	// pods in a peer.
 	// +optional
 	// +listType=map
 	// +listMapKey=type

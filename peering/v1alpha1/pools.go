@@ -48,8 +48,9 @@ type SharedPool struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(t, !t.startsWith('spillway.dev/') && !t.startsWith('node.kubernetes.io/'))",message="taints in spillway.dev/ and node.kubernetes.io/ are reserved for Spillway and Kubernetes: remove them"
 	Taints []string `json:"taints,omitempty"`
 
-	// grows states that an autoscaler adds nodes to the pool, and lets the tenant's pods trigger it. If unset, only the
-	// free capacity of existing nodes is offered.
+	// grows states that an autoscaler adds nodes to the pool, and lets the tenant's pods trigger it. By default, those
+	// pods have the PriorityClass spillway-tenant-scale-up (-10), which the cluster autoscaler does not ignore. If
+	// unset, only the free capacity of existing nodes is offered.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="'cpu' in self.upTo && 'memory' in self.upTo",message="upTo must list cpu and memory, for example {cpu: 64, memory: 256Gi}"
 	// +kubebuilder:validation:XValidation:rule="'cpu' in self.nodeSize && 'memory' in self.nodeSize",message="nodeSize must list cpu and memory, for example {cpu: 15, memory: 60Gi}"
@@ -77,8 +78,9 @@ type PoolGrowth struct {
 	// +kubebuilder:validation:MaxProperties=32
 	NodeSize corev1.ResourceList `json:"nodeSize"`
 
-	// startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and offers
-	// only its existing nodes. 1s to 1h. Defaults to 10m.
+	// startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and
+	// offers only its existing nodes. The cause is not examined, so a pod that is unschedulable for its volume or
+	// affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
 	// +optional
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
