@@ -8,20 +8,24 @@ import (
 // Burst specifies when pods overflow to peers and when they return home.
 type Burst struct {
 	// after is how long a pod must be unschedulable at home before it overflows, and how long it waits for one peer
-	// before the next is tried. Defaults to 10s.
+	// before the next is tried. Pods that wait for a scheduling gate, a quota or a PVC do not overflow. Defaults to
+	// 10s.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="after must be a duration such as 30s, 10m or 1h30m, and not negative"
 	After *metav1.Duration `json:"after,omitempty"`
 
 	// threshold limits this policy's pods at home. Pods beyond it overflow immediately, even if home has free capacity.
-	// With a threshold, new pods wait at a scheduling gate until Spillway places them, even while Spillway is down.
+	// With a threshold, new pods wait at a scheduling gate until Spillway places them, even while Spillway is down. A
+	// pod that it sends to a peer can be bound only there. Pods that cannot run in any peer ignore the threshold.
 	// Defaults to no limit.
 	// +optional
 	Threshold *BurstThreshold `json:"threshold,omitempty"`
 
 	// choose selects one of the peers that have capacity for a pod. InOrder: the first in spec.peers. Weighted: in
-	// proportion to their weights. Cheapest: the one with the lowest spillway.dev/price label; peers without the label
-	// come last. Defaults to InOrder.
+	// proportion to their weights. Both use the peer's pool that the pod's preferred node affinity favors, and
+	// otherwise the first in borrow.pools. Cheapest: the virtual node with the lowest spillway.dev/price label, which
+	// you set in the Peering's borrow.labels or borrow.pools[].labels; nodes without the label come last. Defaults to
+	// InOrder.
 	// +optional
 	// +kubebuilder:default=InOrder
 	// +kubebuilder:validation:Enum=InOrder;Weighted;Cheapest
@@ -32,7 +36,7 @@ type Burst struct {
 	// or after autoscalerWait. Last: nodes are added only for pods that fit in no peer. New pods then wait at a
 	// scheduling gate, even while Spillway is down, and go to a peer if home is full. Pods that stay at home ask the
 	// autoscaler to wait for autoscalerWait, in case they do not fit after all (annotation
-	// cluster-autoscaler.kubernetes.io/pod-scale-up-delay). Defaults to None.
+	// cluster-autoscaler.kubernetes.io/pod-scale-up-delay, which Karpenter ignores). Defaults to None.
 	// +optional
 	// +kubebuilder:default=None
 	// +kubebuilder:validation:Enum=None;First;Last
@@ -45,7 +49,9 @@ type Burst struct {
 	AutoscalerWait *metav1.Duration `json:"autoscalerWait,omitempty"`
 
 	// together keeps groups of pods in one place. The pods of a group wait at a scheduling gate until the group is
-	// complete, and then all stay at home or all go to one pool. The pods of a PodGroup are always kept together.
+	// complete, and then all stay at home or all go to one pool. Later pods follow the others. A group is taken back
+	// only as a whole, while none of its twins has a node. The pods of a PodGroup (scheduling.k8s.io/v1beta1) with a
+	// gang policy are always kept together, and are complete with the gang's minCount.
 	// +optional
 	Together *BurstTogether `json:"together,omitempty"`
 
@@ -56,7 +62,7 @@ type Burst struct {
 	// +kubebuilder:validation:Enum=Keep;Prefer
 	ZoneSpread ZoneSpread `json:"zoneSpread,omitempty"`
 
-	// comeHome specifies when overflowed pods return home.
+	// comeHome specifies when overflowed pods return home. Within a peer, the most expensive pool empties first.
 	// +optional
 	ComeHome ComeHome `json:"comeHome,omitempty"`
 }
@@ -70,8 +76,9 @@ type BurstTogether struct {
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$')",message="label must be a label key such as batch.kubernetes.io/job-name"
 	Label string `json:"label"`
 
-	// minCount is the number of pods with which a group is complete. At least 1. Defaults to the number of pods that the
-	// group's Jobs run in parallel. A group without a Job is complete at once.
+	// minCount is the number of pods with which a group is complete. At least 1. Defaults to the number of pods that
+	// the group's Jobs run in parallel, counting only Jobs that already have a pod. A group without a Job is complete
+	// at once.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MinCount *int32 `json:"minCount,omitempty"`
@@ -110,7 +117,9 @@ type ComeHome struct {
 	// +kubebuilder:validation:Enum=Automatic;OnRequest
 	When ComeHomeWhen `json:"when,omitempty"`
 
-	// stabilization is how long home must have free capacity without interruption before pods return. Defaults to 5m.
+	// stabilization is how long home must have free capacity without interruption before pods return. It doubles each
+	// time that a returning pod does not fit after all, and starts again when spillwayd restarts. `spillway repatriate`
+	// ignores it. Defaults to 5m.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="stabilization must be a duration such as 30s, 10m or 1h30m, and not negative"
 	Stabilization *metav1.Duration `json:"stabilization,omitempty"`
@@ -121,7 +130,7 @@ type ComeHome struct {
 	MaxConcurrent *int32 `json:"maxConcurrent,omitempty"`
 
 	// headroomPercent is the percentage of home's capacity that must remain free after pods return, so that they do not
-	// overflow again soon. 0 to 90. Defaults to 10.
+	// overflow again soon. `spillway repatriate` ignores it. 0 to 90. Defaults to 10.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=90

@@ -16,7 +16,8 @@ type BurstAttempt struct {
 	Pool string // empty unless the virtual node had v1alpha1.TaintPool
 }
 
-// allows reports whether the tolerations that the attempt added let the pod run on a virtual node.
+// allows reports whether the tolerations that the attempt added let the pod run on a virtual node. Tolerations add up,
+// so a pod that was sent to pool a of one peer and pool b of another may also be bound to pool b of the first.
 func (a BurstAttempt) allows(n *node) bool {
 	return a.Peer == n.peer && (n.pool == "" || a.Pool == n.pool)
 }

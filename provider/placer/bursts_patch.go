@@ -12,7 +12,7 @@ import (
 )
 
 // remoteDeletionCost makes controllers delete pods in peers first when they scale down. It is not set on pods that have
-// a deletion cost.
+// a deletion cost. A pod that is then bound at home keeps it.
 const remoteDeletionCost = "-100"
 
 // podPatch is a JSON merge patch of a pod.
