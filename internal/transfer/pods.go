@@ -148,7 +148,8 @@ func (p *planner) victim() *corev1.Pod {
 }
 
 // evict evicts the victim. At home, a finalizer first makes sure that the pod's last status is seen, which is all that
-// tells a completed termination from a forced deletion.
+// tells a completed termination from a forced deletion. While spillwayd is down, the finalizer keeps a StatefulSet from
+// replacing the pod. If a user removes it before Fencing, the successor runs on the source.
 func (p *planner) evict() *Step {
 	switch pod := p.victim(); {
 	case pod == nil:
@@ -171,7 +172,9 @@ func (p *planner) releasePods() *Step {
 	return nil
 }
 
-// proveStopped returns nil if nothing can write to the source, given that it was fenced before the pods were listed.
+// proveStopped returns nil if nothing can write to the source, given that it was fenced before the pods were listed. It
+// cannot see a pod that started and was force-deleted unobserved, a twin that the provider force-deleted, or a writer
+// outside Kubernetes. Such a writer fails the final round only if it changes a file during it.
 func (p *planner) proveStopped() *Step {
 	for _, pod := range p.users() {
 		if pod.Spec.NodeName != "" {

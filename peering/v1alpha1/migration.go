@@ -9,7 +9,8 @@ import (
 //
 // As long as a Migration exists, even after it has completed, it decides where new pods of its workloads run. If you
 // delete it, existing pods stay where they are and OffloadPolicies apply to new ones. If two Migrations name the same
-// workload, the newer one takes precedence.
+// workload, the newer one takes precedence, and the older one pauses. Policies also apply again once a Migration has
+// finished with the pods at home, or its peer is un-peered.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -59,8 +60,9 @@ type MigrationSpec struct {
 	// +listType=atomic
 	Steps []int32 `json:"steps,omitempty"`
 
-	// volumes, if set, moves the PVCs of the workloads with their data. Otherwise a workload whose PVCs cannot follow it
-	// is refused. It cannot be added or removed later.
+	// volumes, if set, moves the PVCs of the workloads with their data. Otherwise a workload whose PVCs cannot follow
+	// it is refused. If it gets such a PVC later, its new pods stay at home, and a running Migration pauses. It cannot
+	// be added or removed later.
 	// +optional
 	Volumes *MigrationVolumes `json:"volumes,omitempty"`
 
@@ -88,18 +90,19 @@ type MigrationSpec struct {
 	StepTimeout *metav1.Duration `json:"stepTimeout,omitempty"`
 
 	// allowUnreachable lets the Migration start even if its pods would lose traffic in the peer: traffic from a cloud
-	// load balancer that targets pod IPs, or traffic that Cilium allows by pod labels. Setting it does not restart a
-	// refused Migration. Defaults to false.
+	// load balancer that targets pod IPs, or traffic that Cilium allows by pod labels. Moves home and rollbacks never
+	// need it. Setting it does not restart a refused Migration. Defaults to false.
 	// +optional
 	AllowUnreachable bool `json:"allowUnreachable,omitempty"`
 
-	// paused suspends the Migration: pods that are already moving finish, and no others start to move. To retry a step
-	// after the Migration has paused itself, set paused to true and back to false. Defaults to false.
+	// paused suspends the Migration: pods that are already moving finish, and no others start to move. A volume
+	// transfer keeps copying, but does not stop its pod. To retry a step after the Migration has paused itself, set
+	// paused to true and back to false. Defaults to false.
 	// +optional
 	Paused bool `json:"paused,omitempty"`
 
-	// rollback moves all pods back to where they were. It cannot be unset; create another Migration instead. Defaults
-	// to false.
+	// rollback moves all pods back to where most pods of their workload were, without a time limit. It cannot be unset;
+	// create another Migration instead. Defaults to false.
 	// +optional
 	Rollback bool `json:"rollback,omitempty"`
 }
@@ -170,7 +173,8 @@ type MigrationGate struct {
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="soak must be a duration such as 30s, 10m or 1h30m, and not negative"
 	Soak *metav1.Duration `json:"soak,omitempty"`
 
-	// http probes a URL during the soak period.
+	// http probes a URL ten times a second during the soak period. A 5xx response, or no response within one second,
+	// counts as an error.
 	// +optional
 	HTTP *HTTPGate `json:"http,omitempty"`
 
@@ -178,7 +182,7 @@ type MigrationGate struct {
 	// +optional
 	Prometheus *PrometheusGate `json:"prometheus,omitempty"`
 
-	// job runs a Job after the soak period. The Job must succeed.
+	// job runs a Job after the soak period and the Prometheus query. The Job must succeed.
 	// +optional
 	Job *JobGate `json:"job,omitempty"`
 }
@@ -215,7 +219,8 @@ type PrometheusGate struct {
 	// +kubebuilder:validation:MaxLength=2048
 	URL string `json:"url"`
 
-	// query is a PromQL expression.
+	// query is a PromQL expression that returns one number, not a native histogram. An empty result fails a step, but
+	// does not refuse the Migration. With Thanos or VictoriaMetrics, the step fails while one of their stores is down.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=4096
@@ -367,8 +372,8 @@ type MigrationStatus struct {
 	CompletionTime *metav1.Time `json:"completionTime,omitempty"`
 
 	// conditions are Ready, Completed, Progressing and GateHolds. Two more are present only while they are False:
-	// Readable, if a field cannot be parsed, and Reachable, if a load balancer or a network policy cuts off the pods in
-	// the peer.
+	// Readable, if a field cannot be parsed, which pauses the Migration, and Reachable, if a load balancer or a network
+	// policy cuts off the pods in the peer.
 	// +optional
 	// +listType=map
 	// +listMapKey=type

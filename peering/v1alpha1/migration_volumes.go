@@ -11,8 +11,10 @@ type MigrationVolumes struct {
 	TransferLimits `json:",inline"`
 
 	// rollbackMethod specifies how spec.rollback brings volumes back. Copy: into new volumes. OverwriteRetained: into
-	// the retained disks, whose content is lost. DiscardWrites: to the retained disks as they are, so all writes at the
-	// destination are lost. A rollback by onFailure always uses Copy. Defaults to Copy.
+	// the retained disks, whose content is lost; only changed blocks are sent. DiscardWrites: to the retained disks as
+	// they are, so all writes at the destination are lost. Until the release, the disks at the destination are retained
+	// if their cluster is reachable. A rollback by onFailure always uses Copy, and so do PVCs without a retained disk.
+	// Defaults to Copy.
 	// +optional
 	RollbackMethod TransferMethod `json:"rollbackMethod,omitempty"`
 
@@ -42,7 +44,7 @@ type MigratedVolumes struct {
 
 // Reasons for which ConditionProgressing of a Migration with spec.volumes is False.
 const (
-	// ReasonTransferAborted means that a VolumeTransfer was aborted. A change of the spec makes a new one.
+	// ReasonTransferAborted means that a VolumeTransfer was aborted. A change of the spec creates a new one.
 	ReasonTransferAborted = "TransferAborted"
 	// ReasonTransferRefused means that a rollback cannot transfer some PVCs as the spec asks.
 	ReasonTransferRefused = "TransferRefused"

@@ -26,7 +26,7 @@ const (
 	ReasonTransferMoversNotReady  = "MoversNotReady"
 	ReasonTransferPodNotStopped   = "PodNotStopped" // a pod may still write to the source
 	ReasonTransferPeerUnreachable = "PeerUnreachable"
-	ReasonTransferForeignVolume   = "ForeignVolume" // somebody else has created or copied a PersistentVolume
+	ReasonTransferForeignVolume   = "ForeignVolume" // another program has created or copied a PersistentVolume
 	ReasonTransferPodNotReady     = "PodNotReady"   // the release waits for the pod
 	ReasonTransferRequestFailed   = "RequestFailed" // a request to the API server fails, and is retried
 )

@@ -33,7 +33,8 @@ func hostOf(e end, pod *corev1.Pod) string {
 	return string(pod.UID) + "/" + strconv.FormatInt(pod.Status.StartTime.Unix(), 10)
 }
 
-// schedule sets the scheduling constraints of a mover's pod.
+// schedule sets the scheduling constraints of a mover's pod. The receiver decides where the new disk is, so it gets the
+// workload's node selector, affinity and tolerations. It does not request the workload's devices.
 func schedule(out *corev1.PodSpec, e end, spec Spec) {
 	workload := spec.Template.Spec.DeepCopy()
 	out.PriorityClassName, out.Tolerations = workload.PriorityClassName, workload.Tolerations

@@ -202,7 +202,8 @@ func (c *checker) checkMapping() {
 }
 
 // checkStorageQuotas refuses transfers that a quota would stop. Until the release, each PVC has two more: one for the
-// retained disk, which requests one byte, and one for the target. Each transfer runs two Jobs.
+// retained disk, which requests one byte, and one for the target. Each transfer runs two Jobs. Its two Secrets and up
+// to two NetworkPolicies are not checked.
 func (c *checker) checkStorageQuotas(pvcs []PVCPlan, transfers int) {
 	count := func(n int) resource.Quantity { return *resource.NewQuantity(int64(n), resource.DecimalSI) }
 	movers := count(2 * transfers)
