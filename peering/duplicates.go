@@ -85,8 +85,8 @@ func (c *Controller) markDuplicate(ctx context.Context, p, oldest *v1alpha1.Peer
 	return duplicateRecheckInterval, c.status.write(ctx, p, status)
 }
 
-// removeDuplicateNode removes a virtual node that an earlier version may have created for a duplicate Peering. It
-// touches neither the peer nor a node of the same name, because the active Peering has pods there.
+// removeDuplicateNode removes a virtual node that the first build of chart 0.2 may have created for a duplicate
+// Peering. It touches neither the peer nor a node of the same name, because the active Peering has pods there.
 func (c *Controller) removeDuplicateNode(ctx context.Context, p *v1alpha1.Peering) (gone bool, err error) {
 	if slices.ContainsFunc(c.peerings.List(), func(other *v1alpha1.Peering) bool { return sameNode(p, other) }) {
 		return true, nil

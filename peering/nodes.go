@@ -98,7 +98,7 @@ func lastKnownNode(p *v1alpha1.Peering, l *link.Link, node *corev1.Node, pools [
 	return Node{
 		Peer: p.Name, NodeName: node.Name, Labels: pools[0].Labels, OwnLabels: pools[0].OwnLabels, Offer: pools[0].Offer, Pools: pools,
 		Remote: l.Client, RemoteConfig: l.Access, Namespaces: map[string]string{},
-		// Earlier versions reported the peer's version as the kubelet version.
+		// The first build of chart 0.2 reported the peer's version as the kubelet version.
 		Version:      cmp.Or(node.Annotations[v1alpha1.AnnotationPeerVersion], node.Status.NodeInfo.KubeletVersion),
 		TwinSecurity: node.Annotations[v1alpha1.AnnotationPodSecurity], Features: node.Status.DeclaredFeatures,
 		StorageLimit: node.Annotations[v1alpha1.AnnotationStorageLimit],

@@ -632,7 +632,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # For consumers of early versions. The policy spillway-tenant-tokens refuses it unless share.tokenRenewal is Any.
+  # For consumers with chart 0.2. The policy spillway-tenant-tokens refuses it unless share.tokenRenewal is Any.
   - apiGroups: [""]
     resources: [serviceaccounts/token]
     resourceNames: [consumer]
@@ -976,8 +976,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: spillway-0.3.0
 rules:
-  # Read the gossip key that all agents share. In installations from an early version, this Secret also holds the
-  # gateway keys.
+  # Read the gossip key that all agents share. In installations from the first build of chart 0.2, this Secret also
+  # holds the gateway keys.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [spillway-tunnel]

@@ -15,7 +15,8 @@ import (
 
 // A ResourceQuota limits one namespace, and reflects the usage of the tenant's other namespaces only after a delay. To
 // keep a tenant within its share during that delay, a webhook checks each of its pods. The check uses only memory and
-// causes no write.
+// causes no write. While no replica responds, each namespace has only its last quota: that covers the sum of the pools,
+// and no resource that has appeared since.
 
 // reservationTTL is how long an admitted pod counts without appearing in the cache. Quota admission runs after the
 // webhook and may take ten seconds, and the watch takes some more. A pod that the quota rejects is retried under the

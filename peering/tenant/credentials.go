@@ -134,7 +134,7 @@ func (t *Tenants) readCredentials(ctx context.Context, p *v1alpha1.Peering, want
 }
 
 // getConfigMap returns an empty ConfigMap if the named one does not exist. The same goes for one without the tenant
-// label, which the tenant may have created under an earlier version's admission policies.
+// label, which the tenant may have created under the admission policies of chart 0.2.
 func (t *Tenants) getConfigMap(ctx context.Context, namespace, name string) (*corev1.ConfigMap, error) {
 	cm, err := t.Client.CoreV1().ConfigMaps(namespace).Get(ctx, name, metav1.GetOptions{})
 	switch {

@@ -158,6 +158,8 @@ func planCurrent(in credentialInput) credentialStep {
 	return credentialStep{}
 }
 
+// planInvalidation ends the tenant's one-hour tokens once the API server has dropped the discarded credentials from its
+// authentication cache. Replacing a credential that was used therefore takes authenticationCacheTime longer.
 func planInvalidation(in credentialInput) credentialStep {
 	if step := deleteOthers(in, currentCredential(in.annotations)); step.action != actionNone {
 		return step

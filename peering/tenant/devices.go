@@ -14,7 +14,8 @@ import (
 )
 
 // A pod can request the devices of a DeviceClass as an extended resource that no node lists. The scheduler then creates
-// the ResourceClaim that the tenant may not create.
+// the ResourceClaim that the tenant may not create. Without pools, a pod can still use a ResourceClaim that the provider
+// has created for it.
 
 // newDeviceClassCache returns a cache that stays empty where DeviceClasses are not served or may not be listed.
 func newDeviceClassCache(client kubernetes.Interface, changed func()) *informer.Cache[*resourcev1.DeviceClass] {

@@ -35,7 +35,7 @@ const (
 // CredentialStatus describes a consumer's long-lived credential. It contains no secrets.
 type CredentialStatus struct {
 	// name is the name of the provider's Secret for the credential. It changes with each rotation. It is empty if the
-	// provider is too old to rotate credentials, or has not responded yet.
+	// provider runs chart 0.2, which cannot rotate credentials, or has not responded yet.
 	// +optional
 	Name string `json:"name,omitempty"`
 
@@ -51,7 +51,7 @@ type CredentialStatus struct {
 // Conditions and reasons that concern a consumer's access to a provider.
 const (
 	// ConditionCredentialRotated (with borrow) is present, and False, only while a rotation is due and fails. It does
-	// not affect Ready. Reasons: RotationFailed, RotationUnsupported (the provider is too old).
+	// not affect Ready. Reasons: RotationFailed, RotationUnsupported (the provider runs chart 0.2).
 	ConditionCredentialRotated = "CredentialRotated"
 
 	ReasonRotationFailed      = "RotationFailed"

@@ -110,7 +110,8 @@ type APIEndpoint struct {
 	Server string `json:"server"`
 
 	// caBundle is the PEM-encoded CA bundle used to verify the server's certificate. If it is set, the CAs that the peer
-	// later publishes in kube-root-ca.crt are trusted too. Defaults to the system's trust roots.
+	// later publishes in kube-root-ca.crt are trusted too; they are read every 10 minutes, and a change reconnects to the
+	// peer once. Defaults to the system's trust roots.
 	// +optional
 	// +kubebuilder:validation:MaxLength=1048576
 	CABundle []byte `json:"caBundle,omitempty"`
@@ -150,7 +151,7 @@ type APIEndpoint struct {
 	Via APIRoute `json:"via,omitempty"`
 
 	// rotateAfterDays is the age in days at which the credential is replaced, 0 to 3650. With 0 it is replaced only on
-	// request. Defaults to 30.
+	// request. The old credential works until this cluster has confirmed the new one. Defaults to 30.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=3650
@@ -193,16 +194,16 @@ type Borrow struct {
 	Pools []BorrowedPool `json:"pools,omitempty"`
 
 	// openPorts specifies on which ports pods in the peer can reach the endpoints of this cluster's Services. Service:
-	// the Service's ports, or every port for a headless Service. All: every port. It applies only to tunnel mode
-	// Tunnel. Defaults to Service, or to All for a Peering that predates this field.
+	// the Service's ports, or every port for a headless Service. All: every port. It applies only to tunnel mode Tunnel.
+	// Defaults to Service, or to All for a Peering from the first build of chart 0.2.
 	// +optional
 	// +kubebuilder:validation:Enum=Service;All
 	OpenPorts OpenPorts `json:"openPorts,omitempty"`
 
-	// openServices specifies which namespaces' Services are copied to the peer and reachable from it. Allowed:
-	// namespaces that may run pods in this peer, and those labelled spillway.dev/offload=services. All: also namespaces
-	// that may run pods only in other peers, as long as this peer runs or may run pods of this cluster. Defaults to
-	// Allowed, or to All for a Peering that predates this field.
+	// openServices specifies which namespaces' Services are copied to the peer and reachable from it. Allowed: namespaces
+	// that may run pods in this peer, and those labeled spillway.dev/offload=services. All: also namespaces that may run
+	// pods only in other peers, as long as this peer runs or may run pods of this cluster. Defaults to Allowed, or to All
+	// for a Peering from chart 0.2.
 	// +optional
 	// +kubebuilder:validation:Enum=Allowed;All
 	OpenServices OpenServices `json:"openServices,omitempty"`

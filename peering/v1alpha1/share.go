@@ -79,17 +79,17 @@ type Share struct {
 	IngressAnnotations []string `json:"ingressAnnotations,omitempty"`
 
 	// ingressExternalNames specifies whether the tenant's Ingresses may use ExternalName Services as backends. Your
-	// ingress controller may resolve such a name to one of your own Services. Refused: rules with such a backend are
-	// not copied; the tenant's pods can still use these Services. Allowed: they are copied. Defaults to Refused, or to
-	// Allowed for a tenant that predates this field.
+	// ingress controller may resolve such a name to one of your own Services. Refused: rules with such a backend are not
+	// copied; the tenant's pods can still use these Services. Allowed: they are copied. Defaults to Refused, or to
+	// Allowed for a tenant from the first build of chart 0.2.
 	// +optional
 	// +kubebuilder:validation:Enum=Refused;Allowed
 	IngressExternalNames ExternalNames `json:"ingressExternalNames,omitempty"`
 
 	// ingressEndpoints restricts the addresses in the tenant's EndpointSlices if ingressClassName is set, because your
 	// ingress controller connects to them from inside this cluster. Restricted: only the tenant's cluster through the
-	// tunnel, endpointCIDRs and public addresses, and no DNS names. Any: also DNS names and, if there is neither a
-	// tunnel nor endpointCIDRs, any address. Defaults to Restricted, or to Any for a tenant that predates this field.
+	// tunnel, endpointCIDRs and public addresses, and no DNS names. Any: also DNS names and, if there is neither a tunnel
+	// nor endpointCIDRs, any address. Defaults to Restricted, or to Any for a tenant from chart 0.2.
 	// +optional
 	// +kubebuilder:validation:Enum=Restricted;Any
 	IngressEndpoints IngressEndpoints `json:"ingressEndpoints,omitempty"`
@@ -105,24 +105,24 @@ type Share struct {
 	EndpointCIDRs []string `json:"endpointCIDRs,omitempty"`
 
 	// tokenRenewal specifies what can request the tenant's one-hour tokens. Credential: only its long-lived credential,
-	// so that a stolen token expires. Any: also such a token. Consumers with an early version of Spillway try the token
-	// first; with Credential they keep working, but are slower for 12 minutes of each hour. Defaults to Credential. For
-	// a tenant that predates this field, defaults to Any until its consumer is upgraded.
+	// so that a stolen token expires. Any: also such a token, so a stolen one can be renewed until you discard the
+	// credential; a rotation does not end it. Consumers with chart 0.2 try the token first; with Credential they keep
+	// working, but are slower for 12 minutes of each hour. Defaults to Credential. For a tenant from chart 0.2, defaults
+	// to Any until its consumer is upgraded.
 	// +optional
 	// +kubebuilder:validation:Enum=Credential;Any
 	TokenRenewal TokenRenewal `json:"tokenRenewal,omitempty"`
 
-	// volumes specifies which volume types the tenant's pods may mount. Portable: those that Kubernetes provides, such
-	// as ConfigMaps, Secrets, PVCs and emptyDir. Any: also those that the node mounts from a server named in the pod,
-	// such as NFS and iSCSI, using the node's access to your network. Defaults to Portable, or to Any for a tenant that
-	// predates this field.
+	// volumes specifies which volume types the tenant's pods may mount. Portable: those that Kubernetes provides, such as
+	// ConfigMaps, Secrets, PVCs and emptyDir, and inline CSI volumes. Any: also those that the node mounts from a server
+	// named in the pod, such as NFS and iSCSI, using the node's access to your network. Defaults to Portable, or to Any
+	// for a tenant from the first build of chart 0.2.
 	// +optional
 	// +kubebuilder:validation:Enum=Portable;Any
 	Volumes TenantVolumes `json:"volumes,omitempty"`
 
-	// maxNamespaces is the maximum number of namespaces that the tenant may have. Lowering it keeps existing
-	// namespaces. At least 1; values above 4000 count as 4000. Defaults to 1000, or to 4000 for a tenant that predates
-	// this field.
+	// maxNamespaces is the maximum number of namespaces that the tenant may have. Lowering it keeps existing namespaces.
+	// At least 1; values above 4000 count as 4000. Defaults to 1000, or to 4000 for a tenant from chart 0.2.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MaxNamespaces *int32 `json:"maxNamespaces,omitempty"`
@@ -137,15 +137,17 @@ type Share struct {
 	// +kubebuilder:validation:XValidation:rule="size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="priorityClassName must be a valid PriorityClass name: a-z, 0-9, - and ., starting and ending with a letter or digit"
 	PriorityClassName string `json:"priorityClassName,omitempty"`
 
-	// maxGracePeriodSeconds is the maximum termination grace period of the tenant's pods, in seconds, so that node
-	// drains finish. At least 1. Defaults to no limit.
+	// maxGracePeriodSeconds is the maximum termination grace period of the tenant's pods, in seconds, so that node drains
+	// finish. At least 1. Defaults to no limit, except that the pods get at most an hour when the tenant is removed.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MaxGracePeriodSeconds *int64 `json:"maxGracePeriodSeconds,omitempty"`
 
-	// holdDrainsSeconds is how long the tenant's PodDisruptionBudgets may block the drain of a node, in seconds since
-	// the node was cordoned. After that, the drain proceeds without them. They also delay scale-down by an autoscaler.
-	// At least 1. If unset (the default), the tenant cannot have PodDisruptionBudgets.
+	// holdDrainsSeconds is how long the tenant's PodDisruptionBudgets may block the drain of a node, in seconds since the
+	// node was cordoned. After that, Spillway deletes all budgets in the tenant's namespaces with pods on the node, and
+	// allows none until those pods have left or the node is uncordoned. Budgets also delay scale-down by an autoscaler.
+	// At least 1. If unset (the default), Spillway deletes every PodDisruptionBudget in the tenant's namespaces,
+	// including your own.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	HoldDrainsSeconds *int64 `json:"holdDrainsSeconds,omitempty"`
@@ -162,15 +164,15 @@ type Share struct {
 	TolerableTaints []string `json:"tolerableTaints,omitempty"`
 
 	// enforceTerms specifies whether this cluster rejects tenant pods that violate priorityClassName, nodeSelector,
-	// maxGracePeriodSeconds, tolerableTaints or volumes. Consumers with an early version of Spillway ignore these
-	// fields, so all their new pods would be rejected. Defaults to true. For a tenant that predates this field,
-	// defaults to false until its pods comply.
+	// maxGracePeriodSeconds, tolerableTaints or volumes. Consumers with the first build of chart 0.2 ignore these fields,
+	// so all their new pods would be rejected. Defaults to true. For a tenant from that build, defaults to false until
+	// its pods comply.
 	// +optional
 	EnforceTerms *bool `json:"enforceTerms,omitempty"`
 
-	// revoked ends the tenant's access to the API server, withdraws its invitation and closes the tunnel. Its pods keep
-	// running, and its namespaces and volumes are kept. Unsetting it restores access with the same credential. Defaults
-	// to false.
+	// revoked ends the tenant's access to the API server, withdraws its invitation and closes the tunnel, even if this
+	// cluster also borrows from the peer. Its pods keep running, and its namespaces and volumes are kept. Unsetting it
+	// restores access with the same credential. Defaults to false.
 	// +optional
 	Revoked bool `json:"revoked,omitempty"`
 }

@@ -16,8 +16,8 @@ type Tenant struct {
 	// +optional
 	RenewalSecretName string `json:"renewalSecretName,omitempty"`
 
-	// credentialIssueTime is when that credential was issued or, if it predates this field, when the provider was
-	// upgraded. A provider that does not set it cannot rotate credentials.
+	// credentialIssueTime is when that credential was issued or, if chart 0.2 issued it, when the provider was upgraded.
+	// A provider that does not set it cannot rotate credentials.
 	// +optional
 	CredentialIssueTime *metav1.Time `json:"credentialIssueTime,omitempty"`
 

@@ -25,7 +25,7 @@ app.kubernetes.io/component: {{ index . 1 }}
 {{- regexReplaceAllLiteral "(?m)^metadata:$" (index . 2) (printf "metadata:\n  labels:%s" $labels) -}}
 {{- end }}
 
-{{/* Webhook port. It has a default here, because helm upgrade --reuse-values from an earlier version may lack the value. */}}
+{{/* Webhook port. It has a default here, because helm upgrade --reuse-values from the first build of chart 0.2 lacks the value. */}}
 {{- define "spillway.webhookPort" -}}
 {{ include "spillway.onePort" . | default (dig "webhook" "port" 9443 .Values.controller) }}
 {{- end }}

@@ -396,8 +396,8 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
 rules:
-  # Read the gossip key that all agents share. In installations from an early version, this Secret also holds the
-  # gateway keys.
+  # Read the gossip key that all agents share. In installations from the first build of chart 0.2, this Secret also
+  # holds the gateway keys.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [spillway-tunnel]
@@ -614,7 +614,7 @@ metadata:
   name: spillway-tenant-identity
   labels: {{- include "spillway.labels" (list . "controller") | nindent 4 }}
 rules:
-  # For consumers of early versions. The policy spillway-tenant-tokens refuses it unless share.tokenRenewal is Any.
+  # For consumers with chart 0.2. The policy spillway-tenant-tokens refuses it unless share.tokenRenewal is Any.
   - apiGroups: [""]
     resources: [serviceaccounts/token]
     resourceNames: [consumer]

@@ -1,6 +1,6 @@
 {{- /*
 The permissions of CoreDNS outlive services.enabled and the release: with the option multicluster in its main server block,
-no new pod of CoreDNS becomes ready without them. Earlier versions created them without the annotations that keep them, so
+no new pod of CoreDNS becomes ready without them. Chart 0.2 created them without the annotations that keep them, so
 they stay in the release for as long as they exist.
 */ -}}
 {{- $live := lookup "rbac.authorization.k8s.io/v1" "ClusterRoleBinding" "" "spillway-services-dns" | default dict }}
