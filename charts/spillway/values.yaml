@@ -22,7 +22,7 @@ imagePullSecrets: []
 # Additional labels for every object of the chart.
 commonLabels: {}
 
-# Log level: debug, info, warn or error.
+# Log level: debug, info, warn or error. Logs are JSON lines.
 logLevel: info
 
 # DNS domain of this cluster's Services, as configured in its kubelets.
@@ -46,7 +46,8 @@ crds:
 preDeleteHook:
   # Block the uninstall while the cluster has Peerings, because only the controller can finalize them. The hook is a Job
   # with the controller's image, permissions and placement. `helm uninstall --no-hooks` skips it, and `spillway
-  # uninstall` does not need it.
+  # uninstall` does not need it. The log of a failed hook stays for an hour: `kubectl -n spillway-system logs
+  # job/spillway-check-no-peerings`.
   enabled: true
 
 priorityClasses:
@@ -77,7 +78,8 @@ network:
   gateways: 1
   # UDP port of gateway slot 0, and its TCP port for the TLS transport. Slot 1 uses the next port, and so on. All nodes
   # use the same ports. If 0, a new installation uses 51840, and an upgrade keeps its port. Tools that render the chart
-  # without cluster access, such as Argo CD, get 51820.
+  # without cluster access, such as Argo CD, get 51820. Avoid the WireGuard ports of other programs: 51820 and 51821
+  # (Flannel, Calico, Antrea), 51871 (Cilium) and 41641 (Tailscale).
   port: 0
   # UDP and TCP port of the gossip protocol with which agents detect failures. All nodes use the same port.
   gossipPort: 7947
@@ -141,7 +143,9 @@ controller:
     # Skip the verification of kubelet certificates. Use it if the cluster's CA does not sign them.
     kubeletInsecureTLS: false
   # Resource requests and limits of a replica. The memory limit holds 10,000 offloaded pods, and the request about 2000.
-  # Do not set a CPU limit: it only slows the controller down.
+  # With this limit, 10,000 twins fit into one namespace if each takes less than 4.7 KiB in the cache. Do not set a CPU
+  # limit: it only slows the controller down. As in the other containers, GOMEMLIMIT is 95% of the memory limit unless
+  # you set it in extraEnv.
   resources:
     requests:
       cpu: 50m
@@ -197,7 +201,8 @@ node:
   stateDir: /var/lib/spillway
   # Host TCP port for /metrics, /report, /healthz and /readyz.
   httpPort: 9640
-  # Resource requests and limits of an agent.
+  # Resource requests and limits of an agent. A gateway with userspace WireGuard can exceed the memory request, so raise
+  # it on nodes under memory pressure.
   resources:
     requests:
       cpu: 20m
@@ -290,7 +295,7 @@ logs:
   # Secret in spillway-system whose key ca.crt holds the CA of the log store's certificate. If empty, the public CAs are
   # used.
   caSecret: ""
-  # Resource requests and limits of the log collector.
+  # Resource requests and limits of the log collector. The memory limit is meant for 3000 containers.
   resources:
     requests:
       cpu: 20m
