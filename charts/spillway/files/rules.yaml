@@ -2,6 +2,7 @@
 groups:
 - name: spillway
   rules:
+  # At a provider, a tenant that is revoked or has not joined does not fire this alert.
   - alert: SpillwayPeerNotReady
     expr: spillway_peering_condition{condition="Ready", status="true"} == 0 unless on (peer) spillway_tenant_inactive == 1
     for: 5m
