@@ -1,7 +1,8 @@
 package v1alpha1
 
 // Prices are what this cluster pays for the resources that its pods request in a peer. Spillway uses them only to
-// report cost, and does not send them to the peer. A price that is not set is unknown; "0" means free.
+// report cost, and does not send them to the peer. A price that is not set is unknown; "0" means free. The
+// label spillway.dev/price, for burst.choose: Cheapest, is independent of these prices.
 type Prices struct {
 	// currency is the ISO 4217 code of the prices, such as USD or EUR. Amounts in different currencies are never added.
 	// +required

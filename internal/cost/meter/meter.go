@@ -171,7 +171,9 @@ func (p *peer) needsLoad() bool {
 	return p.counters == nil && p.peering != nil && (p.peering.Spec.Borrow != nil || len(p.peering.Status.Nodes) > 0)
 }
 
-// hasSynced reports whether the pods on all virtual nodes are known.
+// hasSynced reports whether the pods on all virtual nodes are known. It stays false while a new leader cannot start the
+// peer's virtual nodes, for example because the provider offers nothing. The rates of the checkpoint apply meanwhile,
+// up to maxCheckpointAge.
 func (p *peer) hasSynced() bool {
 	for node := range p.pools {
 		if p.watches[node] == nil {

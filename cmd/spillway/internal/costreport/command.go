@@ -39,9 +39,11 @@ func Command(term console.Terminal) *cobra.Command {
 		Use:   "cost",
 		Short: "Show what the pods in peers cost, by namespace and peer",
 		Long: `Show what the pods in peers cost per hour now: their requests multiplied by the prices in spec.borrow of each Peering.
+This needs permission to list Peerings, and pods in all namespaces or in the one of --namespace.
 
 With --prometheus, show what they cost in a period instead. That needs a Prometheus that scrapes the controller, and no
 access to the cluster. A bearer token is read from --prometheus-token-file or $` + tokenEnv + `.
+The period begins and ends at the last scrape before each time.
 
 A cost without a price is unknown, and null in JSON. If only some resources have a price, the cost is a lower bound, and
 the column UNPRICED names the others. Amounts in different currencies are never added.`,

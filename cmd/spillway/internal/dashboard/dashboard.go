@@ -56,7 +56,8 @@ func Command(term console.Terminal) *cobra.Command {
 The page follows the cluster until you interrupt the command.
 
 Nothing is installed in the cluster. The command uses your kubeconfig and your permissions: if you may see only some
-namespaces, the page shows those. It never reads the contents of Secrets.
+namespaces, the page shows those. If you also may not list namespaces, it shows your context's. It never reads the
+contents of Secrets, and the page loads nothing from the network.
 
 The server listens on 127.0.0.1 only. The printed URL contains a random token: any user of this machine who has the URL
 can see the page.`,
