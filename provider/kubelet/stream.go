@@ -146,7 +146,8 @@ func (s *streamProxy) upgradeHandler(subresource string, query func(url.Values, 
 	}
 }
 
-// proxyUpgrade proxies the caller's connection to the peer until either side closes.
+// proxyUpgrade proxies the caller's connection to the peer until either side closes. A long output that ends while the
+// client sends a ping can be truncated. That also happens with a real kubelet.
 func (s *streamProxy) proxyUpgrade(w http.ResponseWriter, r *http.Request, p *peerClient, location *url.URL) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)

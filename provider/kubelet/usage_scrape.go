@@ -40,7 +40,7 @@ const (
 	// scrapeRetryInterval is how long a transient error is cached.
 	scrapeRetryInterval = 2 * time.Second
 	// The limit on a decompressed response grows with the number of pods in the peer, up to maxResponseSize. A pod has
-	// about 40 KB of cAdvisor metrics.
+	// about 40 KB of cAdvisor metrics, which take about 65 KB of memory in the provider, and at home during a scrape.
 	baseResponseSize, responseSizePerPod, maxResponseSize = 16 << 20, 256 << 10, 512 << 20
 )
 
