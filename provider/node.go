@@ -294,7 +294,8 @@ func (n *nodeController) status() (registered bool, err error) {
 // whether the peer is reachable.
 func (n *nodeController) Ping(ctx context.Context) error { return ctx.Err() }
 
-// desiredNode builds the desired Node.
+// desiredNode builds the desired Node. status.runtimeHandlers and status.features stay empty, because no scheduler or
+// admission plugin reads them. If the provider's runtime lacks what a pod needs, its kubelet's Warning is forwarded.
 func (n *nodeController) desiredNode() *corev1.Node {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -343,8 +344,8 @@ func (n *nodeController) desiredNode() *corev1.Node {
 }
 
 // providerID returns an ID that is unique to the node, because Karpenter indexes nodes by it. The field is immutable,
-// so Nodes created by early versions keep an ID derived from their peer. The ID must not have more path segments: the
-// cluster autoscaler for Compute Engine fails on an ID that does not split into three.
+// so Nodes created by the first build of chart 0.2 keep an ID derived from their peer. The ID must not have more path
+// segments: the cluster autoscaler for Compute Engine fails on an ID that does not split into three.
 func providerID(node string) string { return "spillway://" + node }
 
 // allocatableLocked returns the peer's offer plus one pod for each guard, since guards use none of the peer's capacity.

@@ -15,8 +15,8 @@ import (
 
 // adopt updates an existing Node in ways that the NodeController does not, since it writes the spec only on creation.
 // It sets the taint's value to the Peering's name, updates the pool's taints, and gives up ownership of topology labels
-// set by an earlier version, so that they stay until a user removes them: pods may select them. Other taints and
-// spec.unschedulable are preserved. It reports whether the Node exists.
+// set by the first build of chart 0.2, so that they stay until a user removes them: pods may select them. Other taints
+// and spec.unschedulable are preserved. It reports whether the Node exists.
 func (n *nodeController) adopt(ctx context.Context) (exists bool, err error) {
 	existing, err := n.client.CoreV1().Nodes().Get(ctx, n.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {

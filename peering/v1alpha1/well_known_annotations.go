@@ -6,7 +6,8 @@ const (
 	// It matches the metadata.labels of Peerings, and overrides OffloadPolicies, Migrations and ServiceExports.
 	AnnotationPeerSelector = "spillway.dev/peer-selector"
 
-	// KeyEvents on a pod selects which of its twin's Events are copied home. By default, only Warnings are.
+	// KeyEvents on a pod selects which of its twin's Events are copied home. By default, only Warnings are, because
+	// Normal Events would cost several writes for each pod.
 	KeyEvents = "spillway.dev/events"
 
 	// EventsAll is the value of KeyEvents that also copies Normal Events.

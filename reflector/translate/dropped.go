@@ -98,7 +98,7 @@ func EssentialFields(spec *corev1.PodSpec) sets.Set[string] {
 
 // PrunedFields returns the paths of the fields that are set in sent but not in stored. An API server drops unknown
 // fields, and those of disabled feature gates, without an error. Paths have no list indexes, because admission may
-// insert and reorder items.
+// insert and reorder items. A field that is removed from only some containers or volumes is therefore not reported.
 func PrunedFields(sent, stored *corev1.PodSpec) ([]string, error) {
 	want, err := fieldParents(sent)
 	if err != nil {

@@ -3,7 +3,6 @@ package translate
 import (
 	"net/netip"
 	"os"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -129,21 +128,14 @@ func TestEssentialFields(t *testing.T) {
 	}
 }
 
-// TestFields_AreDocumented requires docs/reference/differences.md to name each field of a PodSpec that a twin does not get
-// unchanged, and each field that an Event or a refusal can name.
+// TestFields_AreDocumented requires docs/reference/differences.md to name each field that an Event or a refusal can
+// name. TestFields requires fields.md to describe all others.
 func TestFields_AreDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/differences.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	table, inSpec := fieldTable(t, fieldsTable), map[string]bool{}
-	findUnlistedFields(reflect.TypeFor[corev1.PodSpec](), "spec", table, inSpec, func(string, string) {})
 	paths := sets.New[string]()
-	for field := range inSpec {
-		if table[field] == "dropped" || table[field] == "changed" {
-			paths.Insert(field)
-		}
-	}
 	fill := validFiller(1)
 	for range randomPods / 10 {
 		var local corev1.Pod
