@@ -1,4 +1,4 @@
-# `make` without a goal shows what there is.
+# `make` without a goal lists the targets.
 
 SHELL       := /bin/bash -o pipefail
 .SHELLFLAGS := -ec
@@ -6,7 +6,7 @@ SHELL       := /bin/bash -o pipefail
 
 # Packages that say what they need (//suite:needs) start clusters, and are run by e2e/suite. All others have unit tests.
 UNIT := $$(go list ./... | grep -vxF "$$(grep -rl --include='*.go' '^//suite:needs' e2e | xargs -n1 dirname | sed 's|^|github.com/spillway-dev/spillway/|')")
-# Of these, the packages in which one thing can run beside another. In the others the race detector finds nothing, and takes five times as long.
+# Of these, the packages with concurrent code. In the others the race detector finds nothing, and takes five times as long.
 BESIDE := grep -rlE --include='*.go' '(^|[[:space:]])go (func|[a-zA-Z_.]+\()|[.]Go[(]|httptest|informertest|informers|[.]Parallel[(][)]' . | xargs -n1 dirname | sort -u | sed 's|^[.]|github.com/spillway-dev/spillway|'
 # Not `go tool`, which ignores the flags below and so compiles everything once more.
 TOOL := go run -modfile=tools/go.mod
@@ -20,7 +20,7 @@ export GOFLAGS := $(filter-out -gcflags=all=-dwarf=false,$(GOFLAGS)) -gcflags=al
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOGC := off
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOMEMLIMIT := 3GiB
 test-unit test-race: export GOGC := 400
-# What waits for most of its time begins first, and many tests at a time.
+# Packages that mostly wait start first, and many tests run in parallel.
 UNITS := go test -vet=off -ldflags=-s -p 4 -parallel 6
 
 # RUN is a pattern of test or benchmark names; empty: all.
@@ -34,7 +34,7 @@ export SPILLWAY_LAB_DOWNLOAD := $(DOWNLOAD)
 ARGS ?=
 # FUZZTIME is how long `make fuzz` runs each fuzz test.
 FUZZTIME ?= 1m
-# VERSION is what the programs say of themselves and the tag of the image: that of the chart, which asks for it.
+# VERSION is the version of the programs and the tag of the image. It defaults to the appVersion of the chart.
 VERSION ?= $(shell sed -n 's/^appVersion: *//p' charts/spillway/Chart.yaml | tr -d '"')
 LDFLAGS := -s -X github.com/spillway-dev/spillway/internal/version.version=$(VERSION)
 
@@ -45,7 +45,7 @@ help: ## Show this
 	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: demo
-demo: ## Show the whole way on two clusters of this machine (KEEP=1 leaves them for playing)
+demo: ## Offload, burst, migrate and un-peer on two local clusters (KEEP=1 keeps them running)
 	@echo "Two Kubernetes clusters on this machine will lend each other capacity. The first run compiles Kubernetes from source: on two"
 	@echo "cores that takes 10 to 15 minutes. Later runs start at once. DOWNLOAD=1 fetches Kubernetes. Ctrl-C ends everything."
 	@command -v go >/dev/null || { echo "Go is missing: install Go 1.26 or newer from https://go.dev/dl"; exit 1; }
@@ -53,11 +53,11 @@ demo: ## Show the whole way on two clusters of this machine (KEEP=1 leaves them 
 	@KEEP=$(KEEP) exec bin/start $(ARGS)
 
 .PHONY: lab-up
-lab-up: bin/lab ## Start two clusters to play with (ARGS="--help" says how to ask for others; DOWNLOAD=1 fetches Kubernetes, for make demo too)
+lab-up: bin/lab ## Start two clusters (ARGS=--help lists the options; DOWNLOAD=1 downloads Kubernetes, also for make demo)
 	bin/lab up $(ARGS)
 
 .PHONY: lab-down
-lab-down: bin/lab ## Take away every lab of this user, also one that was killed half-way
+lab-down: bin/lab ## Remove all labs of this user, including those that were killed
 	bin/lab down $(ARGS)
 
 .PHONY: prerequisites
@@ -84,7 +84,7 @@ bin/kubectl-spillway: bin/spillway
 	ln -sf spillway $@
 
 .PHONY: images
-images: ## Write the container images to bin/images (ARGS="--platforms linux/arm64" for others than both)
+images: ## Write the container images to bin/images (ARGS="--platforms linux/arm64" selects platforms)
 	go run ./build/images --platforms linux/amd64,linux/arm64 --out bin/images --version $(VERSION) $(ARGS)
 
 .PHONY: release
@@ -94,7 +94,7 @@ release: ## Write everything that a release needs to bin/release: programs for s
 	go run ./build/release --out bin/release --version $(VERSION) $(ARGS)
 
 .PHONY: generate
-generate: ## Write deepcopy functions and CRDs from the types, and the pages of docs/ that say what is in the code
+generate: ## Generate the deepcopy functions, the CRDs and the reference pages
 	$(CONTROLLER_GEN) object crd:crdVersions=v1 paths=./peering/v1alpha1/... output:crd:dir=charts/spillway/files/crds
 	$(UNITS) ./cmd/spillwayd -run '^TestMetrics_Page$$' -update
 	go run ./build/docs
@@ -154,7 +154,7 @@ bench: bin/lab ## Measure Spillway against plain Kubernetes, with the tunnel up 
 	go run ./e2e/bench $(ARGS)
 
 .PHONY: bench-scale
-bench-scale: bin/lab ## Measure up to 10 000 pods, 1000 namespaces and 20 peers, each beside its floor (root); prints tables and writes JSON
+bench-scale: bin/lab ## Measure up to 10 000 pods, 1000 namespaces and 20 peers, each against its baseline (root); prints tables and writes JSON
 	bin/lab build
 	go run ./e2e/bench -scale $(ARGS)
 
@@ -173,7 +173,7 @@ bench-services: bin/lab ## Measure how soon a Service of home is at the provider
 	go run ./e2e/bench/services $(ARGS)
 
 .PHONY: bench-hung
-bench-hung: bin/lab ## Measure what a peer that hangs costs pods for another
+bench-hung: bin/lab ## Measure how much an unresponsive peer delays the pods of another
 	bin/lab build
 	go run ./e2e/bench/hung $(ARGS)
 
@@ -201,7 +201,7 @@ lint: ## Run staticcheck
 	$(TOOL) honnef.co/go/tools/cmd/staticcheck -tags privileged ./...
 
 .PHONY: verify-generate
-verify-generate: ## Fail when the generated files are not those that `make generate` writes
+verify-generate: ## Fail if the generated files are out of date
 	@$(UNITS) ./cmd/spillwayd -run '^TestMetrics_Page$$'
 	@new=$$(mktemp -d); trap 'rm -rf "$$new"' EXIT; \
 	$(CONTROLLER_GEN) object crd:crdVersions=v1 paths=./peering/v1alpha1/... output:object:dir=$$new output:crd:dir=$$new/crds; \
