@@ -12,6 +12,8 @@
 //   - events forwards the peers' Events.
 //   - inventory counts the objects in a peer.
 //
+// All pools of a peer share one Pair, because two Pairs would take each other's twins for orphans.
+//
 // Example:
 //
 //	home := reflector.NewHome(reflector.HomeConfig{Client: client, Origin: clusterID, Log: log})

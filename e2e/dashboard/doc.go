@@ -3,7 +3,10 @@
 //
 // The test runs on simulated nodes and needs no root, but it needs chromium and chromedriver.
 //
+// The page's modules in cmd/spillway/internal/dashboard/web have no build step. No other browser is tested.
+//
 //	go test -v ./e2e/dashboard
+//	make bench-scenarios RUN=Dashboard   # the page and the CLI with 10,000 pods
 //
 //suite:needs cores=0.7 memory=2GiB takes=1m
 package dashboard

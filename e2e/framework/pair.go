@@ -3,6 +3,10 @@
 // Package framework starts the fixture for tests and benchmarks of offloaded pods: two peered clusters, each with one
 // real node and Spillway. The provider, west, lends capacity to the consumer, east.
 //
+// It also has what all scenarios share: waiting ([Eventually], [Consistently]), clusters that tests share
+// ([SharedFixture]) or use in turn ([Pool]), and the short and long form of a test ([ShortOrLong]). Scenarios shorten
+// every duration that users can set, so the defaults are tested in virtual time.
+//
 //	d, err := framework.Start(ctx, framework.Options{Tunnel: true})
 //	if err != nil { … }
 //	defer d.Down(context.WithoutCancel(ctx))

@@ -20,7 +20,8 @@
 //	client := kubernetes.NewForConfigOrDie(l.Cluster("east").Config())
 //
 // The first use builds the binaries, which takes minutes, or downloads them if SPILLWAY_LAB_DOWNLOAD=1 is set. They are
-// cached by content and shared by all checkouts; see [Binary].
+// cached by content and shared by all checkouts; see [Binary]. SPILLWAY_LAB_VERSIONS sets the Kubernetes versions of
+// tests, and SPILLWAY_LAB_KUBERNETES names a directory of prebuilt binaries, such as DIR/1.34/kube-apiserver.
 //
 //suite:needs cores=0.6 memory=2GiB takes=1m
 package lab

@@ -51,7 +51,8 @@ type ClusterOptions struct {
 	// Metrics runs metrics-server next to the cluster to serve metrics.k8s.io (for `kubectl top` or a CPU-based
 	// HorizontalPodAutoscaler). It scrapes all nodes except simulated ones, which have no kubelet.
 	Metrics bool
-	// Karpenter runs Karpenter beside the cluster, with a NodePool of simulated nodes.
+	// Karpenter runs Karpenter beside the cluster, with a NodePool of simulated nodes. Further NodePools must set the
+	// node label lab.spillway.dev/simulated to "true".
 	Karpenter bool
 	// InstanceTypes, if set, replaces the instance types of Karpenter's cloud provider, which have no GPUs. It maps names
 	// to capacities. Karpenter reserves 100m of CPU and 10Mi of memory on each node.

@@ -20,7 +20,8 @@ import (
 const StorageDriver = nodespec.StorageDriver
 
 // The StorageClasses of a cluster with ClusterOptions.Storage. All but ClassShared are disks: they bind at the first
-// consumer, have a fixed size, and attach to one real node of the cluster at a time.
+// consumer, have a fixed size, and attach to one real node of the cluster at a time. A disk honors fsGroup and can be
+// cloned. Like a zonal disk, it has node affinity, to all real nodes. Block volumes and ReadWriteMany on a disk fail.
 const (
 	// ClassDisk is the default: ext4, expandable. Without CAP_SYS_RESOURCE an expansion completes at the next mount.
 	ClassDisk = "disk"

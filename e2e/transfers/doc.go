@@ -3,7 +3,8 @@
 //
 // The package contains only tests. They require root and `make prerequisites`, and share one pair of clusters. Those
 // that disturb it run one at a time and mostly wait, so the suite gives them their own pair and runs other packages
-// beside them. testbed.LabEnv describes how to keep the clusters for debugging.
+// beside them. testbed.LabEnv describes how to keep the clusters for debugging. SPILLWAY_SEED repeats the kills of
+// TestFaults.
 //
 //	go test -v -timeout 30m ./e2e/transfers
 //

@@ -4,6 +4,8 @@
 // Decide, which combines that result with what OffloadPolicies, Migrations and labels grant, and with what running pods
 // need.
 //
+// The chart's admission policies evaluate the same rule in CEL. A test in e2e/scenario compares both implementations.
+//
 //	if rule := residency.Check(namespace, peering); rule.Verdict != residency.Allowed {
 //		log.Info(rule.Message)
 //	}

@@ -4,6 +4,8 @@
 // (pvcs.go).
 //
 // On a provider, a separate validating webhook checks that new tenant pods fit into the tenant's share (share.go).
+// Unlike a mutating webhook, it sees the pod as it will be stored, with its UID. Only the leader has the totals, so other
+// replicas forward these reviews. If it does not respond in time, only the ResourceQuotas apply.
 //
 //	server, err := admission.New(admission.Config{…})
 //	go server.Run(ctx)                // every replica serves requests

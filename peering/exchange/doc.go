@@ -3,7 +3,8 @@
 // provides the IP, and EndpointSlices with translated addresses. Package clusterset merges the exports of one name.
 //
 // Both sides of a Peering write their exports as messages: ConfigMaps in one namespace of the provider, called the
-// exchange namespace or mailbox. The messages outlast a restart and an outage of the other side.
+// exchange namespace or mailbox. The messages outlast a restart and an outage of the other side. A process
+// removes nothing before it has synced that namespace.
 //
 //	exchange, err := exchange.New(exchange.Config{REST: config, Client: client, ClusterID: id, Expected: peers, Log: log})
 //	go exchange.Run(ctx)

@@ -4,6 +4,9 @@
 //
 // Package policy implements the rules. This package knows a peer only by the labels of its virtual node.
 //
+// The package also applies the policies and data residency rules to each virtual node. It shares the status of a policy
+// with package placer: this package writes its fields by merge patch, and the placer those of bursts by server-side apply.
+//
 //	policies, err := offload.NewPolicies(config)
 //	go policies.Run(ctx)
 //	rules := policies.Pod(namespace, pod, node)

@@ -1,6 +1,9 @@
 // Package policy evaluates the OffloadPolicies and Migrations of a namespace for its pods. It uses no client, clock or
 // global state: every function depends only on its arguments and listers, and is safe for concurrent use.
 //
+// It also computes a namespace's grant to a peer (grant.go), which is the input of residency.Decide. Steering expresses
+// peers as node affinity on labels, so that the set of peers can change while a pod is pending.
+//
 //	set := policy.NewSet(policies, migrations)    // of one namespace
 //	reason := set.ClosedReason(namespace)         // empty if its pods may be offloaded
 //	steered, ok := set.Steer(pod)                 // at admission

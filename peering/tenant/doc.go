@@ -7,6 +7,16 @@
 // The package trusts nothing that a consumer writes. It does not know how a consumer connects, and knows its pods only
 // by their resource requests.
 //
+// A tenant has three ServiceAccounts. The consumer acts as "consumer", with short-lived tokens. The long-lived credential
+// belongs to "renewal", and an invitation is an expiring token of "invited", which an admission policy lets add one
+// request. The chart defines their ClusterRoles, and spillwayd may bind only these, so it needs neither the verb escalate
+// nor the permissions that it grants. Revoking access deletes "consumer" and "invited", and disables the credential
+// reversibly.
+//
+// By default the name of a tenant namespace has a suffix, so that a tenant cannot take names that the provider needs.
+// Each namespace's quota is what the tenant's other namespaces leave of the offer. Partitioning the offer instead would
+// slow down every namespace.
+//
 //	tenants := &tenant.Tenants{Client: client, Caches: caches, Made: map[string]*tenant.State{}}
 //	waiting, err := tenants.Ensure(ctx, peering, status, time.Now())
 package tenant

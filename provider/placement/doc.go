@@ -1,6 +1,9 @@
-// Package placement decides which pods overflow to a peer and which come home (Decide), and which pods of a workload
-// move next (Next). It is pure: all input, including the time, is passed as arguments, and the order of lists does not
-// matter. Package placer collects the input and applies the decisions.
+// Package placement decides which pods overflow to which pool of a peer, are taken back or come home (Decide), and which
+// pods of a workload move next (Next). It is pure: all input, including the time, is passed as arguments, and the order
+// of lists does not matter. Package placer collects the input and applies the decisions.
+//
+// History is not persisted. A new process waits for the stabilization window again, so it never moves a pod early. The
+// state of a move is on the pod, so a new process resumes it.
 package placement
 
 import (

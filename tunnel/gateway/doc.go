@@ -9,7 +9,7 @@
 // quorum: a majority of the known gateways, or the survivor of two.
 //
 // A slot holder sends heartbeats to the other gateways several times a second. Holders are pinged only if their
-// heartbeats stop, or if they run an older version that sends none.
+// heartbeats stop, or if they run chart 0.2, which sends none.
 //
 // Every node computes the same assignment from the membership. A free slot goes to the gateway with the fewest slots. A
 // gateway that rejoins without a slot takes one from a gateway that holds several. The new holder claims the slot

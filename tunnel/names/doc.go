@@ -5,7 +5,8 @@
 // name; the forwarder queries the cluster DNS with the local name, and rewrites the response to the home name.
 //
 // It also resolves the Services that other clusters export. Pods query them like any other name, and the cluster's DNS
-// servers can forward such queries to SetPort.
+// servers can forward such queries to SetPort. That port refuses other names, to prevent a loop. The forwarder has no
+// cache, because the cluster DNS has one.
 //
 // The package works on addresses, names and maps. It does not know about pods, tenants or the source of the Table.
 //

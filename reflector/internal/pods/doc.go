@@ -2,4 +2,8 @@
 //
 // Reconcile reads the caches, gets the next step from the pure function plan, and applies it with at most one write. A
 // twin is created only after the objects that it references have reached the peer, which other controllers see to.
+//
+// Home's scheduler places only new pods, so a pod can leave a peer only by being replaced. It is evicted if the provider
+// has no capacity for a recreated twin (evict.go). After RecreateAfter without its peer it is force-deleted, because a
+// StatefulSet waits for the old object.
 package pods

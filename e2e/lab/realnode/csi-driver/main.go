@@ -7,7 +7,8 @@
 //	csi-driver node DIR NODE CLUSTER              runs in each real node and registers with its kubelet
 //
 // DIR holds the volumes of one cluster. Mounts exist only in a node's mount namespace, and the kernel detaches a loop
-// device when its last mount is gone, so a killed node leaves neither behind.
+// device when its last mount is gone, so a killed node leaves neither behind. A /dev/loopN that the kernel has added
+// stays.
 package main
 
 import (
