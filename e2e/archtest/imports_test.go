@@ -111,7 +111,7 @@ func internalImportViolations(from string, p pkg) []string {
 	own := componentOf(from)
 	if own.path == "" {
 		return []string{fmt.Sprintf("%s is in no component: put the package below one of the directories of the import table, "+
-			"or, if it is a new component, give it a row in components() and in docs/develop/packages.md", from)}
+			"or, if it is a new component, give it a row in components() and in docs/develop/architecture.md", from)}
 	}
 	var violations []string
 	for _, imported := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
