@@ -137,7 +137,7 @@ func (d *demo) labUpArgs() []string {
 	args := []string{"up", "--name", d.name, "--clusters", home + "," + cloud}
 	if d.realNodes {
 		if len(missingForDatabase()) == 0 {
-			args = append(args, "--storage")
+			args = append(args, "--storage", "--database")
 		}
 		// the install step installs Spillway
 		return append(args, "--in-cluster", "--nodes", "0", "--real", fmt.Sprint(nodesPerCluster))

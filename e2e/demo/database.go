@@ -103,13 +103,6 @@ func (d *demo) runMigrate(ctx context.Context, args ...string) error {
 }
 
 func (d *demo) startDatabase(ctx context.Context) error {
-	l, err := lab.Attach(d.name)
-	if err != nil {
-		return err
-	}
-	if err := l.RealNodes().LoadDatabaseImage(ctx); err != nil {
-		return err
-	}
 	if err := d.runCommandWithInput(ctx, databaseManifest, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
 		return err
 	}

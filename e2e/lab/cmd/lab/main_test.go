@@ -122,6 +122,12 @@ func TestUpOptions(t *testing.T) {
 			t.Errorf("--storage with root = %t: %+v", root, opts.Clusters)
 		}
 	}
+	for flag, want := range map[string][]bool{"b": {false, true}, allClusters: {true, true}} {
+		o.karpenter = []string{flag}
+		if opts, _, _ := o.labOptions(true); opts.Clusters[0].Karpenter != want[0] || opts.Clusters[1].Karpenter != want[1] {
+			t.Errorf("--karpenter=%s: %+v", flag, opts.Clusters)
+		}
+	}
 	o.proxy = "nftables"
 	if opts, _, _ := o.labOptions(true); opts.Clusters[1].KubeProxy != realnode.NFTables {
 		t.Errorf("--kube-proxy nftables: %+v", opts.Clusters)
@@ -135,6 +141,9 @@ func TestUpOptions(t *testing.T) {
 		"--cpu":     func(o *upOptions) { o.cpu = "lots" },
 		"--label":   func(o *upOptions) { o.labels = []string{"x"} },
 		"--taint":   func(o *upOptions) { o.taints = []string{"x=y:Sometimes"} },
+		// a cluster that does not exist
+		"--karpenter": func(o *upOptions) { o.karpenter = []string{"c"} },
+		"--database":  func(o *upOptions) { o.database, o.real = true, 0 },
 		// Spillway's pods could be scheduled to simulated nodes
 		"--nodes": func(o *upOptions) { o.inCluster, o.spillway = true, true },
 	} {

@@ -86,6 +86,11 @@ func runUntilStopped(ctx context.Context, l *lab.Lab, m *startupReporter, reques
 	if err := startSpillway(ctx, l, request); err != nil {
 		return err
 	}
+	if request.Database {
+		if err := l.RealNodes().LoadDatabaseImage(ctx); err != nil {
+			return err
+		}
+	}
 	return l.Serve(ctx, func() { m.send(startupMessage{Ready: true}) })
 }
 

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -24,6 +25,9 @@ import (
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
 )
 
+// allClusters is the value of --karpenter without an argument. It is not a valid cluster name.
+const allClusters = "*"
+
 // upOptions are the flags of up.
 type upOptions struct {
 	name     string
@@ -33,6 +37,7 @@ type upOptions struct {
 	networks []string // pod networks of the real nodes: one for all clusters, or one per cluster
 	policies bool
 	storage  bool
+	database bool
 	proxy    string   // kube-proxy mode
 	versions []string // Kubernetes versions: one for all clusters, or one per cluster
 
@@ -41,7 +46,7 @@ type upOptions struct {
 
 	audit     bool
 	metrics   bool
-	karpenter bool
+	karpenter []string // names of clusters, or allClusters
 	spillway  bool
 	tunnel    bool
 	inCluster bool
@@ -79,6 +84,7 @@ func upCommand() *cobra.Command {
 	f.BoolVar(&o.policies, "policies", false, "real nodes enforce NetworkPolicies on packets")
 	f.BoolVar(&o.storage, "storage", false,
 		"install a CSI driver for the real nodes, with the StorageClasses disk (default), fixed, xfs and shared")
+	f.BoolVar(&o.database, "database", false, "real nodes have the image "+realnode.DatabaseImage+", with this machine's PostgreSQL")
 	f.StringVar(&o.proxy, "kube-proxy", string(realnode.IPTables), "mode of kube-proxy on the real nodes: iptables or nftables")
 	f.StringSliceVar(&o.versions, "kubernetes", nil,
 		"version of Kubernetes, such as 1.34 or 1.34.4, one for all clusters or one per cluster. Any version but\n"+
@@ -90,7 +96,9 @@ func upCommand() *cobra.Command {
 	f.StringArrayVar(&o.taints, "taint", nil, "taint KEY=VALUE:EFFECT of the simulated nodes (repeatable)")
 	f.BoolVar(&o.audit, "audit", false, "count API requests by client, too (costs some CPU)")
 	f.BoolVar(&o.metrics, "metrics", false, "run metrics-server beside each cluster (kubectl top, autoscalers)")
-	f.BoolVar(&o.karpenter, "karpenter", false, "run Karpenter beside each cluster; its NodePool default adds and removes simulated nodes")
+	f.StringSliceVar(&o.karpenter, "karpenter", nil,
+		"run Karpenter beside each cluster, or beside those named; its NodePool default adds and removes simulated nodes")
+	f.Lookup("karpenter").NoOptDefVal = allClusters
 	f.BoolVar(&o.spillway, "spillway", false, "build spillwayd from this checkout and run it in each cluster")
 	f.BoolVar(&o.tunnel, "tunnel", false,
 		"with --spillway: make real nodes gateways, with an agent on each, so that pods of peered clusters reach each other")
@@ -104,6 +112,30 @@ type serveRequest struct {
 	Options  lab.Options
 	Spillway bool
 	Tunnel   bool
+	Database bool
+}
+
+// validate checks that the flags are consistent.
+func (o upOptions) validate(isRoot bool) error {
+	hasRealNodes := o.real > 0 && isRoot
+	switch networks, versions := len(o.networks), len(o.versions); {
+	case o.inCluster && !hasRealNodes:
+		return errors.New("--in-cluster needs real nodes: run as root, with --real 1 or more")
+	case o.database && !hasRealNodes:
+		return errors.New("--database needs real nodes: run as root, with --real 1 or more")
+	case o.inCluster && o.spillway && o.nodes > 0:
+		return errors.New("--spillway --in-cluster needs --nodes 0: on simulated nodes the pods of Spillway would only seem to run")
+	case networks > 1 && networks != len(o.clusters):
+		return fmt.Errorf("--network has %d kinds for %d clusters: specify one for all, or one per cluster", networks, len(o.clusters))
+	case versions > 1 && versions != len(o.clusters):
+		return fmt.Errorf("--kubernetes has %d versions for %d clusters: specify one for all, or one per cluster", versions, len(o.clusters))
+	}
+	for _, name := range o.karpenter {
+		if name != allClusters && !slices.Contains(o.clusters, name) {
+			return fmt.Errorf("--karpenter names the cluster %q, which is not in --clusters", name)
+		}
+	}
+	return nil
 }
 
 // labOptions converts the flags to lab.Options. Without root it replaces real nodes with simulated ones and returns a
@@ -111,11 +143,8 @@ type serveRequest struct {
 func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 	opts := lab.Options{Name: o.name, Audit: o.audit, Serve: true, InCluster: o.inCluster}
 	warning := ""
-	if o.inCluster && (o.real == 0 || !isRoot) {
-		return opts, "", errors.New("--in-cluster needs real nodes: run as root, with --real 1 or more")
-	}
-	if o.inCluster && o.spillway && o.nodes > 0 {
-		return opts, "", errors.New("--spillway --in-cluster needs --nodes 0: on simulated nodes the pods of Spillway would only seem to run")
+	if err := o.validate(isRoot); err != nil {
+		return opts, "", err
 	}
 	if o.real > 0 && !isRoot {
 		warning = fmt.Sprintf("Real nodes need root. You get simulated nodes instead (%d per cluster): the API servers and the\n"+
@@ -126,15 +155,9 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 	if err != nil {
 		return opts, "", err
 	}
-	if n := len(o.networks); n > 1 && n != len(o.clusters) {
-		return opts, "", fmt.Errorf("--network has %d kinds for %d clusters: specify one for all, or one per cluster", n, len(o.clusters))
-	}
-	if n := len(o.versions); n > 1 && n != len(o.clusters) {
-		return opts, "", fmt.Errorf("--kubernetes has %d versions for %d clusters: specify one for all, or one per cluster",
-			n, len(o.clusters))
-	}
 	for i, name := range o.clusters {
-		c := lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{group}, Real: o.real, Metrics: o.metrics, Karpenter: o.karpenter}
+		c := lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{group}, Real: o.real, Metrics: o.metrics}
+		c.Karpenter = slices.Contains(o.karpenter, name) || slices.Contains(o.karpenter, allClusters)
 		if len(o.networks) > 0 && warning == "" { // simulated nodes have no pod network
 			c.Network = realnode.Network(o.networks[i%len(o.networks)])
 		}
@@ -200,7 +223,7 @@ func up(ctx context.Context, out, progress io.Writer, o upOptions) error {
 		return fmt.Errorf("lab %s is already running: stop it with `lab down %s`, or choose another --name", o.name, o.name)
 	}
 	start := time.Now()
-	if err := startOwner(ctx, progress, serveRequest{opts, o.spillway, o.tunnel}); err != nil {
+	if err := startOwner(ctx, progress, serveRequest{opts, o.spillway, o.tunnel, o.database}); err != nil {
 		return err
 	}
 	state, err := lab.ReadState(o.name)
