@@ -250,6 +250,12 @@ func podCases() map[string]func(*podFacts) {
 		"name taken": func(f *podFacts) {
 			f.setNotStarted(reasonNameTaken, "spillway-cloud: an object of that name exists there and was not created by Spillway")
 		},
+		"offload limit exceeded": func(f *podFacts) {
+			f.setNotStarted(reasonLimitExceeded, "spillway-cloud: offload less, or raise the memory limit of Spillway's controller")
+		},
+		"delayed by the provider": func(f *podFacts) {
+			f.setNotStarted(reasonDelayed, "spillway-cloud: it has not responded for 5s: an admission webhook there may be slow")
+		},
 		"twin unschedulable": func(f *podFacts) { f.setTwinUnschedulable() },
 		"namespace not labelled": func(f *podFacts) {
 			f.namespace.Labels = nil

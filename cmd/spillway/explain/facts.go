@@ -26,6 +26,8 @@ const (
 	reasonNameTaken     = "NameTakenAtProvider"
 	reasonUnschedulable = v1alpha1.ReasonTwinUnschedulable
 	reasonPoolRemoved   = "PoolRemoved"
+	reasonDelayed       = "DelayedByProvider"
+	reasonLimitExceeded = "OffloadLimitExceeded"
 
 	reasonVolumeLost        = "VolumeLost"
 	reasonVolumeUnavailable = "VolumeUnavailable"

@@ -131,7 +131,13 @@ func diagnoseRejected(f podFacts) *verdict {
 		return &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message)}
 	case reasonPoolRemoved:
 		return &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message),
-			advice: []string{"If it has a controller, Spillway replaces it after 30 s. To see the pools: " + f.ref().Spillway("status", peer)}}
+			advice: []string{"If it has a controller and no PVC, Spillway replaces it after 30 s. To see the pools: " +
+				f.ref().Spillway("status", peer)}}
+	case reasonLimitExceeded: // the limit is this cluster's, and the message says how to raise it
+		return &verdict{text: fmt.Sprintf("is not sent to the peer %s: %s", peer, message)}
+	case reasonDelayed:
+		return &verdict{text: fmt.Sprintf("is waiting for the peer %s: %s", peer, message),
+			advice: []string{"Spillway keeps retrying. If this lasts, ask the administrators of " + peer + "."}}
 	case reasonNameTaken:
 		return &verdict{text: fmt.Sprintf("cannot be created in the peer %s: %s", peer, message),
 			advice: []string{"Another object in the tenant namespace has this name; ask the provider to delete it, or rename yours. " + retryNote}}
