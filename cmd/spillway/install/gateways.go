@@ -13,6 +13,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/nodegroups"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -35,11 +36,24 @@ func (i *installRun) chooseGateways() ([]string, error) {
 	if i.options.noTunnel || i.options.command == "upgrade" {
 		return nil, nil
 	}
-	return pickGateways(i.state.nodes, i.options.gatewayNodes)
+	gateways, err := pickGateways(i.state.nodes, i.options.gatewayNodes)
+	if allGatewaysTemporary(i.state.nodes, gateways) {
+		i.steps.Note("All gateways are spot nodes or Karpenter's nodes, and the tunnel fails when they are replaced. "+
+			"Label a permanent node with %s, or add that label to the template of their node group.", v1alpha1.LabelGateway)
+	}
+	return gateways, err
+}
+
+// allGatewaysTemporary reports whether nodes are added as gateways, and neither they nor an existing gateway are permanent.
+func allGatewaysTemporary(nodes []corev1.Node, added []string) bool {
+	return len(added) > 0 && !slices.ContainsFunc(nodes, func(n corev1.Node) bool {
+		return (cluster.IsGateway(&n) || slices.Contains(added, n.Name)) && !nodegroups.IsTemporary(&n)
+	})
 }
 
 // pickGateways returns the nodes to label: the requested nodes that are not gateways yet. If none is requested and the
-// cluster has no gateway, it returns the first Ready workers by name.
+// cluster has no gateway, it returns the first Ready workers by name. Temporary nodes come last, because a replacement
+// does not inherit the label.
 func pickGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 	if len(requested) > 0 {
 		return namedGateways(nodes, requested)
@@ -47,21 +61,23 @@ func pickGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 	if slices.ContainsFunc(nodes, func(n corev1.Node) bool { return cluster.IsGateway(&n) }) {
 		return nil, nil
 	}
-	var workers, controlPlane []string
+	var workers, temporary, controlPlane []string
 	for i := range nodes {
 		node := &nodes[i]
 		switch {
 		case ineligibleReason(node) != "":
 		case isControlPlane(node):
 			controlPlane = append(controlPlane, node.Name)
+		case nodegroups.IsTemporary(node):
+			temporary = append(temporary, node.Name)
 		default:
 			workers = append(workers, node.Name)
 		}
 	}
+	workers = slices.Concat(slices.Sorted(slices.Values(workers)), slices.Sorted(slices.Values(temporary)))
 	if len(workers) == 0 {
-		workers = controlPlane // for example, a single-node cluster
+		workers = slices.Sorted(slices.Values(controlPlane)) // for example, a single-node cluster
 	}
-	slices.Sort(workers)
 	return workers[:min(len(workers), defaultGatewayCount)], nil
 }
 

@@ -17,7 +17,29 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
+func TestAllGatewaysTemporary(t *testing.T) {
+	karpenter, gateway := clustertest.Labelled("karpenter.sh/nodepool", "default"), clustertest.Labelled(v1alpha1.LabelGateway, "")
+	temporary := clustertest.RealNode("a", karpenter)
+	for name, row := range map[string]struct {
+		other corev1.Node
+		added []string
+		want  bool
+	}{
+		"only a temporary node is added": {clustertest.RealNode("b"), []string{"a"}, true},
+		"a permanent node is added too":  {clustertest.RealNode("b"), []string{"a", "b"}, false},
+		"a permanent gateway exists":     {clustertest.RealNode("b", gateway), []string{"a"}, false},
+		"no node is added":               {clustertest.RealNode("b", karpenter, gateway), nil, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if got := allGatewaysTemporary([]corev1.Node{temporary, row.other}, row.added); got != row.want {
+				t.Errorf("got %t, want %t", got, row.want)
+			}
+		})
+	}
+}
+
 func TestPickGateways(t *testing.T) {
+	karpenter := clustertest.Labelled("karpenter.sh/nodepool", "default")
 	cordoned := func(n *corev1.Node) { n.Spec.Unschedulable = true }
 	controlPlane, gateway := clustertest.Labelled(labelControlPlane, ""), clustertest.Labelled(v1alpha1.LabelGateway, "")
 	for name, row := range map[string]struct {
@@ -30,6 +52,10 @@ func TestPickGateways(t *testing.T) {
 			clustertest.RealNode("b")}, nil, "a b", ""},
 		"workers before control-plane nodes": {[]corev1.Node{clustertest.RealNode("a", controlPlane),
 			clustertest.RealNode("b")}, nil, "b", ""},
+		"permanent nodes before those of Karpenter": {[]corev1.Node{clustertest.RealNode("a", karpenter),
+			clustertest.RealNode("b", karpenter), clustertest.RealNode("c")}, nil, "c a", ""},
+		"permanent nodes before spot nodes": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled("cloud.google.com/gke-spot", "true")),
+			clustertest.RealNode("b"), clustertest.RealNode("c")}, nil, "b c", ""},
 		"a cluster of one node": {[]corev1.Node{clustertest.RealNode("a", controlPlane)}, nil, "a", ""},
 		"skips ineligible nodes": {[]corev1.Node{clustertest.RealNode("a", clustertest.NotReady), clustertest.RealNode("b", cordoned),
 			clustertest.RealNode("v", clustertest.Labelled(v1alpha1.LabelPeer, "x")), clustertest.RealNode("d")}, nil, "d", ""},

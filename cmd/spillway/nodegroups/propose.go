@@ -42,6 +42,16 @@ func modelLabels() []string {
 		"karpenter.k8s.aws/instance-gpu-name", "karpenter.azure.com/sku-gpu-name", "amd.com/gpu.product-name"}
 }
 
+// IsTemporary reports whether a node is expected to be replaced soon: a spot node, or one that Karpenter may consolidate.
+func IsTemporary(node *corev1.Node) bool {
+	for key, value := range spotLabels() {
+		if node.Labels[key] == value {
+			return true
+		}
+	}
+	return node.Labels[labelNodePool] != ""
+}
+
 // spotLabels returns the labels of spot nodes.
 func spotLabels() map[string]string {
 	return map[string]string{labelCapacityType: "spot", "eks.amazonaws.com/capacityType": "SPOT",
