@@ -168,7 +168,7 @@ bench-tunnel: ## Measure the tunnel against bare wireguard-go (root); prints a t
 	go run ./e2e/bench/tunnel $(ARGS)
 
 .PHONY: bench-services
-bench-services: bin/lab ## Measure how soon a Service of home is at the provider
+bench-services: bin/lab ## Measure how long it takes to copy a Service to the provider
 	bin/lab build
 	go run ./e2e/bench/services $(ARGS)
 
@@ -188,7 +188,7 @@ bench-volumes: bin/lab ## Measure the mover of volumes against rsync over the sa
 	go run ./e2e/bench/volumes $(ARGS)
 
 .PHONY: bench-placement
-bench-placement: ## Measure a decision over 10 000 pods and 50 peers, and a whole pass of the loop around it
+bench-placement: ## Measure a placement decision for 10 000 pods and 50 peers, and a whole reconcile
 	go test -run '^$$' -bench 'Decide|Pass' -benchmem ./provider/placement ./provider/placer
 
 .PHONY: vet

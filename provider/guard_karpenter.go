@@ -50,6 +50,7 @@ var errNoTopologyKey = fmt.Errorf("guards need the node label %s or %s in a clus
 	corev1.LabelInstanceTypeStable, labelCapacityType)
 
 // karpenterTopologyKeys returns the keys that guards can use with Karpenter. Pods are rarely spread by the first.
+// A hard spread over the key in use counts the virtual node as an empty domain, unless it has nodeTaintsPolicy: Honor.
 func karpenterTopologyKeys() []string {
 	return []string{corev1.LabelInstanceTypeStable, labelCapacityType}
 }

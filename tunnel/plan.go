@@ -27,12 +27,14 @@ const (
 
 	// The rules come after those with which cloud CNI plugins route to pods (512), and before those that route from
 	// pods to the outside (1024 and above). The tunnel's tables hold only routes for traffic with peers.
+	// On AWS, the rules for pods with their own security groups come earlier, so those pods may miss the tunnel.
 	priorityInbound = 960 // + slot
 	prioritySlot    = 970 // + slot
 	priorityMain    = 980
 
 	legacyPriorityMin, legacyPriorityMax = 5360, 5380 // rule priorities of earlier releases
 
+	// Talos' KubeSpan uses the marks 0x20 and 0x40, which are inside this mask.
 	markMask  = 0x70
 	markShift = 4
 	// MaxSlots is the number of slots that the packet mark can encode.

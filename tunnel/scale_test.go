@@ -79,7 +79,9 @@ func TestManyPeers(t *testing.T) {
 }
 
 // BenchmarkManyPeers measures a gateway with 250 peers: the time to apply the topology and to add one address, and the
-// CPU time of a reconciliation that finds nothing to do, with and without another program changing nftables.
+// CPU time of a reconciliation that finds nothing to do, with and without another program changing nftables. As root:
+//
+//	go test -tags privileged -run '^$' -bench . -benchtime 1x ./tunnel ./tunnel/gateway
 func BenchmarkManyPeers(b *testing.B) {
 	for _, slots := range []int{1, 2} {
 		b.Run(fmt.Sprintf("slots=%d", slots), func(b *testing.B) {

@@ -10,9 +10,9 @@ import (
 const commandsHeader = `<!-- make generate writes this page from the commands themselves. -->
 # Commands
 
-What ` + "`--help`" + ` says, on one page. [` + "`spillway`" + `](#spillway) is for people; [` + "`spillwayd`" +
-	`](#spillwayd) is what the chart runs in a cluster.
-Exit status: 0 when it went well, 1 when it failed, 2 when the command line was wrong.
+The output of ` + "`--help`" + ` for all commands. [` + "`spillway`" + `](#spillway) is the CLI; [` + "`spillwayd`" +
+	`](#spillwayd) runs in the cluster.
+Exit status: 0 on success, 1 on failure, 2 on a usage error.
 `
 
 // commandsPage generates the command reference by running the docs subcommand of both binaries.

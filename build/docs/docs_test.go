@@ -55,11 +55,11 @@ func TestFieldsPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"## Thing\n\nThing is &lt;one&gt; of them.\n\nIt belongs to no namespace.\n",
+		"## Thing\n\nThing is &lt;one&gt; of them.\n\nIt is cluster-scoped.\n",
 		"### Thing spec\n\nspec says what is wanted.\n",
 		"| **`name`** | string |  | `a`, `b`, at most 40 characters | name of it, a\\|b. *Immutable:* the name cannot be changed. |\n",
 		"| `parts` | list of [objects](#thing-specparts) |  | at most 3 entries | parts of it. |\n",
-		"Rules among these:\n\n- give parts.\n",
+		"Validation rules:\n\n- give parts.\n",
 		"### Thing spec.parts[]\n",
 		"| `percent` | integer | `100` | 1 – 100 | percent of all. |\n",
 	} {
@@ -88,7 +88,7 @@ func TestRBAC_ReasonsComeFromComments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "### ServiceAccount `team/bob`\n\n| in | may | why |\n|---|---|---|\n" +
+	const want = "### ServiceAccount `team/bob`\n\n| scope | permissions | why |\n|---|---|---|\n" +
 		"| `shop` | `pods`: get, list<br>`deployments` (apps) named `web`: get | To read pods. |\n"
 	if text != want {
 		t.Errorf("got\n%s\nwant\n%s", text, want)
@@ -134,7 +134,7 @@ spec:
 		"| DaemonSet `n/agent` | `hostNetwork` | It is about that. |\n",
 		"| DaemonSet `n/agent` | the node's `/var/lib/x` | What is kept. |\n",
 		"| DaemonSet `n/agent` | capability `NET_ADMIN` | Links and routes. |\n",
-		"| Deployment `n/plain` | nothing beyond the level restricted | |\n",
+		"| Deployment `n/plain` | none beyond the Pod Security level restricted | |\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("missing %q in\n%s", want, text)

@@ -17,10 +17,10 @@ import (
 const fieldsHeader = `<!-- make generate writes this page from the CRDs, and those from peering/v1alpha1. -->
 # Fields
 
-Every field of every kind of the group ` + "`spillway.dev/v1alpha1`" + `. ` + "`kubectl explain`" +
-	` says the same. What the kinds are for is in
-[concepts](start/concepts.md), [policies](guides/policies.md), [bursting](guides/bursting.md) and [migration](guides/migration.md). A field in bold has to be given. What
-stands under *allowed* is checked by the API server.
+This is the API reference of ` + "`spillway.dev/v1alpha1`" + `. ` + "`kubectl explain`" +
+	` shows the same text. For an introduction, see
+[concepts](start/concepts.md), [policies](guides/policies.md), [bursting](guides/bursting.md) and [migration](guides/migration.md). Bold fields are required.
+The API server validates the constraints in the column *allowed*.
 `
 
 // fieldsPage generates the API reference from the chart's CRDs.
@@ -71,9 +71,9 @@ func renderKind(crd apiextensions.CustomResourceDefinition) string {
 	kind := crd.Spec.Names.Kind
 	version := crd.Spec.Versions[0]
 	root := *version.Schema.OpenAPIV3Schema
-	scope := "It belongs to a namespace."
+	scope := "It is namespaced."
 	if crd.Spec.Scope == apiextensions.ClusterScoped {
-		scope = "It belongs to no namespace."
+		scope = "It is cluster-scoped."
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n## %s\n\n%s\n\n%s\n", kind, paragraphs(root.Description), scope)
@@ -128,7 +128,7 @@ func renderSection(o section) string {
 	if o.schema.Description != "" {
 		b.WriteString(paragraphs(o.schema.Description) + "\n\n")
 	}
-	b.WriteString("| field | type | default | allowed | what it says |\n|---|---|---|---|---|\n")
+	b.WriteString("| field | type | default | allowed | description |\n|---|---|---|---|---|\n")
 	for _, name := range fieldNames(o.schema) {
 		b.WriteString(fieldRow(o, name))
 	}
@@ -173,7 +173,7 @@ func renderType(s apiextensions.JSONSchemaProps, title string) string {
 	case s.Items != nil && s.Items.Schema != nil:
 		return "list of " + plural(renderType(*s.Items.Schema, title))
 	case s.AdditionalProperties != nil && s.AdditionalProperties.Schema != nil:
-		return "map to " + plural(renderType(*s.AdditionalProperties.Schema, title))
+		return "map of " + plural(renderType(*s.AdditionalProperties.Schema, title))
 	case len(s.Properties) > 0:
 		return "[object](#" + anchor(title) + ")"
 	case s.Format == "date-time":
@@ -278,7 +278,7 @@ func renderRules(rules []apiextensions.ValidationRule) string {
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("\nRules among these:\n\n")
+	b.WriteString("\nValidation rules:\n\n")
 	for _, rule := range rules {
 		b.WriteString("- " + strings.TrimPrefix(renderRule(rule), "*Rule:* ") + "\n")
 	}

@@ -13,7 +13,7 @@ import (
 // forbids.
 func renderPrivileges(objects []object) (string, error) {
 	var b strings.Builder
-	b.WriteString("| pods of | have | why |\n|---|---|---|\n")
+	b.WriteString("| workload | privilege | why |\n|---|---|---|\n")
 	for _, o := range objects {
 		pod := lookup(o.node, "spec", "template", "spec")
 		if pod == nil {
@@ -22,7 +22,7 @@ func renderPrivileges(objects []object) (string, error) {
 		workload := fmt.Sprintf("%s `%s/%s`", o.kind, o.namespace, o.name)
 		found := podPrivileges(pod)
 		if len(found) == 0 {
-			fmt.Fprintf(&b, "| %s | nothing beyond the level restricted | |\n", workload)
+			fmt.Fprintf(&b, "| %s | none beyond the Pod Security level restricted | |\n", workload)
 		}
 		for _, p := range found {
 			if p.reason == "" {

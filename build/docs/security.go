@@ -216,7 +216,7 @@ func renderPolicyRule(rule *yaml.Node) string {
 
 func grantsTable(grants []grant) string {
 	var b strings.Builder
-	b.WriteString("| in | may | why |\n|---|---|---|\n")
+	b.WriteString("| scope | permissions | why |\n|---|---|---|\n")
 	for _, g := range grants {
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", g.scope, strings.Join(g.rules, "<br>"), clidoc.Cell(g.reason))
 	}
@@ -235,7 +235,7 @@ func renderTenantRBAC(objects []object) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		fmt.Fprintf(&b, "\n**`%s`**: %s\n\n| may | why |\n|---|---|\n", role.name, role.reason)
+		fmt.Fprintf(&b, "\n**`%s`**: %s\n\n| permissions | why |\n|---|---|\n", role.name, role.reason)
 		for _, g := range grants {
 			why := clidoc.Cell(g.reason)
 			if g.reason == role.reason {
@@ -266,7 +266,7 @@ func policyGroup(name string) string {
 // renderAdmissionPolicies lists the rejection messages of one group of admission policies.
 func renderAdmissionPolicies(objects []object, group string) string {
 	var b strings.Builder
-	b.WriteString("| policy | what it refuses with | why |\n|---|---|---|\n")
+	b.WriteString("| policy | denial messages | why |\n|---|---|---|\n")
 	for _, o := range objects {
 		if o.kind != "ValidatingAdmissionPolicy" || policyGroup(o.name) != group {
 			continue

@@ -69,6 +69,7 @@ network:
   # Service CIDRs of this cluster. If empty, they are detected from its ServiceCIDR objects.
   serviceRanges: []
   # IPv4 CIDRs from which aliases for overlapping peer CIDRs are allocated. Defaults to 100.64.0.0/10, then 240.0.0.0/4.
+  # The defaults skip the CIDRs of OVN-Kubernetes, and 100.64.0.0/10 if a node runs Tailscale.
   aliasPools: []
   # CIDRs of your other networks, such as 10.0.0.0/8. No peer gets an address in them. Networks to which the nodes have
   # routes are detected automatically.
@@ -87,7 +88,7 @@ network:
     # Answer the DNS queries of tenants' pods for the names of their home cluster, at a link-local address on each node.
     enabled: true
     # Addresses of this cluster's DNS servers, such as 10.96.0.10. Defaults to the servers that the controller's pods
-    # use.
+    # use. If none is known, tenants' pods resolve only names in this cluster's namespaces.
     upstream: []
 
 controller:
@@ -270,7 +271,8 @@ services:
     # Serve health checks for global load balancers: whether an exported Service with a public name has ready pods in
     # this cluster. The Service spillway-services requires no authentication.
     enabled: false
-    # Type of the Service spillway-services: LoadBalancer, or ClusterIP if your own Ingress or Gateway routes to it.
+    # Type of the Service spillway-services: LoadBalancer, or ClusterIP if your own Ingress or Gateway routes
+    # /services/ to its port 80.
     type: ClusterIP
     # Annotations of the Service spillway-services. Most clouds use them to configure the load balancer.
     annotations: {}

@@ -536,7 +536,7 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch]
-  # Translate the home cluster IPs by which tenants' pods address their Services.
+  # Translate the ClusterIPs that tenants' Services have at home, which their pods use here.
   - apiGroups: [""]
     resources: [services]
     verbs: [list, watch]
@@ -618,7 +618,7 @@ rules:
     verbs: [deletecollection]
 ---
 # Source: templates/rbac.yaml
-# Permissions of a tenant in its identity namespace.
+# Permissions of a tenant in its identity namespace, spillway-tenant-NAME, which holds its ServiceAccount.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -642,7 +642,7 @@ rules:
     resources: [configmaps]
     resourceNames: [namespaces, network]
     verbs: [get, patch]
-  # Learn of a new CA of this cluster.
+  # Detect a rotation of this cluster's CA.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [kube-root-ca.crt]

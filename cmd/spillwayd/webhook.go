@@ -28,7 +28,7 @@ type webhookOptions struct {
 func (o *webhookOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.address, "webhook-address", "",
 		"serve the admission webhook for new pods on this address (default: "+inClusterWebhookAddress+
-			" in a cluster; otherwise off, and OffloadPolicies steer no pods)")
+			" in a cluster; otherwise off, and OffloadPolicies do not apply to new pods)")
 	f.StringVar(&o.url, "webhook-url", "",
 		"URL at which the API server reaches webhook-address, for example https://192.0.2.7:9443 (default: the webhook's Service in a cluster; otherwise https://ADDRESS)")
 }

@@ -1,27 +1,5 @@
 //go:build linux
 
-// Command bench measures Spillway against plain Kubernetes on the same machine, in the same run.
-//
-// By default it starts two clusters. Spillway is installed from the chart and runs in pods on one real node per
-// cluster, with the tunnel up. The measured pods run on simulated nodes and get a ServiceAccount token. Run it on an
-// idle machine:
-//
-//	go run ./e2e/bench          # starts two clusters; needs root
-//	go run ./e2e/bench -quick   # a short run
-//	go run ./e2e/bench -scale   # more pods, namespaces and peers; see scale.go
-//	go run ./e2e/bench -kubeconfig ~/.kube/config -consumer-context home -provider-context cloud -node spillway-cloud
-//
-// A missed target is reported but is not an error.
-//
-// Three loads are interleaved, so that noise on the machine affects all of them alike:
-//
-//	plain     a Deployment in the provider, on its own nodes
-//	floor     two independent plain Deployments at once, one in each cluster: the minimum cost of any
-//	          transparent offloader when both clusters share the machine
-//	spillway  a Deployment in the consumer, on the virtual node
-//
-// In its own clusters, it then compares pods that overflow with pods that are always offloaded (burst.go). With
-// -only-bursts it does nothing else.
 package main
 
 import (

@@ -22,7 +22,7 @@ const (
 	diffMetadataFile        difference = "labels or annotations as one file"
 	diffHostDomain          difference = "domain of the pod's own name"
 	diffPodSecurity         difference = "Pod Security"
-	diffSandboxCondition    difference = "condition `PodReadyToStartContainers` after the end"
+	diffSandboxCondition    difference = "condition `PodReadyToStartContainers` of a terminated pod"
 	diffResolvConf          difference = "`/etc/resolv.conf`"
 	diffAPIServerHost       difference = "`KUBERNETES_SERVICE_HOST`"
 	diffPodIP               difference = "`status.podIP`"

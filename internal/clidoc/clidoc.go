@@ -70,7 +70,7 @@ func writeSection(b *strings.Builder, cmd *cobra.Command) {
 	}
 	rows := flagRows(cmd)
 	if len(rows) > 0 {
-		b.WriteString("\n| flag | default | what it says |\n|---|---|---|\n" + strings.Join(rows, ""))
+		b.WriteString("\n| flag | default | description |\n|---|---|---|\n" + strings.Join(rows, ""))
 	}
 }
 

@@ -52,7 +52,7 @@ Twice.
 
 ` + "```\nspillway peer NAME [flags]\n```\n\n```sh\n# first\nspillway peer a\n```" + `
 
-| flag | default | what it says |
+| flag | default | description |
 |---|---|---|
 | ` + "`--as` string |  | user name (default: the host's name) |" + `
 | ` + "`-o`, `--output` format |  | format of the &lt;output&gt; |" + `

@@ -152,7 +152,8 @@ func (c *Candidate) watchLeader(ctx context.Context, info *leaderInfo, lease *co
 }
 
 // terminationEvidence returns the evidence that the leader's process has terminated, or "" if there is none. dialErr is
-// nil if the leader responded. An unconfirmed leader yields no evidence, because it may never have been reachable.
+// nil if the leader responded. An unconfirmed leader yields no evidence, because it may never have been reachable: a
+// NetworkPolicy can refuse connections too.
 func terminationEvidence(info *leaderInfo, podDeleted bool, pod *corev1.Pod, dialErr error) string {
 	switch {
 	case dialErr == nil || !info.confirmed:

@@ -1,5 +1,5 @@
 // Package recovery keeps a panic in a request handler from terminating the process. It logs and counts the panic; the
-// request is lost.
+// request is lost. It does not cover the goroutines in which the DNS and gossip libraries parse messages.
 //
 //	s.recovery = recovery.New(log, "dns")
 //

@@ -1,5 +1,5 @@
-// Package volumes decides where the PVCs of a pod let it run. It is pure, and knows neither policies nor nodes. The
-// webhook, the placer, the Migration check and spillway explain all use it.
+// Package volumes decides where the PVCs of a pod let it run, and which PVCs no transfer can move. It is pure, and
+// knows neither policies nor nodes. The webhook, the placer, the Migration check and spillway explain all use it.
 //
 //	if v := volumes.Check(lister, pod); v.HomeOnly() {
 //		fmt.Println(v.Message)

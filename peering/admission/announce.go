@@ -20,7 +20,8 @@ const (
 	configPropagationDelay = 250 * time.Millisecond
 	// minAnnounceInterval rate-limits the configuration writes that the announcements of one namespace cause.
 	minAnnounceInterval = time.Second
-	// announcementTTL is how long a namespace stays registered for an announced policy that never appears.
+	// announcementTTL is how long a namespace stays registered for an announced policy that never appears. Any
+	// client of the webhook can announce one, and so send all pods of an existing namespace to the webhook for this long.
 	announcementTTL = 30 * time.Second
 	// policyCacheTimeout is how long a pod waits for an announced policy.
 	policyCacheTimeout = time.Second

@@ -11,8 +11,9 @@ import (
 var (
 	reviewsTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_webhook_reviews_total",
-		Help: "Admission reviews by resource and decision. Pods are steered, left_alone, or refused because their policy is unreadable; policies are " +
-			"announced or left_alone; endpoints and PVCs are translated or left_alone. not_ready: the policy cache has not synced. invalid: the object cannot be decoded.",
+		Help: "Admission reviews by resource and decision. steered: a pod was mutated. translated: endpoints or a " +
+			"PVC were mutated. announced: a policy was admitted. left_alone: admitted unchanged. refused: the pod's policy " +
+			"cannot be parsed. not_ready: the policy cache has not synced. invalid: the object cannot be decoded.",
 		In: metrics.Controller, Labels: []string{"resource", "decision"},
 	})
 	reviewDuration = metrics.NewHistogram(metrics.Spec{

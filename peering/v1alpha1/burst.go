@@ -15,7 +15,7 @@ type Burst struct {
 	After *metav1.Duration `json:"after,omitempty"`
 
 	// threshold limits this policy's pods at home. Pods beyond it overflow immediately, even if home has free capacity.
-	// With a threshold, new pods wait at a scheduling gate until Spillway places them, even while Spillway is down. A
+	// With a threshold, new pods wait at a scheduling gate until Spillway places them, and stay there if it goes down. A
 	// pod that it sends to a peer can be bound only there. Pods that cannot run in any peer ignore the threshold.
 	// Defaults to no limit.
 	// +optional
@@ -34,7 +34,7 @@ type Burst struct {
 	// clusterAutoscaler specifies whether a cluster autoscaler at home acts before or after Spillway. None: there is no
 	// coordination. First: a pod overflows only after the autoscaler declines to add a node (Event NotTriggerScaleUp),
 	// or after autoscalerWait. Last: nodes are added only for pods that fit in no peer. New pods then wait at a
-	// scheduling gate, even while Spillway is down, and go to a peer if home is full. Pods that stay at home ask the
+	// scheduling gate, as with a threshold, and go to a peer if home is full. Pods that stay at home ask the
 	// autoscaler to wait for autoscalerWait, in case they do not fit after all (annotation
 	// cluster-autoscaler.kubernetes.io/pod-scale-up-delay, which Karpenter ignores). Defaults to None.
 	// +optional

@@ -78,7 +78,7 @@ type MigrationSpec struct {
 	OnFailure FailureAction `json:"onFailure,omitempty"`
 
 	// maxConcurrent is the maximum number of pods of one workload that move at the same time. At least 1. Defaults to a
-	// quarter of its pods.
+	// quarter of its pods. A rollback moves at least half of them at a time.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	MaxConcurrent *int32 `json:"maxConcurrent,omitempty"`
@@ -102,7 +102,8 @@ type MigrationSpec struct {
 	Paused bool `json:"paused,omitempty"`
 
 	// rollback moves all pods back to where most pods of their workload were, without a time limit. It cannot be unset;
-	// create another Migration instead. Defaults to false.
+	// create another Migration instead. It waits while a data residency rule forbids the source; delete the Migration to
+	// leave the pods where they are. Defaults to false.
 	// +optional
 	Rollback bool `json:"rollback,omitempty"`
 }

@@ -18,7 +18,7 @@ type MigrationVolumes struct {
 	// +optional
 	RollbackMethod TransferMethod `json:"rollbackMethod,omitempty"`
 
-	// release hands the retained disks to their original reclaim policy, which usually deletes them, once the Migration
+	// release restores the original reclaim policy of the retained disks, which usually deletes them, once the Migration
 	// has completed or rolled back. Defaults to false.
 	// +optional
 	Release bool `json:"release,omitempty"`

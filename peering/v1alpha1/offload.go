@@ -92,7 +92,8 @@ type OffloadPolicySpec struct {
 	// +kubebuilder:validation:Enum=Ignore;Fail
 	FailurePolicy FailurePolicy `json:"failurePolicy,omitempty"`
 
-	// onPeerLost specifies what happens to pods whose peer is unreachable.
+	// onPeerLost specifies what happens to pods whose peer is unreachable. It does not apply to pods with a transferred
+	// volume.
 	// +optional
 	OnPeerLost PeerLost `json:"onPeerLost,omitempty"`
 }
@@ -241,8 +242,8 @@ type Reflect struct {
 	NetworkPolicies ReflectWhat `json:"networkPolicies,omitempty"`
 
 	// tokens selects the ServiceAccount tokens that new pods get in the peer. A token is valid for at most one hour.
-	// Used: those that the pods mount. None: no tokens, so the pods cannot use the API server at home. Defaults to
-	// Used.
+	// Used: those that the pods mount. None: no tokens, so the pods cannot use the API server at home; those of
+	// running pods are not renewed. Defaults to Used.
 	// +optional
 	// +kubebuilder:default=Used
 	// +kubebuilder:validation:Enum=Used;None
@@ -348,11 +349,11 @@ type OffloadPolicyStatus struct {
 	// +optional
 	RemotePods int32 `json:"remotePods"`
 
-	// misfitCount is the number of those pods that run in a peer which the policy does not allow.
+	// misfitCount is the number of this policy's pods that run in a peer which it does not allow.
 	// +optional
 	MisfitCount int32 `json:"misfitCount"`
 
-	// misfits lists up to 50 of those pods, sorted by name.
+	// misfits lists up to 50 of the pods that misfitCount counts, sorted by name.
 	// +optional
 	// +kubebuilder:validation:MaxItems=50
 	// +listType=map

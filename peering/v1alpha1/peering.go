@@ -227,7 +227,7 @@ const (
 
 	// ConditionNodeReady (with borrow) is True when the virtual node is registered and accepts pods. False: Unreachable
 	// (the peer's API server has not answered for 10s), NoOffer (the provider has not published an offer), NodeFailed
-	// (this cluster's API server rejected the node). Unknown: Starting.
+	// (this cluster's API server rejected the node, or the peer exceeds a size limit). Unknown: Starting.
 	ConditionNodeReady = "NodeReady"
 
 	// ConditionNodeGuarded (with borrow) is present, and False, only while the guard pods of the virtual node cannot be
@@ -243,7 +243,8 @@ const (
 	// known yet), RangesRefused (the peer advertises invalid CIDRs), KeyTaken (the peer advertises a WireGuard key that
 	// is in use), AliasPending (the peer has not reported aliases for this cluster's pod CIDRs), NoHandshake (no reply
 	// ever: check the endpoint, firewall and key), ProbesLost (no probe has passed for 2s), LargePacketsLost (only
-	// small probes pass), PodsUnreached (the tunnel works, but the peer's pods are unreachable), Revoked.
+	// small probes pass), PodsUnreached (the tunnel works, but the peer's pods are unreachable; a pod on each of up to
+	// eight nodes is probed), Revoked.
 	// Unknown: Starting.
 	ConditionTunnelUp = "TunnelUp"
 
@@ -326,8 +327,8 @@ type PeeringStatus struct {
 	ClusterID string `json:"clusterID,omitempty"`
 
 	// conditions are Ready and, where they apply, TenantReady, Authenticated, NodeReady, TunnelUp and
-	// ServicesExchanged. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved and Readable are present only while
-	// they are False.
+	// ServicesExchanged. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved, TenantRemoved and Readable are
+	// present only while they are False.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
@@ -361,7 +362,8 @@ type PeeringStatus struct {
 	// +optional
 	NodeLabels map[string]string `json:"nodeLabels,omitempty"`
 
-	// nodeFeatures lists the features that all offered nodes have in status.declaredFeatures. Set only with share.
+	// nodeFeatures lists the features in status.declaredFeatures of all nodes that are offered or still run the
+	// tenant's pods. Set only with share.
 	// +optional
 	// +listType=atomic
 	NodeFeatures []string `json:"nodeFeatures,omitempty"`

@@ -163,13 +163,14 @@ type PoolCapacity struct {
 	LargestNode corev1.ResourceList `json:"largestNode,omitempty"`
 
 	// freeNodes groups the existing nodes by their free resources, rounded down, largest first. While the pool can grow,
-	// it omits nodes that have no more free than a new one, and accounts for none of the tenant's pods.
+	// it lists only nodes with more free resources than a new node, and does not subtract the requests of the tenant's
+	// pods.
 	// +optional
 	// +listType=atomic
 	FreeNodes []FreeNodes `json:"freeNodes,omitempty"`
 
-	// scheduledPods is the number of the tenant's pods whose requests freeNodes accounts for. It is set only with
-	// freeNodes.
+	// scheduledPods is the number of the tenant's pods whose requests are subtracted in freeNodes. It is set only
+	// with freeNodes.
 	// +optional
 	ScheduledPods int32 `json:"scheduledPods,omitempty"`
 
@@ -182,7 +183,7 @@ type PoolCapacity struct {
 	ExhaustedUntil *metav1.Time `json:"exhaustedUntil,omitempty"`
 }
 
-// FreeNodes is a number of nodes with about the same free resources.
+// FreeNodes is a group of nodes with about the same free resources.
 type FreeNodes struct {
 	// count is the number of nodes.
 	// +required

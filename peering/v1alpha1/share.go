@@ -40,8 +40,8 @@ type Share struct {
 	// +kubebuilder:validation:Enum=privileged;baseline;restricted
 	PodSecurity PodSecurityLevel `json:"podSecurity,omitempty"`
 
-	// namespaceNames specifies how the tenant's namespaces are named in this cluster. Suffixed: the consumer's name,
-	// plus a suffix that identifies the consumer. SameIfFree: the consumer's name if it is available, so that
+	// namespaceNames specifies how the tenant's namespaces are named in this cluster. Suffixed: the name at home,
+	// plus a suffix that identifies the consumer. SameIfFree: the name at home if it is available, so that
 	// SERVICE.NAMESPACE.svc.cluster.local is the same in both clusters; the tenant can then take names that you may
 	// want later. Names that Kubernetes or Spillway reserve are never used, and existing namespaces are not renamed.
 	// Defaults to Suffixed.

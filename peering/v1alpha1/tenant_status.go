@@ -21,7 +21,7 @@ type Tenant struct {
 	// +optional
 	CredentialIssueTime *metav1.Time `json:"credentialIssueTime,omitempty"`
 
-	// joinTime is since when the consumer has had access: when it last redeemed an invitation, or else when the tenant
+	// joinTime is when the consumer got access: when it last redeemed an invitation, or else when the tenant
 	// was created. It is unset while an invited consumer has not joined.
 	// +optional
 	JoinTime *metav1.Time `json:"joinTime,omitempty"`

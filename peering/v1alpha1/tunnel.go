@@ -13,7 +13,8 @@ type Tunnel struct {
 	Mode TunnelMode `json:"mode,omitempty"`
 
 	// remote describes the peer's network. It is a copy of status.tunnel.local of the peer's Peering. `spillway peer`
-	// writes it first, and the controllers keep it up to date. You can also set it by hand.
+	// writes it first, and the controllers keep it up to date. You can also set it by hand. In its fields, the
+	// advertiser is the peer, and the recipient is this cluster.
 	// +optional
 	Remote *ClusterNetwork `json:"remote,omitempty"`
 
@@ -28,10 +29,10 @@ type Tunnel struct {
 	AcceptedRanges []string `json:"acceptedRanges,omitempty"`
 
 	// aliases maps each CIDR of the peer to the CIDR under which this cluster sees it. The controller adds the entries.
-	// If a CIDR needs no translation (see acceptedRanges), `as` equals `range`; otherwise `as` is allocated from a
-	// pool. Node and API server addresses are always translated. An entry is kept as long as the peer has the CIDR and
-	// the alias overlaps no CIDR or node route of this cluster. Entries that you set are never changed, and their
-	// aliases may overlap node routes. No traffic is sent to a CIDR without an entry.
+	// If a CIDR needs no translation (see acceptedRanges), `as` equals `range`; otherwise `as` is allocated from the
+	// chart's network.aliasPools. Node and API server addresses are always translated. An entry is kept as long as the
+	// peer has the CIDR and the alias overlaps no CIDR or node route of this cluster. Entries that you set are never
+	// changed, and their aliases may overlap node routes. No traffic is sent to a CIDR without an entry.
 	// +optional
 	// +listType=map
 	// +listMapKey=range
@@ -268,7 +269,8 @@ type Alias struct {
 
 // TunnelStatus describes this cluster's network to the peer, and reports the state of the tunnel.
 type TunnelStatus struct {
-	// local describes this cluster's network. It belongs in spec.tunnel.remote of the peer's Peering.
+	// local describes this cluster's network. It belongs in spec.tunnel.remote of the peer's Peering. In its fields,
+	// the advertiser is this cluster, and the recipient is the peer.
 	// +optional
 	Local *ClusterNetwork `json:"local,omitempty"`
 

@@ -8,7 +8,7 @@ import (
 )
 
 // VolumeTransfer moves the PVCs of one pod between home and a peer. It copies their data while the pod runs, stops the
-// pod, copies the rest, and replaces the PersistentVolume under each PVC. The PVCs themselves are never deleted, and the
+// pod, copies the rest, and replaces the PersistentVolume of each PVC. The PVCs themselves are never deleted, and the
 // source disks are retained until spec.release is set.
 //
 // Migrations create VolumeTransfers. They are cluster-scoped, like PersistentVolumes, so that the record of which copy
@@ -99,7 +99,7 @@ type VolumeTransferSpec struct {
 	// +optional
 	Abort bool `json:"abort,omitempty"`
 
-	// release hands the source disks of a completed transfer to their original reclaim policy, which usually deletes
+	// release restores the original reclaim policy of a completed transfer's source disks, which usually deletes
 	// them. The controller first checks that the PVCs have the recorded volumes and that their pod is Ready. Defaults to
 	// false.
 	// +optional
@@ -243,7 +243,7 @@ type TransferState struct {
 	// +optional
 	Progress *TransferProgress `json:"progress,omitempty"`
 
-	// progressTime is when the transfer last advanced: it entered a phase, or a round that it needs read more data.
+	// progressTime is when the transfer last advanced: it entered a phase, or a copy that it waits for made progress.
 	// +optional
 	ProgressTime *metav1.Time `json:"progressTime,omitempty"`
 
@@ -262,7 +262,7 @@ type TransferProgress struct {
 	// +optional
 	Round int32 `json:"round,omitempty"`
 
-	// totalBytes is the amount of data at the source, without holes.
+	// totalBytes is the amount of data at the source, not counting the holes of sparse files.
 	// +optional
 	TotalBytes int64 `json:"totalBytes,omitempty"`
 
@@ -306,7 +306,7 @@ type TransferVolume struct {
 	// +optional
 	VolumeUID types.UID `json:"volumeUID,omitempty"`
 
-	// previousTransfer is the name of the VolumeTransfer that put the source disk under the PVC, if any.
+	// previousTransfer is the name of the VolumeTransfer that bound the PVC to the source disk, if any.
 	// +optional
 	PreviousTransfer string `json:"previousTransfer,omitempty"`
 
@@ -319,7 +319,7 @@ type TransferVolume struct {
 	SourceTwin string `json:"sourceTwin,omitempty"`
 
 	// retainedVolume is the name of the PersistentVolume that retains the source disk. It is cleared if that no longer
-	// exists, for example because a later transfer has put the disk back under the PVC.
+	// exists, for example because a later transfer has bound the PVC to that disk again.
 	// +optional
 	RetainedVolume string `json:"retainedVolume,omitempty"`
 
@@ -331,8 +331,8 @@ type TransferVolume struct {
 	// +optional
 	TargetClass string `json:"targetClass,omitempty"`
 
-	// targetVolume is the name of the PersistentVolume that receives the copy. It is removed, like targetPVC, once its
-	// disk is under the PVC.
+	// targetVolume is the name of the PersistentVolume that receives the copy. It is removed, like targetPVC, once the
+	// PVC is bound to its disk.
 	// +optional
 	TargetVolume string `json:"targetVolume,omitempty"`
 

@@ -23,6 +23,7 @@ type UsageConfig struct {
 // NewUsage returns a Usage that is backed by the peers' usage services. Each endpoint of a peer is scraped on demand,
 // once per interval for all callers and nodes. Calls return within 5 s, and errors name the peer. One Usage serves the
 // whole process. It retains responses for at most two intervals, and the cumulative CPU usage of each node.
+// A pod that is recreated under its name can show the old pod's metrics until the next scrape.
 func NewUsage(cfg UsageConfig) Usage {
 	if cfg.Interval <= 0 {
 		cfg.Interval = 10 * time.Second

@@ -131,6 +131,7 @@ func parseValue(tail []byte) (value float64, millis int64, ok bool) {
 }
 
 // usageAccumulator keeps a node's CPU counter monotonic: as on a real node, it retains the usage of deleted pods.
+// It is not persisted, so the counter resets when spillwayd restarts.
 type usageAccumulator struct {
 	started    time.Time
 	lastSeq    uint64 // sequence number of the latest scrape that was added

@@ -7,7 +7,8 @@ import (
 )
 
 // decideBeforeAutoscaler sends a gated pod that does not fit at home to a peer before the scheduler sees it. Some
-// autoscalers add a node within a second of a pod becoming unschedulable.
+// autoscalers add a node within a second of a pod becoming unschedulable. The replacements of pods whose node an
+// autoscaler removes are gated too, so a scale-down at home can make pods overflow.
 func (p *pass) decideBeforeAutoscaler(c *candidatePod) {
 	if p.projectedCapacity().fitAtHome(c.shape) >= 0 || p.mayPreempt(c) {
 		p.admit(c, ReasonRoomAtHome, "there is capacity at home")

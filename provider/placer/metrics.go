@@ -20,8 +20,9 @@ var (
 	})
 	movesTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_placement_moves_total",
-		Help: "Moves of running pods (release, evict or restore) by cause: coming home, a Migration, or cleanup of released pods. The result is " +
-			"done, refused by a PodDisruptionBudget (retried), or failed.",
+		Help: "Moves of running pods. The kind is evict, release (detach the pod from its ReplicaSet, which replaces it) or " +
+			"restore (undo that). The label because is home_coming, migration, or left_behind (cleanup of detached pods). " +
+			"The result is done, refused by a PodDisruptionBudget (retried), or failed.",
 		In: metrics.Controller, Labels: []string{"kind", "because", "result"},
 	})
 	passDuration = metrics.NewHistogram(metrics.Spec{
@@ -34,7 +35,7 @@ var (
 		In: metrics.Controller, Labels: []string{"phase"},
 	})
 	migrationGatesTotal = metrics.NewCounter(metrics.Spec{
-		Name: "spillway_migration_gates_total", Help: "Results of Migration gates: holds or fails.",
+		Name: "spillway_migration_gates_total", Help: "Results of Migration gates: holds (passed) or fails.",
 		In: metrics.Controller, Labels: []string{"verdict"},
 	})
 

@@ -86,7 +86,8 @@ func eventCount(e *corev1.Event) int32 {
 	return n
 }
 
-// eventName returns the object's name followed by a hash of the fields that identify an Event.
+// eventName returns the object's name followed by a hash of the fields that identify an Event. The name is
+// deterministic, so a restart creates no duplicates.
 func eventName(local *metav1.ObjectMeta, reason, message string) string {
 	hash := fnv.New128a()
 	for _, part := range [...]string{EventComponent, string(local.UID), reason, message} {

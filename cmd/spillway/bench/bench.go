@@ -91,7 +91,7 @@ The pods use Spillway's own image, unless you specify another with --image.`,
 	flags.DurationVar(&opts.duration, "duration", 5*time.Second, "duration of each throughput test")
 	flags.IntVar(&opts.count, "count", 1000, "number of round trips for each of TCP and UDP")
 	flags.DurationVar(&opts.timeout, "timeout", 3*time.Minute, "time limit for the whole benchmark")
-	flags.StringVarP(&opts.format, "output", "o", formatTable, "table, json or yaml (with the latter two the steps go to stderr)")
+	flags.StringVarP(&opts.format, "output", "o", formatTable, "table, json or yaml (with json or yaml, progress goes to stderr)")
 	bench.AddCommand(network)
 	return bench
 }

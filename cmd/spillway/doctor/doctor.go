@@ -53,10 +53,10 @@ names, keys, firewall, handshake, addresses, packet size, routes, translation an
 also connect to each other. The first hop that fails is the cause of all later failures. The command says how to fix it,
 and exits with status 1.
 
-It also checks each virtual node and pool, and whether what a cluster shares suits its autoscaler. Warnings do not
+It also checks each virtual node and pool, and whether a provider's pools suit its autoscaler. Warnings do not
 change the exit status.
 
-Specify the other cluster too (--remote-context): both ends are needed to tell in which direction packets are lost. You
+Specify the other cluster too (--remote-context): both ends are needed to find in which direction packets are lost. You
 can omit NAME if there is only one Peering, or if --remote-context identifies it.`,
 		Example: `  spillway doctor
   spillway doctor cloud --context home --remote-context cloud

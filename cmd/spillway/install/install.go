@@ -114,7 +114,7 @@ func addReleaseFlags(flags *pflag.FlagSet, options *installOptions) {
 		"with services.enabled: let CoreDNS answer names under clusterset.local, and restart it")
 	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
 	flags.StringVarP(&options.format, "output", "o", "",
-		"print one object at the end, as json or yaml (the steps then go to stderr); with --dry-run, yaml prints the manifests")
+		"print one object at the end, as json or yaml (progress goes to stderr); with --dry-run, yaml prints the manifests")
 }
 
 func (w *installOptions) validate() error {

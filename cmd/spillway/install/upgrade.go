@@ -27,7 +27,7 @@ func UpgradeCommand(term console.Terminal) *cobra.Command {
 		Short: "Upgrade Spillway in a cluster to the version of this program",
 		Long: `Upgrade Spillway to the version of this program, CRDs first, and wait until everything works. The values of
 the release stay, unless you give new ones. Pods in peers keep running. If the new version removes copies
-from peers that may not have them, --dry-run lists these copies.
+from peers that are not allowed to have them, --dry-run lists these copies.
 
 Upgrade one minor version at a time. If it fails, revert it with spillway rollback.`,
 		Example: `  # what would change?
@@ -88,7 +88,7 @@ the revision could not read a credential, and says what to do.`,
 	console.DryRunVar(flags, &options.dryRun, "only print which revision it would use, and what would change")
 	console.WaitVar(flags, &options.noWait)
 	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
-	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	return cmd
 }
 

@@ -1,5 +1,5 @@
 // Package nodegroups knows how a provider's nodes are grouped and which autoscaler adds them. It proposes pools for
-// them, and says what to choose.
+// them, and checks a share against them.
 //
 // Read collects an Inventory with the user's own permissions. Everything else is a pure function of it.
 package nodegroups

@@ -168,7 +168,7 @@ func (f *peerFlags) register(cmd *cobra.Command) {
 		"namespaces whose exported Services both clusters use, such as shop,web, or '*' for all, or none (default: no change; for a new peering none)")
 	console.DryRunVar(flags, &f.dryRun, "only run the checks, and print the pools and the proposal, or with -o yaml the Peerings")
 	flags.DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait for the virtual node and the tunnel")
-	flags.StringVarP(&f.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&f.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 }
 
 // registerShare registers the flags for spec.share, except those for pools.

@@ -35,8 +35,8 @@ The invitation is a secret: the first cluster that redeems it gets access. It wo
 replaces the previous invitation for NAME. Only the invitation goes to stdout.
 
 If the Peering exists, only what you specify changes, so it can come from Git. A consumer that has lost its credential,
-for example in a restore, recovers with a new invitation and keeps its pods and volumes. Its earlier credentials end
-when the invitation is redeemed.
+for example in a restore, recovers with a new invitation and keeps its pods and volumes. Its earlier credentials become
+invalid when the invitation is redeemed.
 
 With --api-via tunnel, the API server needs no open port, but there is one more step: join prints an answer, which you
 pass to --answer.`
@@ -88,7 +88,7 @@ func (o *inviteOptions) register(f *peerFlags, flags *pflag.FlagSet) {
 		"address of this cluster's API server for pods of the consumer (default: the one in the kubeconfig)")
 	f.registerShare(flags)
 	pools := sharedPoolFlags()
-	pools[0].usage = "share a proposed pool, NAME, or the nodes with some labels (repeat it for further pools)"
+	pools[0].usage = "pool to share: NAME of a proposed pool, or NAME:NODE_LABELS (repeat it for further pools)"
 	f.pools = registerPoolFlags(flags, pools)
 	f.registerNetwork(flags, "consumer", "Tunnel if this cluster has a gateway, else Off")
 	flags.StringVar(&f.via, "api-via", "", "how the consumer reaches this cluster's API server: direct or tunnel (default direct)")

@@ -39,16 +39,16 @@ func poolFlagTable() []poolFlag { return append(sharedPoolFlags(), borrowedPoolF
 func sharedPoolFlags() []poolFlag {
 	return []poolFlag{
 		{"pool", "gpu:accelerator=a100",
-			"share and borrow a proposed pool, NAME, or the provider's nodes with some labels (repeat it, in order of preference)",
+			"pool to share and borrow: NAME of a proposed pool, or NAME:NODE_LABELS (repeat it, in order of preference)",
 			func(o *poolOptions, flag, v string) (err error) { o.selector, err = parseLabels(flag, v); return err }},
 		{"pool-up-to", "web:cpu=64,memory=256Gi", "let the provider's autoscaler add nodes to a pool, for requests up to this sum",
 			func(o *poolOptions, flag, v string) (err error) { o.upTo, err = parseResources(flag, v); return err }},
-		{"pool-node-size", "web:cpu=15,memory=60Gi", "what the largest new node has free for a pod, if not as estimated",
+		{"pool-node-size", "web:cpu=15,memory=60Gi", "free resources of the largest new node (default: estimated)",
 			func(o *poolOptions, flag, v string) (err error) {
 				o.nodeSize, err = parseResources(flag, v)
 				return err
 			}},
-		{"pool-starts-within", "web:5m", "how long a pod waits for a new node, if not 10m", parseStartsWithin},
+		{"pool-starts-within", "web:5m", "how long a pod waits for a new node (default: 10m)", parseStartsWithin},
 		{"pool-taints", "gpu:nvidia.com/gpu", "taints of a pool's nodes at the provider, as KEY or KEY=VALUE",
 			func(o *poolOptions, _, v string) error { o.taints = parseTaints(v); return nil }},
 	}

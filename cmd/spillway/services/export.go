@@ -111,7 +111,7 @@ func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Com
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &opts.local, nil)
 	flags.StringVarP(&opts.namespace, "namespace", "n", "", "namespace of the Service (default: that of the context)")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	return cmd
 }
 

@@ -116,7 +116,7 @@ both clusters, unless you use --discard-volumes. It never deletes a retained dis
 	console.DryRunVar(flags, &options.dryRun, "only print what would happen")
 	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask for confirmation")
 	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
-	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	return cmd
 }
 

@@ -81,7 +81,7 @@ func Command(term console.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unpeer [NAME]",
 		Short: "Bring the pods home and remove a peering",
-		Long: `Remove a peering from both clusters. Controllers create new pods for those on the virtual node, then the node
+		Long: `Remove a peering from both clusters. Controllers replace the pods on the virtual node, then the node
 is deleted with everything that the provider created for this cluster. If new pods would stay Pending, for example
 because of an OffloadPolicy with when: Always, the command says so and changes nothing. It also names the imported
 Services that will stop working, in both clusters.
@@ -120,7 +120,7 @@ spillway migrate rollback --discard-writes.`,
 	flags.BoolVar(&options.DiscardVolumes, "discard-volumes", false,
 		"abort volume transfers, and lose the data of transferred volumes whose only current copy is in the provider")
 	flags.DurationVar(&options.Timeout, "timeout", 2*time.Minute, "how long to wait for the removal to finish")
-	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	return cmd
 }
 

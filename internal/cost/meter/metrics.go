@@ -15,13 +15,14 @@ var (
 		Name: cost.MetricSeconds, In: metrics.Controller,
 		Labels: []string{"namespace", "peer", "pool", "resource", "currency", "since", "term"},
 		Help: "Requests of the pods in peers multiplied by time. The resource is cpu (cores), memory (GiB) or gpu. The currency is " +
-			"unknown for usage without a price. The value was zero at the Unix time in since, and continues across leaders; " +
-			"term is the Unix time at which this leader took over. A series ends an hour after its last pod.",
+			"unknown for usage without a price. The label since is the Unix time at which the counter started. The value " +
+			"continues across leaders; the label term is the Unix time at which this leader took over. " +
+			"A series ends an hour after its last pod.",
 	})
 	totalCost = unregistered.Counter(metrics.Spec{
 		Name: cost.MetricCost, In: metrics.Controller,
 		Labels: []string{"namespace", "peer", "pool", "resource", "currency", "since", "term"},
-		Help:   "Cost of the requested resource seconds, with the same labels. Usage without a price has no series.",
+		Help:   "Cost of spillway_requested_resource_seconds_total, with its labels. Usage without a price has no series.",
 	})
 	hourlyRate = unregistered.Gauge(metrics.Spec{
 		Name: "spillway_cost_hourly_rate", In: metrics.Controller,

@@ -134,7 +134,8 @@ func driverOf(pv *corev1.PersistentVolume) string {
 
 // isKnownSafe reports whether a driver's source shows that it ignores the deletion of a PersistentVolume with the policy
 // Retain, and never removes a disk because the objects that it was provisioned for are gone. The driver of GCE's
-// persistent disks is missing because it has an optional cleanup of that kind.
+// persistent disks is missing because it has an optional cleanup of that kind, for disks that are still marked as
+// provisioning when their PVC is gone.
 func isKnownSafe(driver string) bool {
 	return driver == "ebs.csi.aws.com" || driver == "disk.csi.azure.com"
 }

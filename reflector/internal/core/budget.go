@@ -40,6 +40,10 @@ func Cost(o any) int { return o.(interface{ Size() int }).Size() + ObjectOverhea
 
 // ByteBudget limits the bytes that caches hold: for each namespace, for each virtual node, and in total. Safe for
 // concurrent use.
+//
+// It does not limit the number of objects at home: each takes a small cache entry, and a pod on a virtual node up to
+// 32 KiB. It does not refuse changes to a running pod either. The placer's cache of all pods and the exchange's cache of
+// all Services are outside of it.
 type ByteBudget struct {
 	PerNamespace, perNode, Total int
 	guaranteed                   int  // bytes that each namespace may use even if perNode or total is exhausted

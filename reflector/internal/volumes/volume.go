@@ -55,6 +55,7 @@ func (c *Controller) reconcileVolume(ctx context.Context, pv *corev1.PersistentV
 	if written || err != nil || pvc == nil {
 		return 0, err
 	}
+	// Unlike a lost twin, this causes only an Event: Spillway cannot hold back pods on real nodes.
 	if peerOf(pv) == "" && c.backingPVC(pv) == nil {
 		c.home.Config.Events.Eventf(pvc, corev1.EventTypeWarning, ReasonVolumeLost,
 			"the backing PVC %s/%s is gone, and its data with it unless its volume was retained", c.home.Config.VolumeNamespace, backingName(pv))

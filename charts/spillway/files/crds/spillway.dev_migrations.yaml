@@ -47,7 +47,8 @@ spec:
 
           As long as a Migration exists, even after it has completed, it decides where new pods of its workloads run. If you
           delete it, existing pods stay where they are and OffloadPolicies apply to new ones. If two Migrations name the same
-          workload, the newer one takes precedence.
+          workload, the newer one takes precedence, and the older one pauses. Policies also apply again once a Migration has
+          finished with the pods at home, or its peer is un-peered.
         properties:
           apiVersion:
             description: |-
@@ -72,15 +73,17 @@ spec:
               allowUnreachable:
                 description: |-
                   allowUnreachable lets the Migration start even if its pods would lose traffic in the peer: traffic from a cloud
-                  load balancer that targets pod IPs, or traffic that Cilium allows by pod labels. Setting it does not restart a
-                  refused Migration. Defaults to false.
+                  load balancer that targets pod IPs, or traffic that Cilium allows by pod labels. Moves home and rollbacks never
+                  need it. Setting it does not restart a refused Migration. Defaults to false.
                 type: boolean
               gate:
                 description: gate specifies the checks that must pass after each step,
                   including the last.
                 properties:
                   http:
-                    description: http probes a URL during the soak period.
+                    description: |-
+                      http probes a URL ten times a second during the soak period. A 5xx response, or no response within one second,
+                      counts as an error.
                     properties:
                       maxErrorPercent:
                         description: maxErrorPercent is the percentage of requests
@@ -107,8 +110,8 @@ spec:
                     - url
                     type: object
                   job:
-                    description: job runs a Job after the soak period. The Job must
-                      succeed.
+                    description: job runs a Job after the soak period and the Prometheus
+                      query. The Job must succeed.
                     properties:
                       fromCronJob:
                         description: fromCronJob is the name of a CronJob in the Migration's
@@ -133,7 +136,9 @@ spec:
                         pattern: ^-?[0-9]+(\.[0-9]+)?$
                         type: string
                       query:
-                        description: query is a PromQL expression.
+                        description: |-
+                          query is a PromQL expression that returns one number, not a native histogram. An empty result fails a step, but
+                          does not refuse the Migration. With Thanos or VictoriaMetrics, the step fails while one of their stores is down.
                         maxLength: 4096
                         minLength: 1
                         type: string
@@ -163,7 +168,7 @@ spec:
               maxConcurrent:
                 description: |-
                   maxConcurrent is the maximum number of pods of one workload that move at the same time. At least 1. Defaults to a
-                  quarter of its pods.
+                  quarter of its pods. A rollback moves at least half of them at a time.
                 format: int32
                 minimum: 1
                 type: integer
@@ -178,13 +183,15 @@ spec:
                 type: string
               paused:
                 description: |-
-                  paused suspends the Migration: pods that are already moving finish, and no others start to move. To retry a step
-                  after the Migration has paused itself, set paused to true and back to false. Defaults to false.
+                  paused suspends the Migration: pods that are already moving finish, and no others start to move. A volume
+                  transfer keeps copying, but does not stop its pod. To retry a step after the Migration has paused itself, set
+                  paused to true and back to false. Defaults to false.
                 type: boolean
               rollback:
                 description: |-
-                  rollback moves all pods back to where they were. It cannot be unset; create another Migration instead. Defaults
-                  to false.
+                  rollback moves all pods back to where most pods of their workload were, without a time limit. It cannot be unset;
+                  create another Migration instead. It waits while a data residency rule forbids the source; delete the Migration to
+                  leave the pods where they are. Defaults to false.
                 type: boolean
               stepTimeout:
                 description: |-
@@ -231,8 +238,9 @@ spec:
                   rule: has(self.peer) != (has(self.home) && self.home)
               volumes:
                 description: |-
-                  volumes, if set, moves the PVCs of the workloads with their data. Otherwise a workload whose PVCs cannot follow it
-                  is refused. It cannot be added or removed later.
+                  volumes, if set, moves the PVCs of the workloads with their data. Otherwise a workload whose PVCs cannot follow
+                  it is refused. If it gets such a PVC later, its new pods stay at home, and a running Migration pauses. It cannot
+                  be added or removed later.
                 properties:
                   bandwidthLimit:
                     anyOf:
@@ -245,8 +253,9 @@ spec:
                     x-kubernetes-int-or-string: true
                   maxDowntime:
                     description: |-
-                      maxDowntime is how long the final copy may take. The pod is stopped only if the predicted time is shorter, and
-                      starts again at the source if the copy takes longer. Defaults to 5m.
+                      maxDowntime is how long the final copy may take, without the time that the pod takes to stop and start. The pod
+                      is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For a
+                      ReadWriteOncePod volume there is no prediction, and it must cover the whole copy. Defaults to 5m.
                     type: string
                     x-kubernetes-validations:
                     - message: maxDowntime must be a positive duration such as 30s,
@@ -255,14 +264,16 @@ spec:
                         && duration(self) > duration('0s')
                   release:
                     description: |-
-                      release hands the retained disks to their original reclaim policy, which usually deletes them, once the Migration
+                      release restores the original reclaim policy of the retained disks, which usually deletes them, once the Migration
                       has completed or rolled back. Defaults to false.
                     type: boolean
                   rollbackMethod:
                     description: |-
                       rollbackMethod specifies how spec.rollback brings volumes back. Copy: into new volumes. OverwriteRetained: into
-                      the retained disks, whose content is lost. DiscardWrites: to the retained disks as they are, so all writes at the
-                      destination are lost. A rollback by onFailure always uses Copy. Defaults to Copy.
+                      the retained disks, whose content is lost; only changed blocks are sent. DiscardWrites: to the retained disks as
+                      they are, so all writes at the destination are lost. Until the release, the disks at the destination are retained
+                      if their cluster is reachable. A rollback by onFailure always uses Copy, and so do PVCs without a retained disk.
+                      Defaults to Copy.
                     enum:
                     - Copy
                     - OverwriteRetained
@@ -384,8 +395,8 @@ spec:
               conditions:
                 description: |-
                   conditions are Ready, Completed, Progressing and GateHolds. Two more are present only while they are False:
-                  Readable, if a field cannot be parsed, and Reachable, if a load balancer or a network policy cuts off the pods in
-                  the peer.
+                  Readable, if a field cannot be parsed, which pauses the Migration, and Reachable, if a load balancer or a network
+                  policy cuts off the pods in the peer.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -566,13 +577,13 @@ spec:
                           type: integer
                         totalBytes:
                           description: totalBytes is the amount of data at the source,
-                            without holes.
+                            not counting the holes of sparse files.
                           format: int64
                           type: integer
                       type: object
                     progressTime:
                       description: 'progressTime is when the transfer last advanced:
-                        it entered a phase, or a round that it needs read more data.'
+                        it entered a phase, or a copy that it waits for made progress.'
                       format: date-time
                       type: string
                     pvcs:

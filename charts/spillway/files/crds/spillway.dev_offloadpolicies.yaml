@@ -80,7 +80,8 @@ spec:
                   after:
                     description: |-
                       after is how long a pod must be unschedulable at home before it overflows, and how long it waits for one peer
-                      before the next is tried. Defaults to 10s.
+                      before the next is tried. Pods that wait for a scheduling gate, a quota or a PVC do not overflow. Defaults to
+                      10s.
                     type: string
                     x-kubernetes-validations:
                     - message: after must be a duration such as 30s, 10m or 1h30m,
@@ -101,8 +102,10 @@ spec:
                     default: InOrder
                     description: |-
                       choose selects one of the peers that have capacity for a pod. InOrder: the first in spec.peers. Weighted: in
-                      proportion to their weights. Cheapest: the one with the lowest spillway.dev/price label; peers without the label
-                      come last. Defaults to InOrder.
+                      proportion to their weights. Both use the peer's pool that the pod's preferred node affinity favors, and
+                      otherwise the first in borrow.pools. Cheapest: the virtual node with the lowest spillway.dev/price label, which
+                      you set in the Peering's borrow.labels or borrow.pools[].labels; nodes without the label come last. Defaults to
+                      InOrder.
                     enum:
                     - InOrder
                     - Weighted
@@ -114,9 +117,9 @@ spec:
                       clusterAutoscaler specifies whether a cluster autoscaler at home acts before or after Spillway. None: there is no
                       coordination. First: a pod overflows only after the autoscaler declines to add a node (Event NotTriggerScaleUp),
                       or after autoscalerWait. Last: nodes are added only for pods that fit in no peer. New pods then wait at a
-                      scheduling gate, even while Spillway is down, and go to a peer if home is full. Pods that stay at home ask the
+                      scheduling gate, as with a threshold, and go to a peer if home is full. Pods that stay at home ask the
                       autoscaler to wait for autoscalerWait, in case they do not fit after all (annotation
-                      cluster-autoscaler.kubernetes.io/pod-scale-up-delay). Defaults to None.
+                      cluster-autoscaler.kubernetes.io/pod-scale-up-delay, which Karpenter ignores). Defaults to None.
                     enum:
                     - None
                     - First
@@ -124,11 +127,12 @@ spec:
                     type: string
                   comeHome:
                     description: comeHome specifies when overflowed pods return home.
+                      Within a peer, the most expensive pool empties first.
                     properties:
                       headroomPercent:
                         description: |-
                           headroomPercent is the percentage of home's capacity that must remain free after pods return, so that they do not
-                          overflow again soon. 0 to 90. Defaults to 10.
+                          overflow again soon. `spillway repatriate` ignores it. 0 to 90. Defaults to 10.
                         format: int32
                         maximum: 90
                         minimum: 0
@@ -140,9 +144,10 @@ spec:
                         minimum: 1
                         type: integer
                       stabilization:
-                        description: stabilization is how long home must have free
-                          capacity without interruption before pods return. Defaults
-                          to 5m.
+                        description: |-
+                          stabilization is how long home must have free capacity without interruption before pods return. It doubles each
+                          time that a returning pod does not fit after all, and starts again when spillwayd restarts. `spillway repatriate`
+                          ignores it. Defaults to 5m.
                         type: string
                         x-kubernetes-validations:
                         - message: stabilization must be a duration such as 30s, 10m
@@ -162,7 +167,8 @@ spec:
                   threshold:
                     description: |-
                       threshold limits this policy's pods at home. Pods beyond it overflow immediately, even if home has free capacity.
-                      With a threshold, new pods wait at a scheduling gate until Spillway places them, even while Spillway is down.
+                      With a threshold, new pods wait at a scheduling gate until Spillway places them, and stay there if it goes down. A
+                      pod that it sends to a peer can be bound only there. Pods that cannot run in any peer ignore the threshold.
                       Defaults to no limit.
                     properties:
                       pods:
@@ -188,7 +194,9 @@ spec:
                   together:
                     description: |-
                       together keeps groups of pods in one place. The pods of a group wait at a scheduling gate until the group is
-                      complete, and then all stay at home or all go to one pool. The pods of a PodGroup are always kept together.
+                      complete, and then all stay at home or all go to one pool. Later pods follow the others. A group is taken back
+                      only as a whole, while none of its twins has a node. The pods of a PodGroup (scheduling.k8s.io/v1beta1) with a
+                      gang policy are always kept together, and are complete with the gang's minCount.
                     properties:
                       label:
                         description: |-
@@ -201,8 +209,9 @@ spec:
                           rule: self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$')
                       minCount:
                         description: |-
-                          minCount is the number of pods with which a group is complete. At least 1. Defaults to the number of pods that the
-                          group's Jobs run in parallel. A group without a Job is complete at once.
+                          minCount is the number of pods with which a group is complete. At least 1. Defaults to the number of pods that
+                          the group's Jobs run in parallel, counting only Jobs that already have a pod. A group without a Job is complete
+                          at once.
                         format: int32
                         minimum: 1
                         type: integer
@@ -232,9 +241,9 @@ spec:
               misfits:
                 default: Keep
                 description: |-
-                  misfits specifies what happens to pods that run in a peer which this policy no longer allows. Keep: they keep
-                  running, and the status lists them. Evict: Spillway evicts them a few at a time, respecting PodDisruptionBudgets.
-                  Defaults to Keep.
+                  misfits specifies what happens to pods that run in a peer which this policy or a data residency rule no longer
+                  allows. Keep: they keep running, and the status lists them. Evict: Spillway evicts a tenth of them at a time,
+                  respecting PodDisruptionBudgets. Defaults to Keep.
                 enum:
                 - Keep
                 - Evict
@@ -242,8 +251,8 @@ spec:
               namespace:
                 description: |-
                   namespace specifies the name of this namespace in a provider, if the provider allows it
-                  (spec.share.namespaceNames of its Peering). A namespace that already exists there is not renamed. If several
-                  policies set this field, the first applies.
+                  (spec.share.namespaceNames of its Peering, or `spillway peer --same-namespaces`). A namespace that already exists
+                  there is not renamed. If several policies set this field, the first applies.
                 properties:
                   name:
                     description: name is the requested name in the provider. Required
@@ -268,15 +277,16 @@ spec:
                 - message: name must be set if and only if naming is Chosen
                   rule: (self.naming == 'Chosen') == has(self.name)
               onPeerLost:
-                description: onPeerLost specifies what happens to pods whose peer
-                  is unreachable.
+                description: |-
+                  onPeerLost specifies what happens to pods whose peer is unreachable. It does not apply to pods with a transferred
+                  volume.
                 properties:
                   action:
                     default: Keep
                     description: |-
                       action is Keep or RecreateAfter. Keep: the pods stay bound to the peer indefinitely. RecreateAfter: after a
                       timeout, Spillway deletes the pods that have a controller, which recreates them elsewhere. The old pods may keep
-                      running in the peer until it is reachable again. Defaults to Keep.
+                      running in the peer until it is reachable again, and then terminate within seconds. Defaults to Keep.
                     enum:
                     - Keep
                     - RecreateAfter
@@ -296,8 +306,9 @@ spec:
                 - message: 'after requires action: RecreateAfter'
                   rule: '!has(self.after) || self.action == ''RecreateAfter'''
               peers:
-                description: peers lists the peers where the pods may run, in order
-                  of preference. Defaults to any peer.
+                description: |-
+                  peers lists the peers where the pods may run, in order of preference. With when: Always or Allowed, the scheduler
+                  weighs that order against its other rules. Defaults to any peer, which when: Burst tries in order of name.
                 items:
                   description: PeerChoice selects peers, by name or by the labels
                     of their virtual nodes, and holds the settings for them.
@@ -321,7 +332,8 @@ spec:
                         peers, for example cpu: 40. It requires when: Burst. Defaults to no limit.
                       type: object
                     name:
-                      description: name is the name of a Peering.
+                      description: name is the name of a Peering. It allows all pools
+                        of that peer.
                       maxLength: 40
                       minLength: 1
                       type: string
@@ -560,8 +572,8 @@ spec:
                     default: Used
                     description: |-
                       tokens selects the ServiceAccount tokens that new pods get in the peer. A token is valid for at most one hour.
-                      Used: those that the pods mount. None: no tokens, so the pods cannot use the API server at home. Defaults to
-                      Used.
+                      Used: those that the pods mount. None: no tokens, so the pods cannot use the API server at home; those of
+                      running pods are not renewed. Defaults to Used.
                     enum:
                     - Used
                     - None
@@ -593,9 +605,11 @@ spec:
             properties:
               conditions:
                 description: |-
-                  conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Two more are present only while they
-                  are False: Readable, if a field cannot be parsed, and, for when: Burst, Reachable, if a load balancer or a
-                  network policy would cut off the pods in a peer.
+                  conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Bursting is True (Overflowed) while
+                  pods are in peers, and otherwise False (AtHome). ComingHome is True (Returning) while pods return, and otherwise
+                  False (NothingToReturn, or Held with the cause). Two more are present only while they are False: Readable, if a
+                  field cannot be parsed, and, for when: Burst, Reachable, if a load balancer or a network policy would cut off the
+                  pods in a peer.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -655,12 +669,13 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               misfitCount:
-                description: misfitCount is the number of those pods that run in a
-                  peer which the policy does not allow.
+                description: misfitCount is the number of this policy's pods that
+                  run in a peer which it does not allow.
                 format: int32
                 type: integer
               misfits:
-                description: misfits lists up to 50 of those pods, sorted by name.
+                description: misfits lists up to 50 of the pods that misfitCount counts,
+                  sorted by name.
                 items:
                   description: Misfit is a pod that runs in a peer which its policy
                     does not allow.

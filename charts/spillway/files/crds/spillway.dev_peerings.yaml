@@ -84,7 +84,8 @@ spec:
                   caBundle:
                     description: |-
                       caBundle is the PEM-encoded CA bundle used to verify the server's certificate. If it is set, the CAs that the peer
-                      later publishes in kube-root-ca.crt are trusted too. Defaults to the system's trust roots.
+                      later publishes in kube-root-ca.crt are trusted too; they are read every 10 minutes, and a change reconnects to the
+                      peer once. Defaults to the system's trust roots.
                     format: byte
                     maxLength: 1048576
                     type: string
@@ -97,7 +98,7 @@ spec:
                   rotateAfterDays:
                     description: |-
                       rotateAfterDays is the age in days at which the credential is replaced, 0 to 3650. With 0 it is replaced only on
-                      request. Defaults to 30.
+                      request. The old credential works until this cluster has confirmed the new one. Defaults to 30.
                     format: int32
                     maximum: 3650
                     minimum: 0
@@ -170,18 +171,18 @@ spec:
                   openPorts:
                     description: |-
                       openPorts specifies on which ports pods in the peer can reach the endpoints of this cluster's Services. Service:
-                      the Service's ports, or every port for a headless Service. All: every port. It applies only to tunnel mode
-                      Tunnel. Defaults to Service, or to All for a Peering that predates this field.
+                      the Service's ports, or every port for a headless Service. All: every port. It applies only to tunnel mode Tunnel.
+                      Defaults to Service, or to All for a Peering from the first build of chart 0.2.
                     enum:
                     - Service
                     - All
                     type: string
                   openServices:
                     description: |-
-                      openServices specifies which namespaces' Services are copied to the peer and reachable from it. Allowed:
-                      namespaces that may run pods in this peer, and those labelled spillway.dev/offload=services. All: also namespaces
-                      that may run pods only in other peers, as long as this peer runs or may run pods of this cluster. Defaults to
-                      Allowed, or to All for a Peering that predates this field.
+                      openServices specifies which namespaces' Services are copied to the peer and reachable from it. Allowed: namespaces
+                      that may run pods in this peer, and those labeled spillway.dev/offload=services. All: also namespaces that may run
+                      pods only in other peers, as long as this peer runs or may run pods of this cluster. Defaults to Allowed, or to All
+                      for a Peering from chart 0.2.
                     enum:
                     - Allowed
                     - All
@@ -403,15 +404,17 @@ spec:
                   enforceTerms:
                     description: |-
                       enforceTerms specifies whether this cluster rejects tenant pods that violate priorityClassName, nodeSelector,
-                      maxGracePeriodSeconds, tolerableTaints or volumes. Consumers with an early version of Spillway ignore these
-                      fields, so all their new pods would be rejected. Defaults to true. For a tenant that predates this field,
-                      defaults to false until its pods comply.
+                      maxGracePeriodSeconds, tolerableTaints or volumes. Consumers with the first build of chart 0.2 ignore these fields,
+                      so all their new pods would be rejected. Defaults to true. For a tenant from that build, defaults to false until
+                      its pods comply.
                     type: boolean
                   holdDrainsSeconds:
                     description: |-
-                      holdDrainsSeconds is how long the tenant's PodDisruptionBudgets may block the drain of a node, in seconds since
-                      the node was cordoned. After that, the drain proceeds without them. They also delay scale-down by an autoscaler.
-                      At least 1. If unset (the default), the tenant cannot have PodDisruptionBudgets.
+                      holdDrainsSeconds is how long the tenant's PodDisruptionBudgets may block the drain of a node, in seconds since the
+                      node was cordoned. After that, Spillway deletes all budgets in the tenant's namespaces with pods on the node, and
+                      allows none until those pods have left or the node is uncordoned. Budgets also delay scale-down by an autoscaler.
+                      At least 1. If unset (the default), Spillway deletes every PodDisruptionBudget in the tenant's namespaces,
+                      including your own.
                     format: int64
                     minimum: 1
                     type: integer
@@ -446,8 +449,8 @@ spec:
                     description: |-
                       ingressEndpoints restricts the addresses in the tenant's EndpointSlices if ingressClassName is set, because your
                       ingress controller connects to them from inside this cluster. Restricted: only the tenant's cluster through the
-                      tunnel, endpointCIDRs and public addresses, and no DNS names. Any: also DNS names and, if there is neither a
-                      tunnel nor endpointCIDRs, any address. Defaults to Restricted, or to Any for a tenant that predates this field.
+                      tunnel, endpointCIDRs and public addresses, and no DNS names. Any: also DNS names and, if there is neither a tunnel
+                      nor endpointCIDRs, any address. Defaults to Restricted, or to Any for a tenant from chart 0.2.
                     enum:
                     - Restricted
                     - Any
@@ -455,9 +458,9 @@ spec:
                   ingressExternalNames:
                     description: |-
                       ingressExternalNames specifies whether the tenant's Ingresses may use ExternalName Services as backends. Your
-                      ingress controller may resolve such a name to one of your own Services. Refused: rules with such a backend are
-                      not copied; the tenant's pods can still use these Services. Allowed: they are copied. Defaults to Refused, or to
-                      Allowed for a tenant that predates this field.
+                      ingress controller may resolve such a name to one of your own Services. Refused: rules with such a backend are not
+                      copied; the tenant's pods can still use these Services. Allowed: they are copied. Defaults to Refused, or to
+                      Allowed for a tenant from the first build of chart 0.2.
                     enum:
                     - Refused
                     - Allowed
@@ -478,24 +481,23 @@ spec:
                       rule: self.all(h, h.matches('^([*][.])?[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$'))
                   maxGracePeriodSeconds:
                     description: |-
-                      maxGracePeriodSeconds is the maximum termination grace period of the tenant's pods, in seconds, so that node
-                      drains finish. At least 1. Defaults to no limit.
+                      maxGracePeriodSeconds is the maximum termination grace period of the tenant's pods, in seconds, so that node drains
+                      finish. At least 1. Defaults to no limit, except that the pods get at most an hour when the tenant is removed.
                     format: int64
                     minimum: 1
                     type: integer
                   maxNamespaces:
                     description: |-
-                      maxNamespaces is the maximum number of namespaces that the tenant may have. Lowering it keeps existing
-                      namespaces. At least 1; values above 4000 count as 4000. Defaults to 1000, or to 4000 for a tenant that predates
-                      this field.
+                      maxNamespaces is the maximum number of namespaces that the tenant may have. Lowering it keeps existing namespaces.
+                      At least 1; values above 4000 count as 4000. Defaults to 1000, or to 4000 for a tenant from chart 0.2.
                     format: int32
                     minimum: 1
                     type: integer
                   namespaceNames:
                     default: Suffixed
                     description: |-
-                      namespaceNames specifies how the tenant's namespaces are named in this cluster. Suffixed: the consumer's name,
-                      plus a suffix that identifies the consumer. SameIfFree: the consumer's name if it is available, so that
+                      namespaceNames specifies how the tenant's namespaces are named in this cluster. Suffixed: the name at home,
+                      plus a suffix that identifies the consumer. SameIfFree: the name at home if it is available, so that
                       SERVICE.NAMESPACE.svc.cluster.local is the same in both clusters; the tenant can then take names that you may
                       want later. Names that Kubernetes or Spillway reserve are never used, and existing namespaces are not renamed.
                       Defaults to Suffixed.
@@ -540,8 +542,9 @@ spec:
                       properties:
                         grows:
                           description: |-
-                            grows states that an autoscaler adds nodes to the pool, and lets the tenant's pods trigger it. If unset, only the
-                            free capacity of existing nodes is offered.
+                            grows states that an autoscaler adds nodes to the pool, and lets the tenant's pods trigger it. By default, those
+                            pods have the PriorityClass spillway-tenant-scale-up (-10), which the cluster autoscaler does not ignore. If
+                            unset, only the free capacity of existing nodes is offered.
                           properties:
                             nodeSize:
                               additionalProperties:
@@ -557,8 +560,9 @@ spec:
                               type: object
                             startsWithin:
                               description: |-
-                                startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and offers
-                                only its existing nodes. 1s to 1h. Defaults to 10m.
+                                startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and
+                                offers only its existing nodes. The cause is not examined, so a pod that is unschedulable for its volume or
+                                affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
                               maxLength: 32
                               type: string
                               x-kubernetes-validations:
@@ -687,16 +691,17 @@ spec:
                     type: object
                   revoked:
                     description: |-
-                      revoked ends the tenant's access to the API server, withdraws its invitation and closes the tunnel. Its pods keep
-                      running, and its namespaces and volumes are kept. Unsetting it restores access with the same credential. Defaults
-                      to false.
+                      revoked ends the tenant's access to the API server, withdraws its invitation and closes the tunnel, even if this
+                      cluster also borrows from the peer. Its pods keep running, and its namespaces and volumes are kept. Unsetting it
+                      restores access with the same credential. Defaults to false.
                     type: boolean
                   tokenRenewal:
                     description: |-
                       tokenRenewal specifies what can request the tenant's one-hour tokens. Credential: only its long-lived credential,
-                      so that a stolen token expires. Any: also such a token. Consumers with an early version of Spillway try the token
-                      first; with Credential they keep working, but are slower for 12 minutes of each hour. Defaults to Credential. For
-                      a tenant that predates this field, defaults to Any until its consumer is upgraded.
+                      so that a stolen token expires. Any: also such a token, so a stolen one can be renewed until you discard the
+                      credential; a rotation does not end it. Consumers with chart 0.2 try the token first; with Credential they keep
+                      working, but are slower for 12 minutes of each hour. Defaults to Credential. For a tenant from chart 0.2, defaults
+                      to Any until its consumer is upgraded.
                     enum:
                     - Credential
                     - Any
@@ -719,10 +724,10 @@ spec:
                       rule: self.all(t, t.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?(=([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?)?$'))
                   volumes:
                     description: |-
-                      volumes specifies which volume types the tenant's pods may mount. Portable: those that Kubernetes provides, such
-                      as ConfigMaps, Secrets, PVCs and emptyDir. Any: also those that the node mounts from a server named in the pod,
-                      such as NFS and iSCSI, using the node's access to your network. Defaults to Portable, or to Any for a tenant that
-                      predates this field.
+                      volumes specifies which volume types the tenant's pods may mount. Portable: those that Kubernetes provides, such as
+                      ConfigMaps, Secrets, PVCs and emptyDir, and inline CSI volumes. Any: also those that the node mounts from a server
+                      named in the pod, such as NFS and iSCSI, using the node's access to your network. Defaults to Portable, or to Any
+                      for a tenant from the first build of chart 0.2.
                     enum:
                     - Portable
                     - Any
@@ -736,7 +741,8 @@ spec:
                     description: |-
                       acceptedRanges lists the peer's pod CIDRs that this cluster may route to the peer without translation, for
                       example 10.101.0.0/16. `spillway peer` adds those that are unused here. Any other CIDR gets an alias, as does one
-                      that overlaps a CIDR of this cluster or of another peer, or a route of a node. Defaults to none.
+                      that overlaps a CIDR of this cluster or of another peer, or a route of a node. A CIDR keeps its alias if you accept
+                      it later. Defaults to none.
                     items:
                       maxLength: 49
                       type: string
@@ -746,10 +752,10 @@ spec:
                   aliases:
                     description: |-
                       aliases maps each CIDR of the peer to the CIDR under which this cluster sees it. The controller adds the entries.
-                      If a CIDR needs no translation (see acceptedRanges), `as` equals `range`; otherwise `as` is allocated from a
-                      pool. Node and API server addresses are always translated. An entry is kept as long as the peer has the CIDR and
-                      the alias overlaps no CIDR or node route of this cluster. Entries that you set are never changed. No traffic is
-                      sent to a CIDR without an entry.
+                      If a CIDR needs no translation (see acceptedRanges), `as` equals `range`; otherwise `as` is allocated from the
+                      chart's network.aliasPools. Node and API server addresses are always translated. An entry is kept as long as the
+                      peer has the CIDR and the alias overlaps no CIDR or node route of this cluster. Entries that you set are never
+                      changed, and their aliases may overlap node routes. No traffic is sent to a CIDR without an entry.
                     items:
                       description: Alias maps a CIDR one-to-one to another of the
                         same size, preserving the host bits.
@@ -783,8 +789,8 @@ spec:
                     description: |-
                       endpoints lists the addresses at which the peer reaches this cluster's gateways, one per gateway slot starting at
                       slot 0, as HOST:PORT with an IP address or a DNS name. The single entry "none" means that this cluster accepts no
-                      inbound connections and initiates the tunnel itself. Defaults to the addresses of the gateway nodes, or of the
-                      Services spillway-gateway-0, spillway-gateway-1 and so on.
+                      inbound connections and initiates the tunnel itself. Defaults to the addresses of the gateway nodes, external
+                      ones first, or of the Services spillway-gateway-0, spillway-gateway-1 and so on.
                     items:
                       maxLength: 261
                       type: string
@@ -795,8 +801,8 @@ spec:
                     default: Tunnel
                     description: |-
                       mode is Tunnel, External or Off. Tunnel: Spillway connects the networks. External: you route between them;
-                      Spillway configures nothing and uses the peer's addresses untranslated. Off: pods cannot reach the other cluster.
-                      Defaults to Tunnel.
+                      Spillway configures nothing and uses the peer's addresses untranslated. Off: pods cannot reach the other cluster,
+                      and the agents remove what they have created for the tunnel. Defaults to Tunnel.
                     enum:
                     - Tunnel
                     - External
@@ -805,7 +811,8 @@ spec:
                   remote:
                     description: |-
                       remote describes the peer's network. It is a copy of status.tunnel.local of the peer's Peering. `spillway peer`
-                      writes it first, and the controllers keep it up to date. You can also set it by hand.
+                      writes it first, and the controllers keep it up to date. You can also set it by hand. In its fields, the
+                      advertiser is the peer, and the recipient is this cluster.
                     properties:
                       aliases:
                         description: |-
@@ -852,7 +859,8 @@ spec:
                             endpoints:
                               description: |-
                                 endpoints lists UDP addresses in order of preference, as HOST:PORT with an IP address or a DNS name. If empty,
-                                the slot accepts no inbound connections and initiates the tunnel itself.
+                                the slot accepts no inbound connections and initiates the tunnel itself. The recipient resolves a name again while
+                                the tunnel is down. It never uses loopback, link-local or multicast addresses, or those of its own pods and Services.
                               items:
                                 maxLength: 261
                                 type: string
@@ -888,8 +896,8 @@ spec:
                         x-kubernetes-list-type: atomic
                       keyVersion:
                         description: |-
-                          keyVersion increases whenever a key in gateways changes, so that the recipient can tell which of two
-                          announcements has the newer keys. Versions of Spillway that cannot rotate keys do not set it.
+                          keyVersion increases whenever a key in gateways changes, so that the recipient can determine which of two
+                          announcements has the newer keys. Chart 0.2 does not set it.
                         format: int64
                         type: integer
                       openShortcuts:
@@ -907,7 +915,7 @@ spec:
                           description: NetworkRange is a CIDR of a cluster.
                           properties:
                             cidr:
-                              description: cidr is the address range, for example
+                              description: cidr is the block of addresses, for example
                                 10.244.0.0/16.
                               maxLength: 49
                               type: string
@@ -1045,7 +1053,7 @@ spec:
                       takesOthers:
                         description: |-
                           takesOthers is true if the advertiser accepts transit CIDRs and can allocate aliases for them. Transit CIDRs
-                          belong to third clusters in which the recipient's Services have pods. Early versions of Spillway do not set it.
+                          belong to third clusters in which the recipient's Services have pods. The first build of chart 0.2 does not set it.
                         type: boolean
                     type: object
                 type: object
@@ -1085,9 +1093,10 @@ spec:
                   freeNodes:
                     description: |-
                       freeNodes groups the existing nodes by their free resources, rounded down, largest first. While the pool can grow,
-                      it omits nodes that have no more free than a new one, and accounts for none of the tenant's pods.
+                      it lists only nodes with more free resources than a new node, and does not subtract the requests of the tenant's
+                      pods.
                     items:
-                      description: FreeNodes is a number of nodes with about the same
+                      description: FreeNodes is a group of nodes with about the same
                         free resources.
                       properties:
                         count:
@@ -1127,8 +1136,9 @@ spec:
                         type: object
                       startsWithin:
                         description: |-
-                          startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and offers
-                          only its existing nodes. 1s to 1h. Defaults to 10m.
+                          startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and
+                          offers only its existing nodes. The cause is not examined, so a pod that is unschedulable for its volume or
+                          affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
@@ -1171,8 +1181,8 @@ spec:
                     type: integer
                   scheduledPods:
                     description: |-
-                      scheduledPods is the number of the tenant's pods whose requests freeNodes accounts for. It is set only with
-                      freeNodes.
+                      scheduledPods is the number of the tenant's pods whose requests are subtracted in freeNodes. It is set only
+                      with freeNodes.
                     format: int32
                     type: integer
                 type: object
@@ -1183,8 +1193,8 @@ spec:
               conditions:
                 description: |-
                   conditions are Ready and, where they apply, TenantReady, Authenticated, NodeReady, TunnelUp and
-                  ServicesExchanged. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved and Readable are present only while
-                  they are False.
+                  ServicesExchanged. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved, TenantRemoved and Readable are
+                  present only while they are False.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1278,7 +1288,7 @@ spec:
                   name:
                     description: |-
                       name is the name of the provider's Secret for the credential. It changes with each rotation. It is empty if the
-                      provider is too old to rotate credentials, or has not responded yet.
+                      provider runs chart 0.2, which cannot rotate credentials, or has not responded yet.
                     type: string
                 type: object
               invitation:
@@ -1306,8 +1316,9 @@ spec:
                 - state
                 type: object
               nodeFeatures:
-                description: nodeFeatures lists the features that all offered nodes
-                  have in status.declaredFeatures. Set only with share.
+                description: |-
+                  nodeFeatures lists the features in status.declaredFeatures of all nodes that are offered or still run the
+                  tenant's pods. Set only with share.
                 items:
                   type: string
                 type: array
@@ -1388,9 +1399,10 @@ spec:
                         freeNodes:
                           description: |-
                             freeNodes groups the existing nodes by their free resources, rounded down, largest first. While the pool can grow,
-                            it omits nodes that have no more free than a new one, and accounts for none of the tenant's pods.
+                            it lists only nodes with more free resources than a new node, and does not subtract the requests of the tenant's
+                            pods.
                           items:
-                            description: FreeNodes is a number of nodes with about
+                            description: FreeNodes is a group of nodes with about
                               the same free resources.
                             properties:
                               count:
@@ -1432,8 +1444,9 @@ spec:
                               type: object
                             startsWithin:
                               description: |-
-                                startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and offers
-                                only its existing nodes. 1s to 1h. Defaults to 10m.
+                                startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and
+                                offers only its existing nodes. The cause is not examined, so a pod that is unschedulable for its volume or
+                                affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
                               maxLength: 32
                               type: string
                               x-kubernetes-validations:
@@ -1476,8 +1489,8 @@ spec:
                           type: integer
                         scheduledPods:
                           description: |-
-                            scheduledPods is the number of the tenant's pods whose requests freeNodes accounts for. It is set only with
-                            freeNodes.
+                            scheduledPods is the number of the tenant's pods whose requests are subtracted in freeNodes. It is set only
+                            with freeNodes.
                           format: int32
                           type: integer
                       type: object
@@ -1531,8 +1544,8 @@ spec:
                 properties:
                   credentialIssueTime:
                     description: |-
-                      credentialIssueTime is when that credential was issued or, if it predates this field, when the provider was
-                      upgraded. A provider that does not set it cannot rotate credentials.
+                      credentialIssueTime is when that credential was issued or, if chart 0.2 issued it, when the provider was upgraded.
+                      A provider that does not set it cannot rotate credentials.
                     format: date-time
                     type: string
                   dns:
@@ -1582,7 +1595,7 @@ spec:
                     type: string
                   joinTime:
                     description: |-
-                      joinTime is since when the consumer has had access: when it last redeemed an invitation, or else when the tenant
+                      joinTime is when the consumer got access: when it last redeemed an invitation, or else when the tenant
                       was created. It is unset while an invited consumer has not joined.
                     format: date-time
                     type: string
@@ -1724,8 +1737,9 @@ spec:
                       peer:
                         description: |-
                           peer is Acknowledged if the peer has accepted the keys that this cluster announces now, and Pending if it has
-                          not yet. Unsupported: the peer's version of Spillway acknowledges no keys. NoTunnel: the peer has no tunnel that
-                          the rotation could break. Pending and Unsupported delay the switch.
+                          not yet. Unsupported: the peer runs chart 0.2, which acknowledges no keys. NoTunnel: the peer has no tunnel that
+                          the rotation could break, for example because it is revoked or its network is unknown. Pending and Unsupported
+                          delay the switch.
                         type: string
                       request:
                         description: request is the value of the annotation spillway.dev/rotate-tunnel-keys
@@ -1740,8 +1754,9 @@ spec:
                     - request
                     type: object
                   local:
-                    description: local describes this cluster's network. It belongs
-                      in spec.tunnel.remote of the peer's Peering.
+                    description: |-
+                      local describes this cluster's network. It belongs in spec.tunnel.remote of the peer's Peering. In its fields,
+                      the advertiser is this cluster, and the recipient is the peer.
                     properties:
                       aliases:
                         description: |-
@@ -1788,7 +1803,8 @@ spec:
                             endpoints:
                               description: |-
                                 endpoints lists UDP addresses in order of preference, as HOST:PORT with an IP address or a DNS name. If empty,
-                                the slot accepts no inbound connections and initiates the tunnel itself.
+                                the slot accepts no inbound connections and initiates the tunnel itself. The recipient resolves a name again while
+                                the tunnel is down. It never uses loopback, link-local or multicast addresses, or those of its own pods and Services.
                               items:
                                 maxLength: 261
                                 type: string
@@ -1824,8 +1840,8 @@ spec:
                         x-kubernetes-list-type: atomic
                       keyVersion:
                         description: |-
-                          keyVersion increases whenever a key in gateways changes, so that the recipient can tell which of two
-                          announcements has the newer keys. Versions of Spillway that cannot rotate keys do not set it.
+                          keyVersion increases whenever a key in gateways changes, so that the recipient can determine which of two
+                          announcements has the newer keys. Chart 0.2 does not set it.
                         format: int64
                         type: integer
                       openShortcuts:
@@ -1843,7 +1859,7 @@ spec:
                           description: NetworkRange is a CIDR of a cluster.
                           properties:
                             cidr:
-                              description: cidr is the address range, for example
+                              description: cidr is the block of addresses, for example
                                 10.244.0.0/16.
                               maxLength: 49
                               type: string
@@ -1981,7 +1997,7 @@ spec:
                       takesOthers:
                         description: |-
                           takesOthers is true if the advertiser accepts transit CIDRs and can allocate aliases for them. Transit CIDRs
-                          belong to third clusters in which the recipient's Services have pods. Early versions of Spillway do not set it.
+                          belong to third clusters in which the recipient's Services have pods. The first build of chart 0.2 does not set it.
                         type: boolean
                     type: object
                   openPorts:
@@ -2005,8 +2021,8 @@ spec:
                           type: string
                         leadsOn:
                           description: |-
-                            leadsOn is true if the gateway forwards the peer's packets to pods in other peers. Early versions of Spillway do
-                            not.
+                            leadsOn is true if the gateway forwards the peer's packets to pods in other peers. The first build of chart 0.2
+                            does not.
                           type: boolean
                         lossPercent:
                           description: lossPercent is the percentage of the last 100
@@ -2014,8 +2030,9 @@ spec:
                           format: int32
                           type: integer
                         mtu:
-                          description: mtu is the size of the largest packet that
-                            fits through the tunnel, in bytes.
+                          description: |-
+                            mtu is the size of the largest packet that fits through the tunnel, in bytes. It is up to 80 less than the MTU of
+                            the path, and 1200 until that has been measured.
                           format: int32
                           type: integer
                         node:
@@ -2049,6 +2066,7 @@ spec:
                           type: integer
                         transport:
                           description: transport is UDP, or TLS if UDP is blocked.
+                            UDP is then retried every 5 minutes.
                           type: string
                         unreached:
                           description: unreached lists the peer's samplePods that
@@ -2093,7 +2111,8 @@ spec:
                             endpoints:
                               description: |-
                                 endpoints lists UDP addresses in order of preference, as HOST:PORT with an IP address or a DNS name. If empty,
-                                the slot accepts no inbound connections and initiates the tunnel itself.
+                                the slot accepts no inbound connections and initiates the tunnel itself. The recipient resolves a name again while
+                                the tunnel is down. It never uses loopback, link-local or multicast addresses, or those of its own pods and Services.
                               items:
                                 maxLength: 261
                                 type: string

@@ -46,7 +46,7 @@ spec:
       openAPIV3Schema:
         description: |-
           VolumeTransfer moves the PVCs of one pod between home and a peer. It copies their data while the pod runs, stops the
-          pod, copies the rest, and replaces the PersistentVolume under each PVC. The PVCs themselves are never deleted, and the
+          pod, copies the rest, and replaces the PersistentVolume of each PVC. The PVCs themselves are never deleted, and the
           source disks are retained until spec.release is set.
 
           Migrations create VolumeTransfers. They are cluster-scoped, like PersistentVolumes, so that the record of which copy
@@ -93,8 +93,9 @@ spec:
                 type: string
               maxDowntime:
                 description: |-
-                  maxDowntime is how long the final copy may take. The pod is stopped only if the predicted time is shorter, and
-                  starts again at the source if the copy takes longer. Defaults to 5m.
+                  maxDowntime is how long the final copy may take, without the time that the pod takes to stop and start. The pod
+                  is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For a
+                  ReadWriteOncePod volume there is no prediction, and it must cover the whole copy. Defaults to 5m.
                 type: string
                 x-kubernetes-validations:
                 - message: maxDowntime must be a positive duration such as 30s, 10m
@@ -153,7 +154,7 @@ spec:
                 x-kubernetes-list-type: map
               release:
                 description: |-
-                  release hands the source disks of a completed transfer to their original reclaim policy, which usually deletes
+                  release restores the original reclaim policy of a completed transfer's source disks, which usually deletes
                   them. The controller first checks that the PVCs have the recorded volumes and that their pod is Ready. Defaults to
                   false.
                 type: boolean
@@ -318,14 +319,14 @@ spec:
                     format: int64
                     type: integer
                   totalBytes:
-                    description: totalBytes is the amount of data at the source, without
-                      holes.
+                    description: totalBytes is the amount of data at the source, not
+                      counting the holes of sparse files.
                     format: int64
                     type: integer
                 type: object
               progressTime:
                 description: 'progressTime is when the transfer last advanced: it
-                  entered a phase, or a round that it needs read more data.'
+                  entered a phase, or a copy that it waits for made progress.'
                 format: date-time
                 type: string
               reason:
@@ -349,7 +350,7 @@ spec:
                       x-kubernetes-int-or-string: true
                     previousTransfer:
                       description: previousTransfer is the name of the VolumeTransfer
-                        that put the source disk under the PVC, if any.
+                        that bound the PVC to the source disk, if any.
                       type: string
                     pvc:
                       description: pvc is the name of the PVC.
@@ -361,7 +362,7 @@ spec:
                     retainedVolume:
                       description: |-
                         retainedVolume is the name of the PersistentVolume that retains the source disk. It is cleared if that no longer
-                        exists, for example because a later transfer has put the disk back under the PVC.
+                        exists, for example because a later transfer has bound the PVC to that disk again.
                       type: string
                     sourcePVC:
                       description: sourcePVC is the name of the PVC through which
@@ -389,8 +390,8 @@ spec:
                       type: string
                     targetVolume:
                       description: |-
-                        targetVolume is the name of the PersistentVolume that receives the copy. It is removed, like targetPVC, once its
-                        disk is under the PVC.
+                        targetVolume is the name of the PersistentVolume that receives the copy. It is removed, like targetPVC, once the
+                        PVC is bound to its disk.
                       type: string
                     targetVolumeUID:
                       description: targetVolumeUID is the UID of targetVolume.

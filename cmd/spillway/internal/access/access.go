@@ -35,7 +35,7 @@ type options struct {
 
 func (o *options) addOutputFlags(flags *pflag.FlagSet) {
 	flags.DurationVar(&o.timeout, "timeout", 2*time.Minute, "how long to wait")
-	flags.StringVarP(&o.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&o.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 }
 
 // setName takes the name of the Peering from the arguments.

@@ -51,7 +51,7 @@ func Command(term console.Terminal) *cobra.Command {
 	opts := options{intervals: defaultIntervals()}
 	cmd := &cobra.Command{
 		Use:   "dashboard",
-		Short: "Open a page that shows where pods run, what peers have left, and what it costs",
+		Short: "Open a page that shows where pods run, the free capacity of peers, and the cost",
 		Long: `Serve a read-only page with the cluster's problems, peers, pools, workloads, Migrations, exported Services and cost.
 The page follows the cluster until you interrupt the command.
 

@@ -58,7 +58,8 @@ func newHandler(port int, states *publisher) *handler {
 
 func (h *handler) url() string { return fmt.Sprintf("http://%s:%d/%s/", loopback, h.port, h.token) }
 
-// newOneTimeURL returns a URL that redirects to the page once.
+// newOneTimeURL returns a URL that redirects to the page once. The browser gets this URL, because other users of the
+// machine can read the arguments of a process.
 func (h *handler) newOneTimeURL() string {
 	token := &oneTimeToken{rand.Text(), time.Now().Add(oneTimeTTL)}
 	h.oneTime.Store(token)

@@ -58,7 +58,7 @@ func newCordonCommand(term console.Terminal, opts cordonOptions, cmd *cobra.Comm
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	console.DryRunVar(flags, &opts.dryRun, "only print the nodes that would be changed")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }

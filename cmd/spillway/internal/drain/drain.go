@@ -96,7 +96,7 @@ spillway uncordon.`,
 	flags.BoolVar(&opts.discardVolumes, "discard-volumes", false,
 		"also evict the pods of transferred volumes, and leave their only current copy in the peer")
 	console.DryRunVar(flags, &opts.dryRun, "only print what would happen")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }

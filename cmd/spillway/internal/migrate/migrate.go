@@ -131,7 +131,7 @@ func (o *migrateOptions) addFlags(flags *pflag.FlagSet) {
 	o.volumes.addFlags(flags)
 	console.DryRunVar(flags, &o.dryRun, "only print the moves, their dependencies and any blockers")
 	o.wait.AddFlags(flags, "everything has moved")
-	flags.StringVarP(&o.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&o.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 }
 
 // complete validates the flags and builds the Migration's spec.

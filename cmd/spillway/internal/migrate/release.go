@@ -35,8 +35,8 @@ func releaseCommand(term console.Terminal) *cobra.Command {
 	cmd := controlCommand(&cobra.Command{
 		Use:   "release NAME|volumetransfer/NAME",
 		Short: "Release the source disks that a Migration has retained",
-		Long: `Hand the retained disks of a Migration back to their reclaim policy, which usually deletes them. The controller
-first checks that each PVC has the volume that was copied, and that its pod is Ready. If it holds a release back, the
+		Long: `Restore the original reclaim policy of a Migration's retained disks, which usually deletes them. The controller
+first checks that each PVC has the volume that was copied, and that its pod is Ready. If a check fails, the
 command says why. A rollback is still possible afterwards, but only by copying the data back.
 
 If the Migration or its namespace is gone, the command finds its VolumeTransfers. That needs permission to patch them.`,

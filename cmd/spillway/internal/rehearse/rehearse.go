@@ -70,7 +70,7 @@ Ctrl-C. If it succeeds, it annotates the StorageClass, which allows all classes 
 	flags.StringVarP(&opts.namespace, "namespace", "n", "", "existing namespace for the scratch objects (default: a temporary one)")
 	flags.Var(&opts.size, "size", "size of the scratch PVC")
 	flags.DurationVar(&opts.timeout, "timeout", 20*time.Minute, "how long the rehearsal may take, without the cleanup")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }

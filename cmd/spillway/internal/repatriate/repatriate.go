@@ -101,7 +101,7 @@ pods of a group (a PodGroup, or burst.together) stay together where they are.`,
 	flags.BoolVarP(&opts.allNamespaces, "all-namespaces", "A", false, "select the policies of all namespaces")
 	opts.wait.AddFlags(flags, "all pods are home")
 	flags.DurationVar(&opts.timeout, "timeout", 10*time.Minute, "how long to wait for the pods to move home")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (the steps then go to stderr)")
+	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
