@@ -24,6 +24,9 @@ const (
 func TestReadme(t *testing.T)     { runPage(t, "README.md", "try") }
 func TestQuickstart(t *testing.T) { runPage(t, "docs/start/quickstart.md", "quickstart") }
 
+func TestGuide_Bursting(t *testing.T)  { runPage(t, "docs/guides/bursting.md", "burst") }
+func TestGuide_Migration(t *testing.T) { runPage(t, "docs/guides/migration.md", "migrate") }
+
 // runPage runs the commands of a page in order, and checks that they print the output shown.
 func runPage(t *testing.T, page, labName string) {
 	t.Helper()
