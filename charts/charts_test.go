@@ -2,9 +2,12 @@ package charts
 
 import (
 	"flag"
+	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -44,8 +47,37 @@ func readValues(t *testing.T, file string) map[string]any {
 	return values
 }
 
+// documentedValues returns the blocks of the manual that are marked "yaml values", by page and position.
+func documentedValues(t *testing.T) map[string]map[string]any {
+	t.Helper()
+	pages, err := filepath.Glob("../docs/*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := map[string]map[string]any{}
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, block := range regexp.MustCompile("(?ms)^```yaml values\n(.*?)^```$").FindAllSubmatch(text, -1) {
+			values := map[string]any{}
+			if err := yaml.UnmarshalStrict(block[1], &values); err != nil {
+				t.Fatalf("%s: %v", page, err)
+			}
+			out[fmt.Sprintf("%s block %d", filepath.Base(page), i+1)] = values
+		}
+	}
+	if len(out) == 0 {
+		t.Fatal("found no values in the manual")
+	}
+	return out
+}
+
 func TestLint_Examples(t *testing.T) {
-	for name, values := range examples(t) {
+	all := examples(t)
+	maps.Copy(all, documentedValues(t))
+	for name, values := range all {
 		t.Run(name, func(t *testing.T) {
 			for _, m := range lint.All("spillway", values, ReleaseNamespace, true).Messages {
 				if m.Severity > support.InfoSev {

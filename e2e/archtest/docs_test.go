@@ -13,7 +13,7 @@ import (
 // TestDocs_ReferencesExist checks links, make targets and test names in the docs.
 func TestDocs_ReferencesExist(t *testing.T) {
 	var pages []string
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md"} {
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", ".github/*.md", "charts/spillway/*.md", "reflector/translate/*.md"} {
 		found, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
 			t.Fatal(err)
@@ -32,6 +32,54 @@ func TestDocs_ReferencesExist(t *testing.T) {
 		}
 		for _, violation := range pageViolations(page, string(text), string(makefile), tests) {
 			t.Error(violation)
+		}
+	}
+}
+
+// TestDocs_LinksFromTheProductExist checks the pages and headings that messages, comments and alerts name.
+func TestDocs_LinksFromTheProductExist(t *testing.T) {
+	files, err := filepath.Glob(filepath.Join(root, "charts/spillway/*/*.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range readSources(t) {
+		if !s.isTest() {
+			files = append(files, filepath.Join(root, s.path))
+		}
+	}
+	reference := regexp.MustCompile(`(?:[\s("]|spillway/blob/main/)(docs/[a-z/-]+\.md(?:#[a-z0-9-]+)?)`)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range reference.FindAllStringSubmatch(string(text), -1) {
+			if violations := pageViolations(filepath.Join(root, "README.md"), "[]("+match[1]+")", "", nil); len(violations) > 0 {
+				t.Errorf("%s names %s, which does not exist", file, match[1])
+			}
+		}
+	}
+}
+
+// TestDocs_NameTheChartsVersion checks the image tags in the commands that users copy.
+func TestDocs_NameTheChartsVersion(t *testing.T) {
+	chart, err := os.ReadFile(filepath.Join(root, "charts/spillway/Chart.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages, err := filepath.Glob(filepath.Join(root, "docs/*/*.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range regexp.MustCompile(`spillwayd[-:](\d+\.\d+\.\d+)`).FindAllStringSubmatch(string(text), -1) {
+			if !strings.Contains(string(chart), "\nappVersion: "+match[1]+"\n") {
+				t.Errorf("%s names %s, which is not the chart's appVersion", page, match[0])
+			}
 		}
 	}
 }
