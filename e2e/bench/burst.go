@@ -35,8 +35,8 @@ const (
 	burstPollInterval                      = 200 * time.Millisecond
 )
 
-// runBursts measures pods that the placer sends to the peer. It runs last, because the informers that a burst policy
-// starts run until spillwayd exits, and would add to the cost of the other loads.
+// runBursts measures pods that the placer sends to the peer. It has clusters of its own, because the informers that a
+// burst policy starts run until spillwayd exits, and would add to the cost of the other loads.
 func (s *runner) runBursts(ctx context.Context) error {
 	b := s.testbed
 	out := &burstResult{Pods: s.options.maxPods(), ReadySeconds: map[string]map[int]float64{loadAlways: {}, loadBurst: {}}}

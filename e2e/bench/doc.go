@@ -20,8 +20,7 @@
 //	          transparent offloader when both clusters share the machine
 //	spillway  a Deployment in the consumer, on the virtual node
 //
-// In its own clusters, it then compares pods that overflow with pods that are always offloaded (burst.go). With
-// -only-bursts it does nothing else.
+// With -only-bursts, it instead compares pods that overflow with pods that are always offloaded (burst.go).
 //
 // # Method
 //

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -99,6 +100,11 @@ func (b *testbed) startLoad(ctx context.Context, load string, n int) (time.Durat
 	}
 	want := b.podsByCluster(load, n)
 	end, err := b.waitForAll(load, func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, load, want[s]) })
+	if errors.Is(err, context.DeadlineExceeded) {
+		for _, c := range b.allClusters() {
+			err = fmt.Errorf("%w%s", err, describeUnreadyPods(context.WithoutCancel(ctx), c.client, load))
+		}
+	}
 	return end.Sub(start), err
 }
 

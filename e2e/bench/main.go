@@ -95,10 +95,7 @@ func measure(ctx context.Context, o options, result *result, logger *progressLog
 		return err
 	}
 	result.PeakWorkingSetMiB = b.peaks.get()
-	if err := s.runSinglePods(ctx); err != nil || o.isExternal() {
-		return err
-	}
-	return s.runBursts(ctx)
+	return s.runSinglePods(ctx)
 }
 
 // progressLogger prints lines prefixed with the elapsed time.
