@@ -21,6 +21,9 @@ import (
 type Limits struct {
 	// The timeouts are as in http.Server. ReadHeaderTimeout includes the TLS handshake.
 	ReadHeaderTimeout, ReadTimeout, WriteTimeout, IdleTimeout time.Duration
+	// BodyTimeout limits the time from a request's headers to the end of its body. Unlike ReadTimeout, it does not
+	// include the time that a new connection waits for its first request.
+	BodyTimeout time.Duration
 	// MaxHeaderBytes limits the request headers. Zero means 1 MiB.
 	MaxHeaderBytes int
 	// MaxConns limits the connections that are served concurrently. Others wait, or evict the longest idle connection
@@ -89,8 +92,12 @@ func (c Config) server() (*http.Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create HTTP error logger: %w", err)
 	}
+	handler := c.Handler
+	if c.BodyTimeout > 0 {
+		handler = withBodyTimeout(handler, c.BodyTimeout)
+	}
 	server := &http.Server{
-		Handler: withPanicRecovery(c.Handler, c.Log), ErrorLog: errorLog, TLSConfig: c.TLS, MaxHeaderBytes: c.MaxHeaderBytes,
+		Handler: withPanicRecovery(handler, c.Log), ErrorLog: errorLog, TLSConfig: c.TLS, MaxHeaderBytes: c.MaxHeaderBytes,
 		ReadHeaderTimeout: c.ReadHeaderTimeout, ReadTimeout: c.ReadTimeout, WriteTimeout: c.WriteTimeout, IdleTimeout: c.IdleTimeout,
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
 			return context.WithValue(ctx, connKey{}, conn)
@@ -100,6 +107,15 @@ func (c Config) server() (*http.Server, error) {
 		server.BaseContext = func(net.Listener) context.Context { return c.BaseContext }
 	}
 	return server, nil
+}
+
+func withBodyTimeout(next http.Handler, timeout time.Duration) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Body != http.NoBody { // otherwise the deadline would cancel the request's context
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timeout)) // fails only if the connection is closed
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // withPanicRecovery reports a panic of next, and then aborts the response, so that the client does not mistake a

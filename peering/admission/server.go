@@ -39,7 +39,8 @@ const (
 	// connections among addresses.
 	maxConnections = 128
 	// idleTimeout is longer than the API server's, so that it never sends a request on a connection that is being
-	// closed.
+	// closed. It also applies before the first request, because the API server pools connections that it has not used.
+	// The write timeout limits the TLS handshake.
 	idleTimeout = 3 * time.Minute
 )
 
@@ -155,8 +156,9 @@ func (s *Server) Run(ctx context.Context) {
 		// the API server retries slower requests on another replica
 		Handler: mux, Log: s.cfg.Log.Named("webhook"), ShutdownTimeout: shutdownTimeout,
 		Limits: httpserver.Limits{
-			ReadTimeout: webhookTimeoutSeconds * time.Second, WriteTimeout: 2 * webhookTimeoutSeconds * time.Second,
-			IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes, MaxConns: maxConnections,
+			ReadHeaderTimeout: idleTimeout, IdleTimeout: idleTimeout,
+			BodyTimeout: webhookTimeoutSeconds * time.Second, WriteTimeout: 2 * webhookTimeoutSeconds * time.Second,
+			MaxHeaderBytes: maxHeaderBytes, MaxConns: maxConnections,
 		},
 		TLS: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: s.cert.getCertificate},
 	})
