@@ -104,7 +104,7 @@ func TestNode_AdoptKeepsTopologyLabels(t *testing.T) {
 	})
 }
 
-// spec.providerID is immutable, so the controller must not try to change that of a Node created by an early version.
+// spec.providerID is immutable, so the controller must not try to change that of a Node created by the first build of chart 0.2.
 func TestNode_KeepsProviderID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const old = "spillway://5f0f3d0e-2a38-4b6c-9f5d-6b1c3f1f8a11"
