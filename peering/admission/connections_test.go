@@ -53,7 +53,7 @@ func dialInMemory(t *testing.T) net.Conn {
 	t.Cleanup(running.Wait)
 	running.Go(func() { s.Run(t.Context()) })
 	running.Go(func() { s.Register(t.Context()) })
-	time.Sleep(time.Minute) // the certificate is issued
+	<-time.After(time.Minute) // of the fake clock; the certificate is issued meanwhile
 	near, far := net.Pipe()
 	t.Cleanup(func() { _ = near.Close() })
 	listener.conns <- far
@@ -80,7 +80,7 @@ func TestRun_FirstRequestOfAPooledConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				conn := dialInMemory(t)
-				time.Sleep(apiServerIdleTimeout)
+				<-time.After(apiServerIdleTimeout)
 				start := time.Now()
 				request := fmt.Sprintf("POST %s HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", steerPath, len(review), row.body)
 				if _, err := io.WriteString(conn, request); err != nil {
