@@ -109,9 +109,11 @@ func (c Config) server() (*http.Server, error) {
 	return server, nil
 }
 
+// withBodyTimeout sets the read deadline of each request that has a body. Without a body, net/http already reads the
+// connection to detect a disconnect, and a deadline would cancel the request's context.
 func withBodyTimeout(next http.Handler, timeout time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Body != http.NoBody { // otherwise the deadline would cancel the request's context
+		if r.Body != http.NoBody {
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timeout)) // fails only if the connection is closed
 		}
 		next.ServeHTTP(w, r)
