@@ -15,7 +15,9 @@ CONTROLLER_GEN := $(TOOL) sigs.k8s.io/controller-tools/cmd/controller-gen
 # One set of flags: with others here and there, Go compiles nearly everything twice.
 export CGO_ENABLED := 0
 # Nor do we need what only debuggers read: the compiler takes a fifth less time without it (as in e2e/lab/gobuild).
-export GOFLAGS := $(filter-out -gcflags=all=-dwarf=false,$(GOFLAGS)) -gcflags=all=-dwarf=false
+# With -trimpath, every clone and `make release` share the build cache.
+BUILDFLAGS := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(filter-out $(BUILDFLAGS),$(GOFLAGS)) $(BUILDFLAGS)
 # Compilers and checkers that collect no garbage take two thirds of the time, and may have this much memory.
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOGC := off
 bin/spillway bin/spillwayd bin/lab bin/suite verify-generate vet lint: export GOMEMLIMIT := 3GiB

@@ -118,8 +118,7 @@ func (d *demo) labBuild(ctx context.Context, names []string, report func(string)
 	return build
 }
 
-// buildBinary builds a package of this checkout into bin/. It omits -trimpath, because the lab locates its checkout by
-// source path.
+// buildBinary builds a package of this checkout into bin/.
 func (d *demo) buildBinary(ctx context.Context, program, dir string) error {
 	build := compile.Command(ctx, "go", "build", gobuild.StripFlag, "-o", d.binPath(program), dir)
 	build.Dir, build.Env = d.root, compile.Environment()

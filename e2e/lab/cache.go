@@ -184,7 +184,7 @@ func (c *cache) run(ctx context.Context, work, out string, g buildGroup) error {
 	}
 	// GOFLAGS could hold -mod=vendor or tags of the caller's project.
 	cmd.Env = slices.Concat(os.Environ(), gobuild.NoGCEnv(), []string{
-		"CGO_ENABLED=" + cgo, "GOWORK=off", "GOFLAGS=-buildvcs=false " + gobuild.NoDWARFFlag, "GOOS=" + runtime.GOOS,
+		"CGO_ENABLED=" + cgo, "GOWORK=off", gobuild.CleanFlags, "GOOS=" + runtime.GOOS,
 		"GOARCH=" + runtime.GOARCH,
 	})
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) }

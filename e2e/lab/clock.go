@@ -40,7 +40,7 @@ func BuildWithClockOffset(ctx context.Context) (program string, err error) {
 	if err != nil {
 		return "", err
 	}
-	root, err := checkoutRoot()
+	root, err := gobuild.CheckoutRoot()
 	if err != nil {
 		return "", err
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spillway-dev/spillway/build/image"
 	"github.com/spillway-dev/spillway/charts"
+	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
 
 // ImportImage imports the images of a Docker archive into every real node, under their names in the archive. The images
@@ -81,7 +82,7 @@ func chartVersion() (string, error) {
 // PackSpillwayd packs a built spillwayd as a release image for this machine's platform and writes it to folder as a
 // Docker archive. version is the image tag.
 func PackSpillwayd(ctx context.Context, binary, version, folder string) (archive string, err error) {
-	root, err := checkoutRoot()
+	root, err := gobuild.CheckoutRoot()
 	if err != nil {
 		return "", err
 	}

@@ -74,7 +74,7 @@ func buildWithLock(ctx context.Context, version, folder string, progress io.Writ
 
 // programFolder creates a directory under the checkout's bin.
 func programFolder(name string) (string, error) {
-	root, err := checkoutRoot()
+	root, err := gobuild.CheckoutRoot()
 	if err != nil {
 		return "", err
 	}
@@ -87,7 +87,7 @@ func programFolder(name string) (string, error) {
 
 // buildPrograms builds the checkout's spillway and spillwayd into folder, with the given version.
 func buildPrograms(ctx context.Context, version, folder string) error {
-	root, err := checkoutRoot()
+	root, err := gobuild.CheckoutRoot()
 	if err != nil {
 		return err
 	}

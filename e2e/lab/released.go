@@ -33,7 +33,7 @@ var ErrNoHistory = errors.New("this checkout does not have the commit: clone it 
 // Build returns a directory with the release's spillway and spillwayd. They use that release's dependencies, so the
 // first call can take minutes. All checkouts share the result.
 func (r Release) Build(ctx context.Context) (folder string, err error) {
-	root, err := checkoutRoot()
+	root, err := gobuild.CheckoutRoot()
 	if err != nil {
 		return "", err
 	}

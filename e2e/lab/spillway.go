@@ -6,9 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -69,16 +67,6 @@ func (o SpillwayOptions) withDefaults(ctx context.Context, l *Lab) (SpillwayOpti
 // VersionFlag returns the linker flag that sets a binary's version.
 func VersionFlag(version string) string {
 	return "-X github.com/spillway-dev/spillway/internal/version.version=" + version
-}
-
-// checkoutRoot returns the root of the source tree that this program was built from.
-func checkoutRoot() (string, error) {
-	_, file, _, _ := runtime.Caller(0)
-	root := filepath.Join(filepath.Dir(file), "..", "..")
-	if _, err := os.Stat(filepath.Join(root, "cmd", Spillwayd)); err != nil {
-		return "", fmt.Errorf("the checkout that this program was built from no longer exists (specify the path of spillwayd): %w", err)
-	}
-	return root, nil
 }
 
 // StartSpillway installs Spillway's CRDs and RBAC in every cluster and runs one spillwayd per cluster. Each connects

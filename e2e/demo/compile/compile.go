@@ -66,7 +66,7 @@ func (p Packages) command(ctx context.Context, c *progress, args ...string) *Pro
 // Environment returns the environment for fast builds. Disabling cgo lets all binaries share compiled packages.
 func Environment() []string {
 	return slices.Concat(os.Environ(), gobuild.NoGCEnv(),
-		[]string{"CGO_ENABLED=0", "GOFLAGS=-buildvcs=false " + gobuild.NoDWARFFlag, "GOWORK=off"})
+		[]string{"CGO_ENABLED=0", gobuild.CleanFlags, "GOWORK=off"})
 }
 
 // progress tracks a build by parsing the go command's stderr. It is safe for concurrent use.

@@ -12,6 +12,12 @@ import (
 // NoDWARFFlag omits DWARF debug information, which saves a fifth of the compile time.
 const NoDWARFFlag = "-gcflags=all=-dwarf=false"
 
+// TrimPathFlag keeps the checkout's path out of the build cache's keys, so that all clones share compiled packages.
+const TrimPathFlag = "-trimpath"
+
+// CleanFlags is a GOFLAGS variable that has the shared flags and none of the user's.
+const CleanFlags = "GOFLAGS=-buildvcs=false " + TrimPathFlag + " " + NoDWARFFlag
+
 // StripFlag makes the linker omit debug information and the symbol table. Stack traces and profiles need neither.
 const StripFlag = "-ldflags=-s"
 
@@ -27,6 +33,9 @@ func EnvWithGC(cgo bool) []string {
 	flags := os.Getenv("GOFLAGS")
 	if !strings.Contains(flags, "-gcflags") {
 		flags = strings.TrimSpace(flags + " " + NoDWARFFlag)
+	}
+	if !strings.Contains(flags, TrimPathFlag) {
+		flags += " " + TrimPathFlag
 	}
 	value := "CGO_ENABLED=0"
 	if cgo {

@@ -14,7 +14,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"syscall"
 
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
@@ -237,7 +236,7 @@ func (t Tools) BuildHelpers(ctx context.Context) error {
 // buildHelpers builds this package's helper programs, relying on the go command to skip those that are up to date. Each
 // checkout has its own output directory.
 func (t Tools) buildHelpers(ctx context.Context) (string, error) {
-	source, err := sourceDir()
+	source, err := gobuild.CheckoutRoot()
 	if err != nil {
 		return "", err
 	}
@@ -272,20 +271,6 @@ func (t Tools) buildHelpers(ctx context.Context) (string, error) {
 
 func (t Tools) helperDir(source string) string {
 	return filepath.Join(t.Cache, fmt.Sprintf("own-%08x", hash(source)))
-}
-
-// sourceDir returns a directory in the checkout: this package's, or the working directory if the binary was built with
-// -trimpath.
-func sourceDir() (string, error) {
-	_, file, _, _ := runtime.Caller(0)
-	if _, err := os.Stat(file); err == nil && filepath.IsAbs(file) {
-		return filepath.Dir(file), nil
-	}
-	dir, err := os.Getwd()
-	if err != nil {
-		return "", fmt.Errorf("find the checkout: %w", err)
-	}
-	return dir, nil
 }
 
 // lockFile blocks until it holds an exclusive lock on the file, which it creates if missing.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
 )
 
@@ -28,7 +29,7 @@ func VolumesDir(dir, cluster string) string { return filepath.Join(dir, "volumes
 
 // CSIDriverPath is the host path of the CSI driver, which Prepare builds if Tools.Storage is set.
 func (t Tools) CSIDriverPath() (string, error) {
-	source, err := sourceDir()
+	source, err := gobuild.CheckoutRoot()
 	return filepath.Join(t.helperDir(source), CSIDriver), err
 }
 
