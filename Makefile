@@ -44,7 +44,7 @@ LDFLAGS := -s -X github.com/spillway-dev/spillway/internal/version.version=$(VER
 
 .PHONY: help
 help: ## Show this
-	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: demo
 demo: ## Offload, burst, migrate and un-peer on two local clusters (KEEP=1 keeps them running)
@@ -118,8 +118,21 @@ SUITE := bin/suite $(if $(RUN),-run '$(RUN)')
 test: test-unit bin/suite ## Run the unit tests, and the main scenarios on real control planes with simulated nodes (no root)
 	$(SUITE) -tier main -strict $(ARGS)
 
+.PHONY: test-presubmit
+test-presubmit: bin/lab bin/suite ## Run the scenarios that .ci/run adds to make test; a skipped one fails (root)
+	$(SUITE) -tier presubmit -strict $(ARGS)
+
+.PHONY: test-extended
+test-extended: bin/lab bin/suite ## Run what .ci/run omits, stalest first, for about 30 minutes; repeat to continue (root; PARTS=pattern, PIECE=2h)
+	$(if $(RUN),$(error test-extended runs whole parts: select them with PARTS=pattern, or single tests with make test-lab RUN=pattern))
+	bin/suite extended $(if $(PARTS),-parts '$(PARTS)') $(if $(PIECE),-piece $(PIECE)) $(ARGS)
+
+.PHONY: status-extended
+status-extended: bin/suite ## Print the parts of the extended tier that passed longest ago (ARGS=-check fails unless all are current)
+	@bin/suite extended -status $(ARGS)
+
 .PHONY: test-e2e
-test-e2e: bin/lab bin/suite ## Run all other scenarios, with real nodes (root; ARGS=-strict fails if one is skipped)
+test-e2e: bin/lab bin/suite ## Run all scenarios that make test omits, in their short form (root; ARGS=-strict fails if one is skipped)
 	$(SUITE) -tier e2e $(ARGS)
 
 .PHONY: test-unit
@@ -136,7 +149,7 @@ fuzz: ## Run every fuzz test, one after the other (FUZZTIME=1m each; RUN=pattern
 		while read -r package name; do echo "── $$package $$name"; go test -vet=off -ldflags=-s -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 2s $$package $(ARGS); done
 
 .PHONY: test-lab
-test-lab: bin/lab bin/suite ## Run the scenarios of both tiers (RUN=pattern)
+test-lab: bin/lab bin/suite ## Run all scenarios in their short form (RUN=pattern)
 	$(SUITE) $(ARGS)
 
 .PHONY: test-long

@@ -3,5 +3,5 @@
 //
 //	go test -v ./e2e/cost
 //
-//suite:needs cores=0.2 memory=256MiB takes=5s
+//suite:needs presubmit cores=0.2 memory=256MiB takes=5s
 package cost

@@ -5,10 +5,13 @@
 //
 //	go test -v -run TestInstall ./e2e/install
 //
-//suite:needs cores=0.75 memory=4GiB takes=11m
-//suite:needs cores=0.6 memory=4GiB only=TestUninstall,TestUpgradeFromFirstRelease takes=10m
-//suite:needs cores=2 memory=4GiB only=TestUpgrade takes=100s
-//suite:needs cores=0.6 memory=1GiB only=TestChart,TestChart_FlagsExist,TestCommand takes=3m30s
-//suite:needs cores=0.75 memory=4GiB only=TestUpgradeFromPreviousRelease,TestUpgradeRemovesCopies takes=2m
-//suite:needs cores=0.6 memory=3GiB only=TestManyPods takes=90s
+//suite:needs cores=0.75 memory=4GiB takes=7m
+//suite:needs presubmit name=core cores=0.75 memory=4GiB takes=5m only=TestInstall,TestGatewayKeys,TestLeader_Killed,TestUninstall
+//suite:needs presubmit name=chart cores=0.6 memory=1GiB takes=30s only=TestChart,TestChart_FlagsExist
+//suite:needs presubmit cores=0.75 memory=4GiB takes=90s only=TestUpgradeFromPreviousRelease
+//suite:needs cores=0.6 memory=1GiB takes=3m only=TestCommand
+//suite:needs cores=2 memory=4GiB takes=100s only=TestUpgrade
+//suite:needs cores=0.6 memory=4GiB takes=7m only=TestUpgradeFromFirstRelease
+//suite:needs cores=0.75 memory=4GiB takes=3m only=TestUpgradeRemovesCopies
+//suite:needs cores=0.6 memory=3GiB takes=90s only=TestManyPods
 package install

@@ -36,14 +36,15 @@ func TestInstall(t *testing.T) {
 	t.Run("Steered", env.policyOffloadsPod)
 	t.Run("Security", env.podsAreConfined)
 	t.Run("Access", env.metricsRequireAuth)
-	t.Run("OnePort", env.onePortServesAll)
 	t.Run("InterruptedPeer", env.interruptedPeerResumes)
 	t.Run("TLSServerName", env.tlsServerNameIsUsed)
 }
 
-// onePortServesAll checks that logs, exec, metrics and policies work with controller.onePort set, and that offloading
+// TestOnePort checks that logs, exec, metrics and policies work with controller.onePort set, and that offloading
 // still works after it is unset.
-func (env *testEnv) onePortServesAll(t *testing.T) {
+func TestOnePort(t *testing.T) {
+	env := sharedEnv(t)
+	env.ensurePeered(t)
 	const port = 10250
 	set := func(t *testing.T, value int, more ...string) {
 		for _, s := range env.clusters() {

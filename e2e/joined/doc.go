@@ -5,7 +5,8 @@
 //
 //	go test -v -run TestMatrix ./e2e/joined
 //
-//suite:needs cores=0.7 memory=5GiB takes=14m
-//suite:needs cores=0.6 memory=4GiB only=TestNetworks takes=2m
-//suite:needs cores=0.6 memory=3GiB only=TestIPTables takes=1m
+//suite:needs cores=0.7 memory=5GiB takes=10m
+//suite:needs presubmit name=core cores=0.7 memory=5GiB takes=5m30s only=TestMatrix,TestIsolation,TestServices,TestOpenByPolicy,TestHomeDNS,TestHomeAPI,TestNonTenantPods,TestExchange,TestFailover,TestOverTLS
+//suite:needs presubmit cores=0.6 memory=4GiB takes=2m only=TestNetworks
+//suite:needs cores=0.6 memory=3GiB takes=1m only=TestIPTables
 package joined

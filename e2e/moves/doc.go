@@ -5,5 +5,5 @@
 // The package contains only tests. They use one cluster, in which some nodes stand in for a peer. New pods have a
 // scheduling gate, which the test removes when it assigns their destination.
 //
-//suite:needs cores=0.3 memory=1GiB takes=20s
+//suite:needs presubmit cores=0.3 memory=1GiB takes=20s
 package moves

@@ -7,5 +7,6 @@
 //
 //	go test -v -run 'TestWithPools/gang' ./e2e/pools
 //
-//suite:needs cores=1.7 memory=6GiB takes=4m
+//suite:needs cores=1.7 memory=6GiB takes=3m
+//suite:needs presubmit name=core cores=1.7 memory=6GiB takes=2m30s only=TestKarpenterPeak,TestWithPools,TestWrongPools,TestCommands
 package pools

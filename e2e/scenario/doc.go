@@ -11,7 +11,8 @@
 // TestDisruptions has its own process, because it would start last and leave the other labs idle. So has
 // TestPodDeletion_RealNodes, because the API servers of many labs starve a real node.
 //
-//suite:needs cores=1.7 memory=9GiB takes=5m30s
-//suite:needs cores=0.6 memory=3GiB takes=3m only=TestDisruptions,TestPodDeletion_RealNodes
-//suite:needs main cores=1.7 memory=7GiB takes=2m30s only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
+//suite:needs presubmit cores=1.7 memory=9GiB takes=4m30s
+//suite:needs name=slow cores=0.6 memory=4GiB takes=4m only=TestDisruptions,TestPodDeletion_RealNodes
+//suite:needs name=fleet cores=0.6 memory=4GiB takes=2m only=TestFleet,TestRecreateAfter
+//suite:needs main name=main cores=1.7 memory=7GiB takes=2m30s only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
 package scenario

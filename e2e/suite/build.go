@@ -114,12 +114,13 @@ func unitTests(path, dir string, files []string) (names []string, err error) {
 // expensive, and the programs under test run without it anyway.
 func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
 	p := parts[0]
-	binary := filepath.Join(r.work, strings.ReplaceAll(p.path, "/", "-")+".test")
-	args := []string{"test", "-c", "-vet=off", privilegedTag, gobuild.StripFlag, "-o", binary}
+	name := strings.ReplaceAll(p.path, "/", "-")
+	args := []string{"test", "-c", "-vet=off", privilegedTag, gobuild.StripFlag}
 	if r.long {
-		args = append(args, "-race")
+		name, args = name+"-race", append(args, "-race")
 	}
-	cmd := exec.CommandContext(ctx, "go", append(args, ".")...)
+	binary := filepath.Join(r.work, name+".test")
+	cmd := exec.CommandContext(ctx, "go", append(args, "-o", binary, ".")...)
 	cmd.Dir, cmd.Env = p.dir, gobuild.Env(r.long)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile the tests of %s: %w\n%s", p.path, err, out)

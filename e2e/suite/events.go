@@ -28,6 +28,7 @@ type result struct {
 	path          string
 	log           string // path of the file with the full output
 	took          time.Duration
+	declared      time.Duration // the package's takes=
 	cpuTime       time.Duration // CPU time, including child processes that the tests waited for
 	machineCPU    time.Duration // CPU time of the whole machine while the package ran
 	tests         []*testResult // in order of completion

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // testPackage is a package to run, or a part of one that has its own requirements.
@@ -20,14 +21,11 @@ type testPackage struct {
 }
 
 // name returns the display name of the package or part.
-func (p testPackage) name() string {
-	switch {
-	case len(p.only) == 0:
-		return p.path
-	case p.main:
-		return p.path + " " + tierMain
-	}
-	return p.path + " " + strings.Join(p.only, ",")
+func (p testPackage) name() string { return strings.TrimSpace(p.path + " " + p.part) }
+
+// inTier reports whether a value of -tier selects the part.
+func (p testPackage) inTier(tier string) bool {
+	return tier == p.tier || tier == tierAll || tier == tierE2E && p.tier != tierMain
 }
 
 // longFormCores is the factor by which a package needs more cores in its long form, which has more pods and the race
@@ -38,7 +36,7 @@ const longFormCores = 1.3
 // overlap, then the longest.
 func plan(packages []testPackage, tier string, long bool) []testPackage {
 	packages = slices.DeleteFunc(slices.Clone(packages),
-		func(p testPackage) bool { return tier != tierAll && p.main != (tier == tierMain) })
+		func(p testPackage) bool { return !p.inTier(tier) || p.long && !long })
 	rank := func(p testPackage) int {
 		if p.pair {
 			return 0
@@ -73,6 +71,25 @@ func nextRunnable(waiting []testPackage, running []requirements, capacity requir
 		}
 	}
 	return -1
+}
+
+// replay returns how long the scheduler takes for a plan if each package runs for its declared duration.
+func replay(waiting []testPackage, capacity requirements) time.Duration {
+	waiting = slices.Clone(waiting)
+	var now time.Duration
+	var running []requirements
+	var ends []time.Duration // of running
+	for len(waiting)+len(running) > 0 {
+		if i := nextRunnable(waiting, running, capacity); i >= 0 {
+			running, ends = append(running, waiting[i].requirements), append(ends, now+waiting[i].takes)
+			waiting = slices.Delete(waiting, i, i+1)
+			continue
+		}
+		now = slices.Min(ends)
+		i := slices.Index(ends, now)
+		running, ends = slices.Delete(running, i, i+1), slices.Delete(ends, i, i+1)
+	}
+	return now
 }
 
 // selectTests returns the package's tests that match the top-level element of the -run pattern.

@@ -28,8 +28,8 @@ func (t *reporter) packageDone(r result) {
 		t.logf("%s: %s", r.path, skip)
 	}
 	if !r.failed() {
-		t.logf("%s: ok, %s, %d tests, %.1f cores busy without real nodes, %.1f on the whole machine", r.path, round(r.took),
-			len(r.tests), r.cpuTime.Seconds()/r.took.Seconds(), r.machineCPU.Seconds()/r.took.Seconds())
+		t.logf("%s: ok, %s (expected %s), %d tests, %.1f cores busy without real nodes, %.1f on the whole machine", r.path,
+			round(r.took), round(r.declared), len(r.tests), r.cpuTime.Seconds()/r.took.Seconds(), r.machineCPU.Seconds()/r.took.Seconds())
 		return
 	}
 	t.logf("%s: FAILED after %s", r.path, round(r.took))

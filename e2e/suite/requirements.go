@@ -20,7 +20,9 @@ import (
 type requirements struct {
 	cores  float64 // average CPU usage
 	memory int64   // bytes, including all child processes
-	main   bool    // belongs to the main tier
+	tier   string  // tierMain, tierPresubmit or tierExtended
+	part   string  // distinguishes the lines of a package; empty for the line without only=
+	long   bool    // runs only in the long form
 	pair   bool    // uses the shared pair of clusters
 	tunnel bool    // needs the shared pair with a tunnel
 	takes  time.Duration
@@ -64,21 +66,32 @@ func readRequirements(dir string, files []string) ([]requirements, error) {
 	case len(all) > 1 && len(all[1].only) == 0:
 		return nil, errors.New("it declares its requirements twice: only one line may omit only=")
 	}
-	for _, part := range all[1:] {
-		all[0].excluded = append(all[0].excluded, part.only...)
+	parts := map[string]bool{}
+	for _, n := range all[1:] {
+		if i := slices.IndexFunc(n.only, func(test string) bool { return slices.Contains(all[0].excluded, test) }); i >= 0 {
+			return nil, fmt.Errorf("two lines list %s: keep it in one", n.only[i])
+		}
+		if parts[n.part] {
+			return nil, fmt.Errorf("two lines have name=%s: rename one", n.part)
+		}
+		parts[n.part], all[0].excluded = true, append(all[0].excluded, n.only...)
 	}
 	return all, nil
 }
 
-// parseNeeds reads `cores=0.7 memory=2GiB takes=4m` or `main only=TestA,TestB takes=2m`.
+// parseNeeds reads `cores=0.7 memory=2GiB takes=4m` or `presubmit name=core only=TestA,TestB takes=2m`.
 func parseNeeds(text string) (requirements, error) {
-	n := requirements{memory: 256 << 20, takes: time.Second}
+	n := requirements{tier: tierExtended, memory: 256 << 20, takes: time.Second}
 	for _, word := range strings.Fields(text) {
 		key, value, _ := strings.Cut(word, "=")
 		var err error
 		switch key {
-		case "main":
-			n.main = true
+		case tierMain, tierPresubmit, tierExtended:
+			n.tier = key
+		case "long":
+			n.long = true
+		case "name":
+			n.part = value
 		case "cores":
 			n.cores, err = strconv.ParseFloat(value, 64)
 		case "memory":
@@ -94,14 +107,20 @@ func parseNeeds(text string) (requirements, error) {
 		case "only":
 			n.only = strings.Split(value, ",")
 		default:
-			err = errors.New("valid keys are main, pair, cores=, memory=, takes= and only=")
+			err = errors.New("valid keys are main, presubmit, extended, long, pair, cores=, memory=, takes=, name= and only=")
 		}
 		if err != nil {
 			return n, fmt.Errorf("%s%s: %q: %w", needsDirective, text, word, err)
 		}
 	}
-	if n.main && n.pair {
+	if len(n.only) == 1 {
+		n.part = cmp.Or(n.part, n.only[0])
+	}
+	switch {
+	case n.tier == tierMain && n.pair:
 		return n, fmt.Errorf("%s%s: the shared pair has real nodes, which the main tier must not need", needsDirective, text)
+	case (n.part == "") != (len(n.only) == 0):
+		return n, fmt.Errorf("%s%s: a line that lists several tests needs name=, and a line without only= has none", needsDirective, text)
 	}
 	return n, nil
 }

@@ -27,6 +27,8 @@ type runner struct {
 	pair     *sharedPair
 	// environment points the tests to the prebuilt binaries.
 	environment []string
+	// onPass, if set, is called for each package that has passed.
+	onPass func(result)
 }
 
 // runAll runs all packages, as many at a time as fit. If ctx is canceled, it kills the running ones and returns all
@@ -55,6 +57,9 @@ func (r *runner) runAll(ctx context.Context, waiting []testPackage, capacity req
 			continue
 		}
 		r.reporter.packageDone(res)
+		if r.onPass != nil && !res.failed() {
+			r.onPass(res)
+		}
 		done = append(done, res)
 	}
 	for _, p := range waiting {
@@ -83,6 +88,7 @@ func (r *runner) runPackage(ctx context.Context, p testPackage) result {
 	if r.strict {
 		res.err = errors.Join(res.err, res.skipError())
 	}
+	res.declared = p.takes
 	res.took, res.machineCPU = time.Since(start), machineCPUTime()-cpuBefore
 	return res
 }
@@ -90,7 +96,7 @@ func (r *runner) runPackage(ctx context.Context, p testPackage) result {
 // runTests runs the test binary of a package and parses its output.
 func (r *runner) runTests(ctx context.Context, p testPackage, environment []string) result {
 	start := time.Now()
-	res := result{path: p.name(), log: filepath.Join(r.logs, strings.NewReplacer("/", "-", " ", "-", ",", "-").Replace(p.name())+".log")}
+	res := result{path: p.name(), log: filepath.Join(r.logs, strings.NewReplacer("/", "-", " ", "-").Replace(p.name())+".log")}
 	log, err := os.Create(res.log)
 	if err != nil {
 		res.err = err

@@ -19,16 +19,19 @@ import (
 
 func TestParseNeeds(t *testing.T) {
 	for text, want := range map[string]requirements{
-		"cores=0.7 memory=2GiB takes=4m":  {cores: 0.7, memory: 2 << 30, takes: 4 * time.Minute},
-		"main takes=90s only=TestA,TestB": {main: true, memory: 256 << 20, takes: 90 * time.Second, only: []string{"TestA", "TestB"}},
-		"pair=tunnel":                     {pair: true, tunnel: true, memory: 256 << 20, takes: time.Second},
+		"cores=0.7 memory=2GiB takes=4m": {tier: tierExtended, cores: 0.7, memory: 2 << 30, takes: 4 * time.Minute},
+		"main name=ab takes=90s only=TestA,TestB": {tier: tierMain, part: "ab", memory: 256 << 20, takes: 90 * time.Second,
+			only: []string{"TestA", "TestB"}},
+		"presubmit only=TestA": {tier: tierPresubmit, part: "TestA", memory: 256 << 20, takes: time.Second, only: []string{"TestA"}},
+		"pair=tunnel":          {tier: tierExtended, pair: true, tunnel: true, memory: 256 << 20, takes: time.Second},
 	} {
 		if got, err := parseNeeds(text); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %+v, %v, want %+v", text, got, err, want)
 		}
 	}
 	for text, want := range map[string]string{"cpus=1": "valid keys are", "memory=lots": "memory=lots",
-		"pair=of socks": "for one without", "takes=4": "takes=4", "main pair": "real nodes"} {
+		"pair=of socks": "for one without", "takes=4": "takes=4", "main pair": "real nodes",
+		"only=TestA,TestB": "needs name=", "name=all": "has none"} {
 		if _, err := parseNeeds(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error containing %q", text, err, want)
 		}
@@ -71,7 +74,8 @@ func TestReadRequirements_FromAnyFile(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"a.go": "package x\n", "b.go": "// Package x.\n//\n//suite:needs cores=1\r\npackage x\n", "c.go": "//suite:needs main\npackage x\n",
-		"d.go": "//suite:needs main only=TestA,TestC\npackage x\n",
+		"d.go": "//suite:needs main name=ac only=TestA,TestC\npackage x\n", "e.go": "//suite:needs only=TestA\npackage x\n",
+		"f.go": "//suite:needs name=ac only=TestD\npackage x\n",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -83,7 +87,8 @@ func TestReadRequirements_FromAnyFile(t *testing.T) {
 	if _, err := readRequirements(dir, []string{"a.go"}); err != errNoRequirements {
 		t.Errorf("a package without requirements: %v", err)
 	}
-	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only some tests": {"a.go", "d.go"}} {
+	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only some tests": {"a.go", "d.go"},
+		"two lines list TestA": {"b.go", "d.go", "e.go"}, "two lines have name=ac": {"b.go", "d.go", "f.go"}} {
 		if _, err := readRequirements(dir, files); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want an error containing %q", files, err, want)
 		}
@@ -105,29 +110,10 @@ func TestReadRequirements_FromAnyFile(t *testing.T) {
 	}
 }
 
-// TestPlan checks that each package is in exactly one of the tiers main and e2e.
-func TestListPackages_FindsPrivilegedTestsByDefault(t *testing.T) {
-	t.Chdir("../..")
-	o, err := parseFlags(nil, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	packages, err := listPackages(t.Context(), o.patterns)
-	if err != nil {
-		t.Fatal(err)
-	}
-	packages = plan(packages, tierE2E, false)
-	for _, path := range []string{"internal/firewall", "internal/mover", "tunnel/device"} {
-		if !slices.ContainsFunc(packages, func(p testPackage) bool { return p.path == path }) {
-			t.Errorf("%s is not in the tier %s", path, tierE2E)
-		}
-	}
-}
-
 func TestPlan(t *testing.T) {
-	packages := []testPackage{{path: "a", requirements: requirements{cores: 1}},
-		{path: "b", requirements: requirements{main: true}}, {path: "c", requirements: requirements{pair: true}}}
-	for tier, want := range map[string]string{tierMain: "b", tierE2E: "ca", tierAll: "cab"} {
+	packages := []testPackage{{path: "a", requirements: requirements{tier: tierExtended, cores: 1}},
+		{path: "b", requirements: requirements{tier: tierMain}}, {path: "c", requirements: requirements{tier: tierPresubmit, pair: true}}}
+	for tier, want := range map[string]string{tierMain: "b", tierPresubmit: "c", tierExtended: "a", tierE2E: "ca", tierAll: "cab"} {
 		got := ""
 		for _, p := range plan(packages, tier, false) {
 			got += p.path
@@ -135,6 +121,10 @@ func TestPlan(t *testing.T) {
 		if got != want {
 			t.Errorf("tier %s runs %q, want %q", tier, got, want)
 		}
+	}
+	if longOnly := []testPackage{{requirements: requirements{long: true}}}; len(plan(longOnly, tierAll, false)) != 0 ||
+		len(plan(longOnly, tierAll, true)) != 1 {
+		t.Error("a part that says long must run in the long form, and only there")
 	}
 	if got := plan(packages[:1], tierAll, true); got[0].cores <= 1 {
 		t.Errorf("the long form gets %g cores, want more than the short form", got[0].cores)

@@ -4,10 +4,17 @@
 // The package contains only tests. They require root and `make prerequisites`, and share one pair of clusters. Those
 // that disturb it run one at a time and mostly wait, so the suite gives them their own pair and runs other packages
 // beside them. testbed.LabEnv describes how to keep the clusters for debugging. SPILLWAY_SEED repeats the kills of
-// TestFaults.
+// the tests TestFaults_*.
 //
 //	go test -v -timeout 30m ./e2e/transfers
 //
-//suite:needs cores=1.7 memory=5GiB takes=5m
-//suite:needs cores=0.6 memory=4GiB takes=14m only=TestFaults,TestGuards,TestRehearse,TestRollback_DeadPeer,TestRollback_PeeringDeleted
+//suite:needs cores=1.7 memory=5GiB takes=4m
+//suite:needs presubmit name=core cores=0.7 memory=4GiB takes=3m only=TestPostgreSQL,TestRefused_TargetTooSmall
+//suite:needs name=serial cores=0.6 memory=4GiB takes=8m only=TestGuards,TestRehearse,TestRollback_DeadPeer,TestRollback_PeeringDeleted
+//suite:needs cores=0.6 memory=4GiB takes=2m only=TestFaults
+//suite:needs long cores=0.6 memory=4GiB takes=8m only=TestFaults_Mover
+//suite:needs long cores=0.6 memory=4GiB takes=12m only=TestFaults_Spillwayd
+//suite:needs long cores=0.6 memory=4GiB takes=15m only=TestFaults_Node
+//suite:needs long cores=0.6 memory=4GiB takes=12m only=TestFaults_Tunnel
+//suite:needs long cores=0.6 memory=4GiB takes=8m only=TestFaults_SilentSource
 package transfers

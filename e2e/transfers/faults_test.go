@@ -27,27 +27,19 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// seedEnv is the environment variable that repeats the directions, victims and moments of an earlier TestFaults.
+// seedEnv is the environment variable that repeats the directions, victims and moments of an earlier test.
 const seedEnv = "SPILLWAY_SEED"
 
-// TestFaults disturbs transfers. The short form kills spillwayd once. The long form kills each part in each phase, and
-// cuts off the source.
-func TestFaults(t *testing.T) {
-	t.Run("after-eviction", killControllerAfterEviction)
-	if !framework.IsLong() {
-		return
-	}
-	seed, err := strconv.ParseUint(os.Getenv(seedEnv), 10, 64)
-	if err != nil {
-		seed = rand.Uint64()
-	}
-	t.Logf("%s=%d", seedEnv, seed)
-	for _, part := range []struct {
-		name string
-		kill killFunc
-	}{{"mover", killMover}, {"spillwayd", killSpillwayd}, {"node", killNode}, {"tunnel", killTunnel}} {
-		t.Run(part.name, func(t *testing.T) { killInEveryPhase(t, seed, part.kill, part.name != "mover") })
-	}
+// TestFaults kills spillwayd once during a transfer.
+func TestFaults(t *testing.T) { t.Run("after-eviction", killControllerAfterEviction) }
+
+func TestFaults_Mover(t *testing.T)     { killInEveryPhase(t, killMover, false) }
+func TestFaults_Spillwayd(t *testing.T) { killInEveryPhase(t, killSpillwayd, true) }
+func TestFaults_Node(t *testing.T)      { killInEveryPhase(t, killNode, true) }
+func TestFaults_Tunnel(t *testing.T)    { killInEveryPhase(t, killTunnel, true) }
+
+func TestFaults_SilentSource(t *testing.T) {
+	framework.SkipUnlessLong(t)
 	t.Run("peer-cut-off", cutOffSourcePeer)
 	t.Run("node-silent", silenceSourceNode)
 }
@@ -105,7 +97,13 @@ func killControllerAfterEviction(t *testing.T) {
 type killFunc func(f *fixture, random *rand.Rand)
 
 // killInEveryPhase moves a writer back and forth, with one kill for each phase.
-func killInEveryPhase(t *testing.T, seed uint64, kill killFunc, inRelease bool) {
+func killInEveryPhase(t *testing.T, kill killFunc, inRelease bool) {
+	framework.SkipUnlessLong(t)
+	seed, err := strconv.ParseUint(os.Getenv(seedEnv), 10, 64)
+	if err != nil {
+		seed = rand.Uint64()
+	}
+	t.Logf("%s=%d", seedEnv, seed)
 	parent := newFixture(t, nil)
 	w, pod := parent.startDefaultWriter()
 	parent.addFile(w, pod, "ballast", 16*mebibyte)

@@ -1,6 +1,6 @@
 //go:build linux && privileged
 
-//suite:needs cores=0.2 memory=1GiB takes=5s
+//suite:needs presubmit cores=0.2 memory=1GiB takes=5s
 package firewall
 
 import (
