@@ -31,15 +31,14 @@ const (
 	// migrationTimeout bounds a whole Migration. It is below the default step timeout, so only the gate can cause a
 	// rollback.
 	migrationTimeout = 8 * time.Minute
-	// requestTimeout is how long a request may take before it counts as failed.
-	requestTimeout = 30 * time.Second
 )
 
 // TestStagedMigration moves a Deployment of 10 to the peer in three steps and back in one, while a pod at home sends
 // 200 requests per second (120 in the short form) through its Service. Then a gate that fails in the second step rolls
-// a Migration back. No request may fail.
+// a Migration back. No request may fail, or stall while a control does not.
 func TestStagedMigration(t *testing.T) {
 	s := newScenario(t)
+	s.alone = true
 	address := s.createService("web")
 	s.createDeployment("web", webPods, server(drainPeriod()))
 	s.waitForPods(longTimeout, "web", webPods, 0)
@@ -153,14 +152,28 @@ func conditionOf(m *v1alpha1.Migration, kind string) *metav1.Condition {
 	return nil
 }
 
+// startControl starts a server at home, and returns a URL that pods at home reach without Spillway.
+func (s *scenario) startControl() string {
+	s.Helper()
+	pods := s.Home.CoreV1().Pods(s.ns)
+	_, err := pods.Create(s.Context(),
+		&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "control", Labels: appLabels("control")}, Spec: server(0)}, metav1.CreateOptions{})
+	s.check(err)
+	s.waitForPods(shortTimeout, "control", 1, 0)
+	pod, err := pods.Get(s.Context(), "control", metav1.GetOptions{})
+	s.check(err)
+	return fmt.Sprintf("http://%s:%d/", pod.Status.PodIP, port)
+}
+
 // startLoad starts a pod at home that requests a URL at a steady rate. stop deletes the pod, waits for the requests in
-// flight, which may still time out, and fails the test if any request has failed since start.
+// flight, which may still time out, and fails the test if any request has failed since start. In a test that runs
+// alone, a stalled request has failed too.
 func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start time.Time)) {
 	s.Helper()
-	tally = &load.Collector{}
-	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * requestTimeout.Seconds())), Containers: []corev1.Container{{
+	tally, control := &load.Collector{}, s.startControl()
+	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * load.Timeout.Seconds())), Containers: []corev1.Container{{
 		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever,
-		Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), requestTimeout.String()},
+		Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), load.Timeout.String(), control},
 	}}}
 	pods := s.Home.CoreV1().Pods(s.ns)
 	_, err := pods.Create(s.Context(),
@@ -189,7 +202,7 @@ func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start
 		case <-time.After(shortTimeout):
 			s.Fatal("the client's log does not end")
 		}
-		if sum := tally.Since(start); sum.Failed > 0 {
+		if sum := tally.Since(start); sum.Failed > 0 || s.alone && len(sum.Stalled()) > 0 {
 			s.Errorf("over the whole test: %s", sum)
 		}
 	}

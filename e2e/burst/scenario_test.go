@@ -43,6 +43,7 @@ func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 
 // scenario is one test or benchmark, with its own namespace at home.
 type scenario struct {
+	alone bool // the suite runs no other test meanwhile
 	testing.TB
 	*framework.ClusterPair
 	ns         string

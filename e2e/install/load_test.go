@@ -18,8 +18,6 @@ import (
 	"github.com/spillway-dev/spillway/e2e/load"
 )
 
-const requestTimeout = 30 * time.Second
-
 // loadClient tallies the results of a pod at home that requests a URL at a steady rate.
 type loadClient struct{ load.Collector }
 
@@ -42,13 +40,15 @@ func (env *testEnv) createOffloadedService(t *testing.T, namespace string, pods 
 	return "http://" + created.Spec.ClusterIP + "/"
 }
 
-// startLoad starts a pod at home that requests a URL until the test ends.
+// startLoad starts a pod at home that requests a URL, and a control at home, until the test ends.
 func (env *testEnv) startLoad(t *testing.T, namespace, url string) *loadClient {
 	t.Helper()
 	client := &loadClient{}
+	control := env.startPod(t, namespace, appPod("control", framework.NodeSelector(env.home.Nodes[1])))
 	pod := appPod("asks", map[string]string{corev1.LabelHostname: env.home.Nodes[0]})
 	pod.Spec.Containers[0].ReadinessProbe = nil
-	pod.Spec.Containers[0].Args = []string{"load", url, fmt.Sprint(framework.RequestRate()), requestTimeout.String()}
+	pod.Spec.Containers[0].Args = []string{"load", url, fmt.Sprint(framework.RequestRate()), load.Timeout.String(),
+		"http://" + control.Status.PodIP + ":8080/"}
 	env.startPod(t, namespace, pod)
 	lines, err := env.home.Kube.CoreV1().Pods(namespace).GetLogs(pod.Name, &corev1.PodLogOptions{Follow: true}).Stream(context.Background())
 	if err != nil {
@@ -73,8 +73,8 @@ func (env *testEnv) startLoad(t *testing.T, namespace, url string) *loadClient {
 }
 
 // expectNoFailures waits for all requests started so far. It fails the test if any has failed since began, or if none
-// was made.
-func (c *loadClient) expectNoFailures(t *testing.T, what string, began time.Time) {
+// was made. It returns their summary.
+func (c *loadClient) expectNoFailures(t *testing.T, what string, began time.Time) load.Summary {
 	t.Helper()
 	now := time.Now()
 	framework.Eventually(t, waitTimeout, "the requests are counted", func(context.Context) error {
@@ -83,7 +83,10 @@ func (c *loadClient) expectNoFailures(t *testing.T, what string, began time.Time
 		}
 		return nil
 	})
-	if sum := c.Since(began); sum.Failed > 0 || sum.OK == 0 {
-		t.Errorf("%s: %s", what, sum)
+	sum := c.Since(began)
+	t.Logf("%s: %s", what, sum)
+	if sum.Failed > 0 || sum.OK == 0 {
+		t.Errorf("%s: %d requests failed, and %d succeeded", what, sum.Failed, sum.OK)
 	}
+	return sum
 }

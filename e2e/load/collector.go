@@ -50,6 +50,7 @@ func (t *Collector) Since(when time.Time) Summary {
 	defer t.mu.Unlock()
 	sum := Summary{Nodes: map[string]int{}, Pods: map[string]int{}}
 	for _, s := range t.seconds {
+		sum.SlowControl = append(sum.SlowControl, s.SlowControl...)
 		if !s.At.After(when) {
 			continue
 		}
@@ -57,7 +58,7 @@ func (t *Collector) Since(when time.Time) Summary {
 		sum.OK += s.OK
 		sum.Failed += s.Failed
 		sum.Slowest = max(sum.Slowest, time.Duration(s.Slowest)*time.Millisecond)
-		sum.Errors = append(sum.Errors, s.Errors...)
+		sum.Errors, sum.Slow = append(sum.Errors, s.Errors...), append(sum.Slow, s.Slow...)
 		for _, add := range []struct{ to, from map[string]int }{{sum.Nodes, s.Nodes}, {sum.Pods, s.Pods}} {
 			for name, n := range add.from {
 				add.to[name] += n
@@ -94,6 +95,8 @@ type Summary struct {
 	Nodes, Pods         map[string]int // successful responses by backend
 	Slowest             time.Duration
 	Errors              []string
+	Slow                []Request
+	SlowControl         []Request // of the whole run
 }
 
 // Rate returns the completed requests per second, including failures.
@@ -106,6 +109,9 @@ func (s Summary) String() string {
 	}
 	text := fmt.Sprintf("%d requests in %d s (%.0f/s), %d failed, the slowest took %s; answers: %s",
 		s.OK+s.Failed, s.Seconds, s.Rate(), s.Failed, s.Slowest, strings.Join(by, ", "))
+	if len(s.Slow) > 0 {
+		text += "\n\t" + s.DescribeSlow()
+	}
 	for _, e := range s.Errors {
 		text += "\n\t" + e
 	}

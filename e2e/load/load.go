@@ -3,7 +3,7 @@
 //
 //	err := load.Run(ctx, load.Options{URL: "http://10.2.0.7/", Rate: 200, Timeout: 2 * time.Second}, os.Stdout) // one line per second
 //
-// A Collector parses the output.
+// A Collector parses the output. With a control, it tells a stall of the system under test from one of the machine.
 package load
 
 import (
@@ -17,9 +17,11 @@ import (
 	"time"
 )
 
-// Options configures Run. All fields are required.
+// Options configures Run. All fields but ControlURL are required.
 type Options struct {
 	URL string
+	// ControlURL is a server that the requests reach without Spillway. It gets one request for every controlRatio.
+	ControlURL string
 	// Rate is the number of requests started per second.
 	Rate int
 	// Timeout is the timeout of each request.
@@ -41,19 +43,32 @@ type Sample struct {
 	Slowest int64 `json:"slowest"`
 	// Errors holds the first few errors.
 	Errors []string `json:"errors,omitempty"`
+	// Slow and SlowControl hold the requests that succeeded after more than SlowAfter. Control requests count nowhere else.
+	Slow        []Request `json:"slow,omitempty"`
+	SlowControl []Request `json:"slowControl,omitempty"`
+}
+
+// Request is the timing of a request. It counts from when the request was due, so it includes stalls of the client.
+type Request struct {
+	Start time.Time     `json:"start"`
+	Took  time.Duration `json:"took"`
 }
 
 const (
-	tick      = 5 * time.Millisecond
-	maxErrors = 5 // reported per second
+	tick         = 5 * time.Millisecond
+	maxErrors    = 5 // reported per second
+	controlRatio = 10
+	// SlowAfter is the latency above which a request is reported individually.
+	SlowAfter = time.Second
 )
 
 // result is the outcome of one request.
 type result struct {
 	id        int
+	control   bool
 	node, pod string
-	latency   time.Duration
-	err       error
+	Request
+	err error
 }
 
 // inFlight tracks the start times of the requests that are not counted yet.
@@ -62,10 +77,10 @@ type inFlight struct {
 	start map[int]time.Time // guarded by mu; by request ID
 }
 
-func (f *inFlight) add(id int) {
+func (f *inFlight) add(id int, start time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.start[id] = time.Now()
+	f.start[id] = start
 }
 
 func (f *inFlight) remove(id int) {
@@ -98,15 +113,21 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 	var requests sync.WaitGroup
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	for start, sent := time.Now(), 0; ctx.Err() == nil; {
-		for due := int(time.Since(start).Seconds() * float64(o.Rate)); sent < due; sent++ {
-			id := sent
-			pending.add(id)
-			requests.Go(func() {
-				res := doRequest(client, o.URL)
-				res.id = id
-				results <- res
-			})
+	send := func(id int, due time.Time, url string, control bool) {
+		pending.add(id, due)
+		requests.Go(func() {
+			res := doRequest(client, url)
+			res.id, res.control, res.Request = id, control, Request{Start: due, Took: time.Since(due)}
+			results <- res
+		})
+	}
+	interval := time.Second / time.Duration(o.Rate)
+	for due, n := time.Now(), 1; ctx.Err() == nil; {
+		for ; !due.After(time.Now()); due, n = due.Add(interval), n+1 {
+			send(n, due, o.URL, false)
+			if o.ControlURL != "" && n%controlRatio == 0 {
+				send(-n, due, o.ControlURL, true)
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -145,11 +166,21 @@ func report(results <-chan result, pending *inFlight, out io.Writer) error {
 }
 
 func (s *Sample) add(res result) {
-	s.Slowest = max(s.Slowest, res.latency.Milliseconds())
+	slow := res.err == nil && res.Took > SlowAfter
+	switch {
+	case res.control && slow:
+		s.SlowControl = append(s.SlowControl, res.Request)
+	case slow:
+		s.Slow = append(s.Slow, res.Request)
+	}
+	if res.control {
+		return
+	}
+	s.Slowest = max(s.Slowest, res.Took.Milliseconds())
 	if res.err != nil {
 		s.Failed++
 		if len(s.Errors) < maxErrors {
-			s.Errors = append(s.Errors, fmt.Sprintf("%s: %s", time.Now().Add(-res.latency).UTC().Format("15:04:05.000"), res.err))
+			s.Errors = append(s.Errors, fmt.Sprintf("%s: %s", res.Start.UTC().Format(timeFormat), res.err))
 		}
 		return
 	}
@@ -163,8 +194,6 @@ func (s *Sample) add(res result) {
 
 // doRequest sends one request, bounded by the client's timeout.
 func doRequest(client *http.Client, url string) (res result) {
-	start := time.Now()
-	defer func() { res.latency = time.Since(start) }()
 	response, err := client.Get(url)
 	if err != nil {
 		return result{err: err}

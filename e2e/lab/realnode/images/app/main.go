@@ -28,8 +28,8 @@
 //	                   LINGER (0s) after SIGTERM
 //	postgres DIR       runs PostgreSQL with its data in DIR; only in the database image, see postgres.go
 //	ps                 prints the command line of each process
-//	load URL [RATE [TIMEOUT]]  sends RATE (100) requests per second to URL over new connections, and prints the results as one JSON
-//	                   line per second (package load); a request fails after TIMEOUT (2s)
+//	load URL [RATE [TIMEOUT [CONTROL]]]  sends RATE (100) requests per second to URL over new connections, and prints the results as one JSON
+//	                   line per second (package load); a request fails after TIMEOUT (2s); CONTROL is the control's URL
 //
 // When invoked as tar or test, it implements the subset of those commands that kubectl cp needs; see tar.go.
 package main
@@ -152,7 +152,8 @@ func loadURL(args []string) error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	return load.Run(ctx, load.Options{URL: argOrDefault(args, 0, ""), Rate: rate, Timeout: timeout}, os.Stdout)
+	return load.Run(ctx, load.Options{URL: argOrDefault(args, 0, ""), ControlURL: argOrDefault(args, 3, ""), Rate: rate, Timeout: timeout},
+		os.Stdout)
 }
 
 // describePod returns details of the pod that handles r. POD, NODE and NAMESPACE come from the downward API.
