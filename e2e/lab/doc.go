@@ -24,4 +24,5 @@
 // tests, and SPILLWAY_LAB_KUBERNETES names a directory of prebuilt binaries, such as DIR/1.34/kube-apiserver.
 //
 //suite:needs cores=0.6 memory=2GiB takes=1m
+//suite:needs presubmit name=unit cores=0.1 takes=2s only=TestModules,TestProc_RestartedAfterLostLease,TestProc_NotRestartedAfterCrash,TestStuckLeaders_InPods,TestCopyLogs
 package lab

@@ -14,7 +14,7 @@ import (
 )
 
 // Down stops the lab and removes everything except the cached binaries. It is idempotent and works on a partially
-// started lab.
+// started lab. It also returns leader.ErrStuck if a controller could not stop after losing its Lease, so that the test fails.
 func (l *Lab) Down(ctx context.Context) error {
 	l.mu.Lock()
 	if l.down {
@@ -28,8 +28,9 @@ func (l *Lab) Down(ctx context.Context) error {
 	for i := len(procs) - 1; i >= 0; i-- {
 		errs = append(errs, procs[i].Stop(ctx))
 	}
+	stuck := l.stuckLeaders(procs)
 	if l.attached {
-		return errors.Join(errs...)
+		return errors.Join(append(errs, stuck)...)
 	}
 	errs = append(errs, removeLab(ctx, l.Name()))
 	for _, c := range l.clusters {
@@ -41,7 +42,7 @@ func (l *Lab) Down(ctx context.Context) error {
 	l.mu.Lock()
 	l.down = true
 	l.mu.Unlock()
-	return l.lock.Close()
+	return errors.Join(stuck, l.lock.Close())
 }
 
 // Sweep removes this user's labs whose owner has exited. It skips labs with a running owner.

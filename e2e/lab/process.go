@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/lab/tuning"
-	"github.com/spillway-dev/spillway/internal/leader"
 )
 
 // Process describes a program to run; see Lab.Start.
@@ -45,8 +44,9 @@ type Proc struct {
 	spec Process
 	log  string
 
-	mu      sync.Mutex // guards run
+	mu      sync.Mutex // guards run and stuck
 	run     *run
+	stuck   error       // see restartIfStuck
 	onStart func(*Proc) // called after each start
 }
 
@@ -113,7 +113,7 @@ func (p *Proc) startLocked() error {
 	go func() {
 		_ = cmd.Wait() // its state is kept in cmd
 		close(r.done)
-		p.restartIfLeaseLost(r)
+		p.restartIfStuck(r)
 	}()
 	if p.onStart != nil {
 		p.onStart(p)
@@ -121,26 +121,23 @@ func (p *Proc) startLocked() error {
 	return nil
 }
 
-// restartIfLeaseLost restarts a controller that exited after losing its Lease, as the kubelet would. A leader does that
-// by design when its API server is down, or when the machine is too busy to stop its work before the Lease expires. Any
-// other exit is final, so that tests notice crashes.
-func (p *Proc) restartIfLeaseLost(r *run) {
+// restartIfStuck restarts a controller that exited because it could not stop after losing its Lease, as the kubelet
+// would. Lab.Down reports it. Any other exit is final, so that tests notice crashes.
+func (p *Proc) restartIfStuck(r *run) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.run != r || r.stopped || !isLeaseLost(tail(p.log, 1)) {
+	if p.run != r || r.stopped {
 		return
 	}
-	fmt.Fprintf(os.Stderr, "restarting %s, which lost its Lease; see %s\n", p.spec.Name, p.log)
+	err := stuckLeader(p.log)
+	if err == nil {
+		return
+	}
+	p.stuck = errors.Join(p.stuck, err)
+	fmt.Fprintf(os.Stderr, "restarting %s, which could not stop after losing its Lease; see %s\n", p.spec.Name, p.log)
 	if err := p.startLocked(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}
-}
-
-// isLeaseLost reports whether line is the exit message of a controller that lost its Lease, in this version or in
-// PreviousRelease.
-func isLeaseLost(line string) bool {
-	const previous = "the Lease is lost and the work does not end"
-	return strings.HasSuffix(line, leader.ErrStuck.Error()) || strings.HasSuffix(line, previous)
 }
 
 // markStopped returns the current run, which is then not restarted.

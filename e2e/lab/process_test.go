@@ -3,6 +3,7 @@
 package lab
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -43,11 +44,15 @@ func TestProc_RestartedAfterLostLease(t *testing.T) {
 	if !p.Running() {
 		t.Fatal("the second run has exited")
 	}
+	l := &Lab{opts: Options{Name: "no-such-lab"}, attached: true, procs: []*Proc{p}}
+	if err := l.Down(t.Context()); !errors.Is(err, leader.ErrStuck) {
+		t.Errorf("Down returned %v, want the stuck leader", err)
+	}
 	// The log still ends with the message of the first run.
 	if err := p.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	p.restartIfLeaseLost(second)
+	p.restartIfStuck(second)
 	if p.Running() {
 		t.Error("a killed process was restarted")
 	}
@@ -57,7 +62,7 @@ func TestProc_NotRestartedAfterCrash(t *testing.T) {
 	p, runs := startFailingOnce(t, "panic: nil map")
 	first := <-runs
 	<-first.done
-	p.restartIfLeaseLost(first)
+	p.restartIfStuck(first)
 	if len(runs) > 0 {
 		t.Error("a crashed process was restarted")
 	}
