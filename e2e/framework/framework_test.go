@@ -74,6 +74,46 @@ func TestPollUntil_RetriesAfterHungPoll(t *testing.T) {
 	})
 }
 
+func TestHolds(t *testing.T) {
+	const window, never = 3 * time.Second, time.Hour
+	type poll struct {
+		takes time.Duration
+		err   error
+	}
+	violated := errors.New("violated")
+	for name, tc := range map[string]struct {
+		first, later poll
+		want         string // part of the error
+	}{
+		"holds":                           {},
+		"violated later":                  {later: poll{err: violated}, want: "violated"},
+		"the window interrupts a poll":    {later: poll{takes: never}},
+		"the only poll hangs":             {first: poll{takes: never}, want: "no poll completed"},
+		"the only poll is slow":           {first: poll{takes: 2 * window}},
+		"the only poll is slow and fails": {first: poll{takes: 2 * window, err: violated}, want: "violated"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			next, start := tc.first, time.Now()
+			err := holds(t.Context(), window, func(ctx context.Context) error {
+				p := next
+				next = tc.later
+				select {
+				case <-time.After(p.takes):
+					return p.err
+				case <-ctx.Done():
+					return ctx.Err()
+				}
+			})
+			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+				t.Errorf("%s: got %v, want an error containing %q", name, err, tc.want)
+			}
+			if err == nil && time.Since(start) < window {
+				t.Errorf("%s: returned after %s", name, time.Since(start))
+			}
+		})
+	}
+}
+
 // TestPool checks that concurrent tests each get their own fixture, and that later tests reuse a free one.
 func TestPool(t *testing.T) {
 	var created atomic.Int32

@@ -77,23 +77,39 @@ func Eventually(t testing.TB, timeout time.Duration, description string, conditi
 	return elapsed
 }
 
-// Consistently polls condition for the given duration, and fails the test if it returns an error.
+// firstPollTimeout bounds the first poll of Consistently, which may outlast a short window.
+const firstPollTimeout = time.Minute
+
+// Consistently polls condition for the given duration, and fails the test if it returns an error. A poll that the end
+// of the window interrupts is ignored, but the first one must complete.
 func Consistently(t testing.TB, duration time.Duration, description string, condition func(context.Context) error) {
 	t.Helper()
-	var violation error
-	_, _ = recordWait(t, func() error {
-		return until(context.WithoutCancel(t.Context()), duration, ShortOrLong(maxConsistentlyInterval, minPollInterval),
-			func(ctx context.Context) error {
-				if violation = condition(ctx); violation != nil && ctx.Err() == nil {
-					return nil
-				}
-				violation = nil
-				return errors.New("not over")
-			})
-	})
-	if violation != nil {
-		t.Fatalf("%s: %v", description, violation)
+	_, err := recordWait(t, func() error { return holds(context.WithoutCancel(t.Context()), duration, condition) })
+	if err != nil {
+		t.Fatalf("%s: %v", description, err)
 	}
+}
+
+// holds implements Consistently.
+func holds(ctx context.Context, duration time.Duration, condition func(context.Context) error) (violation error) {
+	firstCtx, cancel := context.WithTimeout(ctx, firstPollTimeout)
+	defer cancel()
+	first := true
+	_ = until(ctx, duration, ShortOrLong(maxConsistentlyInterval, minPollInterval), func(ctx context.Context) error {
+		if first {
+			first = false
+			if violation = condition(firstCtx); firstCtx.Err() != nil {
+				violation = errors.Join(fmt.Errorf("no poll completed within %s", firstPollTimeout), violation)
+			}
+		} else if err := condition(ctx); ctx.Err() == nil {
+			violation = err
+		}
+		if violation != nil {
+			return nil
+		}
+		return errors.New("not over")
+	})
+	return violation
 }
 
 // Sleep waits for d. Use it to vary the moment at which the next step happens.

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
@@ -148,32 +147,29 @@ func (env *testEnv) offloadedPodServes(t *testing.T) {
 // policyOffloadsPod checks that the webhook offloads an unmodified pod because of an OffloadPolicy.
 func (env *testEnv) policyOffloadsPod(t *testing.T) {
 	ns := env.testNamespace(t, nil)
+	env.createAlwaysPolicy(t, ns, nil)
+	if pod := env.startPod(t, ns, appPod("plain", nil)); pod.Spec.NodeName != virtualNode {
+		t.Errorf("the pod missed a Ready policy, and runs on %s", pod.Spec.NodeName)
+	}
+}
+
+// createAlwaysPolicy creates an OffloadPolicy that requires offloading the pods with these labels, and waits until it is
+// Ready.
+func (env *testEnv) createAlwaysPolicy(t *testing.T, namespace string, labels map[string]string) {
+	t.Helper()
 	policies, err := peeringclient.NewPolicies(env.home.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "all", Namespace: ns},
-		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways}}
-	if _, err := policies(ns).Create(t.Context(), policy, metav1.CreateOptions{}); err != nil {
+	policy := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "always", Namespace: namespace},
+		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, PodSelector: metav1.LabelSelector{MatchLabels: labels}}}
+	if _, err := policies(namespace).Create(t.Context(), policy, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	// The API server starts calling the webhook shortly after it is registered. A pod created before that stays at
-	// home, so recreate it.
-	framework.Eventually(t, waitTimeout, "a pod is offloaded", func(ctx context.Context) error {
-		pods := env.home.Kube.CoreV1().Pods(ns)
-		pod, err := pods.Get(ctx, "plain", metav1.GetOptions{})
-		switch {
-		case apierrors.IsNotFound(err):
-			_, err = pods.Create(ctx, appPod("plain", nil), metav1.CreateOptions{})
-		case err != nil:
-		case pod.Spec.NodeName == virtualNode:
-			_, err = readyPod(ctx, env.home.Kube, ns, "plain")
-			return err
-		case pod.Spec.NodeName != "" && pod.DeletionTimestamp == nil:
-			err = pods.Delete(ctx, "plain", metav1.DeleteOptions{})
-		}
-		if err == nil {
-			err = fmt.Errorf("the pod is not offloaded yet")
+	framework.Eventually(t, waitTimeout, "the policy is Ready", func(ctx context.Context) error {
+		p, err := policies(namespace).Get(ctx, policy.Name, metav1.GetOptions{})
+		if err == nil && !meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionReady) {
+			err = fmt.Errorf("the conditions are %v", p.Status.Conditions)
 		}
 		return err
 	})

@@ -17,7 +17,6 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
 // TestUninstall checks that uninstall refuses, and lists the offloaded pods, unless it is told to bring them home.
@@ -165,17 +164,8 @@ func (env *testEnv) deployPreferringPeer(t *testing.T, namespace, name string, r
 // until the pod runs on the virtual node.
 func (env *testEnv) deployWithOffloadPolicy(t *testing.T, namespace, name string) {
 	t.Helper()
-	policies, err := peeringclient.NewPolicies(env.home.Config())
-	if err != nil {
-		t.Fatal(err)
-	}
 	pod := appPod(name, nil)
-	if _, err := policies(namespace).Create(t.Context(),
-		&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.OffloadPolicySpec{
-			When: v1alpha1.OffloadAlways, PodSelector: metav1.LabelSelector{MatchLabels: pod.Labels},
-		}}, metav1.CreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	env.createAlwaysPolicy(t, namespace, pod.Labels)
 	if _, err := env.home.Kube.AppsV1().Deployments(namespace).Create(t.Context(),
 		&appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: appsv1.DeploymentSpec{
 			Selector: &metav1.LabelSelector{MatchLabels: pod.Labels},
@@ -188,9 +178,8 @@ func (env *testEnv) deployWithOffloadPolicy(t *testing.T, namespace, name string
 			switch {
 			case p.Spec.NodeName == virtualNode && p.Status.Phase == corev1.PodRunning:
 				return nil
-			case p.Spec.NodeName != virtualNode && p.Spec.NodeName != "" && p.DeletionTimestamp == nil:
-				// created before the webhook took effect
-				_ = env.home.Kube.CoreV1().Pods(namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})
+			case p.Spec.NodeName != virtualNode && p.Spec.NodeName != "":
+				t.Fatalf("pod %s missed a Ready policy, and is bound to %s", p.Name, p.Spec.NodeName)
 			}
 		}
 		return errors.New("no pod runs on the virtual node")

@@ -35,7 +35,7 @@ func (s *scenario) policies() peeringclient.Policies {
 	return client(s.ns)
 }
 
-// applyPolicy creates or updates a policy, and waits until it steers new pods.
+// applyPolicy creates or updates a policy, and waits for its status. From then on, it must steer new pods.
 func (s *scenario) applyPolicy(name string, spec v1alpha1.OffloadPolicySpec) {
 	s.Helper()
 	client := s.policies()
@@ -50,7 +50,7 @@ func (s *scenario) applyPolicy(name string, spec v1alpha1.OffloadPolicySpec) {
 		}
 		return err
 	}))
-	s.eventually(shortTimeout, "policy "+name+" takes effect", func(ctx context.Context) error {
+	s.eventually(shortTimeout, "policy "+name+" has a status", func(ctx context.Context) error {
 		p, err := client.Get(ctx, name, getOptions())
 		if err != nil {
 			return err
@@ -58,8 +58,9 @@ func (s *scenario) applyPolicy(name string, spec v1alpha1.OffloadPolicySpec) {
 		if p.Status.ObservedGeneration != p.Generation {
 			return fmt.Errorf("generation %d of %d", p.Status.ObservedGeneration, p.Generation)
 		}
-		return s.checkWebhookActive(ctx)
+		return nil
 	})
+	s.must(s.checkWebhookActive(s.ctx))
 }
 
 // checkWebhookActive returns an error unless the webhook annotates a dry-run pod that tolerates all taints.
