@@ -90,7 +90,7 @@ images: ## Write the container images to bin/images (ARGS="--platforms linux/arm
 	go run ./build/images --platforms linux/amd64,linux/arm64 --out bin/images --version $(VERSION) $(ARGS)
 
 .PHONY: release
-release: ## Write everything that a release needs to bin/release: programs for six platforms, chart, images, checksums, krew and Homebrew files
+release: ## Write everything that a release needs to bin/release: programs for six platforms, chart, images, SBOMs, licenses, checksums, krew and Homebrew files
 	rm -rf bin/release
 	go run ./build/images --platforms linux/amd64,linux/arm64 --out bin/release --version $(VERSION)
 	go run ./build/release --out bin/release --version $(VERSION) $(ARGS)
@@ -207,9 +207,9 @@ bench-placement: ## Measure a placement decision for 10 000 pods and 50 peers, a
 	go test -run '^$$' -bench 'Decide|Pass' -benchmem ./provider/placement ./provider/placer
 
 .PHONY: vet
-vet: ## Run go vet, for Linux and for macOS
+vet: ## Run go vet, and type-check every released platform
 	GOOS=linux go vet -tags privileged ./...
-	GOOS=darwin go vet ./...
+	go run ./build/release --type-check
 
 .PHONY: lint
 lint: ## Run staticcheck

@@ -33,6 +33,9 @@ type RenderOptions struct {
 	APIVersions []string
 	// Upgrade renders an upgrade of an existing release.
 	Upgrade bool
+	// NewCluster renders as if Helm could read a cluster without Spillway, which selects the defaults of a new
+	// installation. Otherwise the result is that of helm template.
+	NewCluster bool
 }
 
 // Manifest is one object of the rendered chart.
@@ -80,7 +83,7 @@ func render(c *chart.Chart, values map[string]any, o RenderOptions) ([]Manifest,
 	if err != nil {
 		return nil, fmt.Errorf("check the values: %w", err)
 	}
-	texts, err := engine.Render(c, renderValues)
+	texts, err := o.renderTemplates(c, renderValues)
 	if err != nil {
 		return nil, fmt.Errorf("render the chart: %w", err)
 	}
@@ -94,6 +97,13 @@ func render(c *chart.Chart, values map[string]any, o RenderOptions) ([]Manifest,
 		return nil, fmt.Errorf("read the rendered chart: %w", err)
 	}
 	return toManifests(c.Name(), sorted)
+}
+
+func (o RenderOptions) renderTemplates(c *chart.Chart, values chartutil.Values) (map[string]string, error) {
+	if o.NewCluster {
+		return engine.RenderWithClientProvider(c, values, newCluster{})
+	}
+	return engine.Render(c, values)
 }
 
 func toManifests(chart string, sorted []releaseutil.Manifest) ([]Manifest, error) {

@@ -1,23 +1,20 @@
 package main
 
 import (
-	"bytes"
-	"debug/buildinfo"
 	"encoding/json"
 	"errors"
 	"flag"
-	"github.com/spillway-dev/spillway/build/binary"
 	"io"
 	"os"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
 
-	cdx "github.com/CycloneDX/cyclonedx-go"
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/spillway-dev/spillway/build/binary"
 )
 
 func TestParse(t *testing.T) {
@@ -100,7 +97,8 @@ func TestImages_DigestsAreReproducible(t *testing.T) {
 	if err := json.Unmarshal(first, &sums); err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"spillwayd-1.2.3-linux-" + runtime.GOARCH + ".tar", "spillwayd-1.2.3.cdx.json", "spillwayd-1.2.3.oci.tar"}
+	want := []string{"spillwayd-1.2.3-linux-" + runtime.GOARCH + ".tar", "spillwayd-1.2.3.cdx.json", "spillwayd-1.2.3.oci.tar",
+		"spillwayd-1.2.3.licenses.txt"}
 	for _, file := range want {
 		if sums.Files[file] == "" {
 			t.Errorf("no digest of %s in %s", file, first)
@@ -133,42 +131,5 @@ func TestReadSource_SourceDateEpoch(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "yesterday")
 	if _, err := binary.ReadSource(t.Context(), t.TempDir()); err == nil {
 		t.Error("a non-numeric time was accepted")
-	}
-}
-
-func TestWriteSBOM(t *testing.T) {
-	program := func(modules ...*debug.Module) *buildinfo.BuildInfo {
-		return &buildinfo.BuildInfo{GoVersion: "go1.26.8", Main: debug.Module{Path: "example.test/small"}, Deps: modules}
-	}
-	both := &debug.Module{Path: "example.test/b", Version: "v1.0.0+incompatible", Sum: "h1:x="}
-	replaced := &debug.Module{Path: "example.test/a", Version: "v1.0.0",
-		Replace: &debug.Module{Path: "example.test/fork", Version: "v2.0.0"}}
-	write := func(programs ...*buildinfo.BuildInfo) []byte {
-		var out bytes.Buffer
-		if err := writeSBOM(&out, "1.2.3", time.Unix(0, 0), programs); err != nil {
-			t.Fatal(err)
-		}
-		return out.Bytes()
-	}
-	first := write(program(both), program(both, replaced))
-	if !bytes.Equal(first, write(program(replaced, both), program(both))) {
-		t.Error("the SBOM depends on the order of the modules")
-	}
-	bom := new(cdx.BOM)
-	if err := cdx.NewBOMDecoder(bytes.NewReader(first), cdx.BOMFileFormatJSON).Decode(bom); err != nil {
-		t.Fatal(err)
-	}
-	var refs []string
-	for _, c := range *bom.Components {
-		if c.Name != rootsModule { // present only if linked into the test binary
-			refs = append(refs, c.PackageURL)
-		}
-	}
-	want := []string{"pkg:golang/example.test/b@v1.0.0%2Bincompatible", "pkg:golang/example.test/fork@v2.0.0", "pkg:golang/std@1.26.8"}
-	if diff := cmp.Diff(want, refs); diff != "" {
-		t.Errorf("parts: -want +got:\n%s", diff)
-	}
-	if bom.SerialNumber != "" || bom.Metadata.Component.Version != "1.2.3" {
-		t.Errorf("serial number %q, version %q", bom.SerialNumber, bom.Metadata.Component.Version)
 	}
 }

@@ -3,6 +3,7 @@
 //	spillwayd-V-linux-ARCH.tar   docker-archive of one platform, for "ctr images import" and "docker load"
 //	spillwayd-V.oci.tar          OCI image layout of all platforms, for skopeo, crane and oras
 //	spillwayd-V.cdx.json         SBOM in CycloneDX format
+//	spillwayd-V.licenses.txt     licenses of third-party code
 //	digests.json                 digests of the images and files
 //
 // The output is reproducible for a given commit and Go version.

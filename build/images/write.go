@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -17,7 +18,11 @@ import (
 
 	"github.com/spillway-dev/spillway/build/binary"
 	"github.com/spillway-dev/spillway/build/image"
+	"github.com/spillway-dev/spillway/build/internal/thirdparty"
 )
+
+// rootsModule provides the root CAs that are added to the image.
+const rootsModule = "golang.org/x/crypto/x509roots/fallback"
 
 // digests is the content of digests.json.
 type digests struct {
@@ -65,7 +70,7 @@ func writeAll(ctx context.Context, o options, stdout io.Writer) error {
 			return err
 		}
 	}
-	if err := p.writeMultiPlatform(); err != nil {
+	if err := p.writeMultiPlatform(ctx); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(stdout, "%s@%s in %s\n", p.sums.Image, p.sums.Digest, o.out)
@@ -146,8 +151,9 @@ func (p *builder) recordDigests(arch, program string, img v1.Image) error {
 	return nil
 }
 
-// writeMultiPlatform writes the artifacts that cover all platforms: the OCI layout, the SBOM and digests.json.
-func (p *builder) writeMultiPlatform() error {
+// writeMultiPlatform writes the artifacts that cover all platforms: the OCI layout, the SBOM, the licenses and
+// digests.json.
+func (p *builder) writeMultiPlatform(ctx context.Context) error {
 	index, err := image.Index(p.images, labels(p.version, p.Source))
 	if err != nil {
 		return err
@@ -162,15 +168,36 @@ func (p *builder) writeMultiPlatform() error {
 	}); err != nil {
 		return err
 	}
-	if err := p.writeFile("spillwayd-"+p.version+".cdx.json", func(w io.Writer) error {
-		return writeSBOM(w, p.version, p.Created, p.programs)
-	}); err != nil {
+	if err := p.writeThirdParty(ctx); err != nil {
 		return err
 	}
 	return p.writeFile("digests.json", func(w io.Writer) error {
 		encoder := json.NewEncoder(w)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(p.sums)
+	})
+}
+
+// writeThirdParty writes the SBOM and the third-party licenses of the image.
+func (p *builder) writeThirdParty(ctx context.Context) error {
+	sbom := thirdparty.SBOM{Version: p.version, Created: p.Created, Programs: p.programs}
+	if self, ok := debug.ReadBuildInfo(); ok {
+		for _, m := range self.Deps {
+			if m.Path == rootsModule {
+				sbom.Modules = append(sbom.Modules, *m)
+			}
+		}
+	}
+	if err := p.writeFile("spillwayd-"+p.version+".cdx.json", sbom.Write); err != nil {
+		return err
+	}
+	licenses, err := thirdparty.Licenses(ctx, p.platforms[0], "github.com/spillway-dev/spillway/cmd/spillwayd", rootsModule+"/bundle")
+	if err != nil {
+		return err
+	}
+	return p.writeFile("spillwayd-"+p.version+".licenses.txt", func(w io.Writer) error {
+		_, err := w.Write(licenses)
+		return err
 	})
 }
 

@@ -1,11 +1,14 @@
 // Command release reproducibly writes the artifacts of a Spillway release to one directory:
 //
-//	spillway_V_OS_ARCH.tar.gz    the CLI for Linux and macOS, with kubectl completion; .zip for Windows
+//	spillway_V_OS_ARCH.tar.gz    the CLI for Linux and macOS, with kubectl completion and licenses; .zip for Windows
+//	spillway_V_OS_ARCH.cdx.json  its SBOM in CycloneDX format
 //	spillway-V.tgz               the Helm chart
-//	spillway-V.yaml              the chart rendered with default values, for kubectl apply
+//	spillway-V.yaml              the chart rendered for a new installation, for kubectl apply
 //	spillway.krew.yaml           krew manifest
 //	spillway.rb                  Homebrew formula
 //	checksums.txt                SHA-256 of every other file in the directory, including the output of `make images`
+//
+// With --type-check, it only checks that the code compiles for each platform.
 package main
 
 import (
@@ -31,6 +34,7 @@ type options struct {
 	version   string
 	program   string // path of a prebuilt binary; if empty, the binary is built
 	baseURL   string // download URL of releases, without the version
+	typeCheck bool
 }
 
 func main() { os.Exit(run()) }
@@ -42,7 +46,11 @@ func run() int {
 	if errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
-	if err == nil {
+	switch {
+	case err != nil:
+	case o.typeCheck:
+		err = typeCheckAll(ctx, o.platforms, os.Stdout)
+	default:
 		err = writeRelease(ctx, o, os.Stdout)
 	}
 	if err != nil {
@@ -61,6 +69,7 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.version, "version", "", "semantic `version` without a leading v")
 	flags.StringVar(&o.program, "program", "", "package this prebuilt binary `file`; requires a single platform")
 	flags.StringVar(&o.baseURL, "from", "https://github.com/spillway-dev/spillway/releases/download", "base `URL` of the published release")
+	flags.BoolVar(&o.typeCheck, "type-check", false, "write nothing, and type-check the code for each platform")
 	if err := flags.Parse(args); err != nil {
 		return options{}, err
 	}
@@ -73,8 +82,8 @@ func (o options) validate(args []string) error {
 	switch {
 	case len(args) > 0:
 		return fmt.Errorf("unexpected argument %q: only flags are accepted", args[0])
-	case o.version == "" || strings.HasPrefix(o.version, "v"):
-		return fmt.Errorf("--version %q: specify a version such as 0.3.0", o.version)
+	case o.version == "" && !o.typeCheck || strings.HasPrefix(o.version, "v"):
+		return fmt.Errorf("--version %q: specify a version such as 0.4.0", o.version)
 	case o.program != "" && len(o.platforms) > 1:
 		return errors.New("--program requires a single platform: specify one with --platforms")
 	}

@@ -4,6 +4,8 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -24,8 +26,8 @@ func TestWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(t.TempDir(), "spillway")
-	if err := os.WriteFile(program, []byte("a program"), 0o755); err != nil {
+	program, err := os.Executable() // any Go binary
+	if err != nil {
 		t.Fatal(err)
 	}
 	version := loaded.Metadata.Version
@@ -53,6 +55,34 @@ func TestWrite(t *testing.T) {
 	}
 }
 
+func TestWrite_RefusesAnotherVersionThanTheCharts(t *testing.T) {
+	err := writeRelease(t.Context(), options{version: "9.9.9", out: t.TempDir()}, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "set both to 9.9.9") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestTypeCheckAll(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for path, text := range map[string]string{
+		"go.mod":                   "module example.test/m\n\ngo 1.26\n",
+		"cmd/spillway/main.go":     "package main\n\nimport \"example.test/m/lib\"\n\nfunc main() { lib.F() }\n",
+		"cmd/spillwayd/main.go":    "package main\n\nfunc main() { f() }\n",
+		"cmd/spillwayd/f_amd64.go": "package main\n\nfunc f() {}\n",
+		"lib/lib.go":               "package lib\n\nfunc F() { g() }\n",
+		"lib/g.go":                 "//go:build !windows\n\npackage lib\n\nfunc g() {}\n",
+	} {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for platform, want := range map[string]string{"linux/amd64": "<nil>", "linux/arm64": "undefined: f", "windows/amd64": "undefined: g"} {
+		if err := typeCheckAll(t.Context(), []string{platform}, io.Discard); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", platform, err, want)
+		}
+	}
+}
+
 func readFile(t *testing.T, dir, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, name))
@@ -65,9 +95,13 @@ func readFile(t *testing.T, dir, name string) string {
 func checkArtifacts(t *testing.T, out, version string) {
 	t.Helper()
 	name := "spillway_" + version + "_linux_arm64.tar.gz"
+	sbom := strings.TrimSuffix(name, ".tar.gz") + ".cdx.json"
+	if text := readFile(t, out, sbom); !strings.Contains(text, "pkg:npm/preact@") || !strings.Contains(text, "pkg:golang/std@") {
+		t.Errorf("the SBOM lacks the dashboard's libraries or Go's:\n%s", text)
+	}
 	sums := readFile(t, out, checksumsFile)
 	for _, want := range []string{name, "spillway-" + version + ".tgz", "spillway-" + version + ".yaml",
-		"spillway.krew.yaml", "spillway.rb"} {
+		"spillway.krew.yaml", "spillway.rb", sbom} {
 		if !strings.Contains(sums, "  "+want+"\n") {
 			t.Errorf("%s is not among the checksums:\n%s", want, sums)
 		}
@@ -106,7 +140,7 @@ func checkArtifacts(t *testing.T, out, version string) {
 		}
 		names = append(names, header.Name)
 	}
-	if diff := cmp.Diff([]string{"LICENSE", "kubectl_complete-spillway", "spillway"}, names); diff != "" {
+	if diff := cmp.Diff([]string{"LICENSE", "THIRD_PARTY_LICENSES", "kubectl_complete-spillway", "spillway"}, names); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -4,15 +4,19 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"debug/buildinfo"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/spillway-dev/spillway/build/binary"
+	"github.com/spillway-dev/spillway/build/internal/thirdparty"
 	"github.com/spillway-dev/spillway/charts"
 )
 
@@ -35,6 +39,14 @@ type archive struct{ os, arch, name, sum string }
 
 // writeRelease writes all artifacts and prints their location.
 func writeRelease(ctx context.Context, o options, stdout io.Writer) error {
+	loaded, err := charts.Load()
+	if err != nil {
+		return err
+	}
+	if m := loaded.Metadata; m.Version != o.version || m.AppVersion != o.version {
+		return fmt.Errorf("the chart has version %s and appVersion %s: set both to %s in charts/spillway/Chart.yaml",
+			m.Version, m.AppVersion, o.version)
+	}
 	src, err := binary.ReadSource(ctx, ".")
 	if err != nil {
 		return err
@@ -73,20 +85,17 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 			return err
 		}
 	}
-	program, err := os.ReadFile(path)
+	a := archive{os: goos, arch: arch}
+	files, err := r.archiveFiles(ctx, a, path)
 	if err != nil {
 		return err
 	}
-	license, err := os.ReadFile("LICENSE")
-	if err != nil {
-		return err
+	pack := writeTar
+	if a.name = r.baseName(a) + ".tar.gz"; goos == "windows" {
+		a.name, pack = r.baseName(a)+".zip", writeZip
 	}
-	a := archive{os: goos, arch: arch, name: fmt.Sprintf("spillway_%s_%s_%s.tar.gz", r.version, goos, arch)}
-	files, pack := []archiveFile{{"LICENSE", 0o644, license},
-		{"kubectl_complete-spillway", 0o755, []byte(completionScript)}, {"spillway", 0o755, program}}, writeTar
-	if goos == "windows" {
-		a.name = strings.TrimSuffix(a.name, ".tar.gz") + ".zip"
-		files, pack = []archiveFile{{"LICENSE", 0o644, license}, {"spillway.exe", 0o755, program}}, writeZip
+	if err := r.writeCLISBOM(a, path); err != nil {
+		return err
 	}
 	var b bytes.Buffer
 	if err := pack(&b, files, r.src.Created); err != nil {
@@ -95,6 +104,51 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 	a.sum = sha256Hex(b.Bytes())
 	r.archives = append(r.archives, a)
 	return r.writeFile(a.name, b.Bytes())
+}
+
+// baseName returns the file name of an archive and its SBOM, without the extension.
+func (r *release) baseName(a archive) string {
+	return fmt.Sprintf("spillway_%s_%s_%s", r.version, a.os, a.arch)
+}
+
+// archiveFiles returns the contents of an archive, given the path of its binary.
+func (r *release) archiveFiles(ctx context.Context, a archive, path string) ([]archiveFile, error) {
+	program, programErr := os.ReadFile(path)
+	license, licenseErr := os.ReadFile("LICENSE")
+	others, othersErr := thirdparty.Licenses(ctx, a.os+"/"+a.arch, "./cmd/spillway")
+	if err := errors.Join(programErr, licenseErr, othersErr); err != nil {
+		return nil, err
+	}
+	files := []archiveFile{{"LICENSE", 0o644, license}, {"THIRD_PARTY_LICENSES", 0o644, others}}
+	if a.os == "windows" {
+		return append(files, archiveFile{"spillway.exe", 0o755, program}), nil
+	}
+	return append(files, archiveFile{"kubectl_complete-spillway", 0o755, []byte(completionScript)},
+		archiveFile{"spillway", 0o755, program}), nil
+}
+
+// npmTable has a row for each JavaScript library that the CLI embeds.
+const npmTable = "cmd/spillway/internal/dashboard/web/lib/README.md"
+
+// writeCLISBOM writes the SBOM of an archive, given the path of its binary.
+func (r *release) writeCLISBOM(a archive, path string) error {
+	info, err := buildinfo.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("read build info of %s: %w", path, err)
+	}
+	table, err := os.ReadFile(npmTable)
+	if err != nil {
+		return err
+	}
+	sbom := thirdparty.SBOM{Version: r.version, Created: r.src.Created, Programs: []*buildinfo.BuildInfo{info}}
+	for _, row := range regexp.MustCompile(`(?m)^\| (\S+) \| (\d\S*) \| (\S+) \|`).FindAllStringSubmatch(string(table), -1) {
+		sbom.NPM = append(sbom.NPM, thirdparty.NPMPackage{Name: row[1], Version: row[2], License: row[3]})
+	}
+	var b bytes.Buffer
+	if err := sbom.Write(&b); err != nil {
+		return err
+	}
+	return r.writeFile(r.baseName(a)+".cdx.json", b.Bytes())
 }
 
 // writeChart packages the chart in the format of helm package.
@@ -111,13 +165,6 @@ func (r *release) writeChart() error {
 	if err != nil {
 		return fmt.Errorf("read the chart: %w", err)
 	}
-	loaded, err := charts.Load()
-	if err != nil {
-		return err
-	}
-	if chartVersion := loaded.Metadata.Version; chartVersion != r.version {
-		return fmt.Errorf("the chart is version %s, not %s: set both versions in charts/spillway/Chart.yaml", chartVersion, r.version)
-	}
 	var b bytes.Buffer
 	if err := writeTar(&b, files, r.src.Created); err != nil {
 		return err
@@ -127,9 +174,7 @@ func (r *release) writeChart() error {
 
 // writeManifests writes the chart's manifests for a new installation, preceded by the release namespace.
 func (r *release) writeManifests() error {
-	all, err := charts.Render(map[string]any{
-		"network": map[string]any{"port": charts.Port}, "priorityClasses": map[string]any{"preemptionPolicy": "Never"},
-	}, charts.RenderOptions{})
+	all, err := charts.Render(nil, charts.RenderOptions{NewCluster: true})
 	if err != nil {
 		return err
 	}

@@ -17,8 +17,9 @@ func components() []component {
 		{"build/binary", nil, build},
 		{"build/docs", []string{"charts", "internal/clidoc"}, build},
 		{"build/image", nil, build},
-		{"build/images", []string{"build/binary", "build/image"}, build},
-		{"build/release", []string{"build/binary", "charts"}, build},
+		{"build/images", []string{"build/binary", "build/image", "build/internal/thirdparty"}, build},
+		{"build/internal/thirdparty", nil, build},
+		{"build/release", []string{"build/binary", "build/internal/thirdparty", "charts"}, build},
 		{"charts", nil, "charts embeds and renders the chart"},
 		{"cmd/spillway", []string{
 			"charts", "cmd/spillway/cluster", "cmd/spillway/console", "cmd/spillway/exchanged",

@@ -149,8 +149,11 @@ func (env *testEnv) down(ctx context.Context) error {
 
 // run runs the CLI and returns its combined output.
 func (env *testEnv) run(ctx context.Context, args ...string) (string, error) {
-	return env.command(ctx, filepath.Join(env.releaseDir, "spillway"), args...)
+	return env.command(ctx, env.cli(), args...)
 }
+
+// cli returns the path of the checkout's CLI.
+func (env *testEnv) cli() string { return filepath.Join(env.releaseDir, "spillway") }
 
 func (env *testEnv) command(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
