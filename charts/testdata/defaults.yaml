@@ -8,10 +8,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 value: 1000000000
 globalDefault: false
 description: "Spillway's controller. While it is down, no pods are created in or removed from peers."
@@ -25,10 +25,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 value: 1000000000
 globalDefault: false
 description: "Spillway's agents. While one is down, its node gets no updates about peers."
@@ -43,10 +43,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 value: -1000000
 preemptionPolicy: Never
 globalDefault: false
@@ -63,10 +63,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 value: -10
 preemptionPolicy: Never
 globalDefault: false
@@ -83,10 +83,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
     pod-security.kubernetes.io/enforce: privileged
     pod-security.kubernetes.io/audit: privileged
     pod-security.kubernetes.io/warn: privileged
@@ -102,10 +102,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -142,10 +142,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 spec:
   hard: {pods: "1000"}
   scopeSelector:
@@ -163,10 +163,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -188,10 +188,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -205,10 +205,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -222,10 +222,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -240,10 +240,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 automountServiceAccountToken: false
 ---
 # Source: templates/storageclass.yaml
@@ -257,10 +257,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 provisioner: spillway.dev/volumes
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
@@ -278,10 +278,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Reconcile Peerings and report their status.
   - apiGroups: [spillway.dev]
@@ -517,10 +517,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Read the tunnel configuration of Peerings, and report the gateways' path measurements.
   - apiGroups: [spillway.dev]
@@ -557,10 +557,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # `spillway doctor` reads the agents' reports with a ten-minute token.
   - nonResourceURLs: [/report]
@@ -576,10 +576,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Manage twins, including ephemeral containers and in-place resizes.
   - apiGroups: [""]
@@ -627,10 +627,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # For consumers with chart 0.2. The policy spillway-tenant-tokens refuses it unless share.tokenRenewal is Any.
   - apiGroups: [""]
@@ -658,10 +658,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   - apiGroups: [""]
     resources: [configmaps]
@@ -678,10 +678,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   - apiGroups: [""]
     resources: [serviceaccounts/token]
@@ -702,10 +702,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   - apiGroups: [""]
     resources: [services/proxy]
@@ -722,10 +722,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -744,10 +744,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies, migrations]
@@ -763,10 +763,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Create the VolumeTransfers of Migrations, run them, and delete those that have ended.
   - apiGroups: [spillway.dev]
@@ -811,10 +811,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -833,10 +833,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -855,10 +855,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -877,10 +877,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -902,10 +902,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Create the guard pods of virtual nodes. The cluster-wide pod permissions cover reading them, setting their status
   # and deleting them.
@@ -924,10 +924,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Manage the backing PVCs of volumes whose first pod runs at home.
   - apiGroups: [""]
@@ -971,10 +971,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Read the gossip key that all agents share. In installations from the first build of chart 0.2, this Secret also
   # holds the gateway keys.
@@ -1009,10 +1009,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Read the private keys of the gateways.
   - apiGroups: [""]
@@ -1030,10 +1030,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   # Request a token to read the gateway keys. The admission policy spillway-gateway-tokens denies it to agents that are
   # not on a gateway.
@@ -1053,10 +1053,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 rules:
   - apiGroups: [""]
     resources: [services]
@@ -1073,10 +1073,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1097,10 +1097,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1120,10 +1120,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1143,10 +1143,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1166,10 +1166,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1189,10 +1189,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1212,10 +1212,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1236,10 +1236,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 spec:
   selector:
     app.kubernetes.io/name: spillway
@@ -1259,10 +1259,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1284,10 +1284,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 spec:
   revisionHistoryLimit: 3
   selector:
@@ -1309,10 +1309,10 @@ spec:
         app.kubernetes.io/name: spillway
         app.kubernetes.io/instance: spillway
         app.kubernetes.io/component: node
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/part-of: spillway
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: spillway-0.3.0
+        helm.sh/chart: spillway-0.4.0
       annotations:
         kubectl.kubernetes.io/default-container: spillwayd
     spec:
@@ -1342,7 +1342,7 @@ spec:
                   - {key: type, operator: NotIn, values: [virtual-kubelet]}
       containers:
         - name: spillwayd
-          image: "ghcr.io/spillway-dev/spillwayd:0.3.0"
+          image: "ghcr.io/spillway-dev/spillwayd:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - node
@@ -1427,10 +1427,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -1449,10 +1449,10 @@ spec:
         app.kubernetes.io/name: spillway
         app.kubernetes.io/instance: spillway
         app.kubernetes.io/component: controller
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/part-of: spillway
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: spillway-0.3.0
+        helm.sh/chart: spillway-0.4.0
       annotations:
         kubectl.kubernetes.io/default-container: spillwayd
     spec:
@@ -1496,7 +1496,7 @@ spec:
               app.kubernetes.io/component: controller
       containers:
         - name: spillwayd
-          image: "ghcr.io/spillway-dev/spillwayd:0.3.0"
+          image: "ghcr.io/spillway-dev/spillwayd:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -1510,7 +1510,7 @@ spec:
             - --tunnel-port=51820
             - --gateways=1
             - --dns=true
-            - --mover-image=ghcr.io/spillway-dev/spillwayd:0.3.0
+            - --mover-image=ghcr.io/spillway-dev/spillwayd:0.4.0
             - --mover-image-pull-policy=IfNotPresent
             - --cluster-domain=cluster.local
             - --log-level=info
@@ -1569,10 +1569,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 spec:
   attachRequired: false
   podInfoOnMount: false
@@ -1589,10 +1589,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
 ---
 # Source: templates/admission.yaml
 # Only agents on gateways may read the gateway keys. The controller lists the gateways in an annotation on the agents'
@@ -1604,10 +1604,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-gateway-tokens
 spec:
   failurePolicy: Fail
@@ -1646,10 +1646,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-gateway-label
 spec:
   failurePolicy: Fail
@@ -1679,10 +1679,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-node-status
 spec:
   failurePolicy: Fail
@@ -1723,10 +1723,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-residency-selector
 spec:
   failurePolicy: Fail
@@ -1766,10 +1766,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-residency-pods
 spec:
   # The API server resolves paramKind before it evaluates matchConditions. With Fail it would reject every pod in the
@@ -1846,10 +1846,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant
 spec:
   failurePolicy: Fail
@@ -1886,10 +1886,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-ingress
 spec:
   failurePolicy: Fail
@@ -1946,10 +1946,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-ingress-names
 spec:
   failurePolicy: Fail
@@ -1986,10 +1986,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-service-names
 spec:
   failurePolicy: Fail
@@ -2027,10 +2027,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-endpoints
 spec:
   failurePolicy: Fail
@@ -2072,10 +2072,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-networkpolicies
 spec:
   failurePolicy: Fail
@@ -2109,10 +2109,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-claims
 spec:
   failurePolicy: Fail
@@ -2149,10 +2149,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-finalizers
 spec:
   failurePolicy: Fail
@@ -2186,10 +2186,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-data
 spec:
   failurePolicy: Fail
@@ -2224,10 +2224,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-tokens
 spec:
   failurePolicy: Fail
@@ -2266,10 +2266,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-credentials
 spec:
   failurePolicy: Fail
@@ -2327,10 +2327,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-pods
 spec:
   failurePolicy: Fail
@@ -2436,10 +2436,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-gateway-tokens
 spec:
   policyName: spillway-gateway-tokens
@@ -2453,10 +2453,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-gateway-label
 spec:
   policyName: spillway-gateway-label
@@ -2470,10 +2470,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-node-status
 spec:
   policyName: spillway-node-status
@@ -2487,10 +2487,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-residency-selector
 spec:
   policyName: spillway-residency-selector
@@ -2504,10 +2504,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-residency-pods
 spec:
   policyName: spillway-residency-pods
@@ -2524,10 +2524,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant
 spec:
   policyName: spillway-tenant
@@ -2541,10 +2541,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-ingress
 spec:
   policyName: spillway-tenant-ingress
@@ -2558,10 +2558,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-ingress-names
 spec:
   policyName: spillway-tenant-ingress-names
@@ -2578,10 +2578,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-service-names
 spec:
   policyName: spillway-tenant-service-names
@@ -2598,10 +2598,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-endpoints
 spec:
   policyName: spillway-tenant-endpoints
@@ -2615,10 +2615,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-networkpolicies
 spec:
   policyName: spillway-tenant-networkpolicies
@@ -2632,10 +2632,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-claims
 spec:
   policyName: spillway-tenant-claims
@@ -2649,10 +2649,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-finalizers
 spec:
   policyName: spillway-tenant-finalizers
@@ -2666,10 +2666,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-data
 spec:
   policyName: spillway-tenant-data
@@ -2683,10 +2683,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-tokens
 spec:
   policyName: spillway-tenant-tokens
@@ -2700,10 +2700,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-credentials
 spec:
   policyName: spillway-tenant-credentials
@@ -2717,10 +2717,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0
   name: spillway-tenant-pods
 spec:
   policyName: spillway-tenant-pods
@@ -2737,7 +2737,7 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.3.0
+    helm.sh/chart: spillway-0.4.0

@@ -58,11 +58,11 @@ func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 	})
 }
 
-// upgradeGuards runs the controller of the previous release at home until its guard is in place, and then the current
+// upgradeGuards runs the controller of version 0.2 at home until its guard is in place, and then the current
 // one.
 func (f *fixture) upgradeGuards(t *testing.T) {
 	ctx, home := t.Context(), f.clusters[1]
-	folder, err := lab.PreviousRelease().Build(ctx)
+	folder, err := lab.SecondRelease().Build(ctx)
 	if errors.Is(err, lab.ErrNoHistory) {
 		t.Skip(err)
 	}

@@ -39,7 +39,7 @@ func TestKarpenter(t *testing.T) {
 	)
 	f.clusters = f.clusters[:2]
 	f.peerWithDeniedGuard(t)
-	t.Run("guards of the previous release are replaced", f.upgradeGuards)
+	t.Run("guards of version 0.2 are replaced", f.upgradeGuards)
 
 	f.forEachCluster(t, func(c *cluster) error {
 		if err := errors.Join(c.restrictNodePool(ctx), c.Apply(ctx, karpenterWorkloads)); err != nil {

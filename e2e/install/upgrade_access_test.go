@@ -66,7 +66,7 @@ func (u *upgradeLab) awaitUnauthorized(what, token string) {
 	})
 }
 
-// ageCredential makes a rotation due at an upgraded provider. It then restarts the consumer's controller of the previous
+// ageCredential makes a rotation due at an upgraded provider. It then restarts the consumer's controller of the second
 // release, which thus has to use the credential.
 func (u *upgradeLab) ageCredential() {
 	u.t.Helper()
@@ -89,10 +89,7 @@ func (u *upgradeLab) ageCredential() {
 	_, err := away.Kube.CoreV1().Namespaces().Patch(u.t.Context(), identityNamespace, types.MergePatchType, patch, metav1.PatchOptions{})
 	u.check(err)
 	awaitIssueTime(issued)
-	released, err := lab.PreviousRelease().Build(u.t.Context())
-	u.check(err)
-	u.check(u.controllers[homeName].Stop(u.t.Context()))
-	u.startController(homeName, released)
+	u.replaceController(homeName, u.build(lab.SecondRelease()))
 }
 
 // expectProviderTooOld checks that an upgraded consumer says why it cannot rotate its credential.
@@ -107,13 +104,13 @@ func (u *upgradeLab) expectProviderTooOld() {
 }
 
 // rotateAndRevoke runs rotate, revoke and revoke --undo after both clusters were upgraded. first is the credential that
-// the previous release issued.
+// the oldest release issued.
 func (u *upgradeLab) rotateAndRevoke(wl *workload, first string) {
 	u.t.Helper()
 	timeout := "--timeout=" + waitTimeout.String()
 	before := u.peering(awayName, homeName).Status.Tenant.RenewalSecretName
 	u.spillway(u.current, "rotate", awayName, "--context", homeName, timeout)
-	u.awaitUnauthorized("the credential of the previous release", first)
+	u.awaitUnauthorized("the first credential", first)
 	if after := u.peering(awayName, homeName).Status.Tenant.RenewalSecretName; after == before {
 		u.t.Errorf("the credential is still %s", after)
 	}
@@ -129,5 +126,5 @@ func (u *upgradeLab) rotateAndRevoke(wl *workload, first string) {
 	})
 	u.spillway(u.current, "revoke", homeName, "--undo", "--context", awayName, timeout)
 	u.keepsWorking(wl, "restored")
-	u.awaitUnauthorized("after revoke --undo, the credential of the previous release", first)
+	u.awaitUnauthorized("after revoke --undo, the first credential", first)
 }

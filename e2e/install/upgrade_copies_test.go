@@ -17,13 +17,13 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestUpgradeRemovesCopies starts from the previous release, which copied a namespace to every peer. The upgrade must
+// TestUpgradeRemovesCopies skips from 0.2, which copied a namespace to every peer, to the checkout. The upgrade must
 // announce and remove the copies in a peer that no policy names. Services stay while that peer runs other pods, until
 // the administrator opts in to the stricter rule.
 func TestUpgradeRemovesCopies(t *testing.T) {
 	t.Parallel()
 	const edge = "edge"
-	u := newUpgradeLab(t, lab.PreviousRelease(), awayName, edge)
+	u := newUpgradeLab(t, lab.SecondRelease(), awayName, edge)
 	home := u.clusters[homeName]
 	shop, blog := u.createWorkload("shop", awayName), u.createWorkload("blog", edge)
 	u.check(home.Apply(t.Context(),
@@ -34,11 +34,11 @@ func TestUpgradeRemovesCopies(t *testing.T) {
 	var plan struct {
 		ObsoleteCopies []struct{ Peer, Namespace, Kind, Name string }
 	}
-	out := u.spillway(u.current, "upgrade", "--context", homeName, "--dry-run", "-o", "json")
+	out := u.spillway(u.current, "upgrade", "--context", homeName, "--force", "--dry-run", "-o", "json")
 	if err := json.Unmarshal([]byte(out), &plan); err != nil || fmt.Sprint(plan.ObsoleteCopies) != "[{edge shop secret key}]" {
 		t.Errorf("upgrade --dry-run announces %v (%v):\n%s", plan.ObsoleteCopies, err, out)
 	}
-	u.upgrade(homeName)
+	u.upgrade(homeName, u.current, "--force")
 	u.awaitCopies(edge, "shop", "Service web")
 	u.keepsWorking(shop, "upgraded")
 	u.keepsWorking(blog, "upgraded")

@@ -5,6 +5,7 @@ package install
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"strings"
@@ -20,27 +21,25 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestUpgradeFromFirstRelease upgrades one cluster after the other from the first release. Offloaded pods must keep
-// running with the same addresses, the virtual node must keep the labels that they were scheduled by, an open
-// connection must survive, and no link may keep its old name. New pods must get the current tenant restrictions. The
-// long form also checks that no request fails meanwhile.
+// TestUpgradeFromFirstRelease upgrades one cluster after the other from the first release to the previous one, and then
+// to the checkout. Offloaded pods must keep running with the same addresses, the virtual node must keep the labels that
+// they were scheduled by, an open connection must survive, and no link may keep its old name. New pods must get the
+// current tenant restrictions. The long form also checks that no request fails meanwhile. Both then roll back.
 func TestUpgradeFromFirstRelease(t *testing.T) {
 	env := sharedEnv(t)
-	if framework.IsLong() {
-		t.Run("PreviousRelease", env.upgradeAndRollBackAgents)
-	}
+	previousCLI := env.loadRelease(t, lab.PreviousRelease())
 	env.installRelease(t, lab.FirstRelease())
 	ns := env.testNamespace(t, offloadLabels())
 	url := env.createOffloadedService(t, ns, 3)
 	twins, addresses := env.podIdentities(t, ns), env.podIPs(t, ns)
 	expectServed := env.startClient(t, ns, url)
 	expectStillOpen := env.holdConnection(t, env.awaitReady(t, ns, "asks"), url)
-	for i, s := range env.clusters() {
-		env.expectLinks(t, s, legacyLinks, currentLinks)
-		began := time.Now()
-		env.spillway(t, "upgrade", "--chart", env.chart, "--context", s.Name())
-		env.tunnelIsUpWithLegacy(t, env.clusters()[i+1:]...)
-		what := "the upgrade of " + s.Name()
+	run := func(s *testCluster, cli string, args []string, legacy ...*testCluster) {
+		began, what := time.Now(), fmt.Sprintf("%s %s in %s", cli, args[0], s.Name())
+		if _, err := env.command(t.Context(), cli, append(args, "--context", s.Name())...); err != nil {
+			t.Fatal(err)
+		}
+		env.tunnelIsUpWithLegacy(t, legacy...)
 		env.expectLinks(t, s, currentLinks, legacyLinks)
 		expectStillOpen(what)
 		expectServed(what, began)
@@ -51,6 +50,24 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 			t.Errorf("%s: the addresses of the offloaded pods were %v and are %v", what, addresses, now)
 		}
 	}
+	for i, s := range env.clusters() {
+		env.expectLinks(t, s, legacyLinks, currentLinks)
+		run(s, previousCLI, []string{"upgrade"}, env.clusters()[i+1:]...)
+	}
+	for _, s := range env.clusters() {
+		run(s, env.cli(), []string{"upgrade", "--chart", env.chart})
+	}
+	env.expectUpgradedPlacement(t, ns)
+	for _, s := range env.clusters() {
+		run(s, env.cli(), []string{"rollback"})
+	}
+	env.spillway(t, "upgrade", "--chart", env.chart, "--context", homeName)
+	env.rotateGatewayKeys(t, ns, url)
+}
+
+// expectUpgradedPlacement checks the virtual node and a new pod after an upgrade from the first release.
+func (env *testEnv) expectUpgradedPlacement(t *testing.T, ns string) {
+	t.Helper()
 	node, err := env.home.Kube.CoreV1().Nodes().Get(t.Context(), virtualNode, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +84,7 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 		t.Errorf("a pod created after the upgrade has priority class %v, want a priority below the provider's own pods",
 			later.Spec.PriorityClassName)
 	}
-	env.rotateGatewayKeys(t, ns, url)
+	env.mustKubectl(t, "--context", homeName, "-n", ns, "delete", "pod", "later")
 }
 
 // startClient starts the pod "asks" at home, and returns a check to run after each step. In the long form, no request

@@ -30,22 +30,37 @@ const (
 	currentLinks = `cni-spill(\d|-vx|-dns)`
 )
 
-// upgradeAndRollBackAgents upgrades home from the previous release under an open connection, and rolls it back as
-// docs/operate/upgrade.md describes.
-func (env *testEnv) upgradeAndRollBackAgents(t *testing.T) {
-	env.installRelease(t, lab.PreviousRelease())
+// TestRollBackToSecondRelease upgrades from the second release, through the previous one, under an open connection. It
+// then rolls home back both steps as docs/operate/upgrade.md describes.
+func TestRollBackToSecondRelease(t *testing.T) {
+	env := sharedEnv(t)
+	previousCLI := env.loadRelease(t, lab.PreviousRelease())
+	previous := func(args ...string) {
+		t.Helper()
+		if _, err := env.command(t.Context(), previousCLI, args...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	env.installRelease(t, lab.SecondRelease())
 	ns := env.testNamespace(t, offloadLabels())
 	url := env.createOffloadedService(t, ns, 1)
 	client := env.startPod(t, ns, appPod("asks", framework.NodeSelector(env.home.Nodes[0])))
 	env.awaitReachable(t, ns, url, "a pod reaches the peer")
 	expectStillOpen := env.holdConnection(t, client, url)
+	previous("upgrade", "--context", awayName)
+	previous("upgrade", "--context", homeName)
 	env.spillway(t, "upgrade", "--chart", env.chart, "--context", homeName)
 	env.expectLinks(t, env.home, currentLinks, legacyLinks)
 	expectStillOpen("the upgrade")
-	env.spillway(t, "upgrade", "--chart", env.chart, "--context", homeName, "--set", "node.clean=true")
-	env.spillway(t, "rollback", "--context", homeName, "--revision", "1")
+
+	env.spillway(t, "rollback", "--context", homeName)
+	expectStillOpen("the rollback to the previous release")
+	env.mustKubectl(t, "--context", awayName, "patch", "peering", homeName, "--type=merge", "-p", `{"spec":{"share":{"tokenRenewal":"Any"}}}`)
+	previous("upgrade", "--context", homeName, "--set", "node.clean=true")
+	previous("rollback", "--context", homeName, "--revision", "1")
 	env.expectLinks(t, env.home, legacyLinks, currentLinks)
 	env.awaitReachable(t, ns, url, "a pod reaches the peer after the rollback")
+	env.startPod(t, ns, offloadedPod("later"))
 }
 
 // expectLinks waits until each node's links and routing rules match want, and none matches gone.

@@ -23,32 +23,64 @@ import (
 // TestUpgradeFromPreviousRelease checks that a peering of the previous release keeps working, whichever cluster is
 // upgraded first. Offloaded pods, their twins and the copies of their Secret, ConfigMap, Service and PVC must keep
 // their UIDs, and new pods and namespaces must work with mixed versions. The same Peerings then rotate their
-// credential and are revoked.
+// credential, are revoked and restored, and survive a rollback.
 func TestUpgradeFromPreviousRelease(t *testing.T) {
+	inBothOrders(t, lab.PreviousRelease(), func(u *upgradeLab, order []string, shop *workload, check func(stage string)) {
+		credential := u.credential()
+		for _, cluster := range order {
+			u.upgrade(cluster, u.current)
+			check("upgraded-" + cluster)
+		}
+		u.rotateAndRevoke(shop, credential)
+		for _, cluster := range order {
+			u.spillway(u.current, "rollback", "--context", cluster, "--no-wait")
+			u.replaceController(cluster, u.build(lab.PreviousRelease()))
+			check("rolled-back-" + cluster)
+		}
+	})
+}
+
+// TestUpgradeFromSecondRelease is like TestUpgradeFromPreviousRelease for a peering of 0.2, which is upgraded twice.
+// Its credential must be rotated once both clusters support that.
+func TestUpgradeFromSecondRelease(t *testing.T) {
+	inBothOrders(t, lab.SecondRelease(), func(u *upgradeLab, order []string, shop *workload, check func(stage string)) {
+		credential := u.credential()
+		for i, cluster := range order {
+			u.upgrade(cluster, u.build(lab.PreviousRelease()))
+			switch {
+			case i == 0 && cluster == homeName:
+				u.expectProviderTooOld()
+			case i == 0:
+				u.ageCredential()
+			case cluster == homeName:
+				u.awaitUnauthorized("a credential that is due for rotation", credential)
+			}
+			check("previous-" + cluster)
+		}
+		for _, cluster := range order {
+			u.upgrade(cluster, u.current)
+			check("upgraded-" + cluster)
+		}
+		u.rotateAndRevoke(shop, credential)
+	})
+}
+
+// inBothOrders runs test on a new peering of a release, once for each order of the clusters. check verifies that the
+// workload shop is undisturbed, and that new pods and namespaces work.
+func inBothOrders(t *testing.T, from lab.Release, test func(u *upgradeLab, order []string, shop *workload, check func(stage string))) {
 	for name, order := range map[string][]string{"ConsumerFirst": {homeName, awayName}, "ProviderFirst": {awayName, homeName}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			u := newUpgradeLab(t, lab.PreviousRelease(), awayName)
+			u := newUpgradeLab(t, from, awayName)
 			shop := u.createWorkload("shop", awayName)
 			twinPVC := u.mountVolume(shop, "first")
-			credential := u.credential()
-			for i, cluster := range order {
-				u.upgrade(cluster)
-				switch {
-				case i == 0 && cluster == homeName:
-					u.expectProviderTooOld()
-				case i == 0:
-					u.ageCredential()
-				case cluster == homeName:
-					u.awaitUnauthorized("a credential that is due for rotation", credential)
+			test(u, order, shop, func(stage string) {
+				if got := u.mountVolume(shop, stage); got != twinPVC {
+					t.Errorf("%s: a new pod mounts the twin PVC %s, want %s", stage, got, twinPVC)
 				}
-				if got := u.mountVolume(shop, "after-"+cluster); got != twinPVC {
-					t.Errorf("after the upgrade of %s, a new pod mounts the twin PVC %s, want %s", cluster, got, twinPVC)
-				}
-				u.keepsWorking(shop, "after-"+cluster)
-				u.createWorkload("after-"+cluster, awayName)
-			}
-			u.rotateAndRevoke(shop, credential)
+				u.keepsWorking(shop, stage)
+				u.createWorkload(stage, awayName)
+			})
 		})
 	}
 }
@@ -68,10 +100,10 @@ type upgradeLab struct {
 func newUpgradeLab(t *testing.T, from lab.Release, providers ...string) *upgradeLab {
 	t.Helper()
 	u := &upgradeLab{t: t, clusters: map[string]*framework.ClusterClients{}, controllers: map[string]*lab.Proc{}}
-	released, err := from.Build(t.Context())
+	released := u.build(from)
+	current, err := lab.BuildSpillway(t.Context(), os.Stderr)
 	u.check(err)
-	u.current, err = lab.BuildSpillway(t.Context(), os.Stderr)
-	u.check(err)
+	u.current = current
 	var clusters []lab.ClusterOptions
 	for _, name := range append([]string{homeName}, providers...) {
 		clusters = append(clusters, lab.ClusterOptions{Name: name, Simulated: []lab.NodeGroup{{Count: 1}}})
@@ -124,13 +156,26 @@ func (u *upgradeLab) spillway(binDir string, args ...string) string {
 	return string(out)
 }
 
-// upgrade brings a cluster to the version of the checkout in the order of a real upgrade: first the chart, then the
-// controller.
-func (u *upgradeLab) upgrade(cluster string) {
+// build returns the directory with the binaries of a release.
+func (u *upgradeLab) build(r lab.Release) string {
 	u.t.Helper()
-	u.spillway(u.current, "upgrade", "--context", cluster, "--no-wait")
+	binDir, err := r.Build(u.t.Context())
+	u.check(err)
+	return binDir
+}
+
+// upgrade brings a cluster to the version in binDir in the order of a real upgrade: first the chart, then the
+// controller.
+func (u *upgradeLab) upgrade(cluster, binDir string, flags ...string) {
+	u.t.Helper()
+	u.spillway(binDir, append([]string{"upgrade", "--context", cluster, "--no-wait"}, flags...)...)
+	u.replaceController(cluster, binDir)
+}
+
+func (u *upgradeLab) replaceController(cluster, binDir string) {
+	u.t.Helper()
 	u.check(u.controllers[cluster].Stop(u.t.Context()))
-	u.startController(cluster, u.current)
+	u.startController(cluster, binDir)
 }
 
 // startController starts the spillwayd in binDir, and waits until it is the leader.

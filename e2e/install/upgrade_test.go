@@ -5,11 +5,7 @@ package install
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,23 +14,19 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/version"
 
-	"github.com/spillway-dev/spillway/charts"
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 )
 
-// TestUpgrade upgrades one cluster after the other and then rolls both back, while a pod at home sends 200 requests per
-// second to a Service whose pods are offloaded. No request may fail, no offloaded pod may restart, and each step must
-// replace all of Spillway's pods. The short form sends 120 requests per second and changes only home.
-//
-// Both versions are built from this checkout. The test shows that a rollout is not disruptive and that clusters with
-// different version numbers interoperate. It cannot catch incompatibilities between releases.
+// TestUpgrade upgrades one cluster after the other from the previous release and then rolls both back, while a pod at
+// home sends 200 requests per second to a Service whose pods are offloaded. No request may fail, or stall while a control
+// does not. No offloaded pod may restart, and each step must replace all of Spillway's pods. The short form sends 120
+// requests per second and changes only home.
 func TestUpgrade(t *testing.T) {
 	env := sharedEnv(t)
-	env.ensurePeered(t)
-	next := env.buildNextRelease(t)
+	previous := lab.PreviousRelease()
+	env.installRelease(t, previous)
 	ns := env.testNamespace(t, offloadLabels())
 	url := env.createOffloadedService(t, ns, 3)
 	twins := env.podIdentities(t, ns)
@@ -44,66 +36,26 @@ func TestUpgrade(t *testing.T) {
 		to      string
 		args    []string
 	}{
-		{env.home, next.version, []string{"upgrade", "--chart", next.chart}},
-		{env.away, next.version, []string{"upgrade", "--chart", next.chart}},
-		{env.away, env.version, []string{"rollback"}},
-		{env.home, env.version, []string{"rollback"}},
+		{env.home, env.version, []string{"upgrade", "--chart", env.chart}},
+		{env.away, env.version, []string{"upgrade", "--chart", env.chart}},
+		{env.away, previous.Version, []string{"rollback"}},
+		{env.home, previous.Version, []string{"rollback"}},
 	} {
 		if step.cluster == env.away && !framework.IsLong() {
 			continue
 		}
 		what := fmt.Sprintf("%s of %s to %s", step.args[0], step.cluster.Name(), step.to)
 		old, began := step.cluster.spillwayPods(t), time.Now()
-		out, err := env.command(t.Context(), next.cli, append(step.args, "--context", step.cluster.Name())...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("%s:\n%s", what, out)
+		t.Logf("%s:\n%s", what, env.spillway(t, append(step.args, "--context", step.cluster.Name())...))
 		step.cluster.awaitRollout(t, step.to, old)
 		env.tunnelIsUp(t)
-		client.expectNoFailures(t, what, began)
+		if sum := client.expectNoFailures(t, what, began); len(sum.Stalled()) > 0 {
+			t.Errorf("%s: %s", what, sum.DescribeSlow())
+		}
 		if now := env.podIdentities(t, ns); !maps.Equal(now, twins) {
 			t.Errorf("%s: the offloaded pods were %v and are %v", what, twins, now)
 		}
 	}
-}
-
-// release is a version of Spillway that can be installed.
-type release struct {
-	version string
-	cli     string // path of the binary
-	chart   string // directory
-}
-
-// buildNextRelease builds the binaries and the chart of this checkout under the next minor version, and imports the
-// image on all nodes.
-func (env *testEnv) buildNextRelease(t *testing.T) release {
-	t.Helper()
-	now, err := version.ParseSemantic(env.version)
-	if err != nil {
-		t.Fatal(err)
-	}
-	next := now.WithMinor(now.Minor() + 1).WithPatch(0).String()
-	dir, err := lab.BuildSpillwayVersion(t.Context(), next)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := env.lab.LoadSpillwayd(t.Context(), filepath.Join(dir, "spillwayd"), next); err != nil {
-		t.Fatal(err)
-	}
-	chart := filepath.Join(t.TempDir(), "chart")
-	if err := os.CopyFS(chart, charts.Spillway()); err != nil {
-		t.Fatal(err)
-	}
-	text, err := fs.ReadFile(charts.Spillway(), "Chart.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	text = regexp.MustCompile(`(?m)^(version|appVersion):.*$`).ReplaceAll(text, []byte("$1: "+next))
-	if err := os.WriteFile(filepath.Join(chart, "Chart.yaml"), text, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	return release{version: next, cli: filepath.Join(dir, "spillway"), chart: chart}
 }
 
 // podsByUID holds the controller and agent pods of one cluster.

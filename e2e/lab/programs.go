@@ -47,14 +47,6 @@ func BuildSpillway(ctx context.Context, progress io.Writer) (folder string, err 
 	return folder, buildWithLock(ctx, version, folder, progress)
 }
 
-// BuildSpillwayVersion is BuildSpillway with another version, for upgrades.
-func BuildSpillwayVersion(ctx context.Context, version string) (folder string, err error) {
-	if folder, err = programFolder("programs-" + version); err != nil {
-		return "", err
-	}
-	return folder, buildWithLock(ctx, version, folder, nil)
-}
-
 // buildWithLock calls buildPrograms under a file lock, because other processes may build into the same directory.
 func buildWithLock(ctx context.Context, version, folder string, progress io.Writer) error {
 	var lock *os.File

@@ -24,8 +24,11 @@ type Release struct {
 // FirstRelease is the oldest version from which an upgrade is supported.
 func FirstRelease() Release { return Release{Commit: "4473527", Version: "0.2.0"} }
 
+// SecondRelease is the last build of 0.2.
+func SecondRelease() Release { return Release{Commit: "3e218c5", Version: "0.2.0"} }
+
 // PreviousRelease is the latest release before the checkout.
-func PreviousRelease() Release { return Release{Commit: "3e218c5", Version: "0.2.0"} }
+func PreviousRelease() Release { return Release{Commit: "02d9e538", Version: "0.3.0"} }
 
 // ErrNoHistory means that the checkout does not have the commit of a release.
 var ErrNoHistory = errors.New("this checkout does not have the commit: clone it with its history, or run git fetch --unshallow")

@@ -1,7 +1,7 @@
 // Package pools tests bursting into providers that have node pools, grow on demand, or have their capacity in pieces.
 //
 // It contains only tests. They share one lab with simulated nodes, in which home borrows from all other clusters: cloud
-// runs Karpenter, mixed has pools and no autoscaler, plain has no pools, and old runs the previous release. Each test
+// runs Karpenter, mixed has pools and no autoscaler, plain has no pools, and old runs version 0.2. Each test
 // brings its own namespace, nodes and pools, and removes them afterwards. Its pods select a label that only its own
 // nodes and virtual nodes have, so that tests can run in parallel.
 //

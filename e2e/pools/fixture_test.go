@@ -67,7 +67,7 @@ func newFixture(ctx context.Context) (*fixture, error) {
 	if err != nil {
 		return nil, err
 	}
-	previous, err := lab.PreviousRelease().Build(ctx)
+	previous, err := lab.SecondRelease().Build(ctx)
 	if err != nil && !errors.Is(err, lab.ErrNoHistory) {
 		return nil, err
 	}

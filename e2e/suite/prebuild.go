@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
@@ -15,21 +16,24 @@ import (
 // keep all cores busy for minutes while other tests run.
 func (r *runner) prebuild(ctx context.Context, packages []testPackage) error {
 	for _, program := range []struct {
-		test, what string
-		wanted     bool
-		build      func(context.Context) (string, error)
+		what   string
+		tests  string // pattern of "PACKAGE TEST"
+		wanted bool
+		build  func(context.Context) (string, error)
 	}{
-		{"TestUpgradeFromFirstRelease", "the first version of Spillway", true, lab.FirstRelease().Build},
-		{"TestUpgradeFromPreviousRelease", "the previous release of Spillway", true, lab.PreviousRelease().Build},
-		{"TestKarpenter", "the previous release of Spillway", true, lab.PreviousRelease().Build},
-		{"TestOlderPeer", "the previous release of Spillway", true, lab.PreviousRelease().Build},
-		{"TestExchange", "ExternalDNS", r.long, lab.BuildExternalDNS},
+		{"the first release of Spillway", "TestUpgradeFromFirstRelease", true, lab.FirstRelease().Build},
+		{"the second release of Spillway", "SecondRelease|TestUpgradeRemovesCopies|^e2e/pools|TestKarpenter", true, lab.SecondRelease().Build},
+		{"the previous release of Spillway", "^e2e/install Test(Upgrade|RollBack)", true, lab.PreviousRelease().Build},
+		{"ExternalDNS", "TestExchange$", r.long, lab.BuildExternalDNS},
 	} {
-		runs := slices.ContainsFunc(packages, func(p testPackage) bool { return slices.Contains(p.tests, program.test) })
+		pattern := regexp.MustCompile(program.tests)
+		runs := slices.ContainsFunc(packages, func(p testPackage) bool {
+			return slices.ContainsFunc(p.tests, func(test string) bool { return pattern.MatchString(p.path + " " + test) })
+		})
 		if !runs || !program.wanted || len(framework.MissingPrerequisites()) > 0 {
 			continue
 		}
-		r.reporter.logf("building %s for %s, which takes minutes the first time", program.what, program.test)
+		r.reporter.logf("building %s, which takes minutes the first time", program.what)
 		// the test reports ErrNoHistory itself
 		if _, err := program.build(ctx); err != nil && !errors.Is(err, lab.ErrNoHistory) {
 			return err
