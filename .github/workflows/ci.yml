@@ -4,12 +4,13 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -26,17 +27,16 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the upgrade scenario builds an earlier commit
+          fetch-depth: 0 # the upgrade scenario builds earlier commits
           persist-credentials: false
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - uses: actions/cache@v4
-        with:
-          path: ~/.cache/spillway-lab
-          key: lab-${{ hashFiles('e2e/lab/binaries/**', 'e2e/lab/modules.go') }}
+      - id: lab
+        uses: ./.github/actions/lab
       - run: .ci/run
+      - uses: actions/cache/save@v4
+        if: ${{ !cancelled() && steps.lab.outputs.key != '' }} # also after a failure, so that the next run is not cold
+        with:
+          path: ${{ steps.lab.outputs.paths }}
+          key: ${{ steps.lab.outputs.key }}
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
