@@ -68,7 +68,7 @@ func (f *extendedFixture) run(args ...string) (started []string, output string, 
 		e.checkout, e.capacity = f.checkout, ciMachine()
 		err = e.run(t.Context(), packages, func(_ context.Context, batch []extendedPart, onPass func(string, time.Duration)) (err error) {
 			for _, p := range batch {
-				time.Sleep(p.takes)
+				<-time.After(p.takes)
 				if started = append(started, p.name()); p.name() == f.failing {
 					err = errors.New("failed")
 					continue
