@@ -137,7 +137,7 @@ func (d *demo) labUpArgs() []string {
 	args := []string{"up", "--name", d.name, "--clusters", home + "," + cloud}
 	if d.realNodes {
 		if len(missingForDatabase()) == 0 {
-			args = append(args, "--storage", "--database")
+			args = append(args, "--storage", "--database", "--status-interval", "1s")
 		}
 		// the install step installs Spillway
 		return append(args, "--in-cluster", "--nodes", "0", "--real", fmt.Sprint(nodesPerCluster))
@@ -179,12 +179,17 @@ func (d *demo) tearDown(ctx context.Context) error {
 
 // saveLogs copies the clusters' logs to a temporary directory before teardown.
 func (d *demo) saveLogs() {
-	logs := os.DirFS(filepath.Join(lab.Dir(d.name), "log"))
-	to, err := os.MkdirTemp("", "spillway-demo-logs-")
-	if d.name == "" || d.kubeconfig == "" || err != nil || os.CopyFS(to, logs) != nil {
+	if d.name == "" {
 		return
 	}
-	d.out.line("     The logs of everything are in %s.", to)
+	to, err := os.MkdirTemp("", "spillway-demo-logs-")
+	if err == nil {
+		err = lab.CopyLogs(d.name, to)
+		d.out.line("     The logs of the control planes, the nodes and their pods, including spillwayd, are in %s.", to)
+	}
+	if err != nil {
+		d.out.line("     Some logs could not be saved: %v", err)
+	}
 }
 
 // runCommand prints a command, runs it and prints its output.

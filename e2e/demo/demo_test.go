@@ -216,3 +216,21 @@ func TestInventory_HasTerminating(t *testing.T) {
 		t.Error("a pod is being deleted")
 	}
 }
+
+func TestCheckRequests(t *testing.T) {
+	took := func(d time.Duration) []load.Request { return []load.Request{{Start: time.Unix(0, 0), Took: d}} }
+	for name, tc := range map[string]struct {
+		sum   load.Summary
+		fails bool
+	}{
+		"a slow request":                  {load.Summary{OK: 9200, Slow: took(2600 * time.Millisecond)}, false},
+		"a stall that the control shares": {load.Summary{OK: 9200, Slow: took(8 * time.Second), SlowControl: took(7 * time.Second)}, false},
+		"a stall of the Service alone":    {load.Summary{OK: 9200, Slow: took(8 * time.Second)}, true},
+		"a wrong response":                {load.Summary{OK: 9200, Failed: 1}, true},
+		"no request":                      {load.Summary{}, true},
+	} {
+		if err := checkRequests(tc.sum); (err != nil) != tc.fails {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}

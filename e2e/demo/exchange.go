@@ -76,7 +76,7 @@ func (d *demo) exportService(ctx context.Context) error {
 		{"kubectl", "--context", home, "-n", namespace, "logs", customer},
 		{"spillway", "status", "services", "--context", home},
 		{"kubectl", "--context", home, "-n", namespace, "delete", "pod", customer},
-		{"kubectl", "--context", cloud, "delete", "namespace", namespace},
+		{"kubectl", "--context", cloud, "delete", "namespace", namespace, "--wait=false"},
 	} {
 		if err := d.runCommand(ctx, argv...); err != nil {
 			return err

@@ -20,9 +20,10 @@ import (
 )
 
 const (
-	// client is the pod that sends requests to the cart Service during the migration.
-	client      = "client"
-	requestRate = 200 // requests per second
+	// client is the pod that sends requests to the cart Service during the migration. It also calls control, a pod at
+	// home that it reaches without Spillway.
+	client, control = "client", "control"
+	requestRate     = 200 // requests per second
 	// secondsPerReport is the number of seconds of requests that one output line summarizes.
 	secondsPerReport = 3
 )
@@ -62,7 +63,8 @@ func (d *demo) migrate(ctx context.Context) error {
 	why := "This time all pods move: first one, then half of them, then the rest. After each step the pods must be Ready for 2 s, and each\n" +
 		"old pod ends only when its successor is Ready.\n"
 	if d.realNodes {
-		why += fmt.Sprintf("Meanwhile a pod at home calls the Service %d times per second, each time with a new connection.", requestRate)
+		why += fmt.Sprintf("Meanwhile a pod at home calls the Service %d times per second, each time with a new connection. As a control,\n"+
+			"it also calls a pod at home that Spillway has nothing to do with.", requestRate)
 	} else {
 		why += "(With real nodes, requests would run meanwhile. Simulated pods cannot answer.)"
 	}
@@ -72,28 +74,30 @@ func (d *demo) migrate(ctx context.Context) error {
 		return err
 	}
 	defer stop()
-	if err := d.migrateTo(ctx, stats, cloud, "--steps", "10,50,100", "--soak", "2s"); err != nil {
+	if err := d.migrateTo(ctx, stats, cloud, "--steps", "10,50,100"); err != nil {
 		return err
 	}
-	d.out.heading("And back", "The same way home, in one step, a few pods at a time.")
-	if err := d.migrateTo(ctx, stats, "home", "--soak", "2s"); err != nil {
+	d.out.heading("And back", "The same way home, in one step, five pods at a time.")
+	if err := d.migrateTo(ctx, stats, "home"); err != nil {
 		return err
 	}
 	stop()
-	resources := []string{"deployment/" + cart, "service/" + cart}
-	if d.realNodes {
-		resources = append(resources, "pod/"+client)
+	if d.realNodes { // before the Service, because the client waits for its last requests
+		if err := d.runCommand(ctx, inShop("kubectl", "delete", "pod", client, control)...); err != nil {
+			return err
+		}
 	}
-	if err := d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "delete", "migrations.spillway.dev", "--all"); err != nil {
+	if err := d.runCommand(ctx, inShop("kubectl", "delete", "migrations.spillway.dev", "--all")...); err != nil {
 		return err
 	}
-	return d.runCommand(ctx, append([]string{"kubectl", "--context", home, "-n", namespace, "delete"}, resources...)...)
+	return d.runCommand(ctx, inShop("kubectl", "delete", "deployment/"+cart, "service/"+cart)...)
 }
 
 // migrateTo migrates the cart Deployment, and verifies that its pods arrived and that no request failed.
 func (d *demo) migrateTo(ctx context.Context, stats *requestStats, to string, flags ...string) error {
 	start := time.Now()
-	argv := []string{"spillway", "migrate", "deployment/" + cart, "-n", namespace, "--context", home, "--to", to}
+	argv := []string{"spillway", "migrate", "deployment/" + cart, "-n", namespace, "--context", home, "--to", to,
+		"--soak", "2s", "--max-concurrent", fmt.Sprint(cartPods / 2)}
 	stats.setReporting(true)
 	err := d.runCommand(ctx, append(argv, flags...)...)
 	stats.setReporting(false)
@@ -113,20 +117,34 @@ func (d *demo) migrateTo(ctx context.Context, stats *requestStats, to string, fl
 	return d.expectNoFailedRequests(ctx, stats, start)
 }
 
-// expectNoFailedRequests waits for the statistics to catch up, then checks that no request has failed since start.
+// expectNoFailedRequests waits for the statistics to catch up, then checks the requests since start.
 func (d *demo) expectNoFailedRequests(ctx context.Context, stats *requestStats, start time.Time) error {
 	now := time.Now()
-	err := d.poll(ctx, func(context.Context) (bool, error) { return stats.tally.Last().After(now.Add(2 * time.Second)), nil })
+	err := d.poll(ctx, func(context.Context) (bool, error) { return stats.tally.Settled().After(now), nil })
 	if err != nil {
 		return fmt.Errorf("the load generator stopped reporting: %w", err)
 	}
 	sum := stats.tally.Since(start)
-	if sum.Failed > 0 || sum.OK == 0 {
-		return fmt.Errorf("requests failed while pods moved: %s", sum)
+	if err := checkRequests(sum); err != nil {
+		return err
 	}
 	inHome, inCloud := countByCluster(sum.Nodes)
 	d.out.ok("%d requests, %.0f per second, no error: %d answered at home, %d in the cloud; the slowest took %s",
 		sum.OK, sum.Rate(), inHome, inCloud, sum.Slowest)
+	if slow := sum.DescribeSlow(); slow != "" {
+		d.out.line("   %s.", slow)
+	}
+	return nil
+}
+
+// checkRequests returns an error if a request failed, or stalled while the control did not. A slow request is no error.
+func checkRequests(sum load.Summary) error {
+	switch {
+	case sum.Failed > 0 || sum.OK == 0:
+		return fmt.Errorf("requests failed while pods moved: %s", sum)
+	case len(sum.Stalled()) > 0:
+		return fmt.Errorf("requests stalled while pods moved: %s", sum)
+	}
 	return nil
 }
 
@@ -196,6 +214,33 @@ func percent(part, total int) int {
 	return (100*part + total/2) / total
 }
 
+// podManifest is a format string for the client and the control. Arguments: name, image, pull policy, args. Without a CPU
+// request, the client would get no CPU for seconds while other pods start, and all its requests would be late.
+const podManifest = `apiVersion: v1
+kind: Pod
+metadata: {name: %s, namespace: shop}
+spec:
+  containers:
+  - {name: app, image: %q, imagePullPolicy: %s, args: ["%s"], resources: {requests: {cpu: 500m}}}
+`
+
+// runPod starts a pod of the lab's app at home, and waits until it is Ready.
+func (d *demo) runPod(ctx context.Context, name string, args ...string) (pod *corev1.Pod, err error) {
+	image, pull := d.appImage()
+	manifest := fmt.Sprintf(podManifest, name, image, pull, strings.Join(args, `", "`))
+	if err := d.runCommandWithInput(ctx, manifest, "kubectl", "--context", home, "apply", "-f", "-"); err != nil {
+		return nil, err
+	}
+	err = d.poll(ctx, func(ctx context.Context) (bool, error) {
+		pod, err = d.clusters[home].kube.CoreV1().Pods(namespace).Get(ctx, name, metav1.GetOptions{})
+		return err == nil && isReady(pod), err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("pod %s is not running: %w", name, err)
+	}
+	return pod, nil
+}
+
 // startLoad starts the client pod and follows its log. stop stops following and is idempotent. On simulated nodes,
 // stats is nil.
 func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(), err error) {
@@ -207,18 +252,14 @@ func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(),
 	if err != nil {
 		return nil, nil, fmt.Errorf("read Service %s: %w", cart, err)
 	}
-	image, pull := d.appImage()
-	err = d.runCommand(ctx, "kubectl", "--context", home, "-n", namespace, "run", client, "--image="+image, "--image-pull-policy="+pull,
-		"--", "load", "http://"+service.Spec.ClusterIP+"/", fmt.Sprint(requestRate))
+	controlPod, err := d.runPod(ctx, control, "serve")
 	if err != nil {
 		return nil, nil, err
 	}
-	err = d.poll(ctx, func(ctx context.Context) (bool, error) {
-		pod, err := kube.CoreV1().Pods(namespace).Get(ctx, client, metav1.GetOptions{})
-		return err == nil && isReady(pod), err
-	})
+	_, err = d.runPod(ctx, client, "load", "http://"+service.Spec.ClusterIP+"/", fmt.Sprint(requestRate), load.Timeout.String(),
+		"http://"+controlPod.Status.PodIP+":8080/")
 	if err != nil {
-		return nil, nil, fmt.Errorf("pod %s is not running: %w", client, err)
+		return nil, nil, err
 	}
 	lines, err := kube.CoreV1().Pods(namespace).GetLogs(client, &corev1.PodLogOptions{Follow: true}).Stream(ctx)
 	if err != nil {

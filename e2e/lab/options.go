@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -68,6 +69,9 @@ type ClusterOptions struct {
 	// Storage installs a CSI driver for the real nodes, with the StorageClasses
 	// ClassDisk (the default), ClassFixed, ClassXFS and ClassShared.
 	Storage bool
+	// StatusInterval is how often the kubelets check for changes of their Node's status. Mounting and detaching a volume
+	// each wait for that. Zero means the kubelet's default of 10 s.
+	StatusInterval time.Duration
 	// KubeProxy is the mode of kube-proxy on the real nodes; the default is
 	// realnode.IPTables.
 	KubeProxy realnode.ProxyMode

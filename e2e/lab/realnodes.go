@@ -88,6 +88,7 @@ func prepareReal(ctx context.Context, o Options, binaries map[string]string) (*r
 			Name: c.Name, Nodes: make([]realnode.Node, c.Real),
 			PodCIDR: netip.MustParsePrefix(c.PodCIDR), ServiceCIDR: netip.MustParsePrefix(c.ServiceCIDR),
 			Network: c.Network, Policies: c.Policies, Storage: c.Storage, KubeProxy: c.KubeProxy, Release: c.Kubernetes,
+			StatusInterval: c.StatusInterval,
 		})
 	}
 	if err := os.MkdirAll(r.tools.Cache, 0o755); err != nil {

@@ -85,6 +85,10 @@ disabled_plugins = [%s"io.containerd.internal.v1.tracing", "io.containerd.tracin
 // log. The eviction and garbage collection thresholds tolerate a nearly full disk. oomScoreAdj is 0 because lowering it
 // requires CAP_SYS_RESOURCE.
 func kubeletConfig(c ClusterPlan, n NodePlan, maxPods int32) string {
+	status := ""
+	if c.StatusInterval > 0 { // the second field would default to the first, and make each check a write
+		status = fmt.Sprintf("nodeStatusUpdateFrequency: %s\nnodeStatusReportFrequency: 5m\n", c.StatusInterval)
+	}
 	return fmt.Sprintf(`apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 address: %[1]s
@@ -117,7 +121,7 @@ tlsPrivateKeyFile: %[9]s
 volumePluginDir: /var/lib/kubelet/volume-plugins
 `, n.Addr, nodePath("pki/ca.crt"), c.DNS, clusterDomain, criSocket, maxPods, n.PodCIDR, nodePath("pki/serving.crt"),
 		nodePath("pki/serving.key"),
-		SyncFrequency, evictionThreshold)
+		SyncFrequency, evictionThreshold) + status
 }
 
 // proxyConfig returns kube-proxy's configuration. It leaves the host-wide conntrack limits unchanged, and syncs

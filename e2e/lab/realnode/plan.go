@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"net/netip"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -37,6 +38,8 @@ type Cluster struct {
 	Policies bool
 	// Storage runs the node service of the CSI driver on the nodes. It needs Tools.Storage.
 	Storage bool
+	// StatusInterval is the kubelets' nodeStatusUpdateFrequency. Zero means their default.
+	StatusInterval time.Duration
 	// KubeProxy defaults to IPTables.
 	KubeProxy ProxyMode
 	// Release, if set, selects the version of kubelet and kube-proxy. Tools.ExtraBinaries must then list them, as in
@@ -83,6 +86,7 @@ type ClusterPlan struct {
 	Policies             bool
 	Storage              bool
 	KubeProxy            ProxyMode
+	StatusInterval       time.Duration `json:",omitzero"`
 	Release              string
 	// Pods is the CIDR that contains all pod IPs. Depending on the Network, it can differ from PodCIDR.
 	Pods netip.Prefix
@@ -155,18 +159,19 @@ func NewPlan(cfg Config, used []netip.Prefix) (Plan, error) {
 
 func planCluster(c Cluster, i int, nodes netip.Prefix) (ClusterPlan, error) {
 	cp := ClusterPlan{
-		Name:        c.Name,
-		Bridge:      fmt.Sprintf("br-%d", i),
-		Gateway:     nthAddr(nodes, 1),
-		NodeCIDR:    nodes,
-		PodCIDR:     c.PodCIDR,
-		ServiceCIDR: c.ServiceCIDR,
-		Network:     cmp.Or(c.Network, Bridge),
-		Policies:    c.Policies,
-		Storage:     c.Storage,
-		KubeProxy:   cmp.Or(c.KubeProxy, IPTables),
-		Release:     c.Release,
-		DNS:         nthAddr(c.ServiceCIDR, dnsOffset),
+		Name:           c.Name,
+		Bridge:         fmt.Sprintf("br-%d", i),
+		Gateway:        nthAddr(nodes, 1),
+		NodeCIDR:       nodes,
+		PodCIDR:        c.PodCIDR,
+		ServiceCIDR:    c.ServiceCIDR,
+		Network:        cmp.Or(c.Network, Bridge),
+		Policies:       c.Policies,
+		Storage:        c.Storage,
+		KubeProxy:      cmp.Or(c.KubeProxy, IPTables),
+		StatusInterval: c.StatusInterval,
+		Release:        c.Release,
+		DNS:            nthAddr(c.ServiceCIDR, dnsOffset),
 	}
 	podBits := max(maxPodBits, c.PodCIDR.Bits()+4)
 	if podBits > 28 || len(c.Nodes) > 1<<(podBits-c.PodCIDR.Bits()) {

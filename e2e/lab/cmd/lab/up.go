@@ -41,6 +41,8 @@ type upOptions struct {
 	proxy    string   // kube-proxy mode
 	versions []string // Kubernetes versions: one for all clusters, or one per cluster
 
+	statusInterval time.Duration
+
 	cpu, memory, pods string
 	labels, taints    []string
 
@@ -84,6 +86,8 @@ func upCommand() *cobra.Command {
 	f.BoolVar(&o.policies, "policies", false, "real nodes enforce NetworkPolicies on packets")
 	f.BoolVar(&o.storage, "storage", false,
 		"install a CSI driver for the real nodes, with the StorageClasses disk (default), fixed, xfs and shared")
+	f.DurationVar(&o.statusInterval, "status-interval", 0,
+		"how often real kubelets check their Node's status, which mounting and detaching a volume wait for (default 10s)")
 	f.BoolVar(&o.database, "database", false, "real nodes have the image "+realnode.DatabaseImage+", with this machine's PostgreSQL")
 	f.StringVar(&o.proxy, "kube-proxy", string(realnode.IPTables), "mode of kube-proxy on the real nodes: iptables or nftables")
 	f.StringSliceVar(&o.versions, "kubernetes", nil,
@@ -164,7 +168,7 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 		if len(o.versions) > 0 {
 			c.Kubernetes = o.versions[i%len(o.versions)]
 		}
-		c.KubeProxy = realnode.ProxyMode(o.proxy)
+		c.KubeProxy, c.StatusInterval = realnode.ProxyMode(o.proxy), o.statusInterval
 		c.Policies = o.policies && warning == ""
 		c.Storage = o.storage && warning == ""
 		opts.Clusters = append(opts.Clusters, c)
