@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/partial"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
@@ -38,7 +39,7 @@ func Index(images []v1.Image, annotations map[string]string) (v1.ImageIndex, err
 			return nil, fmt.Errorf("read image platform: %w", err)
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add:        img,
+			Add:        runnableImage{img},
 			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: config.OS, Architecture: config.Architecture}},
 		})
 	}
@@ -47,6 +48,18 @@ func Index(images []v1.Image, annotations map[string]string) (v1.ImageIndex, err
 		return nil, fmt.Errorf("annotate index: the result is not an image index")
 	}
 	return annotated, nil
+}
+
+// runnableImage is an image whose descriptor has no artifactType. The library would set one. Older versions of skopeo
+// drop that field when they copy an index, which changes its digest.
+type runnableImage struct{ v1.Image }
+
+func (i runnableImage) Descriptor() (*v1.Descriptor, error) {
+	d, err := partial.Descriptor(i.Image)
+	if err == nil {
+		d.ArtifactType = ""
+	}
+	return d, err
 }
 
 // WriteLayout writes an index and its images as a tarball in OCI image layout, for skopeo, crane, oras and ctr. tag has
