@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/install"
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -125,12 +126,13 @@ func (env *testEnv) activeGateway(t *testing.T) string {
 	return *lease.Spec.HolderIdentity
 }
 
-// setGatewayLabel sets the gateway label of a node at home to a JSON value. "null" removes it.
+// setGatewayLabel sets the gateway label of a node at home to a JSON value. "null" removes it. It writes as the
+// installer does, because uninstall keeps a label that a user has set.
 func (env *testEnv) setGatewayLabel(t testing.TB, node, value string) {
 	t.Helper()
 	data := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, v1alpha1.LabelGateway, value)
 	if _, err := env.home.Kube.CoreV1().Nodes().Patch(context.WithoutCancel(t.Context()), node, types.MergePatchType,
-		data, metav1.PatchOptions{}); err != nil {
+		data, metav1.PatchOptions{FieldManager: install.ManagerInstall}); err != nil {
 		t.Fatal(err)
 	}
 }

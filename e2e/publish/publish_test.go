@@ -138,7 +138,7 @@ func startRegistry(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	socket, config, ca := filepath.Join(dir, "socket"), filepath.Join(dir, "config.yml"), filepath.Join(dir, "ca.crt")
-	check(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nlog: {level: fatal, accesslog: {disabled: true}}\n"+
+	check(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nlog: {level: error, accesslog: {disabled: true}}\n"+
 		"storage: {inmemory: {}}\nhttp: {net: unix, addr: %s, relativeurls: true}\n", socket), 0o600))
 	registry := command(t, "docker-registry", "serve", config)
 	registry.Stderr = os.Stderr
