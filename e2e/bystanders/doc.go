@@ -9,6 +9,6 @@
 //
 //	go test -v ./e2e/bystanders
 //
-//suite:needs presubmit cores=0.6 memory=3GiB takes=2m30s
-//suite:needs presubmit cores=0.6 memory=3GiB only=TestKarpenter takes=2m
+//suite:needs presubmit cores=0.6 memory=3GiB takes=5m
+//suite:needs cores=0.6 memory=3GiB takes=2m20s only=TestKarpenter
 package bystanders

@@ -8,5 +8,5 @@
 //	go test -v ./e2e/dashboard
 //	make bench-scenarios RUN=Dashboard   # the page and the CLI with 10,000 pods
 //
-//suite:needs presubmit cores=0.7 memory=2GiB takes=1m
+//suite:needs presubmit cores=0.65 memory=2GiB takes=90s
 package dashboard

@@ -10,5 +10,5 @@
 //	go test -v ./e2e/fidelity
 //
 //suite:needs cores=0.4 memory=3GiB pair takes=4m
-//suite:needs presubmit name=core cores=0.7 memory=3GiB pair takes=4m only=TestFidelity,TestDifferences_MatchDocs,TestCases_AreValid,TestCompareViews
+//suite:needs presubmit name=core cores=0.65 memory=3GiB pair takes=9m30s only=TestFidelity,TestDifferences_MatchDocs,TestCases_AreValid,TestCompareViews
 package fidelity

@@ -8,5 +8,5 @@
 //	go test -v ./e2e/fuzz -args -seed 7 -pods 100000
 //	go test -v ./e2e/fuzz -args -seed 7 -pod 4711   # prints that pod and its twin
 //
-//suite:needs presubmit cores=0.5 memory=1GiB takes=20s
+//suite:needs presubmit cores=0.5 memory=1GiB takes=45s
 package fuzz

@@ -41,7 +41,8 @@ func TestGatewayKeys(t *testing.T) {
 	}
 
 	env.setGatewayLabel(t, other, "null")
-	t.Cleanup(func() { env.setGatewayLabel(t, other, `""`) })
+	// with the installer's value, because uninstall keeps a label that a user has set
+	t.Cleanup(func() { env.setGatewayLabel(t, other, `"`+install.GatewayInstalled+`"`) })
 	framework.Eventually(t, waitTimeout, "a former gateway cannot read the keys", func(context.Context) error {
 		if err := env.readGatewayKeys(t, other); !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), "is not a gateway") {
 			return fmt.Errorf("got %w", errors.Join(err, errors.New("want a denial by the admission policy")))
@@ -126,13 +127,12 @@ func (env *testEnv) activeGateway(t *testing.T) string {
 	return *lease.Spec.HolderIdentity
 }
 
-// setGatewayLabel sets the gateway label of a node at home to a JSON value. "null" removes it. It writes as the
-// installer does, because uninstall keeps a label that a user has set.
+// setGatewayLabel sets the gateway label of a node at home to a JSON value. "null" removes it.
 func (env *testEnv) setGatewayLabel(t testing.TB, node, value string) {
 	t.Helper()
 	data := fmt.Appendf(nil, `{"metadata":{"labels":{%q:%s}}}`, v1alpha1.LabelGateway, value)
 	if _, err := env.home.Kube.CoreV1().Nodes().Patch(context.WithoutCancel(t.Context()), node, types.MergePatchType,
-		data, metav1.PatchOptions{FieldManager: install.ManagerInstall}); err != nil {
+		data, metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }

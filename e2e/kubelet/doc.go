@@ -8,5 +8,5 @@
 //	go test -v ./e2e/kubelet
 //	go test -v -run 'TestKubelet/(Logs|Exec)' ./e2e/kubelet
 //
-//suite:needs presubmit cores=0.6 memory=3GiB takes=3m
+//suite:needs presubmit cores=0.6 memory=3GiB takes=4m30s
 package kubelet

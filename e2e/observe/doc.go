@@ -2,5 +2,5 @@
 //
 //	go test -v ./e2e/observe
 //
-//suite:needs presubmit cores=0.6 memory=2GiB takes=40s
+//suite:needs presubmit cores=0.6 memory=2GiB takes=30s
 package observe

@@ -3,5 +3,5 @@
 //
 //	go test -v ./e2e/publish
 //
-//suite:needs presubmit cores=0.5 memory=1GiB takes=20s
+//suite:needs presubmit cores=0.5 memory=1GiB takes=25s
 package publish

@@ -7,5 +7,5 @@
 //	go test -v -timeout 30m -run TestGuide ./e2e/quickstart
 //
 //suite:needs cores=0.6 memory=3GiB takes=9m
-//suite:needs presubmit name=readme cores=0.6 memory=3GiB takes=1m only=TestReadme,TestParseSteps,TestFirstMissingLine
+//suite:needs presubmit name=readme cores=0.6 memory=3GiB takes=2m only=TestReadme,TestParseSteps,TestFirstMissingLine
 package quickstart

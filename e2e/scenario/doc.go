@@ -8,11 +8,11 @@
 //
 //	go test -v -run TestForeignPod ./e2e/scenario
 //
-// TestDisruptions has its own process, because it would start last and leave the other labs idle. So has
-// TestPodDeletion_RealNodes, because the API servers of many labs starve a real node.
+// TestDisruptions and TestPodDeletion_RealNodes have their own process: the first would leave the other labs idle, and
+// the API servers of many labs starve a real node.
 //
-//suite:needs presubmit cores=1.7 memory=9GiB takes=4m30s
+//suite:needs presubmit cores=1.7 memory=9GiB takes=5m
 //suite:needs name=slow cores=0.6 memory=4GiB takes=4m only=TestDisruptions,TestPodDeletion_RealNodes
-//suite:needs name=fleet cores=0.6 memory=4GiB takes=2m only=TestFleet,TestRecreateAfter
-//suite:needs main name=main cores=1.7 memory=7GiB takes=2m30s only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
+//suite:needs name=edge-cases cores=1.3 memory=9GiB takes=3m30s only=TestFleet,TestRecreateAfter,TestBadInput,TestClockSkew,TestMissingObjects,TestMigrationWithWorkloadChanges,TestPermanentRejection
+//suite:needs main name=main cores=1.7 memory=7GiB takes=3m only=TestPeer,TestPolicy,TestOffloadOnlyWhereAllowed,TestReferencesFollow,TestBurstKinds,TestMigrationKinds,TestBurstAfterMigration,TestUnpeerDeadProvider,TestKilledController,TestKilledDuringBurstAndMigration,TestProviderUnreachable,TestWriteBudget
 package scenario

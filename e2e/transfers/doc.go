@@ -9,7 +9,7 @@
 //	go test -v -timeout 30m ./e2e/transfers
 //
 //suite:needs cores=1.7 memory=5GiB takes=4m
-//suite:needs presubmit name=core cores=0.7 memory=4GiB takes=3m only=TestPostgreSQL,TestRefused_TargetTooSmall
+//suite:needs presubmit cores=0.6 memory=4GiB takes=6m only=TestPostgreSQL
 //suite:needs name=serial cores=0.6 memory=4GiB takes=8m only=TestGuards,TestRehearse,TestRollback_DeadPeer,TestRollback_PeeringDeleted
 //suite:needs cores=0.6 memory=4GiB takes=2m only=TestFaults
 //suite:needs long cores=0.6 memory=4GiB takes=8m only=TestFaults_Mover

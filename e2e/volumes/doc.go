@@ -5,6 +5,6 @@
 //
 //	go test -v ./e2e/volumes
 //
-//suite:needs cores=0.6 memory=3GiB takes=90s
-//suite:needs presubmit name=core cores=0.6 memory=3GiB takes=1m only=TestClone,TestRetain,TestLostTwin
+//suite:needs cores=0.6 memory=3GiB takes=2m
+//suite:needs presubmit name=core cores=0.6 memory=3GiB takes=75s only=TestClone,TestRetain,TestLostTwin
 package volumes

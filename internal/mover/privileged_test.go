@@ -1,6 +1,6 @@
 //go:build linux && privileged
 
-//suite:needs presubmit cores=0.5 memory=1GiB takes=30s
+//suite:needs presubmit cores=0.5 memory=1GiB takes=45s
 package mover
 
 import (

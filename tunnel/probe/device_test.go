@@ -1,6 +1,6 @@
 //go:build linux && privileged
 
-//suite:needs presubmit cores=0.5 memory=1GiB takes=1m
+//suite:needs presubmit cores=0.5 memory=1GiB takes=2s
 package probe
 
 import (
