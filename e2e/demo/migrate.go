@@ -221,7 +221,7 @@ kind: Pod
 metadata: {name: %s, namespace: shop}
 spec:
   containers:
-  - {name: app, image: %q, imagePullPolicy: %s, args: ["%s"], resources: {requests: {cpu: 500m}}}
+  - {name: app, image: %q, imagePullPolicy: %s, args: ["%s"], resources: {requests: {cpu: 250m}}}
 `
 
 // runPod starts a pod of the lab's app at home, and waits until it is Ready.

@@ -21,6 +21,10 @@ const (
 	namespace  = "shop"
 	deployment = "web"
 
+	// agentCPU is the CPU request of the agents. Where the kernel lacks WireGuard, a gateway's agent encrypts all traffic.
+	// With the default request it gets no CPU for seconds while pods start on a saturated node.
+	agentCPU = "700m"
+
 	pollTimeout  = time.Minute // for each expected outcome
 	pollInterval = 100 * time.Millisecond
 )
@@ -82,10 +86,11 @@ func (d *demo) install(ctx context.Context) error {
 	if d.realNodes {
 		d.out.heading("Install Spillway in both",
 			"One command for each cluster: it checks the cluster, installs the Helm chart, and waits until everything works.\n"+
-				"(The nodes already have the image. The options are for Services that clusters export to each other.)")
+				"(The nodes already have the image. The options are for Services that clusters export to each other, and give the tunnel\n"+
+				"its share of the CPUs, which all four nodes use.)")
 		for _, name := range []string{home, cloud} {
 			if err := d.runCommand(ctx, "spillway", "install", "--context", name, "--set", "services.enabled=true",
-				"--edit-coredns"); err != nil {
+				"--edit-coredns", "--set", "node.resources.requests.cpu="+agentCPU); err != nil {
 				return err
 			}
 		}
