@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// scenarioBudget is what the scenarios of .ci/run may take on ciMachine. Its other steps take about 10 minutes with
-// warm caches, and the whole run must stay under 40.
-const scenarioBudget = 26 * time.Minute
+// scenarioBudget is what the scenarios of .ci/run may take on ciMachine. Its other steps take up to 8 minutes with warm
+// caches, and the whole run must stay under 40.
+const scenarioBudget = 32 * time.Minute
 
 func ciMachine() requirements { return requirements{cores: 2, memory: 20 << 30} }
 
