@@ -23,7 +23,8 @@ const (
 	// client is the pod that sends requests to the cart Service during the migration. It also calls control, a pod at
 	// home that it reaches without Spillway.
 	client, control = "client", "control"
-	requestRate     = 200 // requests per second
+	// requestRate is per second. At 200, the requests alone take most of a slow core, and queue up while pods start.
+	requestRate = 50
 	// secondsPerReport is the number of seconds of requests that one output line summarizes.
 	secondsPerReport = 3
 )
