@@ -78,7 +78,7 @@ func (d *demo) migrate(ctx context.Context) error {
 	if err := d.migrateTo(ctx, stats, cloud, "--steps", "10,50,100"); err != nil {
 		return err
 	}
-	d.out.heading("And back", "The same way home, in one step, five pods at a time.")
+	d.out.heading("And back", "The same way home, in one step, a few pods at a time.")
 	if err := d.migrateTo(ctx, stats, "home"); err != nil {
 		return err
 	}
@@ -97,8 +97,7 @@ func (d *demo) migrate(ctx context.Context) error {
 // migrateTo migrates the cart Deployment, and verifies that its pods arrived and that no request failed.
 func (d *demo) migrateTo(ctx context.Context, stats *requestStats, to string, flags ...string) error {
 	start := time.Now()
-	argv := []string{"spillway", "migrate", "deployment/" + cart, "-n", namespace, "--context", home, "--to", to,
-		"--soak", "2s", "--max-concurrent", fmt.Sprint(cartPods / 2)}
+	argv := []string{"spillway", "migrate", "deployment/" + cart, "-n", namespace, "--context", home, "--to", to, "--soak", "2s"}
 	stats.setReporting(true)
 	err := d.runCommand(ctx, append(argv, flags...)...)
 	stats.setReporting(false)
