@@ -25,11 +25,17 @@ const module = "github.com/spillway-dev/spillway/"
 // privilegedTag enables the tests outside e2e that need root.
 const privilegedTag = "-tags=privileged"
 
-// compileAll compiles the test binaries and returns the packages that have a test to run. It finishes before any test
-// starts, because it keeps all cores busy.
-func (r *runner) compileAll(ctx context.Context, packages []testPackage) ([]testPackage, error) {
-	parts := map[string][]*testPackage{}
+// compileAll compiles the test binaries of the packages that have a test to run, and returns those packages. It finishes
+// before any test starts, because it keeps all cores busy.
+func (r *runner) compileAll(ctx context.Context, packages []testPackage) (_ []testPackage, err error) {
 	packages = slices.Clone(packages)
+	for i, p := range packages {
+		if packages[i].tests, err = p.selectTests(p.tests, r.run); err != nil {
+			return nil, err
+		}
+	}
+	packages = slices.DeleteFunc(packages, func(p testPackage) bool { return len(p.tests) == 0 })
+	parts := map[string][]*testPackage{}
 	for i, p := range packages {
 		parts[p.path] = append(parts[p.path], &packages[i])
 	}
@@ -39,10 +45,7 @@ func (r *runner) compileAll(ctx context.Context, packages []testPackage) ([]test
 	for _, packageParts := range parts {
 		g.Go(func() error { return r.compile(ctx, packageParts) })
 	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(packages, func(p testPackage) bool { return len(p.tests) == 0 }), nil
+	return packages, g.Wait()
 }
 
 // listPackages returns the packages that have tests and declare their requirements.
@@ -77,29 +80,26 @@ func listPackages(ctx context.Context, patterns []string) ([]testPackage, error)
 		if err != nil {
 			return nil, fmt.Errorf("package %s: %w", path, err)
 		}
-		unit, err := unitTests(path, p.Dir, tests)
+		names, err := scenarioTests(path, p.Dir, tests)
 		if err != nil {
 			return nil, fmt.Errorf("package %s: %w", path, err)
 		}
 		for _, part := range n {
-			part.excluded = slices.Concat(part.excluded, unit)
-			all = append(all, testPackage{path: path, dir: p.Dir, requirements: part})
+			all = append(all, testPackage{path: path, dir: p.Dir, tests: names, requirements: part})
 		}
 	}
 }
 
-// unitTests returns the tests of a package that `make test-unit` runs: outside e2e, those that do not need privilegedTag.
-func unitTests(path, dir string, files []string) (names []string, err error) {
-	if strings.HasPrefix(path, "e2e/") {
-		return nil, nil
-	}
-	privileged, test := regexp.MustCompile(`(?m)^//go:build .*\bprivileged\b`), regexp.MustCompile(`(?m)^func (Test\w*)\(`)
+// scenarioTests returns the tests in a package's files. Outside e2e, it omits those that do not need privilegedTag,
+// because `make test-unit` runs them.
+func scenarioTests(path, dir string, files []string) (names []string, err error) {
+	privileged, test := regexp.MustCompile(`(?m)^//go:build .*\bprivileged\b`), regexp.MustCompile(`(?m)^func (Test\w*)\(\w* ?\*testing\.T\)`)
 	for _, name := range files {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			return nil, err
 		}
-		if privileged.Match(text) {
+		if !strings.HasPrefix(path, "e2e/") && !privileged.Match(text) {
 			continue
 		}
 		for _, match := range test.FindAllSubmatch(text, -1) {
@@ -109,7 +109,7 @@ func unitTests(path, dir string, files []string) (names []string, err error) {
 	return names, nil
 }
 
-// compile builds the test binary of a package and selects the tests of each of its parts. It skips vet, which runs
+// compile builds the test binary for the parts of a package. It skips vet, which runs
 // separately, and debug information. Only the long form enables the race detector: it makes the tests several times as
 // expensive, and the programs under test run without it anyway.
 func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
@@ -125,17 +125,8 @@ func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile the tests of %s: %w\n%s", p.path, err, out)
 	}
-	list := exec.CommandContext(ctx, binary, "-test.list", "^Test")
-	list.Dir = p.dir
-	out, err := list.Output()
-	if err != nil {
-		return fmt.Errorf("list the tests of %s: %w", p.path, err)
-	}
 	for _, part := range parts {
 		part.binary = binary
-		if part.tests, err = part.selectTests(strings.Fields(string(out)), r.run); err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ type testPackage struct {
 	path   string // such as e2e/joined
 	dir    string
 	binary string   // path of the test binary
-	tests  []string // names of the tests to run
+	tests  []string // names of the package's tests; after compileAll, of those to run
 	requirements
 }
 

@@ -26,8 +26,7 @@ type requirements struct {
 	pair   bool    // uses the shared pair of clusters
 	tunnel bool    // needs the shared pair with a tunnel
 	takes  time.Duration
-	// only restricts the requirements to these tests, if set. excluded lists the tests that other lines or the unit
-	// tests cover.
+	// only restricts the requirements to these tests, if set. excluded lists the tests that other lines cover.
 	only, excluded []string
 }
 

@@ -53,18 +53,18 @@ func TestParseCPUTime(t *testing.T) {
 	}
 }
 
-func TestUnitTests(t *testing.T) {
+func TestScenarioTests(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"a_test.go": "//go:build linux\n\npackage x\n\n// TestA is not privileged.\nfunc TestA(t *testing.T) {}\n",
-		"b_test.go": "//go:build linux && privileged\n\npackage x\n\nfunc TestB(t *testing.T) {}\n",
+		"b_test.go": "//go:build linux && privileged\n\npackage x\n\nfunc TestMain(m *testing.M) {}\nfunc TestB(t *testing.T) {}\n",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for path, want := range map[string][]string{"tunnel": {"TestA"}, "e2e/joined": nil} {
-		if got, err := unitTests(path, dir, []string{"a_test.go", "b_test.go"}); err != nil || !slices.Equal(got, want) {
+	for path, want := range map[string][]string{"tunnel": {"TestB"}, "e2e/joined": {"TestA", "TestB"}} {
+		if got, err := scenarioTests(path, dir, []string{"a_test.go", "b_test.go"}); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, %v; want %v", path, got, err, want)
 		}
 	}

@@ -3,9 +3,6 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -26,22 +23,6 @@ func declaredParts(t *testing.T) []testPackage {
 	return packages
 }
 
-// declaredTests returns the names of the tests in the source files of a package.
-func declaredTests(t *testing.T, p testPackage) (names []string) {
-	t.Helper()
-	files, _ := filepath.Glob(filepath.Join(p.dir, "*_test.go"))
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, match := range regexp.MustCompile(`(?m)^func (Test\w*)\(\w+ \*testing\.T\)`).FindAllSubmatch(text, -1) {
-			names = append(names, string(match[1]))
-		}
-	}
-	return names
-}
-
 func TestTiers(t *testing.T) {
 	packages := declaredParts(t)
 	t.Run("presubmit is within its budget", func(t *testing.T) {
@@ -54,13 +35,12 @@ func TestTiers(t *testing.T) {
 	// A renamed test would otherwise leave the presubmit tier unnoticed, and an empty part could never pass.
 	t.Run("parts have their tests", func(t *testing.T) {
 		for _, p := range packages {
-			all := declaredTests(t, p)
 			for _, name := range p.only {
-				if !slices.Contains(all, name) {
+				if !slices.Contains(p.tests, name) {
 					t.Errorf("%s lists %s, which does not exist", p.name(), name)
 				}
 			}
-			if tests, _ := p.selectTests(all, ""); len(tests) == 0 {
+			if tests, _ := p.selectTests(p.tests, ""); len(tests) == 0 {
 				t.Errorf("%s has no test: move one to it from another line", p.name())
 			}
 		}
