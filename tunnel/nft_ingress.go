@@ -130,6 +130,9 @@ func (b *tableBuilder) addIngressFilter() {
 			b.answerPodProbes(c)
 		}
 		b.addRule(c, matchEstablished(), []expr.Any{accept()}) // most packets, which thus need no set lookup
+		if hook.name == "forward" {
+			b.untrackInvalidTransit(c)
+		}
 		for _, f := range families() {
 			b.addRule(c, f.match(),
 				[]expr.Any{f.loadSource(1), &expr.Lookup{SourceRegister: 1, SetName: "peers" + f.name, IsDestRegSet: true}})
@@ -137,6 +140,20 @@ func (b *tableBuilder) addIngressFilter() {
 		for _, device := range b.packets.Devices {
 			b.countAndDrop(c, unattributedCounter, fromLink(device))
 		}
+	}
+}
+
+// untrackInvalidTransit keeps kube-proxy from dropping the packets that a gateway forwards for other nodes, which track
+// and filter them. After a failover, conntrack finds the FIN or SYN-ACK of an earlier connection invalid, and a client
+// that waits for such a segment sends nothing that would create an entry.
+func (b *tableBuilder) untrackInvalidTransit(c *nftables.Chain) {
+	if b.packets.Underlay == "" {
+		return
+	}
+	untrack := append(matchConntrack(expr.CtKeySTATE, expr.CtStateBitINVALID), &expr.Notrack{})
+	for _, device := range b.packets.Devices {
+		b.addRule(c, fromLink(device), toLink(b.packets.Underlay), untrack)
+		b.addRule(c, fromLink(b.packets.Underlay), toLink(device), untrack)
 	}
 }
 

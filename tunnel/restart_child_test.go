@@ -40,7 +40,7 @@ func listenIdle() (*idleConns, error) {
 	return c, nil
 }
 
-// do runs one step. "push" and "confirm" are the server's, "dial" and "reply" the client's.
+// do runs one step. "push", "close" and "confirm" are the server's, "dial", "closed" and "reply" the client's.
 func (c *idleConns) do(step string, to netip.AddrPort) error {
 	switch step {
 	case "dial":
@@ -55,6 +55,18 @@ func (c *idleConns) do(step string, to netip.AddrPort) error {
 			c.server = append(c.server, <-c.accepted)
 		}
 		return forEachConn(c.server, sendByte)
+	case "close":
+		for len(c.accepted) > 0 {
+			c.server = append(c.server, <-c.accepted)
+		}
+		return forEachConn(c.server, net.Conn.Close)
+	case "closed":
+		return forEachConn(c.client, func(conn net.Conn) error {
+			if err := receiveByte(conn); !errors.Is(err, io.EOF) {
+				return fmt.Errorf("got %v, want the end of the connection", err)
+			}
+			return nil
+		})
 	case "reply":
 		return errors.Join(forEachConn(c.client, receiveByte), forEachConn(c.client, sendByte))
 	case "confirm":

@@ -108,6 +108,27 @@ func TestSlots_Move(t *testing.T) {
 	}
 }
 
+// TestSlots_MoveKeepsClosingConnections: the first segment of a connection that a new gateway sees is a FIN, which its
+// conntrack finds invalid. kube-proxy drops such packets.
+func TestSlots_MoveKeepsClosingConnections(t *testing.T) {
+	t.Parallel()
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	w.join(aliasAll, 1)
+	a, b := w.clusters[0], w.clusters[1]
+	for _, n := range a.nodes {
+		n.command("nft", `add table inet proxy; add chain inet proxy forward { type filter hook forward priority 0; }
+			add rule inet proxy forward ct state invalid drop`)
+	}
+	a.pods[0].idle("dial", mapAddr(b.podAddr(0), b.cidrs()[0], aliasAll(b, a, b.cidrs()[0])))
+	a.topo.Slots[0].Holder = a.topo.Nodes[1].Name
+	for j, n := range a.nodes {
+		n.setTopology(a.nodeTopology(j))
+	}
+	w.checkConnectivity(a, b, aliasAll)
+	b.pods[0].idle("close", netip.IPv4Unspecified())
+	a.pods[0].idle("closed", netip.IPv4Unspecified())
+}
+
 // TestAPI_TwoGateways: every connection to the API server works, whichever slot its source port selects.
 func TestAPI_TwoGateways(t *testing.T) {
 	t.Parallel()
