@@ -187,15 +187,34 @@ func (f *fixture) anonymousMemory(t testing.TB) int64 {
 	return kiB << 10
 }
 
-// testKilled checks that streams end when spillwayd is killed, as they do when a kubelet dies, and that new ones work
-// after a restart.
+// testKilled checks that streams end when spillwayd is killed, that their commands do not look successful, and that new
+// ones work after a restart.
 func (f *fixture) testKilled(t *testing.T) {
 	l := f.openStreams(t, 25, 25)
+	results, opened := make(chan error, 2), make(chan struct{}, 2)
+	for _, protocol := range []string{webSocketProtocol, spdyProtocol} {
+		in, stdin := io.Pipe()
+		defer in.Close()
+		go func() { _, _ = io.WriteString(stdin, "there\n") }()
+		go func() {
+			results <- f.home.run(t.Context(), protocol, "tool", "main", remotecommand.StreamOptions{Stdin: in, Stdout: &firstWriteNotifier{opened}}, "copy")
+		}()
+		select {
+		case <-opened:
+		case err := <-results:
+			t.Fatalf("a command has ended: %v", err)
+		}
+	}
 	home := f.Lab.Cluster(framework.East)
 	if err := home.Kill(t.Context(), lab.Spillwayd); err != nil {
 		t.Fatal(err)
 	}
 	l.wait(t)
+	for range cap(results) {
+		if err := <-results; err == nil || !strings.Contains(err.Error(), "the connection to the pod was lost") {
+			t.Errorf("a command that was cut ends with the error %v", err)
+		}
+	}
 	if err := home.Restart(t.Context(), lab.Spillwayd); err != nil {
 		t.Fatal(err)
 	}

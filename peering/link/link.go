@@ -133,9 +133,14 @@ func DialWithCredentials(ctx context.Context, p *v1alpha1.Peering, credentials [
 
 // Close closes the link and waits for its goroutines.
 func (l *Link) Close() {
+	l.Stop()
+	l.streamDialer.CloseAll()
+}
+
+// Stop is like Close, but leaves open the streams of logs and commands.
+func (l *Link) Stop() {
 	l.cancel()
 	l.dialer.CloseAll()
-	l.streamDialer.CloseAll()
 	l.wg.Wait()
 }
 

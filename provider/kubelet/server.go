@@ -38,7 +38,9 @@ type ServerConfig struct {
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	// Handler builds the handler of a node. It is called once per Serve.
 	Handler func(Node) (http.Handler, error)
-	Log     *zap.Logger
+	// Drain, if set, lets requests finish when the process terminates.
+	Drain *Drain
+	Log   *zap.Logger
 }
 
 // Server serves the kubelet APIs of virtual nodes, each on its own port or all on that of Shared. It is safe for
@@ -87,12 +89,16 @@ func (s *Server) ResourcePath(node string) string {
 
 // Serve serves a node until ctx is done, and calls listening with the port once it accepts connections. It then closes
 // all connections, including hijacked ones, and waits for the handlers to return. Nothing is left running after an
-// error either.
+// error either. In a terminating process, ServerConfig.Drain delays all that beyond the return of Serve.
 func (s *Server) Serve(ctx context.Context, node Node, listening func(port uint16)) error {
 	handler, err := s.cfg.Handler(node)
 	if err != nil {
 		return fmt.Errorf("create the kubelet API of node %s: %w", node.Name(), err)
 	}
+	return s.cfg.Drain.run(ctx, func(ctx context.Context) error { return s.serve(ctx, node, s.cfg.Drain.track(handler), listening) })
+}
+
+func (s *Server) serve(ctx context.Context, node Node, handler http.Handler, listening func(port uint16)) error {
 	if s.cfg.Shared != nil {
 		s.cfg.Shared.serve(ctx, node, handler, listening)
 		return nil

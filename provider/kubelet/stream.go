@@ -200,7 +200,7 @@ func (w hijackWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return newLingeringConn(conn), buffered, nil
+	return newLingeringConn(&statusConn{Conn: conn}), buffered, nil
 }
 
 // writeError writes a plain-text error response, as a kubelet does.
