@@ -89,7 +89,7 @@ func TestPriorityClasses_PreemptionPolicyPreserved(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			texts := renderInCluster(t, map[string]any{"priorityClasses": map[string]any{"preemptionPolicy": row.value}}, row.live...)
 			want := map[string]string{"spillway-controller": row.controller, "spillway-node": row.node, "spillway-tenant": "Never",
-				"spillway-tenant-scale-up": "Never"}
+				"spillway-tenant-scale-up": "Never", "spillway-tenant-trusted": "Never"}
 			if diff := cmp.Diff(want, preemptionPolicies(t, texts["spillway/templates/priorityclass.yaml"])); diff != "" {
 				t.Errorf("preemptionPolicy (-want +got):\n%s", diff)
 			}
@@ -165,12 +165,12 @@ func TestPriorityClasses_ClusterAutoscaler(t *testing.T) {
 			t.Fatal(err)
 		}
 		getsNodes[class.Name] = class.Value >= defaultCutoff
-		if class.Value >= defaultPriority || class.GlobalDefault {
+		if class.Value > defaultPriority || class.Value == defaultPriority && class.Name != "spillway-tenant-trusted" || class.GlobalDefault {
 			t.Errorf("%s does not yield to the provider's own pods: value %d, globalDefault %t", class.Name, class.Value,
 				class.GlobalDefault)
 		}
 	}
-	want := map[string]bool{"spillway-tenant": false, "spillway-tenant-scale-up": true}
+	want := map[string]bool{"spillway-tenant": false, "spillway-tenant-scale-up": true, "spillway-tenant-trusted": true}
 	if diff := cmp.Diff(want, getsNodes); diff != "" {
 		t.Errorf("the autoscaler adds and keeps nodes for (-want +got):\n%s", diff)
 	}

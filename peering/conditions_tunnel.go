@@ -14,6 +14,15 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
+// isTunnelDown reports whether the Peering has a tunnel, and that is down.
+func (o observation) isTunnelDown() bool {
+	if !network.HasTunnel(&o.spec) {
+		return false
+	}
+	c := tunnelUpCondition(o)
+	return network.IsTunnelDown([]metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: c.status, Reason: c.reason}})
+}
+
 func tunnelUpCondition(o observation) conditionState {
 	failed := func(reason, format string, args ...any) conditionState {
 		return conditionState{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
@@ -127,7 +136,25 @@ func withWarning(o observation, message string) string {
 	if r, ok := firstUnacknowledgedCIDR(slices.Concat(local.Nodes, local.API), o.spec.Tunnel.Remote); ok {
 		return message + "; but the peer cannot reach " + r.String() + " yet: it has not announced an alias for that CIDR"
 	}
+	if warning := unusedGateways(o.tunnel.Cluster, o.spec.Tunnel); warning != "" {
+		return message + "; but " + warning
+	}
 	return message
+}
+
+// unusedGateways returns a warning if fewer gateways can carry traffic than network.gateways asks for, or else "".
+func unusedGateways(cluster network.ClusterNetworkInfo, tunnel *v1alpha1.Tunnel) string {
+	wanted, usable, cause := cluster.Gateways, cluster.Slots(), "too few nodes are gateways"
+	if wanted == 0 {
+		wanted = usable
+	}
+	if remote := len(tunnel.Remote.Gateways); remote < usable {
+		usable, cause = remote, "the peer has no more active gateways: raise network.gateways there too"
+	}
+	if usable >= wanted {
+		return ""
+	}
+	return fmt.Sprintf("only %d of the %d gateways that network.gateways asks for can carry traffic, because %s", usable, wanted, cause)
 }
 
 // pathCondition evaluates one path. It also checks the gateway's node, because a failed gateway cannot report its own

@@ -54,7 +54,9 @@ func TestTunnelUp(t *testing.T) {
 		want        string // status and reason; empty: the condition is absent
 		wantMessage string
 	}{
-		"healthy":       {tunnelObservation(), "True TunnelUp", "both directions"},
+		"healthy": {tunnelObservation(), "True TunnelUp", "both directions"},
+		"the peer has fewer gateways": {tunnelObservation(func(o *observation) { o.tunnel.Cluster.Gateways = 2 }), "True TunnelUp",
+			"only 1 of the 2 gateways that network.gateways asks for can carry traffic, because the peer has no more"},
 		"no tunnel":     {tunnelObservation(func(o *observation) { o.spec.Tunnel = nil }), "", ""},
 		"mode Off":      {tunnelObservation(func(o *observation) { o.spec.Tunnel.Mode = v1alpha1.TunnelModeOff }), "", ""},
 		"mode External": {tunnelObservation(func(o *observation) { o.spec.Tunnel.Mode = v1alpha1.TunnelModeExternal }), "", ""},

@@ -189,8 +189,9 @@ func (c *Controller) Run(ctx context.Context) {
 	<-ctx.Done()
 	c.queue.ShutDown()
 	c.wg.Wait()
-	for name := range c.links {
-		c.closeLink(name)
+	for name, l := range c.links {
+		c.credentials[name].Stop()
+		l.Stop() // the kubelet API ends its streams, after letting them drain
 	}
 }
 
@@ -343,7 +344,7 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 	if obs.link.Remote != nil && isWrongCluster(*obs) {
 		return
 	}
-	if err := c.ensureNode(ctx, p, l, obs.link); err != nil {
+	if err := c.ensureNode(ctx, p, l, obs.link, obs.isTunnelDown()); err != nil {
 		obs.linkErr = err
 		c.queue.AddAfter(p.Name, 2*time.Second)
 	}

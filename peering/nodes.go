@@ -67,10 +67,13 @@ type Node struct {
 	TwinGrace        int64                // the maximum termination grace period of twins in seconds; 0 means no limit
 	TwinTaints       []string             // taints that twins may tolerate, as KEY or KEY=VALUE
 	TwinBudgets      bool                 // the peer honors this cluster's PodDisruptionBudgets when it drains nodes
+	TwinBudgetPools  []string             // the pools to which TwinBudgets applies; empty means all
+	TwinProtection   string               // the peer's share.disruptionProtection; empty if unknown
 	TwinReadiness    bool                 // twins are ready in the peer only while this cluster reports them ready
 	TwinSecurity     string               // the Pod Security Standard that the peer enforces; empty if unknown
 	StorageLimit     string               // the quantity of storage that the peer shares; empty means no limit
 	Features         []string             // the sorted node features to declare
+	TunnelDown       bool                 // the peer has a tunnel that carries no traffic
 	Lost             bool
 	Since            time.Time // if Lost, the time of the peer's last response
 	Reason, Message  string    // if Lost, the cause
@@ -147,6 +150,12 @@ func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExist
 		if terms := tenant.Terms; terms != nil {
 			n.TwinClass, n.TwinNodes, n.TwinGrace = terms.PriorityClassName, terms.NodeSelector, ptr.Deref(terms.MaxGracePeriodSeconds, 0)
 			n.TwinTaints, n.TwinBudgets = terms.TolerableTaints, terms.KeepsBudgets
+			n.TwinBudgetPools, n.TwinProtection = terms.BudgetPools, string(terms.DisruptionProtection)
+			for _, pool := range pools {
+				if pool.Info != nil && pool.Info.Grows == nil {
+					pool.Info.Priority = terms.Priority
+				}
+			}
 			n.TwinReadiness, n.TwinSecurity = terms.HomeReadiness, string(terms.PodSecurity)
 			n.NoIngressToNames = terms.IngressExternalNames == v1alpha1.ExternalNamesRefused
 		}

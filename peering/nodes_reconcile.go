@@ -26,7 +26,7 @@ type PoolRemover interface {
 }
 
 // ensureNode updates the virtual nodes from the peer's status or, if that is unavailable, from their last known state.
-func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *link.Link, s link.State) error {
+func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *link.Link, s link.State, tunnelDown bool) error {
 	last, known := c.lastNodes[p.Name]
 	offered := hasOffer(s.Remote) && s.Answered
 	var existing []corev1.Node
@@ -61,6 +61,7 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	}
 	last.Addresses, last.OwnAddresses = network.PeerAddressTable(&p.Spec, c.network.KnownCIDRs()...), network.LocalAddressTable(&p.Spec)
 	last.OwnPods, last.HomeAPI = network.OwnPods(p), network.OwnAPI(p, last.OwnAddresses)
+	last.TunnelDown = tunnelDown
 	for _, n := range last.Pools {
 		c.cfg.Policies.SetVirtualNode(p.Name, n.Name, n.Labels, n.LabelsKnown)
 	}

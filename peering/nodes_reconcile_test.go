@@ -67,7 +67,7 @@ func TestEnsureNode_RemovedPoolStaysUntilEmpty(t *testing.T) {
 		{"the Peering's own node is never removed", offering("c"), true, []string{"far pool=a cpu=0 largest= taint=a removed"}},
 	} {
 		nodes.empty = step.empty
-		if err := c.ensureNode(t.Context(), borrowing("a", "b"), &link.Link{}, answeredWith(step.remote)); err != nil {
+		if err := c.ensureNode(t.Context(), borrowing("a", "b"), &link.Link{}, answeredWith(step.remote), false); err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(step.want, describeNodes(c.lastNodes["cloud"].Pools)); diff != "" {
@@ -98,7 +98,7 @@ func TestEnsureNode_Restart(t *testing.T) {
 		c, nodes := newIdleController(t, node("far", "a"), node("far.b", "b"), node("far.old", "old"), node("worker-1", "a"))
 		p := borrowing("a", "b")
 		p.Status.Nodes = []v1alpha1.VirtualNode{{Name: "far"}}
-		if err := c.ensureNode(t.Context(), p, &link.Link{}, row.link); err != nil {
+		if err := c.ensureNode(t.Context(), p, &link.Link{}, row.link, false); err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(row.want, describeNodes(nodes.last.Pools)); diff != "" || nodes.last.Lost != row.link.Lost {

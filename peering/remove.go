@@ -148,7 +148,7 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 // because only a running node deletes twins and volumes in the peer.
 func (c *Controller) resumeNode(ctx context.Context, p *v1alpha1.Peering, l *link.Link, s link.State) error {
 	if p.Spec.Borrow != nil {
-		return c.ensureNode(ctx, p, l, s)
+		return c.ensureNode(ctx, p, l, s, false)
 	}
 	if last, known := c.lastNodes[p.Name]; known && last.Lost {
 		last.Lost = false

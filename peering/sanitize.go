@@ -37,6 +37,7 @@ func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace 
 	if len(validation.IsDNS1123Subdomain(sanitized.IngressClassName)) > 0 {
 		sanitized.IngressClassName = ""
 	}
+	sanitized.Terms = sanitizeTerms(sanitized.Terms, out.Pools)
 	unknown, localNames, remoteNames := 0, map[string]bool{}, map[string]bool{}
 	for _, ns := range remote.Tenant.Namespaces {
 		if localNames[ns.Name] || remoteNames[ns.RemoteName] || !isValidNamespaceName(ns.Name) || !isValidNamespaceName(ns.RemoteName) {
@@ -49,6 +50,24 @@ func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace 
 		}
 		localNames[ns.Name], remoteNames[ns.RemoteName] = true, true
 		sanitized.Namespaces = append(sanitized.Namespaces, ns)
+	}
+	return &out
+}
+
+// sanitizeTerms drops unknown pools and priorities from terms, which may be nil.
+func sanitizeTerms(terms *v1alpha1.PodTerms, pools []v1alpha1.PoolStatus) *v1alpha1.PodTerms {
+	if terms == nil {
+		return nil
+	}
+	out := *terms
+	out.BudgetPools = nil
+	for _, pool := range pools {
+		if slices.Contains(terms.BudgetPools, pool.Name) {
+			out.BudgetPools = append(out.BudgetPools, pool.Name)
+		}
+	}
+	if out.Priority != v1alpha1.TenantPriorityEqual && out.Priority != v1alpha1.TenantPriorityExpendable {
+		out.Priority = ""
 	}
 	return &out
 }

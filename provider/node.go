@@ -56,6 +56,7 @@ type nodeState struct {
 	version     string   // Kubernetes version of the peer
 	podSecurity string   // Pod Security Standard that the peer enforces; empty if unknown
 	features    []string // declared features, sorted
+	tunnelDown  bool
 	ready       bool
 	reason      string
 	message     string
@@ -64,7 +65,7 @@ type nodeState struct {
 // sameStatus compares everything except the taints, which a status update cannot write.
 func (s nodeState) sameStatus(o nodeState) bool {
 	return maps.Equal(s.labels, o.labels) && apiequality.Semantic.DeepEqual(s.allocatable, o.allocatable) &&
-		slices.Equal(s.features, o.features) && s.capacity == o.capacity && s.storage == o.storage &&
+		slices.Equal(s.features, o.features) && s.capacity == o.capacity && s.storage == o.storage && s.tunnelDown == o.tunnelDown &&
 		s.version == o.version && s.podSecurity == o.podSecurity && s.ready == o.ready && s.reason == o.reason && s.message == o.message
 }
 
@@ -89,6 +90,7 @@ type nodeController struct {
 	guardErr        error          // guarded by mu; why its guards are not as desired
 	changed         chan struct{}  // capacity 1; signaled when the NodeController needs a new desired Node
 	taintsChanged   chan struct{}  // capacity 1; signaled when the Node's taints may differ from the desired ones
+	created         chan struct{}  // capacity 1; signaled when a Node with a new UID is observed
 	onStatusChange  func()         // called when registered or an error changed
 }
 
@@ -96,7 +98,7 @@ func newNodeController(name string, client kubernetes.Interface, state nodeState
 	n := &nodeController{
 		name: name, client: client, state: state, readyTransition: metav1.Now(),
 		cluster: clusterInfo{addressType: corev1.NodeHostName}, changed: make(chan struct{}, 1), onStatusChange: onStatusChange,
-		taintsChanged: make(chan struct{}, 1),
+		taintsChanged: make(chan struct{}, 1), created: make(chan struct{}, 1),
 	}
 	n.observed = sync.OnceValue(n.newCache)
 	return n
@@ -168,6 +170,7 @@ func (n *nodeController) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { n.observed().Run(ctx) })
+	wg.Go(func() { n.syncCSINode(ctx) })
 	if n.guard != nil && !receive(ctx, n.guard.manager.ready) {
 		return
 	}
@@ -195,9 +198,9 @@ func (n *nodeController) runOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	leases := retryingLeaseClient{n.client.CoordinationV1().Leases(corev1.NamespaceNodeLease), n.labels()[v1alpha1.LabelPeer]}
 	controller, err := vknode.NewNodeController(n, n.desiredNode(), nodeClient{n.client.CoreV1().Nodes()},
-		vknode.WithNodeEnableLeaseV1WithRenewInterval(
-			retryingLeaseClient{n.client.CoordinationV1().Leases(corev1.NamespaceNodeLease)}, leaseDurationSeconds, leaseRenewInterval),
+		vknode.WithNodeEnableLeaseV1WithRenewInterval(leases, leaseDurationSeconds, leaseRenewInterval),
 		vknode.WithNodePingInterval(leaseRenewInterval),
 		vknode.WithNodeStatusUpdateInterval(statusUpdateInterval),
 		vknode.WithNodeStatusUpdateErrorHandler(n.handleStatusError),
@@ -244,6 +247,9 @@ func (n *nodeController) newCache() *informer.Cache[*corev1.Node] {
 			if newNode == nil {
 				n.requestUpdate() // the status update fails with NotFound, and handleStatusError recreates the Node
 				return
+			}
+			if oldNode == nil || oldNode.UID != newNode.UID {
+				signal(n.created)
 			}
 			if oldNode == nil || !sameGuardLabels(oldNode.Labels, newNode.Labels) {
 				n.guard.enqueue()
@@ -316,6 +322,9 @@ func (n *nodeController) desiredNode() *corev1.Node {
 	}
 	if n.state.capacity != "" {
 		annotations[v1alpha1.AnnotationCapacity] = n.state.capacity
+	}
+	if n.state.tunnelDown {
+		annotations[v1alpha1.AnnotationTunnelDown] = "true"
 	}
 	if n.resourcePath != "" {
 		annotations[annotationResourcePath] = n.resourcePath

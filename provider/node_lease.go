@@ -9,13 +9,24 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // retryingLeaseClient retries while the API server is unavailable, and stops as soon as the context is done.
 // virtual-kubelet's own retry loop sleeps for up to 14 s regardless of its context, but a controller that has lost
 // leadership must stop sooner, or its process exits.
+//
+// It also labels the Lease with its peer, which permits gateways to renew it while no controller runs.
 type retryingLeaseClient struct {
 	coordinationclient.LeaseInterface
+	peer string
+}
+
+// Update implements [coordinationclient.LeaseInterface].
+func (l retryingLeaseClient) Update(ctx context.Context, lease *coordinationv1.Lease, o metav1.UpdateOptions) (*coordinationv1.Lease, error) {
+	metav1.SetMetaDataLabel(&lease.ObjectMeta, v1alpha1.LabelPeer, l.peer)
+	return l.LeaseInterface.Update(ctx, lease, o)
 }
 
 // Get implements [coordinationclient.LeaseInterface].
@@ -26,6 +37,7 @@ func (l retryingLeaseClient) Get(ctx context.Context, name string, o metav1.GetO
 // Create implements [coordinationclient.LeaseInterface].
 func (l retryingLeaseClient) Create(ctx context.Context, lease *coordinationv1.Lease,
 	o metav1.CreateOptions) (*coordinationv1.Lease, error) {
+	metav1.SetMetaDataLabel(&lease.ObjectMeta, v1alpha1.LabelPeer, l.peer)
 	return retryLeaseRequest(ctx, func() (*coordinationv1.Lease, error) { return l.LeaseInterface.Create(ctx, lease, o) })
 }
 

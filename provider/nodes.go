@@ -94,6 +94,10 @@ type Peer struct {
 	TwinTaints []string
 	// TwinBudgets is true if the peer allows this cluster's PodDisruptionBudgets to block its drains.
 	TwinBudgets bool
+	// TwinBudgetPools are the pools to which TwinBudgets applies; empty means all.
+	TwinBudgetPools []string
+	// TwinProtection is the peer's share.disruptionProtection, or empty if unknown.
+	TwinProtection string
 	// TwinReadiness is true if, for pods with readiness gates, the peer keeps a twin unready until this cluster reports
 	// it ready.
 	TwinReadiness bool
@@ -103,6 +107,8 @@ type Peer struct {
 	StorageLimit string
 	// Features become the node's status.declaredFeatures. Sorted.
 	Features []string
+	// TunnelDown is true if the peer has a tunnel that carries no traffic.
+	TunnelDown bool
 	// Lost is true if the peer has been unreachable for longer than the hysteresis. Since is the time of its last
 	// response. Reason and Message go into the node's Ready condition.
 	Lost            bool

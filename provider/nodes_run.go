@@ -113,7 +113,7 @@ func desiredNodeState(peer Peer, pool nodepool.Node) nodeState {
 	}
 	s := nodeState{
 		labels: labels, taints: pool.Taints, allocatable: pool.Offer,
-		version: peer.Version, podSecurity: peer.TwinSecurity, features: peer.Features, storage: peer.StorageLimit,
+		version: peer.Version, podSecurity: peer.TwinSecurity, features: peer.Features, storage: peer.StorageLimit, tunnelDown: peer.TunnelDown,
 		ready: true, reason: "PeerReady", message: "peer " + peer.Peer + " is reachable and accepts pods",
 	}
 	if pool.Info != nil {
@@ -142,6 +142,7 @@ func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
 		NoIngressToNames: peer.NoIngressToNames, Lost: peer.Lost, Since: peer.Since, Pools: pools, Offers: offers,
 		Terms: reflector.Terms{
 			PriorityClass: peer.TwinClass, Nodes: peer.TwinNodes, Grace: peer.TwinGrace, Taints: peer.TwinTaints, Budgets: peer.TwinBudgets,
+			BudgetPools: peer.TwinBudgetPools, Protection: v1alpha1.DisruptionProtection(peer.TwinProtection),
 			Readiness: peer.TwinReadiness, Namespaces: peer.NamespaceUIDs,
 		},
 	}

@@ -67,10 +67,10 @@ func TestPair_NodeTainted(t *testing.T) {
 	runPair(t, objs(local), objs(TwinOf(LocalPod(), Running)), nil, func(env *testEnv) {
 		env.settle()
 		env.writes(env.home)
-		env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){EvictedByTaint}))
+		env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){EvictedByTaint, func(twin *corev1.Pod) { twin.Spec.NodeName = "worker" }}))
 		env.settle()
 		// The fake API server removes the pod at once, so its twin is deleted too.
-		env.expectWrites("after the taint", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
+		env.expectWrites("after the taint", []string{"patch pods/status shop/web", "delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
 	})
 }
 

@@ -77,6 +77,12 @@ network:
   # Number of active gateways, from 1 to 8. Other nodes with the label spillway.dev/gateway are on standby. 0 makes all
   # of them active.
   gateways: 1
+  # Labels of the node group in which the controller keeps the gateways: it replaces those that are cordoned, not Ready
+  # or deleted. Every node of the group may get the tunnel's keys. If empty, only you label gateways. `spillway install`
+  # sets it to the group of the gateways that it chooses.
+  gatewayNodeSelector: {}
+  # Number of gateways that the controller keeps in addition to the active ones.
+  standbyGateways: 1
   # UDP port of gateway slot 0, and its TCP port for the TLS transport. Slot 1 uses the next port, and so on. All nodes
   # use the same ports. If 0, a new installation uses 51840, and an upgrade keeps its port. Tools that render the chart
   # without cluster access, such as Argo CD, get 51820. Avoid the WireGuard ports of other programs: 51820 and 51821
@@ -156,7 +162,7 @@ controller:
   podDisruptionBudget:
     # Create a PodDisruptionBudget, so that drains evict one replica at a time.
     enabled: true
-  # Seconds that a terminating replica has to hand over leadership and serve remaining requests.
+  # Seconds that a terminating replica has to hand over leadership, and to let exec, attach and log streams finish.
   terminationGracePeriodSeconds: 30
   # Node selector of the controller.
   nodeSelector: {}

@@ -72,6 +72,25 @@ preemptionPolicy: Never
 globalDefault: false
 description: "Pods that other clusters offload to a pool that grows. Autoscalers add nodes for them."
 ---
+# Source: templates/priorityclass.yaml
+# For the pods of trusted tenants. They rank with this cluster's own pods, and preempt none.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: spillway-tenant-trusted
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+value: 0
+preemptionPolicy: Never
+globalDefault: false
+description: "Pods that trusted clusters offload to this one. They have the default priority."
+---
 # Source: templates/namespace.yaml
 # The agents use the host network, which requires the Pod Security level privileged. They have their own namespace, so
 # that the rest of Spillway stays restricted, and users who may run pods here cannot mount the tunnel keys.
@@ -212,7 +231,7 @@ metadata:
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
-# Agents on gateways use this ServiceAccount to read the gateway keys. No pod runs as it.
+# Agents on gateways use this ServiceAccount to read the gateway keys and to renew Leases. No pod runs as it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -331,18 +350,23 @@ rules:
     resources: [customresourcedefinitions]
     resourceNames: [clusterprofiles.multicluster.x-k8s.io]
     verbs: [list, watch]
-  # Manage virtual nodes. As a provider, read the capacity of real nodes.
+  # Manage virtual nodes, and the labels of gateways. As a provider, read the capacity of real nodes.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [nodes/status]
     verbs: [patch]
+  # Give each virtual node a CSINode, without which the cluster autoscaler can stop.
+  - apiGroups: [storage.k8s.io]
+    resources: [csinodes]
+    verbs: [create, patch]
   # Virtual node heartbeats and leader election.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, update]
-  # Manage the pods on virtual nodes. As a provider, read the resource requests of all pods.
+  # Manage the pods on virtual nodes. As a provider, read the resource requests of all pods, and end the protection of
+  # tenants' pods that hold a node for too long.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]
@@ -1024,6 +1048,27 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
+  name: spillway-gateway
+  namespace: kube-node-lease
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: node
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+rules:
+  # Renew the Leases of virtual nodes while no controller runs. The admission policy spillway-gateway-leases denies all
+  # other changes.
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [get, update]
+---
+# Source: templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
   name: spillway-node-gateway
   namespace: spillway-node
   labels:
@@ -1162,6 +1207,29 @@ kind: RoleBinding
 metadata:
   name: spillway-gateway
   namespace: spillway-system
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: node
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: spillway-gateway
+subjects:
+  - kind: ServiceAccount
+    name: spillway-gateway
+    namespace: spillway-node
+---
+# Source: templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: spillway-gateway
+  namespace: kube-node-lease
   labels:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
@@ -1512,6 +1580,7 @@ spec:
             - --dns=true
             - --mover-image=ghcr.io/spillway-dev/spillwayd:0.4.0
             - --mover-image-pull-policy=IfNotPresent
+            - --drain-streams=27s
             - --cluster-domain=cluster.local
             - --log-level=info
           env:
@@ -1711,6 +1780,46 @@ spec:
         variables.tunnelNow.all(k, k == 'paths' || k in variables.tunnelBefore && variables.tunnelNow[k] == variables.tunnelBefore[k]) &&
         variables.tunnelBefore.all(k, k == 'paths' || k in variables.tunnelNow)
       message: an agent may only change status.tunnel.paths of a Peering
+      reason: Forbidden
+---
+# Source: templates/admission.yaml
+# Gateways renew the Leases of virtual nodes while no controller runs. They must not keep a failed real node Ready.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+  name: spillway-gateway-leases
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: kube-node-lease}
+    resourceRules:
+      - apiGroups: [coordination.k8s.io]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [leases]
+  matchConditions:
+    - name: gateway
+      expression: request.userInfo.username == 'system:serviceaccount:spillway-node:spillway-gateway'
+  validations:
+    - expression: "'spillway.dev/peer' in oldObject.metadata.?labels.orValue({})"
+      message: a gateway may only renew the Leases of virtual nodes
+      reason: Forbidden
+    - expression: >-
+        object.metadata.?labels == oldObject.metadata.?labels && object.metadata.?annotations == oldObject.metadata.?annotations &&
+        object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+        object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+        dyn(object.spec).all(k, k == 'renewTime' || k in dyn(oldObject.spec) && dyn(object.spec)[k] == dyn(oldObject.spec)[k]) &&
+        dyn(oldObject.spec).all(k, k in dyn(object.spec))
+      message: a gateway may only change spec.renewTime of a Lease
       reason: Forbidden
 ---
 # Source: templates/admission.yaml
@@ -2429,6 +2538,45 @@ spec:
       messageExpression: "'pods of a tenant must terminate within ' + variables.grace + ' seconds (terminationGracePeriodSeconds)'"
 ---
 # Source: templates/admission.yaml
+# Once a pod has held a cordoned node for share.holdDrainsSeconds, the provider labels it and removes the annotations that
+# protect it from autoscalers. The tenant must not undo that.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+  name: spillway-tenant-hold
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchExpressions:
+        - {key: spillway.dev/tenant, operator: Exists}
+    objectSelector:
+      matchExpressions:
+        - {key: spillway.dev/hold-expired, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [pods]
+  matchConditions:
+    - name: judged
+      expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
+  validations:
+    - expression: >-
+        'spillway.dev/hold-expired' in object.metadata.?labels.orValue({}) &&
+        object.metadata.?annotations[?'cluster-autoscaler.kubernetes.io/safe-to-evict'].orValue('') == 'true' &&
+        !('karpenter.sh/do-not-disrupt' in object.metadata.?annotations.orValue({}))
+      message: a tenant's pod must not hold a cordoned node beyond the limit (share.holdDrainsSeconds)
+---
+# Source: templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -2477,6 +2625,23 @@ metadata:
   name: spillway-node-status
 spec:
   policyName: spillway-node-status
+  validationActions: [Deny]
+---
+# Source: templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+  name: spillway-gateway-leases
+spec:
+  policyName: spillway-gateway-leases
   validationActions: [Deny]
 ---
 # Source: templates/admission.yaml
@@ -2724,6 +2889,23 @@ metadata:
   name: spillway-tenant-pods
 spec:
   policyName: spillway-tenant-pods
+  validationActions: [Deny]
+---
+# Source: templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+  name: spillway-tenant-hold
+spec:
+  policyName: spillway-tenant-hold
   validationActions: [Deny]
 ---
 # Source: templates/webhook.yaml

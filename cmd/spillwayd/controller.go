@@ -131,7 +131,8 @@ func runController(ctx context.Context, o controllerOptions) error {
 }
 
 // serveAndElect starts the servers that every replica runs, and runs the controllers while this replica leads, until
-// ctx is done. It then keeps serving for the drain period, because the API server's list of endpoints lags behind.
+// ctx is done. It then keeps serving for the drain period, because the API server's list of endpoints lags behind,
+// and until the streams have finished.
 func (o *controllerOptions) serveAndElect(ctx context.Context, cfg peering.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -147,9 +148,7 @@ func (o *controllerOptions) serveAndElect(ctx context.Context, cfg peering.Confi
 	if err != nil {
 		return err
 	}
-	candidate := leader.New(leader.Config{
-		Client: cfg.Client, Namespace: v1alpha1.SystemNamespace, Lease: v1alpha1.ControllerLease, Identity: o.identity, Port: replicaPort(listener), Log: cfg.Log,
-	})
+	candidate := o.newCandidate(cfg, replicaPort(listener))
 	onePort, err := o.listenOnePort()
 	if err != nil {
 		return err
@@ -166,6 +165,7 @@ func (o *controllerOptions) serveAndElect(ctx context.Context, cfg peering.Confi
 	if err != nil {
 		return err
 	}
+	drainStreams := kubelets.drainAfter(ctx, o.health.drainStreams)
 	servers.Go(func() { serveOnePort(serveCtx, onePort, kubelets, cfg.Log) })
 	services, err := o.ready.start(serveCtx, cfg, &servers)
 	if err != nil {
@@ -188,9 +188,16 @@ func (o *controllerOptions) serveAndElect(ctx context.Context, cfg peering.Confi
 	case <-time.After(o.health.drain):
 	case <-serveCtx.Done():
 	}
+	drainStreams()
 	stopServing()
 	servers.Wait()
 	return healthErr
+}
+
+func (o *controllerOptions) newCandidate(cfg peering.Config, port uint16) *leader.Candidate {
+	return leader.New(leader.Config{
+		Client: cfg.Client, Namespace: v1alpha1.SystemNamespace, Lease: v1alpha1.ControllerLease, Identity: o.identity, Port: port, Log: cfg.Log,
+	})
 }
 
 // readinessCheck returns a check that passes while the replica can serve the API server and take over, and is not
@@ -283,6 +290,7 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 	loops.Go(func() { runTransfers(ctx) })
 	loops.Go(func() { profiles.Run(ctx) })
 	loops.Go(func() { costs.Run(ctx) })
+	loops.Go(func() { o.network.runGateways(ctx, cfg, recorder) })
 	defer loops.Wait() // must stop before the Lease is released
 	defer cfg.Policies.Notify(nodes.RulesChanged)()
 	if webhook != nil {

@@ -29,8 +29,8 @@ func inCluster() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
 
 // healthOptions are the flags for health checks, metrics and shutdown.
 type healthOptions struct {
-	address, access string
-	drain           time.Duration
+	address, access     string
+	drain, drainStreams time.Duration
 }
 
 func (o *healthOptions) addFlags(f *pflag.FlagSet) {
@@ -45,6 +45,8 @@ func (o *healthOptions) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&o.drain, "drain", drain,
 		"how long to keep serving the API server after SIGTERM and after releasing leadership, until no more requests are routed here (default: "+
 			inClusterDrainPeriod.String()+" in a cluster; otherwise 0)")
+	f.DurationVar(&o.drainStreams, "drain-streams", 0,
+		"how long exec, attach, port-forward and log streams may continue after SIGTERM; the chart sets it just below the termination grace period")
 }
 
 // listen opens the listener early, so that a port conflict fails the start. It returns nil if there is no address.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"time"
 
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
@@ -126,6 +127,17 @@ func (k *kubeletAPI) newServer() *kubelet.Server {
 		return nil
 	}
 	return kubelet.NewServer(k.cfg)
+}
+
+// drainAfter lets requests continue for a period once ctx is done. The result waits for them.
+func (k *kubeletAPI) drainAfter(ctx context.Context, period time.Duration) (wait func()) {
+	if k == nil {
+		return func() {}
+	}
+	k.cfg.Drain = kubelet.NewDrain(ctx.Done())
+	deadline := make(chan time.Time, 1)
+	context.AfterFunc(ctx, func() { deadline <- time.Now().Add(period) })
+	return func() { k.cfg.Drain.Wait(<-deadline) }
 }
 
 // shared returns the certificate and the handler for serving all virtual nodes on one port. The certificate is nil if

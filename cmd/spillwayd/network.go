@@ -3,12 +3,17 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 
 	"github.com/spf13/pflag"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/tools/record"
 
 	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/gateways"
+	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/tunnel/names"
@@ -17,6 +22,8 @@ import (
 // networkOptions are the flags that describe this cluster's network.
 type networkOptions struct {
 	gateways                           int
+	standbyGateways                    int
+	gatewaySelector                    map[string]string
 	port                               uint16
 	podCIDRs, serviceCIDRs, aliasPools []string
 	reserved                           []string
@@ -28,6 +35,9 @@ type networkOptions struct {
 func (o *networkOptions) addFlags(f *pflag.FlagSet) {
 	f.IntVar(&o.gateways, "gateways", 1,
 		"number of active gateways among the nodes labelled spillway.dev/gateway, 1 to 8, or 0 for all; the others stand by. One is enough until it is the bottleneck")
+	f.StringToStringVar(&o.gatewaySelector, "gateway-node-selector", nil,
+		"labels of the nodes among which the controller keeps gateways labelled, for example pool=system (default: it labels none)")
+	f.IntVar(&o.standbyGateways, "standby-gateways", 1, "number of gateways that it keeps in addition to the active ones")
 	f.StringSliceVar(&o.podCIDRs, "pod-ranges", nil,
 		"this cluster's pod CIDRs, for example 10.244.0.0/16 (default: discovered from the podCIDRs of nodes)")
 	f.StringSliceVar(&o.serviceCIDRs, "service-ranges", nil,
@@ -49,6 +59,9 @@ func (o *networkOptions) parse() (network.Config, error) {
 	c := network.Config{Gateways: o.gateways, Port: int(o.port)}
 	if o.gateways < 0 || o.gateways > v1alpha1.MaxSlots {
 		return c, fmt.Errorf("--gateways %d: use 0 to %d", o.gateways, v1alpha1.MaxSlots)
+	}
+	if _, err := o.gatewayPolicy(); err != nil {
+		return c, err
 	}
 	for _, flag := range []struct {
 		name   string
@@ -82,6 +95,28 @@ func (o *networkOptions) parse() (network.Config, error) {
 		return c, fmt.Errorf("--pod-ranges: %w", err)
 	}
 	return c, nil
+}
+
+// gatewayPolicy returns which gateways the controller keeps, or nil if it labels none.
+func (o *networkOptions) gatewayPolicy() (*gateways.Policy, error) {
+	if o.standbyGateways < 0 {
+		return nil, fmt.Errorf("--standby-gateways %d: use 0 or more", o.standbyGateways)
+	}
+	group, err := labels.ValidatedSelectorFromSet(o.gatewaySelector)
+	if err != nil {
+		return nil, fmt.Errorf("--gateway-node-selector: %w", err)
+	}
+	if group.Empty() {
+		return nil, nil
+	}
+	return &gateways.Policy{Group: group, Active: max(o.gateways, 1), Standby: o.standbyGateways}, nil
+}
+
+// runGateways keeps the gateways labelled until ctx is done, if the flags ask for that.
+func (o *networkOptions) runGateways(ctx context.Context, cfg peering.Config, events record.EventRecorder) {
+	if policy, _ := o.gatewayPolicy(); policy != nil { // parse has checked the flags
+		gateways.New(gateways.Config{Policy: *policy, Client: cfg.Client, Events: events, Log: cfg.Log}).Run(ctx)
+	}
 }
 
 // parseUpstream parses --dns-upstream.

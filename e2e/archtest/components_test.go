@@ -36,7 +36,7 @@ func components() []component {
 		{"cmd/spillway/exchanged", []string{
 			"cmd/spillway/cluster", "cmd/spillway/console", "peering/clusterset", "peering/v1alpha1",
 		}, "exchanged names exported Services for all commands and imports no command"},
-		{"cmd/spillway/nodegroups", []string{"cmd/spillway/cluster", "cmd/spillway/console", "peering/v1alpha1"},
+		{"cmd/spillway/nodegroups", []string{"cmd/spillway/cluster", "cmd/spillway/console", "internal/autoscaler", "peering/v1alpha1"},
 			"nodegroups proposes and checks pools for all commands and imports no command"},
 		{"cmd/spillway/peerings", []string{
 			"cmd/spillway/cluster", "cmd/spillway/console", "internal/residency", "internal/volumes",
@@ -44,7 +44,7 @@ func components() []component {
 		}, "peerings interprets Peerings for all commands and imports no command"},
 		{"cmd/spillwayd", []string{
 			"internal/address", "internal/agent", "internal/clidoc", "internal/clusterprofile", "internal/health", "internal/httpserver",
-			"internal/cost/meter", "internal/leader", "internal/metrics", "internal/mover", "internal/netbench", "internal/nodeclean",
+			"internal/cost/meter", "internal/gateways", "internal/leader", "internal/metrics", "internal/mover", "internal/netbench", "internal/nodeclean",
 			"internal/oneport", "internal/predelete", "internal/recovery", "internal/residency", "internal/resolvconf",
 			"internal/scratchdata", "internal/serverclock", "internal/tracing", "internal/transfer/controller",
 			"internal/transfer/movers", "internal/version", "peering", "peering/network",
@@ -56,6 +56,7 @@ func components() []component {
 			"internal/address", "internal/health", "internal/httpserver", "internal/metrics", "peering",
 			"peering/clusterset", "peering/v1alpha1", "tunnel", "tunnel/report",
 		}, "agent connects peering/view to tunnel on one node"},
+		{"internal/autoscaler", nil, library},
 		{"internal/clidoc", nil, library},
 		{"internal/clusterprofile", []string{"internal/informer", "peering/v1alpha1"},
 			"clusterprofile reads Peerings and virtual nodes, and does not access peers"},
@@ -66,6 +67,8 @@ func components() []component {
 		{"internal/exposition", nil, library},
 		{"internal/fairqueue", []string{"internal/metrics"}, library},
 		{"internal/firewall", nil, library},
+		{"internal/gateways", []string{"internal/autoscaler", "internal/informer", "peering/network", "peering/v1alpha1"},
+			"gateways labels nodes, and does not read Peerings"},
 		{"internal/golden", nil, library},
 		{"internal/health", []string{"internal/httpserver", "internal/metrics"}, library},
 		{"internal/httpserver", []string{"internal/recovery"}, library},
@@ -144,7 +147,7 @@ func components() []component {
 		{"peering/ready", []string{"internal/informer", "peering/clusterset", "peering/v1alpha1"},
 			"ready reports which Services have ready endpoints; the caller serves the result"},
 		{"peering/tenant", []string{
-			"internal/fairqueue", "internal/informer", "internal/metrics", "internal/podstatus", "peering/network",
+			"internal/autoscaler", "internal/fairqueue", "internal/informer", "internal/metrics", "internal/podstatus", "peering/network",
 			"internal/invitation", "peering/internal/handover", "peering/podnet", "peering/v1alpha1",
 		}, "tenant creates the objects of a tenant and never connects to the consumer"},
 		{"peering/v1alpha1", nil, "the API types do not depend on their users"},
@@ -158,7 +161,7 @@ func components() []component {
 			"internal/nodepool", "internal/podaffinity", "internal/podstatus", "internal/volumes", "peering/v1alpha1",
 		}, "placement is pure: it decides where pods run"},
 		{"provider/placement/migration", []string{
-			"internal/podstatus", "internal/reachability", "internal/volumes", "peering/v1alpha1",
+			"internal/nodepool", "internal/podstatus", "internal/reachability", "internal/volumes", "peering/v1alpha1",
 			"provider/placement", "reflector/translate",
 		}, "migration is pure: it validates and advances Migrations"},
 		{"provider/placer", []string{
@@ -196,7 +199,7 @@ func components() []component {
 			"internal/informer", "internal/residency", "internal/serverclock", "internal/volumes", "peering/v1alpha1",
 			"reflector/internal/copier", "reflector/internal/core", "reflector/translate",
 		}, "a reflector loop imports the core, and never another loop"},
-		{"reflector/translate", []string{"internal/podstatus", "peering/v1alpha1"},
+		{"reflector/translate", []string{"internal/autoscaler", "internal/podstatus", "peering/v1alpha1"},
 			"translate is pure: it builds a twin from a local object"},
 		{"tunnel", []string{
 			"internal/address", "internal/firewall", "internal/recovery", "tunnel/report",

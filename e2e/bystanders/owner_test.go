@@ -35,7 +35,7 @@ func TestOwnerComesFirst(t *testing.T) {
 	home, _ := preempt(t)
 	framework.Eventually(t, timeout, "home has replaced the preempted pods", func(ctx context.Context) error {
 		readyErr := home.checkReady("travel", "app=visitors", 7)(ctx)
-		events, err := home.Kube.CoreV1().Events("travel").List(ctx, metav1.ListOptions{FieldSelector: "reason=PlaceLost"})
+		events, err := home.Kube.CoreV1().Events("travel").List(ctx, metav1.ListOptions{FieldSelector: "reason=DisruptedAtProvider"})
 		if err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func TestOwnerComesFirst(t *testing.T) {
 			found = found || strings.Contains(e.Message, "spillway-"+providerName)
 		}
 		if !found {
-			return errors.Join(readyErr, fmt.Errorf("none of %d Events says that %s ran out of capacity", len(events.Items), providerName))
+			return errors.Join(readyErr, fmt.Errorf("none of %d Events says that %s has preempted a pod", len(events.Items), providerName))
 		}
 		return readyErr
 	})

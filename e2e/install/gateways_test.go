@@ -24,9 +24,9 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-// TestGatewayKeys checks that an agent can read the gateway keys only while its node is a gateway, that a node cannot
-// make itself a gateway through its label or the Peering's status, and that a new gateway takes over from one that
-// terminates.
+// TestGatewayKeys checks that a cordoned node stops being a gateway, that an agent can read the gateway keys only while
+// its node is one, that a node cannot make itself a gateway through its label or the Peering's status, and that a gateway
+// that is labelled by hand takes over from one that terminates.
 func TestGatewayKeys(t *testing.T) {
 	env := sharedEnv(t)
 	env.ensurePeered(t)
@@ -40,7 +40,7 @@ func TestGatewayKeys(t *testing.T) {
 		t.Errorf("a gateway's agent cannot read the keys: %v", err)
 	}
 
-	env.setGatewayLabel(t, other, "null")
+	env.mustKubectl(t, "--context", homeName, "cordon", other)
 	// with the installer's value, because uninstall keeps a label that a user has set
 	t.Cleanup(func() { env.setGatewayLabel(t, other, `"`+install.GatewayInstalled+`"`) })
 	framework.Eventually(t, waitTimeout, "a former gateway cannot read the keys", func(context.Context) error {
@@ -58,6 +58,7 @@ func TestGatewayKeys(t *testing.T) {
 	env.expectSelfPromotionDenied(t, other)
 
 	env.setGatewayLabel(t, other, `""`)
+	env.mustKubectl(t, "--context", homeName, "uncordon", other)
 	framework.Eventually(t, waitTimeout, "a new gateway has the keys",
 		func(ctx context.Context) error { return env.hasStoredKeys(ctx, other, v1alpha1.MaxSlots) })
 	env.mustKubectl(t, "--context", homeName, "-n", lab.AgentNamespace, "delete", "pod", "--field-selector",

@@ -5,7 +5,9 @@ package joined
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -54,6 +56,47 @@ func TestSlowAgents(t *testing.T) {
 	}
 	framework.Eventually(t, waitTimeout, "the tunnel is up", env.clusters[east].tunnelUpIs(true, west))
 	resumeAgentParents()
+}
+
+// TestSlowHandover terminates the agent of the active gateway while the agents of both clusters are throttled. The slot
+// must move once, and TCP connections must survive.
+func TestSlowHandover(t *testing.T) {
+	env := sharedEnv(t)
+	home, away := env.connectedPods(t)
+	defer resumeAgentParents()
+	for range framework.ShortOrLong(2, 6) {
+		holder := env.slotHolder(t, east)
+		for _, h := range home {
+			h.startStream(t, away)
+		}
+		ctx, stopThrottling := context.WithCancel(t.Context())
+		var throttled sync.WaitGroup
+		for _, node := range slices.Concat(env.clusters[east].Nodes, env.clusters[west].Nodes) {
+			pid := env.agents[node].pid()
+			throttled.Go(func() { throttle(ctx, pid) })
+		}
+		if err := syscall.Kill(env.agents[holder].pid(), syscall.SIGTERM); err != nil {
+			t.Error(err)
+		}
+		env.awaitFailover(t, holder)
+		framework.Eventually(t, waitTimeout, "the agent has exited", func(context.Context) error {
+			if env.agents[holder].pid() != 0 {
+				return errors.New("it runs")
+			}
+			return nil
+		})
+		for _, h := range home {
+			result := h.endStream(t)
+			t.Logf("%s: no packet passed for %s, and TCP stalled for %s", h.node, result.Outage, result.Stall)
+		}
+		stopThrottling()
+		throttled.Wait()
+		resumeAgentParents()
+		env.rejoin(t, holder)
+		if now := env.slotHolder(t, east); now == holder {
+			t.Errorf("the slot has moved back to %s", holder)
+		}
+	}
 }
 
 // resumeAgentParents sends SIGCONT to the agents' parent processes. nsenter stops itself when its child is stopped, and

@@ -30,11 +30,11 @@ const (
 
 // workload describes the pods of a Deployment or Job.
 type workload struct {
-	name      string
-	pods, cpu int
-	limits    string // of the container
-	spec      string // further fields of the pod's spec
-	labels    map[string]string
+	name                string
+	pods, cpu           int
+	limits              string // of the container
+	spec                string // further fields of the pod's spec
+	labels, annotations map[string]string
 }
 
 func (s *scenario) template(w workload) corev1.PodTemplateSpec {
@@ -45,6 +45,7 @@ func (s *scenario) template(w workload) corev1.PodTemplateSpec {
 		Spec: decode(corev1.PodSpec{NodeSelector: map[string]string{caseLabel: s.ns}}, "{"+w.spec+"}"),
 	}
 	maps.Copy(t.Labels, w.labels)
+	maps.Copy(t.Annotations, w.annotations)
 	t.Spec.Containers = []corev1.Container{{Name: "app", Image: "app", Resources: corev1.ResourceRequirements{
 		Requests: resources(fmt.Sprint("cpu: ", w.cpu)), Limits: resources(w.limits),
 	}}}

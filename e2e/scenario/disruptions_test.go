@@ -114,6 +114,13 @@ func (s *scenario) testNodeDeleted() {
 			if err == nil && node.UID == old.UID {
 				return errors.New("the node still has its old UID")
 			}
+			if err != nil {
+				return err
+			}
+			csiNode, err := s.consumer.Kube.StorageV1().CSINodes().Get(ctx, nodeName, getOptions())
+			if err == nil && (len(csiNode.OwnerReferences) != 1 || csiNode.OwnerReferences[0].UID != node.UID) {
+				return fmt.Errorf("its CSINode has the owners %v", csiNode.OwnerReferences)
+			}
 			return err
 		})
 	}
@@ -135,17 +142,11 @@ func (s *scenario) testEvictionStorm() {
 		}))
 	}
 	s.eventually(shortTimeout, "each pod has an Event", func(ctx context.Context) error {
-		return s.checkAllHaveEvent(ctx, slices.Collect(maps.Keys(before)), "MadeAgain")
+		return s.checkAllHaveEvent(ctx, slices.Collect(maps.Keys(before)), "DisruptedAtProvider")
 	})
-	s.expectOnlyTwinsReplaced(before, s.awaitAllRunning())
-}
-
-// expectOnlyTwinsReplaced fails the test unless every pod kept its UID and has a new twin.
-func (s *scenario) expectOnlyTwinsReplaced(before, current map[types.UID]types.UID) {
-	s.Helper()
-	for local, twin := range before {
-		if newTwin, ok := current[local]; !ok || newTwin == twin {
-			s.Errorf("pod %s had the twin %s and has %s", local, twin, newTwin)
+	for uid := range s.awaitAllRunning() {
+		if before[uid] != "" {
+			s.Errorf("pod %s was not replaced, as it would be after an eviction at home", uid)
 		}
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestTwinDeletedByProvider deletes twins in the provider. A pod with restartPolicy Always gets a new twin and keeps
-// its UID. A pod with Never fails with DisruptionTarget, so that its Job replaces it.
+// TestTwinDeletedByProvider deletes twins in the provider. A bare pod with restartPolicy Always gets a new twin and keeps
+// its UID, and one with Never fails with DisruptionTarget. A Job that ignores disruptions counts no failure.
 func TestTwinDeletedByProvider(t *testing.T) {
 	s := newScenario(t)
 	s.createPod(s.remotePod("always"))
@@ -47,9 +47,7 @@ func TestTwinDeletedByProvider(t *testing.T) {
 	if current.UID != always.UID {
 		t.Errorf("the local pod's UID changed from %s to %s", always.UID, current.UID)
 	}
-	for _, name := range []string{"never", worker} {
-		s.eventually(shortTimeout, "pod "+name+" is Failed", func(ctx context.Context) error { return s.checkDisrupted(ctx, name) })
-	}
+	s.eventually(shortTimeout, "pod never is Failed", func(ctx context.Context) error { return s.checkDisrupted(ctx, "never") })
 	s.eventually(shortTimeout, "the Job creates a replacement", func(ctx context.Context) error {
 		pods, err := s.listJobPods(ctx, "work")
 		if err != nil {
@@ -62,6 +60,10 @@ func TestTwinDeletedByProvider(t *testing.T) {
 		}
 		return fmt.Errorf("none of %d pods is a running replacement", len(pods))
 	})
+	job, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Get(s.ctx, "work", getOptions())
+	if s.must(err); job.Status.Failed > 0 {
+		t.Errorf("the Job has counted %d failures", job.Status.Failed)
+	}
 }
 
 // checkDisrupted returns an error unless a pod is Failed with DisruptionTarget.
@@ -89,6 +91,9 @@ func (s *scenario) createRemoteJob(name string, completions, parallelism int32, 
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns},
 		Spec: batchv1.JobSpec{
 			Completions: &completions, Parallelism: &parallelism,
+			PodFailurePolicy: &batchv1.PodFailurePolicy{Rules: []batchv1.PodFailurePolicyRule{{Action: batchv1.PodFailurePolicyActionIgnore,
+				OnPodConditions: []batchv1.PodFailurePolicyOnPodConditionsPattern{{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue}},
+			}}},
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}, Spec: spec},
 		},
 	}, metav1.CreateOptions{})

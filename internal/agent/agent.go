@@ -160,6 +160,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		return nil
 	})
 	run("publisher", func(ctx context.Context) error { a.publisher.run(ctx); return nil })
+	run("node Leases", func(ctx context.Context) error { a.renewNodeLeases(ctx); return nil })
 	run("http", a.serve)
 	start := a.dns.start
 	run("dns", func(ctx context.Context) error { a.runDNS(ctx, start); return nil })

@@ -41,6 +41,8 @@ type Info struct {
 	v1alpha1.PoolCapacity `json:",inline"`
 	// Order is the index of the pool in borrow.pools.
 	Order int `json:"order,omitempty"`
+	// Priority describes the priority of twins, unless the pool grows.
+	Priority v1alpha1.TenantPriority `json:"priority,omitempty"`
 }
 
 // Encode returns the value of the annotation.

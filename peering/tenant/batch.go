@@ -7,6 +7,7 @@ import "slices"
 const (
 	namespaceBatch = 10 // for steps that send several requests per namespace, or list objects
 	quotaBatch     = 50
+	podBatch       = 50
 )
 
 // cursor selects batches round-robin, so that keys that fail or stay pending do not starve the others. The zero value
@@ -34,11 +35,11 @@ func (c *cursor) next(pending []string, size int) []string {
 // cursors holds a cursor for each step of a tenant's reconcile. New namespaces have their own cursors, because pods
 // wait for them.
 type cursors struct {
-	create, update, bind, rebind, newQuotas, quotas, budgets, released cursor
+	create, update, bind, rebind, newQuotas, quotas, budgets, released, holds cursor
 }
 
 // more reports whether a step has left work to the next reconcile.
 func (c *cursors) more() bool {
-	return slices.ContainsFunc([]cursor{c.create, c.update, c.bind, c.rebind, c.newQuotas, c.quotas, c.budgets, c.released},
+	return slices.ContainsFunc([]cursor{c.create, c.update, c.bind, c.rebind, c.newQuotas, c.quotas, c.budgets, c.released, c.holds},
 		func(c cursor) bool { return c.more })
 }

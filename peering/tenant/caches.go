@@ -7,6 +7,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	resourcev1 "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -15,12 +16,19 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/podnet"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// indexTenant indexes namespaces by the consumer's cluster id.
-const indexTenant = "tenant"
+const (
+	// indexTenant indexes namespaces by the consumer's cluster id.
+	indexTenant = "tenant"
+	// indexNode indexes the pods that are not terminal by their node.
+	indexNode = "node"
+	// indexHoldExpired has the pods with v1alpha1.LabelHoldExpired under the empty key.
+	indexHoldExpired = "holdExpired"
+)
 
 // Caches holds the informers of a provider. A cluster that shares nothing does not run them.
 type Caches struct {
@@ -33,6 +41,7 @@ type Caches struct {
 	Requests      *informer.Cache[*corev1.ConfigMap] // the ConfigMaps in which tenants write their requests
 	credentials   *informer.Cache[*corev1.Secret]    // the tenants' long-lived credentials, without the tokens
 	quotas        *informer.Cache[*corev1.ResourceQuota]
+	budgets       *informer.Cache[*policyv1.PodDisruptionBudget]
 	deviceClasses *informer.Cache[*resourcev1.DeviceClass] // optional, so Synced does not wait for it
 	recounts      recounts
 	cordoned      cordonedNodes
@@ -61,25 +70,14 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 		Name: "nodes", ListWatch: informer.ListWatch(client, core.Nodes(), nil), Trim: trimNode,
 		Changed: func(oldObj, newObj *corev1.Node) {
 			c.ledger.setNode(cmp.Or(newObj, oldObj).Name, newObj)
-			c.cordoned.observe(cmp.Or(newObj, oldObj).Name, newObj, time.Now())
+			c.cordoned.observe(oldObj, newObj, time.Now())
+			if newObj == nil {
+				c.markTwinsNotReady(oldObj.Name)
+			}
 			nodeChanged(oldObj, newObj)
 		},
 	})
-	c.Pods = informer.New(informer.Options[*corev1.Pod]{
-		Name: "pods", ListWatch: informer.ListWatch(client, core.Pods(metav1.NamespaceAll), nil), Trim: informer.WithDedup(trimPod),
-		PageSize: informer.UserPageSize,
-		Changed: func(oldObj, newObj *corev1.Pod) {
-			if oldObj != nil && (newObj == nil || oldObj.UID != newObj.UID) {
-				c.ledger.setPod(oldObj.UID, nil)
-				podChanged(oldObj.UID, nil)
-			}
-			if newObj != nil {
-				podChanged(newObj.UID, newObj)
-				c.ledger.setPod(newObj.UID, newObj)
-				c.readiness.observe(newObj)
-			}
-		},
-	})
+	c.initPods(client, podChanged)
 	c.Namespaces = informer.New(informer.Options[*corev1.Namespace]{
 		Name: "tenant namespaces", ListWatch: informer.ListWatch(client, core.Namespaces(), selectTenants),
 		Indexers: cache.Indexers{indexTenant: func(obj any) ([]string, error) {
@@ -101,9 +99,55 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 			}
 		},
 	})
-	c.deviceClasses = newDeviceClassCache(client, c.ledger.markChanged)
+	c.deviceClasses, c.budgets = newDeviceClassCache(client, c.ledger.markChanged), newBudgetCache(client, c.ledger.markChanged)
 	c.initCredentialsAndQuotas(client, selectTenants, tenantChanged)
 	return c
+}
+
+// initPods creates the cache of all pods.
+func (c *Caches) initPods(client kubernetes.Interface, podChanged func(types.UID, *corev1.Pod)) {
+	c.Pods = informer.New(informer.Options[*corev1.Pod]{
+		Name: "pods", ListWatch: informer.ListWatch(client, client.CoreV1().Pods(metav1.NamespaceAll), nil), Trim: informer.WithDedup(trimPod),
+		PageSize: informer.UserPageSize,
+		Indexers: cache.Indexers{
+			indexNode: func(obj any) ([]string, error) {
+				if pod := obj.(*corev1.Pod); !podstatus.IsTerminal(pod) {
+					return []string{pod.Spec.NodeName}, nil
+				}
+				return nil, nil
+			},
+			indexHoldExpired: func(obj any) ([]string, error) {
+				if metav1.HasLabel(obj.(*corev1.Pod).ObjectMeta, v1alpha1.LabelHoldExpired) {
+					return []string{""}, nil
+				}
+				return nil, nil
+			},
+		},
+		Changed: func(oldObj, newObj *corev1.Pod) {
+			if oldObj != nil && (newObj == nil || oldObj.UID != newObj.UID) {
+				c.ledger.setPod(oldObj.UID, nil)
+				podChanged(oldObj.UID, nil)
+			}
+			if newObj != nil {
+				podChanged(newObj.UID, newObj)
+				c.ledger.setPod(newObj.UID, newObj)
+				c.readiness.observe(newObj)
+				if metav1.HasLabel(newObj.ObjectMeta, v1alpha1.LabelHoldExpired) {
+					c.ledger.markChanged() // its grace period may need to be capped
+				}
+			}
+		},
+	})
+}
+
+// markTwinsNotReady takes the tenants' pods on a deleted node out of their Services at home. Kubernetes deletes them
+// about a minute later, and until then they would stay Ready.
+func (c *Caches) markTwinsNotReady(node string) {
+	for _, pod := range c.Pods.Index(indexNode, node) {
+		if _, isTenant := c.Namespaces.Get("", pod.Namespace); isTenant {
+			c.readiness.markNodeDeleted(pod)
+		}
+	}
 }
 
 // initCredentialsAndQuotas creates the caches of the tenants' credentials and quotas.
@@ -149,7 +193,8 @@ func (c *Caches) takeDeletedNamespaces() []*corev1.Namespace {
 func (c *Caches) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, run := range []func(context.Context){c.RunNodes, c.RunPods, c.Namespaces.Run, c.Requests.Run,
-		c.credentials.Run, c.quotas.Run, c.deviceClasses.Run, c.readiness.run, c.externalNames.services.Run, c.externalNames.run} {
+		c.credentials.Run, c.quotas.Run, c.budgets.Run, c.deviceClasses.Run, c.readiness.run, c.externalNames.services.Run,
+		c.externalNames.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()
@@ -185,7 +230,7 @@ func trimNode(node *corev1.Node) {
 	network := node.Annotations[podnet.AnnotationOVN]
 	node.ObjectMeta = metav1.ObjectMeta{
 		Name: node.Name, UID: node.UID, ResourceVersion: node.ResourceVersion, Labels: node.Labels,
-		CreationTimestamp: node.CreationTimestamp,
+		CreationTimestamp: node.CreationTimestamp, DeletionTimestamp: node.DeletionTimestamp,
 	}
 	if network != "" {
 		node.Annotations = map[string]string{podnet.AnnotationOVN: network}

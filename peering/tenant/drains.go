@@ -3,6 +3,7 @@ package tenant
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,33 +13,37 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// countBudgets is the ResourceQuota key for the number of PodDisruptionBudgets.
-const countBudgets corev1.ResourceName = "count/poddisruptionbudgets.policy"
-
-// cordonedNodes records since when nodes have been cordoned, which is how a drain begins. The zero value is ready to
-// use. It is safe for concurrent use.
+// cordonedNodes records since when nodes have been cordoned, or tainted by an autoscaler, which is how a drain begins.
+// The zero value is ready to use. It is safe for concurrent use.
 type cordonedNodes struct {
 	mu    sync.Mutex
-	since map[string]time.Time // guarded by mu; by node: when this process first saw it cordoned
+	since map[string]time.Time // guarded by mu; by node
 }
 
-// observe records the current state of a node. A nil node was deleted.
-func (c *cordonedNodes) observe(name string, node *corev1.Node, now time.Time) {
+// observe records a change of a node. Either may be nil. For a node that this process sees for the first time, the time
+// that the node itself records counts, so that a restart does not extend the limit.
+func (c *cordonedNodes) observe(before, after *corev1.Node, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	name := cmp.Or(after, before).Name
 	_, known := c.since[name]
 	switch {
-	case node == nil || !node.Spec.Unschedulable:
+	case after == nil || !autoscaler.IsDraining(after):
 		delete(c.since, name)
 	case !known:
 		if c.since == nil {
 			c.since = map[string]time.Time{}
 		}
-		c.since[name] = now
+		if c.since[name] = now; before == nil {
+			c.since[name] = autoscaler.DrainingSince(after, now)
+		}
 	}
 }
 
@@ -57,93 +62,85 @@ func (c *cordonedNodes) overdue(hold time.Duration, now time.Time) (nodes []stri
 	return nodes, next
 }
 
-// namespacesOn returns the namespaces with pods on any of the nodes.
-func (l *ledger) namespacesOn(nodes []string) map[string]bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	out := map[string]bool{}
+// holdLimit returns how many seconds the tenant's pods may hold a cordoned node, or 0 if there is no limit.
+func (t Tenant) holdLimit() int64 {
+	if t.share.DisruptionProtection == "" && t.protection == v1alpha1.DisruptionProtectionJobsOnly {
+		return ptr.Deref(t.share.HoldDrainsSeconds, 0)
+	}
+	return ptr.Deref(t.share.HoldDrainsSeconds, v1alpha1.DefaultHoldDrainsSeconds)
+}
+
+// overduePods returns the tenant's pods on nodes that have been cordoned for longer than its limit.
+func (t *Tenants) overduePods(want Tenant, state *State, namespaces map[string]bool, now time.Time) map[types.UID]*corev1.Pod {
+	if want.holdLimit() == 0 {
+		return nil
+	}
+	const forever = 100 * 365 * 24 * 3600 // keeps the Duration from overflowing
+	nodes, next := t.Caches.cordoned.overdue(time.Duration(min(want.holdLimit(), forever))*time.Second, now)
+	state.requeueAfter = Soonest(state.requeueAfter, next)
+	pods := map[types.UID]*corev1.Pod{}
 	for _, node := range nodes {
-		for owner := range l.byNode[node] {
-			out[owner.namespace] = true
+		for _, pod := range t.Caches.Pods.Index(indexNode, node) {
+			if namespaces[pod.Namespace] {
+				pods[pod.UID] = pod
+			}
 		}
 	}
-	return out
+	return pods
 }
 
-// updateOverdueDrains records the namespaces that have delayed a drain for share.holdDrainsSeconds. They may have no
-// PodDisruptionBudgets until their pods have left the node or it is uncordoned.
-func (t *Tenants) updateOverdueDrains(want Tenant, state *State, now time.Time) {
-	state.overdue = nil
-	if want.share.HoldDrainsSeconds == nil {
-		return
-	}
-	nodes, next := t.Caches.cordoned.overdue(time.Duration(*want.share.HoldDrainsSeconds)*time.Second, now)
-	state.overdue, state.requeueAfter = t.Caches.ledger.namespacesOn(nodes), Soonest(state.requeueAfter, next)
-}
-
-// forbidsBudgets reports whether a namespace of the tenant may have no PodDisruptionBudgets now.
-func (s *State) forbidsBudgets(want Tenant, namespace string) bool {
-	return want.share.HoldDrainsSeconds == nil || s.overdue[namespace]
-}
-
-// usedBudgets returns the number of PodDisruptionBudgets that a quota counts.
-func usedBudgets(quota *corev1.ResourceQuota) int64 {
-	if quota == nil {
-		return 0
-	}
-	used := quota.Status.Used[countBudgets]
-	return used.Value()
-}
-
-// refusesBudgets reports whether the API server enforces a limit of 0 PodDisruptionBudgets for a quota.
-func refusesBudgets(quota *corev1.ResourceQuota) bool {
-	if quota == nil {
-		return false
-	}
-	limit, ok := quota.Status.Hard[countBudgets]
-	return ok && limit.IsZero()
-}
-
-// keepsBudgets reports whether the consumer should create PodDisruptionBudgets. When the share starts to allow them, it
-// stays false until the quotas allow them too, because the consumer reports a rejection to its users and retries
-// slowly.
-func (t *Tenants) keepsBudgets(want Tenant, state *State, previous *v1alpha1.Tenant) bool {
-	if allowed := want.share.HoldDrainsSeconds != nil; !allowed || previous != nil && previous.Terms != nil && previous.Terms.KeepsBudgets {
-		return allowed
-	}
-	for _, namespace := range state.names {
-		if quota, _ := t.Caches.quotas.Get(namespace, objectName); refusesBudgets(quota) && !state.overdue[namespace] {
-			return false
+// limitDrains ends the protection of a batch of overdue pods, and restores that of pods whose node was uncordoned.
+// The budgets of a consumer do not select pods with v1alpha1.LabelHoldExpired. A namespace with another budget is
+// recorded as overdue: it may have none until its pods have left the node or it is uncordoned.
+func (t *Tenants) limitDrains(ctx context.Context, want Tenant, state *State, now time.Time) (err error) {
+	namespaces := t.Caches.NamespacesOf(want.consumer)
+	pods, overdue, writes := t.overduePods(want, state, namespaces, now), map[string]bool{}, map[string]func() error{}
+	maxGrace := max(want.holdLimit(), corev1.DefaultTerminationGracePeriodSeconds)
+	for uid, pod := range pods {
+		if state.overdue[pod.Namespace] || !overdue[pod.Namespace] && len(t.Caches.budgets.Index(indexUnlimited, pod.Namespace)) > 0 {
+			overdue[pod.Namespace] = true
+		}
+		if !metav1.HasLabel(pod.ObjectMeta, v1alpha1.LabelHoldExpired) {
+			writes[string(uid)] = func() error { return t.setHoldExpired(ctx, pod, true) }
+		} else if ptr.Deref(pod.DeletionGracePeriodSeconds, 0) > maxGrace {
+			writes[string(uid)] = func() error {
+				return t.Client.CoreV1().Pods(pod.Namespace).Delete(ctx, pod.Name,
+					metav1.DeleteOptions{GracePeriodSeconds: &maxGrace, Preconditions: metav1.NewUIDPreconditions(string(uid))})
+			}
 		}
 	}
-	return true
+	for _, pod := range t.Caches.Pods.Index(indexHoldExpired, "") {
+		if namespaces[pod.Namespace] && pods[pod.UID] == nil && pod.Spec.NodeName != "" && t.hasNode(pod.Spec.NodeName) {
+			writes[string(pod.UID)] = func() error { return t.setHoldExpired(ctx, pod, false) }
+		}
+	}
+	state.overdue = overdue
+	for _, uid := range state.cursors.holds.next(slices.Collect(maps.Keys(writes)), podBatch) {
+		if writeErr := writes[uid](); writeErr != nil && !apierrors.IsNotFound(writeErr) && !apierrors.IsConflict(writeErr) {
+			err = cmp.Or(err, fmt.Errorf("limit how long the pods of tenant %s hold a node: %w", want.Peering, writeErr))
+		}
+	}
+	return err
 }
 
-// deleteBudgets deletes all PodDisruptionBudgets, whatever their labels, in a batch of the namespaces that may have
-// none and whose quotas count some. The quota that forbids new ones takes a moment to be enforced. One that is created
-// meanwhile changes the count, which causes another reconcile.
-func (t *Tenants) deleteBudgets(ctx context.Context, want Tenant, state *State) (err error) {
-	versions := map[string]string{}
-	for namespace := range t.Caches.NamespacesOf(want.consumer) {
-		quota, _ := t.Caches.quotas.Get(namespace, objectName)
-		if usedBudgets(quota) == 0 || !state.forbidsBudgets(want, namespace) {
-			continue
-		}
-		if version, deleted := state.budgetsDeleted[namespace]; !deleted || version != quota.ResourceVersion {
-			versions[namespace] = quota.ResourceVersion
-		}
+func (t *Tenants) hasNode(name string) bool {
+	_, exists := t.Caches.Nodes.Get("", name)
+	return exists
+}
+
+// setHoldExpired sets or removes v1alpha1.LabelHoldExpired. Once it is removed, the consumer restores the annotations.
+func (t *Tenants) setHoldExpired(ctx context.Context, pod *corev1.Pod, expired bool) error {
+	meta := map[string]any{"uid": pod.UID, "labels": map[string]any{v1alpha1.LabelHoldExpired: nil}}
+	if expired {
+		meta["labels"] = map[string]any{v1alpha1.LabelHoldExpired: "true"}
+		meta["annotations"] = map[string]any{autoscaler.AnnotationSafeToEvict: "true", autoscaler.AnnotationDoNotDisrupt: nil}
 	}
-	// Background propagation removes the finalizers of the garbage collector. A budget that is only terminating still
-	// blocks evictions.
-	opts := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}
-	for _, namespace := range state.cursors.budgets.next(slices.Collect(maps.Keys(versions)), namespaceBatch) {
-		deleteErr := t.Client.PolicyV1().PodDisruptionBudgets(namespace).DeleteCollection(ctx, opts, metav1.ListOptions{})
-		if deleteErr != nil && !apierrors.IsNotFound(deleteErr) {
-			err = cmp.Or(err, fmt.Errorf("delete the PodDisruptionBudgets of tenant %s in %s: %w", want.Peering, namespace, deleteErr))
-			continue
-		}
-		state.budgetsDeleted[namespace] = versions[namespace]
+	patch, err := json.Marshal(map[string]any{"metadata": meta})
+	if err != nil {
+		return err
 	}
+	_, err = t.Client.CoreV1().Pods(pod.Namespace).Patch(ctx, pod.Name, types.MergePatchType, patch,
+		metav1.PatchOptions{FieldManager: providerFieldManager})
 	return err
 }
 

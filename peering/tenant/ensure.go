@@ -76,7 +76,7 @@ type State struct {
 	Kept []string // released tenant namespaces that are retained for their PVCs
 	Over []string // home namespaces that exceed the namespace limit
 
-	overdue map[string]bool // tenant namespaces whose PodDisruptionBudgets have delayed a drain for the maximum time
+	overdue map[string]bool // tenant namespaces with a PodDisruptionBudget that would delay a drain beyond the limit
 	// by tenant namespace: the quota's resourceVersion when PodDisruptionBudgets were last deleted
 	budgetsDeleted map[string]string
 
@@ -174,7 +174,7 @@ func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alp
 	applied, namespacesErr := t.ensureNamespaces(ctx, want, state, slices.Concat(wanted, kept), now)
 
 	o := t.updateOffer(want, state, p, status, now)
-	t.updateOverdueDrains(want, state, now)
+	drainsErr := t.limitDrains(ctx, want, state, now)
 	quotasErr := t.ensureQuotas(ctx, want, state, o, applied)
 	budgetsErr := t.deleteBudgets(ctx, want, state)
 	usable, allReady, bindErr := t.bindNamespaces(ctx, want, state, wanted, previous)
@@ -187,7 +187,7 @@ func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alp
 		Warnings: state.warnings(limit),
 	}
 	status.Tenant.Terms.KeepsBudgets = t.keepsBudgets(want, state, previous)
-	return !allReady || state.cursors.more(), errors.Join(termsErr, dropErr, namespacesErr, quotasErr, budgetsErr, bindErr)
+	return !allReady || state.cursors.more(), errors.Join(termsErr, dropErr, namespacesErr, drainsErr, quotasErr, budgetsErr, bindErr)
 }
 
 // stateFor returns the State of a Peering's tenant. After a change of the share, its terms are looked up again, and all

@@ -4,8 +4,10 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -139,6 +141,37 @@ func TestNodePolicies_Status(t *testing.T) {
 			if (got != "") != (row.refused && restricted) {
 				t.Errorf("%s, by %s: got %q", name, user, got)
 			}
+		}
+	}
+}
+
+// A gateway may renew the Leases of virtual nodes, and nothing else.
+func TestNodePolicies_Leases(t *testing.T) {
+	const gateway = "system:serviceaccount:spillway-node:spillway-gateway"
+	policies := policiesIn(t, "node.yaml")
+	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{corev1.LabelMetadataName: corev1.NamespaceNodeLease}}}
+	virtual := map[string]string{v1alpha1.LabelPeer: "cloud"}
+	lease := func(labels map[string]string, holder string, second int64) *coordinationv1.Lease {
+		return &coordinationv1.Lease{
+			ObjectMeta: metav1.ObjectMeta{Name: "node", Namespace: corev1.NamespaceNodeLease, Labels: labels},
+			Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder, RenewTime: &metav1.MicroTime{Time: time.Unix(second, 0)}},
+		}
+	}
+	for name, row := range map[string]struct {
+		username    string
+		old, object *coordinationv1.Lease
+		want        string
+	}{
+		"a virtual node":        {gateway, lease(virtual, "a", 1), lease(virtual, "a", 2), ""},
+		"a real node":           {gateway, lease(nil, "a", 1), lease(nil, "a", 2), "Leases of virtual nodes"},
+		"labeling a real node":  {gateway, lease(nil, "a", 1), lease(virtual, "a", 2), "Leases of virtual nodes"},
+		"removing the label":    {gateway, lease(virtual, "a", 1), lease(nil, "a", 2), "only change spec.renewTime"},
+		"changing the holder":   {gateway, lease(virtual, "a", 1), lease(virtual, "b", 2), "only change spec.renewTime"},
+		"a kubelet's heartbeat": {"system:node:node", lease(nil, "a", 1), lease(nil, "a", 2), ""},
+	} {
+		got := validate(t, policies, policyRequest{username: row.username, namespace: namespace, old: row.old, object: row.object})
+		if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			t.Errorf("%s: %q, want %q", name, got, row.want)
 		}
 	}
 }

@@ -133,6 +133,17 @@ func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy,
 			t.Fatal(err)
 		}
 	}
+	if s := p.Spec.MatchConstraints.ObjectSelector; s != nil {
+		selector, err := metav1.LabelSelectorAsSelector(s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !slices.ContainsFunc([]runtime.Object{attr.GetObject(), attr.GetOldObject()}, func(o runtime.Object) bool {
+			return o != nil && selector.Matches(labels.Set(o.(metav1.Object).GetLabels()))
+		}) {
+			return false
+		}
+	}
 	return slices.Contains(rule.APIGroups, resource.Group) && slices.Contains(rule.Resources, name) &&
 		(namespace == nil || selector.Matches(labels.Set(namespace.Labels))) &&
 		slices.Contains(rule.Operations, admissionregistrationv1.OperationType(attr.GetOperation()))

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -21,6 +24,7 @@ type priorityClasses struct {
 	standard string
 	scaleUp  string // for pools that grow
 	warning  string // why there is no scaleUp although a pool grows
+	priority v1alpha1.TenantPriority
 }
 
 // priorityClassOf returns the PriorityClass of the pods in a pool.
@@ -34,14 +38,18 @@ func (t Tenant) priorityClassOf(p pool) string {
 // lookUpClasses returns the PriorityClasses for a share.
 func (t *Tenants) lookUpClasses(ctx context.Context, share *v1alpha1.Share) (priorityClasses, error) {
 	requested, err := t.priorityClass(ctx, share.PriorityClassName)
-	if err != nil || len(share.Pools) == 0 {
-		return priorityClasses{standard: requested.Name}, err
+	switch {
+	case err != nil:
+		return priorityClasses{}, err
+	case requested.Name != "" && requested.Value == 0:
+		return priorityClasses{standard: requested.Name, priority: v1alpha1.TenantPriorityEqual}, nil
+	case len(share.Pools) > 0 && share.PriorityClassName != "" && requested.Value >= scaleUpPriority:
+		standard, err := t.priorityClass(ctx, "") // pools that do not grow must not buy nodes
+		return priorityClasses{
+			standard: cmp.Or(standard.Name, requested.Name), scaleUp: requested.Name, priority: t.priorityOf(ctx, &standard),
+		}, err
 	}
-	if share.PriorityClassName != "" && requested.Value >= scaleUpPriority { // pools that do not grow must not buy nodes
-		standard, err := t.priorityClass(ctx, "")
-		return priorityClasses{standard: cmp.Or(standard.Name, requested.Name), scaleUp: requested.Name}, err
-	}
-	classes := priorityClasses{standard: requested.Name}
+	classes := priorityClasses{standard: requested.Name, priority: t.priorityOf(ctx, &requested)}
 	if !slices.ContainsFunc(share.Pools, func(p v1alpha1.SharedPool) bool { return p.Grows != nil }) {
 		return classes, nil
 	}
@@ -59,15 +67,27 @@ func (t *Tenants) lookUpClasses(ctx context.Context, share *v1alpha1.Share) (pri
 	return classes, nil
 }
 
+// priorityOf reports whether a cluster autoscaler runs here that disregards the pods of a class. It only feeds a warning,
+// so a failed lookup counts as no autoscaler.
+func (t *Tenants) priorityOf(ctx context.Context, class *schedulingv1.PriorityClass) v1alpha1.TenantPriority {
+	if class.Value >= scaleUpPriority {
+		return ""
+	}
+	if _, err := t.Client.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, autoscaler.StatusConfigMap, metav1.GetOptions{}); err != nil {
+		return ""
+	}
+	return v1alpha1.TenantPriorityExpendable
+}
+
 // priorityClass returns the requested PriorityClass, or else the chart's. An older chart has none and does not permit the
 // lookup; the result is then the zero value.
 func (t *Tenants) priorityClass(ctx context.Context, requested string) (none schedulingv1.PriorityClass, _ error) {
 	name := cmp.Or(requested, v1alpha1.TenantPriorityClass)
 	class, err := t.Client.SchedulingV1().PriorityClasses().Get(ctx, name, metav1.GetOptions{})
 	switch {
-	case err == nil && class.Value >= 0:
-		return none, fmt.Errorf("PriorityClass %s has the value %d: tenant pods need a value below 0, so that this cluster's own pods "+
-			"take precedence (share.priorityClassName)", name, class.Value)
+	case err == nil && (class.Value > 0 || class.Value == 0 && ptr.Deref(class.PreemptionPolicy, "") != corev1.PreemptNever):
+		return none, fmt.Errorf("PriorityClass %s has the value %d: tenant pods need a value below 0, or 0 with preemptionPolicy Never, "+
+			"so that they never displace this cluster's own pods (share.priorityClassName)", name, class.Value)
 	case err == nil:
 		return *class, nil
 	case requested == "" && (apierrors.IsNotFound(err) || apierrors.IsForbidden(err)):

@@ -22,7 +22,7 @@ import (
 // The readiness gates of a pod are evaluated at home. A tenant may not write pod status here, so it reports the result
 // in an annotation of the twin, and the provider sets the condition of the twin's gate.
 
-// readinessController sets those conditions. It ignores pods without the gate.
+// readinessController sets those conditions, and the Ready condition of twins whose node was deleted.
 type readinessController struct {
 	client kubernetes.Interface
 	queue  workqueue.TypedRateLimitingInterface[readinessUpdate]
@@ -32,7 +32,7 @@ type readinessController struct {
 type readinessUpdate struct {
 	namespace, name string
 	uid             types.UID
-	ready           corev1.ConditionStatus
+	condition       corev1.PodCondition // without a time
 }
 
 func newReadinessController(client kubernetes.Interface) *readinessController {
@@ -71,8 +71,17 @@ func (r *readinessController) observe(pod *corev1.Pod) {
 	if !slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == v1alpha1.ConditionReadyAtHome && c.Status == want
 	}) {
-		r.queue.Add(readinessUpdate{pod.Namespace, pod.Name, pod.UID, want})
+		r.queue.Add(readinessUpdate{pod.Namespace, pod.Name, pod.UID,
+			corev1.PodCondition{Type: v1alpha1.ConditionReadyAtHome, Status: want, Reason: "SaidByHome"}})
 	}
+}
+
+// markNodeDeleted enqueues a pod whose node was deleted. If the node registers again, its kubelet reverts the condition.
+func (r *readinessController) markNodeDeleted(pod *corev1.Pod) {
+	r.queue.Add(readinessUpdate{pod.Namespace, pod.Name, pod.UID, corev1.PodCondition{
+		Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: v1alpha1.ReasonNodeDeleted,
+		Message: "its node " + pod.Spec.NodeName + " was deleted",
+	}})
 }
 
 func (r *readinessController) run(ctx context.Context) {
@@ -93,11 +102,10 @@ func (r *readinessController) run(ctx context.Context) {
 }
 
 func (r *readinessController) patchCondition(ctx context.Context, pod readinessUpdate) error {
+	pod.condition.LastTransitionTime = metav1.Now()
 	patch, err := json.Marshal(map[string]any{
 		"metadata": map[string]any{"uid": pod.uid}, // do not patch a new pod with the same name
-		"status": map[string]any{"conditions": []corev1.PodCondition{{
-			Type: v1alpha1.ConditionReadyAtHome, Status: pod.ready, Reason: "SaidByHome", LastTransitionTime: metav1.Now(),
-		}}},
+		"status":   map[string]any{"conditions": []corev1.PodCondition{pod.condition}},
 	})
 	if err != nil {
 		return err

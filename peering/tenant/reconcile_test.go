@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // fakeProvider reconciles one tenant against a fake client, in a synctest bubble. Its only node has 1000 CPUs.
@@ -194,21 +196,34 @@ func TestEnsure_Budgets(t *testing.T) {
 	for name, row := range map[string]struct {
 		hold     *int64
 		cordoned bool
+		limited  bool // the budget does not select pods whose hold has expired
+		grows    bool
 		allowed  bool
 	}{
-		"holdDrainsSeconds is unset": {},
-		"they may delay drains":      {hold: new(int64(1)), allowed: true},
-		"a drain is overdue":         {hold: new(int64(1)), cordoned: true},
+		"holdDrainsSeconds is unset":             {},
+		"a pool grows":                           {grows: true, allowed: true},
+		"a consumer's budget on an overdue node": {hold: new(int64(1)), cordoned: true, limited: true, allowed: true},
+		"they may delay drains":                  {hold: new(int64(1)), allowed: true},
+		"a drain is overdue":                     {hold: new(int64(1)), cordoned: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := newFakeProvider(t, 1)
 				p.peering.Spec.Share.HoldDrainsSeconds = row.hold
 				namespace := p.want.namespaceName("n0")
+				if row.grows {
+					size := corev1.ResourceList{"cpu": resource.MustParse("8"), "memory": resource.MustParse("8Gi")}
+					p.peering.Spec.Share.Pools = []v1alpha1.SharedPool{{Name: "a", NodeSelector: map[string]string{"pool": "a"},
+						Grows: &v1alpha1.PoolGrowth{UpTo: size, NodeSize: size}}}
+				}
+				budget := &policyv1.PodDisruptionBudget{ObjectMeta: metav1.ObjectMeta{Name: "web"},
+					Spec: policyv1.PodDisruptionBudgetSpec{Selector: &metav1.LabelSelector{}}}
+				if row.limited {
+					budget = translate.Budget(budget, 1, translate.Env{RemoteNamespace: namespace})
+				}
+				p.check(p.client.PolicyV1().PodDisruptionBudgets(namespace).Create(t.Context(), budget, metav1.CreateOptions{}))
 				p.startPod("web", namespace, "1")
-				node := p.stored("nodes", "", "node").(*corev1.Node)
-				node.Spec.Unschedulable = row.cordoned
-				p.check(p.client.CoreV1().Nodes().Update(t.Context(), node, metav1.UpdateOptions{}))
+				p.updateNode(func(n *corev1.Node) { n.Spec.Unschedulable = row.cordoned })
 				p.settle()
 				quota := p.stored("resourcequotas", namespace, objectName).(*corev1.ResourceQuota)
 				quota.Status.Used = corev1.ResourceList{countBudgets: resource.MustParse("1")}

@@ -55,6 +55,8 @@ type Tenant struct {
 	scaleUpClass  string // replaces priorityClass in pools that grow
 	enforced      bool   // pods that violate the terms are rejected
 	volumes       v1alpha1.TenantVolumes
+	priority      v1alpha1.TenantPriority
+	protection    v1alpha1.DisruptionProtection
 
 	ingressNames     v1alpha1.ExternalNames
 	ingressEndpoints v1alpha1.IngressEndpoints

@@ -29,7 +29,7 @@ func (t Tenant) podTerms() *v1alpha1.PodTerms {
 		PriorityClassName: t.priorityClassOf(first), NodeSelector: first.nodeSelector(&t.share),
 		MaxGracePeriodSeconds: t.share.MaxGracePeriodSeconds, TolerableTaints: t.share.TolerableTaints, Enforced: t.enforced,
 		PodSecurity: cmp.Or(t.share.PodSecurity, v1alpha1.PodSecurityBaseline), HomeReadiness: true, Volumes: t.volumes,
-		IngressExternalNames: t.ingressNames,
+		IngressExternalNames: t.ingressNames, DisruptionProtection: t.protection, BudgetPools: t.budgetPools(), Priority: t.priority,
 	}
 }
 
@@ -122,7 +122,9 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 	if previous != nil && previous.Terms != nil {
 		before = *previous.Terms
 	}
-	want.priorityClass = before.PriorityClassName
+	want.priorityClass, want.priority = before.PriorityClassName, before.Priority
+	want.protection = effectiveSetting(want.share.DisruptionProtection, previous, before.DisruptionProtection,
+		v1alpha1.DisruptionProtectionGrowingPools, v1alpha1.DisruptionProtectionJobsOnly)
 	want.volumes = effectiveSetting(want.share.Volumes, previous, before.Volumes, v1alpha1.TenantVolumesPortable, v1alpha1.TenantVolumesAny)
 	want.ingressNames = effectiveSetting(want.share.IngressExternalNames, previous, before.IngressExternalNames,
 		v1alpha1.ExternalNamesRefused, v1alpha1.ExternalNamesAllowed)
@@ -140,20 +142,20 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 		}
 		state.classes = &classes
 	}
-	want.priorityClass, want.scaleUpClass = state.classes.standard, state.classes.scaleUp
+	want.priorityClass, want.scaleUpClass, want.priority = state.classes.standard, state.classes.scaleUp, state.classes.priority
 	return nil
 }
 
-// effectiveSetting returns the share's value if it is set. Otherwise a new tenant gets the strict value, and an
-// existing one keeps its last value. A tenant that predates the setting gets the permissive value.
-func effectiveSetting[T ~string](share T, previous *v1alpha1.Tenant, last, strict, permissive T) T {
+// effectiveSetting returns the share's value if it is set. Otherwise a new tenant gets the current default, and an
+// existing one keeps its last value. A tenant that predates the setting gets the legacy value.
+func effectiveSetting[T ~string](share T, previous *v1alpha1.Tenant, last, current, legacy T) T {
 	switch {
 	case share != "":
 		return share
 	case previous == nil:
-		return strict
+		return current
 	}
-	return cmp.Or(last, permissive)
+	return cmp.Or(last, legacy)
 }
 
 // shouldEnforce reports whether pods that violate the terms are rejected. Older consumers do not know the terms, so a

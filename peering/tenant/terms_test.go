@@ -20,6 +20,7 @@ import (
 	ktesting "k8s.io/client-go/testing"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/autoscaler"
 	"github.com/spillway-dev/spillway/internal/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/peeringtest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -224,6 +225,7 @@ func TestTenants_PublishesTerms(t *testing.T) {
 		MaxGracePeriodSeconds: share.MaxGracePeriodSeconds, PodSecurity: v1alpha1.PodSecurityBaseline,
 		Volumes:              v1alpha1.TenantVolumesPortable,
 		IngressExternalNames: v1alpha1.ExternalNamesRefused,
+		DisruptionProtection: v1alpha1.DisruptionProtectionGrowingPools,
 		HomeReadiness:        true, Enforced: true}, first.Terms); diff != "" {
 		t.Errorf("terms (-want +got):\n%s", diff)
 	}
@@ -298,6 +300,33 @@ func TestEffectiveSetting(t *testing.T) {
 		if got := effectiveSetting(row.said, row.previous, before, v1alpha1.TenantVolumesPortable,
 			v1alpha1.TenantVolumesAny); got != row.want {
 			t.Errorf("%s may mount %s, want %s", name, got, row.want)
+		}
+	}
+}
+
+func TestTenants_Priority(t *testing.T) {
+	pools := []v1alpha1.SharedPool{{Name: "fixed"}, {Name: "spot", Grows: &v1alpha1.PoolGrowth{}}}
+	for name, row := range map[string]struct {
+		share      v1alpha1.Share
+		autoscaled bool
+		want       priorityClasses
+	}{
+		"the default": {want: priorityClasses{standard: v1alpha1.TenantPriorityClass}},
+		"beside the cluster autoscaler": {autoscaled: true,
+			want: priorityClasses{standard: v1alpha1.TenantPriorityClass, priority: v1alpha1.TenantPriorityExpendable}},
+		"trusted, in all pools": {share: v1alpha1.Share{PriorityClassName: v1alpha1.TrustedPriorityClass, Pools: pools}, autoscaled: true,
+			want: priorityClasses{standard: v1alpha1.TrustedPriorityClass, priority: v1alpha1.TenantPriorityEqual}},
+	} {
+		objects := []runtime.Object{
+			&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.TenantPriorityClass}, Value: -1000000},
+			&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.TrustedPriorityClass}, PreemptionPolicy: new(corev1.PreemptNever)},
+		}
+		if row.autoscaled {
+			objects = append(objects, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: autoscaler.StatusConfigMap, Namespace: "kube-system"}})
+		}
+		got, err := (&Tenants{Client: informertest.NewClientset(objects...)}).lookUpClasses(t.Context(), &row.share)
+		if err != nil || got != row.want {
+			t.Errorf("%s: %+v, %v; want %+v", name, got, err, row.want)
 		}
 	}
 }

@@ -87,14 +87,14 @@ func trimSlice(slice *discoveryv1.EndpointSlice) {
 }
 
 // trimPod keeps a pod's identity, pool, node, requests, phase and unschedulable condition for the ledger, its readiness
-// gate, its IPs for the tunnel, and one label for Tenants.shouldEnforce. The cache holds every pod of the cluster, so it
-// accounts for most of a provider's memory.
+// gate, its IPs for the tunnel, and the labels for shouldEnforce and limitDrains. The cache holds every pod of the
+// cluster, so it accounts for most of a provider's memory.
 func trimPod(pod *corev1.Pod) {
 	ready, conditions := readinessGateState(pod)
 	if c, ok := unschedulableCondition(pod); ok {
 		conditions = append(conditions, c)
 	}
-	meta := trimmedMeta(&pod.ObjectMeta, v1alpha1.LabelTerms, v1alpha1.LabelPool)
+	meta := trimmedMeta(&pod.ObjectMeta, v1alpha1.LabelTerms, v1alpha1.LabelPool, v1alpha1.LabelHoldExpired)
 	meta.Annotations, meta.DeletionTimestamp, meta.DeletionGracePeriodSeconds = ready, pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds
 	spec := corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, Overhead: summedRequests(pod)}
 	if ready != nil {

@@ -127,11 +127,12 @@ type Share struct {
 	// +kubebuilder:validation:Minimum=1
 	MaxNamespaces *int32 `json:"maxNamespaces,omitempty"`
 
-	// priorityClassName is the PriorityClass of the tenant's pods. Its value must be negative, so that this cluster's
-	// pods, whose default priority is 0, are scheduled first and can preempt them. A cluster autoscaler adds nodes for
-	// the tenant's pods only if the value is at least -10. With pools, such a class applies only to those that grow, and
-	// a lower one only to the others. Defaults to spillway-tenant (-1000000), and for pools that grow to
-	// spillway-tenant-scale-up (-10). Both are installed with Spillway.
+	// priorityClassName is the PriorityClass of the tenant's pods. With a negative value, this cluster's pods, whose
+	// default priority is 0, are scheduled first and can preempt them. A cluster autoscaler adds nodes for the tenant's
+	// pods only if the value is at least -10. With pools, such a class applies only to those that grow, and a lower one
+	// only to the others. A class with the value 0 and preemptionPolicy Never, such as spillway-tenant-trusted, applies to
+	// all pools. Other classes are refused. Defaults to spillway-tenant (-1000000), and for pools that grow to
+	// spillway-tenant-scale-up (-10). All three are installed with Spillway.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="priorityClassName must be a valid PriorityClass name: a-z, 0-9, - and ., starting and ending with a letter or digit"
@@ -143,11 +144,22 @@ type Share struct {
 	// +kubebuilder:validation:Minimum=1
 	MaxGracePeriodSeconds *int64 `json:"maxGracePeriodSeconds,omitempty"`
 
-	// holdDrainsSeconds is how long the tenant's PodDisruptionBudgets may block the drain of a node, in seconds since the
-	// node was cordoned. After that, Spillway deletes all budgets in the tenant's namespaces with pods on the node, and
-	// allows none until those pods have left or the node is uncordoned. Budgets also delay scale-down by an autoscaler.
-	// At least 1. If unset (the default), Spillway deletes every PodDisruptionBudget in the tenant's namespaces,
-	// including your own.
+	// disruptionProtection specifies where the tenant's pods are protected from autoscalers and drains like this cluster's
+	// own: by PodDisruptionBudgets, by the annotations do-not-disrupt and safe-to-evict, and by the cluster autoscaler's
+	// rules for bare pods and local storage. This can delay consolidation and drift without a limit; holdDrainsSeconds
+	// limits how long it delays a drain. GrowingPools: in pools that grow. All: on all nodes. JobsOnly: only the
+	// annotations of Jobs' pods in pools that grow. None: nowhere. Defaults to GrowingPools, or to JobsOnly for a tenant
+	// from chart 0.3 or older.
+	// +optional
+	// +kubebuilder:validation:Enum=None;JobsOnly;GrowingPools;All
+	DisruptionProtection DisruptionProtection `json:"disruptionProtection,omitempty"`
+
+	// holdDrainsSeconds is how long the tenant's pods may hold a node, in seconds since it was cordoned, or tainted by
+	// Karpenter or the cluster autoscaler. After that, PodDisruptionBudgets and annotations no longer protect the pods on
+	// that node, and their grace periods are capped at this value or 30 s, whichever is longer. If it is set, the tenant's
+	// budgets apply on all nodes, regardless of disruptionProtection. Where they apply nowhere, Spillway deletes every
+	// budget in the tenant's namespaces, including your own. At least 1. Defaults to 3600, or to no limit for a tenant
+	// from chart 0.3 or older while disruptionProtection is unset.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	HoldDrainsSeconds *int64 `json:"holdDrainsSeconds,omitempty"`
@@ -184,6 +196,29 @@ type NamespaceNames string
 const (
 	NamespaceNamesSuffixed   NamespaceNames = "Suffixed"
 	NamespaceNamesSameIfFree NamespaceNames = "SameIfFree"
+)
+
+// DisruptionProtection specifies where a tenant's pods are protected from autoscalers and drains.
+type DisruptionProtection string
+
+// Values of Share.DisruptionProtection.
+const (
+	DisruptionProtectionNone         DisruptionProtection = "None"
+	DisruptionProtectionJobsOnly     DisruptionProtection = "JobsOnly"
+	DisruptionProtectionGrowingPools DisruptionProtection = "GrowingPools"
+	DisruptionProtectionAll          DisruptionProtection = "All"
+)
+
+// DefaultHoldDrainsSeconds is the default of Share.HoldDrainsSeconds.
+const DefaultHoldDrainsSeconds = 3600
+
+// TenantPriority is how the priority of a tenant's pods compares with that of the provider's own.
+type TenantPriority string
+
+// Values of PodTerms.Priority.
+const (
+	TenantPriorityEqual      TenantPriority = "Equal"
+	TenantPriorityExpendable TenantPriority = "Expendable"
 )
 
 // PodSecurityLevel is a level of the Pod Security Standards.
@@ -254,6 +289,21 @@ type PodTerms struct {
 	// keepsBudgets is true if the consumer's PodDisruptionBudgets can delay node drains in the provider.
 	// +optional
 	KeepsBudgets bool `json:"keepsBudgets,omitempty"`
+
+	// budgetPools lists the pools to which keepsBudgets applies. If empty, it applies to all nodes.
+	// +optional
+	// +listType=set
+	BudgetPools []string `json:"budgetPools,omitempty"`
+
+	// disruptionProtection is the effective value of share.disruptionProtection. Empty means JobsOnly.
+	// +optional
+	DisruptionProtection DisruptionProtection `json:"disruptionProtection,omitempty"`
+
+	// priority describes the priority of the pods outside pools that grow. Equal: that of the provider's own pods.
+	// Expendable: so low that the provider's cluster autoscaler deletes nodes that run nothing else. Empty: below that of
+	// the provider's own pods.
+	// +optional
+	Priority TenantPriority `json:"priority,omitempty"`
 
 	// podSecurity is the Pod Security Standard that the pods must meet. If empty, it is unknown.
 	// +optional

@@ -11,6 +11,9 @@ const (
 	ConditionReadyAtHome = "spillway.dev/ReadyAtHome"
 )
 
+// ReasonNodeDeleted is the reason of the Ready condition that a provider sets on the twins of a deleted Node.
+const ReasonNodeDeleted = "NodeDeleted"
+
 // Reasons of PodConditionOffloaded for a pod that waits for capacity in the peer.
 const (
 	// ReasonTwinUnschedulable means that the provider's scheduler finds no node for the twin.
@@ -51,3 +54,6 @@ const (
 	// ReasonExportSendFailed (False) means that the export cannot be sent to the peer.
 	ReasonExportSendFailed = "SendFailed"
 )
+
+// AnnotationTunnelDown is on a virtual node while the tunnel to its peer is down. No pod bursts to it then.
+const AnnotationTunnelDown = "spillway.dev/tunnel-down"

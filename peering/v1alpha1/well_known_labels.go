@@ -31,8 +31,11 @@ const (
 	// its Services.
 	OffloadServices = "services"
 
-	// LabelGateway makes a Node a gateway of the tunnel. Its value is ignored.
+	// LabelGateway makes a Node a gateway of the tunnel. Spillway removes it only if its value is GatewayManaged.
 	LabelGateway = "spillway.dev/gateway"
+
+	// GatewayManaged is the value of LabelGateway on the nodes that `spillway install` or the controller has chosen.
+	GatewayManaged = "installed"
 
 	// LabelIngressController marks the namespace of an ingress controller in a provider. Its value is the IngressClass.
 	// The pods in that namespace can reach the tenants that have this class as share.ingressClassName.
@@ -52,6 +55,10 @@ const (
 	// LabelPool is the name of the provider's pool that a virtual node represents. On a twin, it is the pool that the twin
 	// counts towards; a twin without it counts towards the first.
 	LabelPool = "spillway.dev/pool"
+
+	// LabelHoldExpired marks a twin whose node has been cordoned for longer than share.holdDrainsSeconds. The provider sets
+	// and removes it. The copies of PodDisruptionBudgets do not select such twins, and no annotation protects them.
+	LabelHoldExpired = "spillway.dev/hold-expired"
 
 	// LabelZone is the zone of the provider's offered nodes, if they share one. It replaces
 	// topology.kubernetes.io/zone, so that the consumer does not treat a peer as one of its own zones.

@@ -15,6 +15,9 @@ const (
 	// the cluster autoscaler adds and keeps nodes.
 	ScaleUpPriorityClass = "spillway-tenant-scale-up"
 
+	// TrustedPriorityClass gives the pods of a trusted tenant the default priority, 0, without preemption.
+	TrustedPriorityClass = "spillway-tenant-trusted"
+
 	// WebhookName is the name of the MutatingWebhookConfiguration that applies OffloadPolicies, of the
 	// ValidatingWebhookConfiguration that enforces shares, and of their Service and certificate Secret in
 	// SystemNamespace.

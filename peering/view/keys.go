@@ -82,19 +82,17 @@ func (v *View) keySecrets() network.Secrets {
 // an agent with a kubeconfig.
 type keyReader struct {
 	cache.ListerWatcher // with the agent's own credentials
-	fallback            cache.ListerWatcherWithContext
 	cfg                 Config
 
 	mu      sync.Mutex
-	gateway cache.ListerWatcherWithContext // guarded by mu; nil if a new token is needed
-	renewAt time.Time                      // guarded by mu
+	gateway kubernetes.Interface // guarded by mu; nil if a new token is needed
+	renewAt time.Time            // guarded by mu
 }
 
 var _ cache.ListerWatcherWithContext = (*keyReader)(nil) // the Reflector prefers this interface
 
 func newKeyReader(cfg Config) *keyReader {
-	own := keysListWatch(cfg.Client)
-	return &keyReader{ListerWatcher: own, fallback: cache.ToListerWatcherWithContext(own), cfg: cfg}
+	return &keyReader{ListerWatcher: keysListWatch(cfg.Client), cfg: cfg}
 }
 
 func keysListWatch(client kubernetes.Interface) cache.ListerWatcher {
@@ -105,17 +103,22 @@ func keysListWatch(client kubernetes.Interface) cache.ListerWatcher {
 
 // ListWithContext implements [cache.ListerWithContext].
 func (r *keyReader) ListWithContext(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-	return withCredentials(ctx, r, func(lw cache.ListerWatcherWithContext) (runtime.Object, error) { return lw.ListWithContext(ctx, o) })
+	return withCredentials(ctx, r, func(client kubernetes.Interface) (runtime.Object, error) {
+		return cache.ToListerWatcherWithContext(keysListWatch(client)).ListWithContext(ctx, o)
+	})
 }
 
 // WatchWithContext implements [cache.WatcherWithContext]. A watch times out after a few minutes, and the next one gets
 // a valid token.
 func (r *keyReader) WatchWithContext(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-	return withCredentials(ctx, r, func(lw cache.ListerWatcherWithContext) (watch.Interface, error) { return lw.WatchWithContext(ctx, o) })
+	return withCredentials(ctx, r, func(client kubernetes.Interface) (watch.Interface, error) {
+		return cache.ToListerWatcherWithContext(keysListWatch(client)).WatchWithContext(ctx, o)
+	})
 }
 
-func withCredentials[T any](ctx context.Context, r *keyReader, call func(cache.ListerWatcherWithContext) (T, error)) (T, error) {
-	gateway, err := r.gatewayListWatch(ctx)
+// withCredentials calls call with a client of the gateway ServiceAccount, or else with the agent's own.
+func withCredentials[T any](ctx context.Context, r *keyReader, call func(kubernetes.Interface) (T, error)) (T, error) {
+	gateway, err := r.gatewayClient(ctx)
 	if err == nil {
 		got, err := call(gateway)
 		if apierrors.IsUnauthorized(err) {
@@ -125,7 +128,7 @@ func withCredentials[T any](ctx context.Context, r *keyReader, call func(cache.L
 	}
 	var zero T
 	if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) { // an older chart lacks the ServiceAccount
-		if got, ownErr := call(r.fallback); ownErr == nil {
+		if got, ownErr := call(r.cfg.Client); ownErr == nil {
 			return got, nil
 		}
 	}
@@ -139,8 +142,8 @@ func (r *keyReader) resetToken() {
 	r.gateway = nil
 }
 
-// gatewayListWatch returns a ListerWatcher that uses a gateway token. It renews the token after 80% of its lifetime.
-func (r *keyReader) gatewayListWatch(ctx context.Context) (cache.ListerWatcherWithContext, error) {
+// gatewayClient returns a client that uses a gateway token. It renews the token after 80% of its lifetime.
+func (r *keyReader) gatewayClient(ctx context.Context) (kubernetes.Interface, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
@@ -161,6 +164,6 @@ func (r *keyReader) gatewayListWatch(ctx context.Context) (cache.ListerWatcherWi
 	if err != nil {
 		return nil, fmt.Errorf("create client for the gateway keys: %w", err)
 	}
-	r.gateway, r.renewAt = cache.ToListerWatcherWithContext(keysListWatch(client)), now.Add(token.Status.ExpirationTimestamp.Sub(now)*4/5)
+	r.gateway, r.renewAt = client, now.Add(token.Status.ExpirationTimestamp.Sub(now)*4/5)
 	return r.gateway, nil
 }

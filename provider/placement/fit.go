@@ -162,6 +162,9 @@ func unavailableReason(n *corev1.Node) string {
 	if NodeReady(n) == nil || n.DeletionTimestamp != nil {
 		return "is not Ready"
 	}
+	if _, down := n.Annotations[v1alpha1.AnnotationTunnelDown]; down {
+		return "has a tunnel that is down"
+	}
 	return ""
 }
 

@@ -71,6 +71,11 @@ func TestDecide_Overflow(t *testing.T) {
 				"Wait a-1: NoPeerHasRoom: " + stillUnschedulable +
 				"No peer accepts it: west has no capacity for cpu 3 (cpu 1 free); east has no capacity for cpu 3 (cpu 1 free)\n",
 		},
+		"the tunnel is down": {
+			change: func(in *Input) { in.Nodes[1].Annotations = map[string]string{v1alpha1.AnnotationTunnelDown: "true"} },
+			pods:   []Pod{newPod("web-1", unschedulableFor(10*time.Second))},
+			want:   "Overflow web-1 east: NoRoomAtHome: " + unschedulable10s + "Sent to east, the only peer with capacity\n",
+		},
 		"cordoned and not Ready": {
 			change: func(in *Input) {
 				in.Nodes[1].Spec.Unschedulable = true

@@ -197,6 +197,7 @@ func samePodCondition(a, b corev1.PodCondition) bool {
 func sameNode(a, b *corev1.Node) bool {
 	return a.Spec.Unschedulable == b.Spec.Unschedulable && maps.Equal(a.Labels, b.Labels) &&
 		a.Annotations[v1alpha1.AnnotationCapacity] == b.Annotations[v1alpha1.AnnotationCapacity] &&
+		a.Annotations[v1alpha1.AnnotationTunnelDown] == b.Annotations[v1alpha1.AnnotationTunnelDown] &&
 		a.DeletionTimestamp.Equal(b.DeletionTimestamp) && equality.Semantic.DeepEqual(a.Spec.Taints, b.Spec.Taints) &&
 		equality.Semantic.DeepEqual(a.Status.Allocatable, b.Status.Allocatable) &&
 		slices.Equal(a.Status.DeclaredFeatures, b.Status.DeclaredFeatures) &&

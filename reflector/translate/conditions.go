@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -97,6 +98,10 @@ func mirroredCondition(local, twin *corev1.Pod, kind corev1.PodConditionType, ob
 	c.Message = LocalizeMessage(c.Message, twin.Namespace, local.Namespace)
 	if kind == corev1.PodReady && len(local.Spec.ReadinessGates) > 0 {
 		c = applyReadinessGates(local, readyIgnoringGate(twin, c))
+	}
+	if (kind == corev1.PodReady || kind == corev1.ContainersReady) && c.Status == corev1.ConditionTrue && podstatus.IsTerminal(twin) {
+		// Only a kubelet clears them with the phase. A PodDisruptionBudget would count the pod as healthy.
+		c.Status, c.Reason = corev1.ConditionFalse, "Pod"+string(twin.Status.Phase)
 	}
 	c.ObservedGeneration = conditionGeneration(local, kind, remote.ObservedGeneration, observed)
 	return &c

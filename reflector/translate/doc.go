@@ -17,6 +17,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // ReasonDeletionByProvider on the DisruptionTarget condition means that the provider, not home, deleted the twin.
@@ -39,6 +41,11 @@ type Terms struct {
 	Taints        []string          // taints that twins may tolerate, as KEY or KEY=VALUE; shared, never modified
 	Readiness     bool              // whether the provider supports v1alpha1.ConditionReadyAtHome
 	Namespace     types.UID         // UID of the tenant namespace; empty if unknown
+
+	// Protection is where twins are protected from autoscalers; empty if unknown. It also applies to existing twins.
+	Protection v1alpha1.DisruptionProtection
+	// BudgetPools are the pools in which PodDisruptionBudgets apply; empty for all. It is shared and never modified.
+	BudgetPools []string
 }
 
 // Pool is the provider's pool that a twin runs in. It applies only when a twin is created.

@@ -46,7 +46,7 @@ type patchMap map[string]any
 // Without managedFields nothing is removed; TrimTwin keeps the entries that are needed.
 //
 // Changes that the provider declined (v1alpha1.AnnotationDeclined) are not sent again until the value at home changes.
-// Env.Terms are ignored: an existing twin keeps the terms that it was created with. There is no patch once either pod
+// An existing twin keeps the Env.Terms that it was created with, except Protection. There is no patch once either pod
 // is terminal or being deleted.
 //
 // The caller must have checked that twin belongs to local (v1alpha1.AnnotationOriginUID).
@@ -95,6 +95,7 @@ func podDrift(local, twin *corev1.Pod, env Env) patchMap {
 	if len(twin.ManagedFields) > 0 {
 		labels, annotations = removeStaleKeys(local, twin, labels, annotations)
 	}
+	annotations = protectionDrift(local, twin, env, annotations)
 	if twin.Labels[v1alpha1.LabelNode] != env.NodeName {
 		labels = setKey(labels, v1alpha1.LabelNode, env.NodeName)
 	}

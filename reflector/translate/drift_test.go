@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -185,7 +186,7 @@ func TestDrift(t *testing.T) {
 		},
 		"a twin from an older version has autoscaler annotations": {
 			change: func(p pods) {
-				annotations := map[string]string{annotationSafeToEvict: "false", "karpenter.sh/do-not-disrupt": "true", "note": "hello"}
+				annotations := map[string]string{autoscaler.AnnotationSafeToEvict: "false", "karpenter.sh/do-not-disrupt": "true", "note": "hello"}
 				p.local.Annotations, p.twin.Annotations = annotations, map[string]string{v1alpha1.AnnotationImages: imageHashes(&p.local.Spec)}
 				for key, value := range annotations {
 					p.twin.Annotations[key] = value

@@ -28,9 +28,9 @@ func Twin(local *corev1.Pod, env Env) *corev1.Pod {
 		twin.Labels[v1alpha1.LabelIsolated] = v1alpha1.IsolatedIngress
 	}
 	twin.Annotations[v1alpha1.AnnotationImages] = imageHashes(&local.Spec)
-	twin.Annotations[annotationSafeToEvict] = "true" // regardless of the local annotation and of local storage
+	applyProtection(twin, local, env)
 	applyTerms(twin, env)
-	applyPool(twin, local, env.Pool)
+	applyPool(twin, env.Pool)
 	addReadyAtHomeGate(twin, local, env)
 	return twin
 }

@@ -11,15 +11,11 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-const (
-	// annotationDoNotDisrupt keeps Karpenter from consolidating a pod's node.
-	annotationDoNotDisrupt = "karpenter.sh/do-not-disrupt"
-	// noScaleUpNode is the name of no node. It shows in twins why they have the requirement of preventScaleUp.
-	noScaleUpNode = "no-scale-up.spillway.dev"
-)
+// noScaleUpNode is the name of no node. It shows in twins why they have the requirement of preventScaleUp.
+const noScaleUpNode = "no-scale-up.spillway.dev"
 
 // applyPool assigns a new twin to the provider's pool, if there is one.
-func applyPool(twin, local *corev1.Pod, pool Pool) {
+func applyPool(twin *corev1.Pod, pool Pool) {
 	if pool.Name == "" {
 		return
 	}
@@ -34,8 +30,6 @@ func applyPool(twin, local *corev1.Pod, pool Pool) {
 	}
 	if !pool.Grows {
 		preventScaleUp(&twin.Spec)
-	} else if owner := metav1.GetControllerOfNoCopy(local); owner != nil && owner.Kind == "Job" {
-		keepDisruptionAnnotations(twin, local)
 	}
 }
 
@@ -49,17 +43,6 @@ func tolerationFor(taint string) corev1.Toleration {
 		return corev1.Toleration{Key: key, Operator: corev1.TolerationOpEqual, Value: value}
 	}
 	return corev1.Toleration{Key: taint, Operator: corev1.TolerationOpExists}
-}
-
-// keepDisruptionAnnotations lets the twin of a Job's pod keep its node. The node was added for the tenant, and the pod
-// ends by itself.
-func keepDisruptionAnnotations(twin, local *corev1.Pod) {
-	if value, ok := local.Annotations[annotationDoNotDisrupt]; ok {
-		twin.Annotations[annotationDoNotDisrupt] = value
-	}
-	if local.Annotations[annotationSafeToEvict] == "false" {
-		twin.Annotations[annotationSafeToEvict] = "false"
-	}
 }
 
 // preventScaleUp keeps Karpenter, which ignores priorities, from adding a node for a pending twin. It adds a field

@@ -78,31 +78,6 @@ func TestEvent_ScaleUpPrevented(t *testing.T) {
 	}
 }
 
-func TestTwin_DisruptionAnnotations(t *testing.T) {
-	const kept, dropped = "true/false", "/true"
-	for name, row := range map[string]struct {
-		owner string
-		pool  Pool
-		want  string
-	}{
-		"a Job in a growing pool":        {"Job", Pool{Name: "a", Grows: true}, kept},
-		"a Job in a fixed pool":          {"Job", Pool{Name: "a"}, dropped},
-		"a Job without pools":            {"Job", Pool{}, dropped},
-		"a ReplicaSet in a growing pool": {"ReplicaSet", Pool{Name: "a", Grows: true}, dropped},
-	} {
-		t.Run(name, func(t *testing.T) {
-			local := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-				Annotations:     map[string]string{annotationDoNotDisrupt: "true", annotationSafeToEvict: "false"},
-				OwnerReferences: []metav1.OwnerReference{{Kind: row.owner, Controller: new(true)}},
-			}}
-			got := Twin(local, Env{Pool: row.pool}).Annotations
-			if got[annotationDoNotDisrupt]+"/"+got[annotationSafeToEvict] != row.want {
-				t.Errorf("annotations %v, want %s", got, row.want)
-			}
-		})
-	}
-}
-
 func TestTwin_Kueue(t *testing.T) {
 	const queue, parent = "kueue.x-k8s.io/queue-name", "kueue.x-k8s.io/pod-suspending-parent"
 	local := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{

@@ -12,14 +12,11 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// annotationSafeToEvict tells the cluster autoscaler whether it may evict a pod to scale down a node.
-const annotationSafeToEvict = "cluster-autoscaler.kubernetes.io/safe-to-evict"
-
 // defaultGrace is the API server's default for terminationGracePeriodSeconds.
 const defaultGrace int64 = corev1.DefaultTerminationGracePeriodSeconds
 
 // isAutoscalerAnnotation reports whether an annotation controls a node autoscaler or the descheduler. These are not
-// reflected, because only the provider decides whether to keep its nodes.
+// reflected as they are, because the provider decides whether they may keep its nodes; see applyProtection.
 func isAutoscalerAnnotation(key string) bool {
 	for _, prefix := range [...]string{
 		"cluster-autoscaler.kubernetes.io/", "autoscaling.x-k8s.io/", "karpenter.sh/", "descheduler.alpha.kubernetes.io/",

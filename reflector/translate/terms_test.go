@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -21,7 +22,7 @@ func termsEnv() Env {
 func TestTwin_Terms(t *testing.T) {
 	local := webPod()
 	local.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web", UID: "rs"}}
-	local.Annotations[annotationSafeToEvict] = "false"
+	local.Annotations[autoscaler.AnnotationSafeToEvict] = "false"
 	local.Annotations["karpenter.sh/do-not-disrupt"] = "true"
 	local.Spec.PriorityClassName = "critical-at-home"
 	local.Spec.NodeSelector = map[string]string{corev1.LabelArchStable: "arm64", "pool": "home", "disk": "ssd"}
@@ -54,7 +55,7 @@ func TestTwin_Terms(t *testing.T) {
 			if diff := gocmp.Diff(row.owner, twin.OwnerReferences); diff != "" {
 				t.Errorf("owners (-want +got):\n%s", diff)
 			}
-			if _, pinned := twin.Annotations["karpenter.sh/do-not-disrupt"]; pinned || twin.Annotations[annotationSafeToEvict] != "true" {
+			if _, pinned := twin.Annotations["karpenter.sh/do-not-disrupt"]; pinned || twin.Annotations[autoscaler.AnnotationSafeToEvict] != "true" {
 				t.Errorf("these annotations block scale-down in the provider: %v", twin.Annotations)
 			}
 		})

@@ -115,6 +115,12 @@ spec:
             - --tunnel-port={{ include "spillway.port" . }}
             {{- with .Values.network }}
             - --gateways={{ .gateways }}
+            {{- if and $.Values.node.enabled .gatewayNodeSelector }}
+            - --standby-gateways={{ dig "standbyGateways" 1 . }}
+            {{- range $key, $value := .gatewayNodeSelector }}
+            - {{ printf "--gateway-node-selector=%s=%v" $key $value | quote }}
+            {{- end }}
+            {{- end }}
             {{- with .podRanges }}
             - --pod-ranges={{ join "," . }}
             {{- end }}
@@ -148,6 +154,7 @@ spec:
             - --host-network
             {{- end }}
             {{- end }}
+            - --drain-streams={{ max 0 (sub $c.terminationGracePeriodSeconds 3) }}s
             - --cluster-domain={{ .Values.clusterDomain }}
             - --log-level={{ .Values.logLevel }}
             {{- with .Values.tracing }}

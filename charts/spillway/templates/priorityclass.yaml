@@ -43,4 +43,15 @@ value: -10
 preemptionPolicy: Never
 globalDefault: false
 description: "Pods that other clusters offload to a pool that grows. Autoscalers add nodes for them."
+---
+# For the pods of trusted tenants. They rank with this cluster's own pods, and preempt none.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: spillway-tenant-trusted
+  labels: {{- include "spillway.labels" (list . "controller") | nindent 4 }}
+value: 0
+preemptionPolicy: Never
+globalDefault: false
+description: "Pods that trusted clusters offload to this one. They have the default priority."
 {{- end }}

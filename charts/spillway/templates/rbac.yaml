@@ -65,18 +65,23 @@ rules:
     resources: [customresourcedefinitions]
     resourceNames: [clusterprofiles.multicluster.x-k8s.io]
     verbs: [list, watch]
-  # Manage virtual nodes. As a provider, read the capacity of real nodes.
+  # Manage virtual nodes, and the labels of gateways. As a provider, read the capacity of real nodes.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     resources: [nodes/status]
     verbs: [patch]
+  # Give each virtual node a CSINode, without which the cluster autoscaler can stop.
+  - apiGroups: [storage.k8s.io]
+    resources: [csinodes]
+    verbs: [create, patch]
   # Virtual node heartbeats and leader election.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, update]
-  # Manage the pods on virtual nodes. As a provider, read the resource requests of all pods.
+  # Manage the pods on virtual nodes. As a provider, read the resource requests of all pods, and end the protection of
+  # tenants' pods that hold a node for too long.
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, patch, delete]
@@ -434,7 +439,7 @@ subjects:
     name: spillway-node
     namespace: spillway-node
 ---
-# Agents on gateways use this ServiceAccount to read the gateway keys. No pod runs as it.
+# Agents on gateways use this ServiceAccount to read the gateway keys and to renew Leases. No pod runs as it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -461,6 +466,34 @@ kind: RoleBinding
 metadata:
   name: spillway-gateway
   namespace: {{ .Release.Namespace }}
+  labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: spillway-gateway
+subjects:
+  - kind: ServiceAccount
+    name: spillway-gateway
+    namespace: spillway-node
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: spillway-gateway
+  namespace: kube-node-lease
+  labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
+rules:
+  # Renew the Leases of virtual nodes while no controller runs. The admission policy spillway-gateway-leases denies all
+  # other changes.
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    verbs: [get, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: spillway-gateway
+  namespace: kube-node-lease
   labels: {{- include "spillway.labels" (list . "node") | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io

@@ -52,6 +52,9 @@ func (s *clusterState) gather(ctx context.Context, a *agentClient) error {
 	if s.peering.Spec.Share != nil {
 		s.inventory = nodegroups.Read(ctx, c, list.Items)
 	}
+	if s.peering.Spec.Borrow != nil {
+		s.limits = nodegroups.ReadLimits(ctx, c)
+	}
 	slices.SortFunc(s.nodes, func(a, b nodeState) int { return strings.Compare(a.name, b.name) })
 	s.cni, s.obstacle = detectCNI(ctx, c)
 	s.lookups = resolveEndpoints(ctx, s.peering)

@@ -23,6 +23,7 @@ func checkCapacity(snap snapshot) []console.Finding {
 		}
 		if s.peering.Spec.Borrow != nil {
 			findings = append(findings, checkVirtualNodes(s, snap.now)...)
+			findings = append(findings, s.limits.Check(s.context, len(s.nodes), len(s.virtualNodes))...)
 		}
 		if s.peering.Spec.Share != nil {
 			findings = append(findings, checkShare(s)...)

@@ -33,6 +33,7 @@ type clusterState struct {
 	nodes          []nodeState           // real nodes, sorted by name
 	virtualNodes   []corev1.Node         // of all peers
 	inventory      nodegroups.Inventory  // empty unless the cluster shares
+	limits         *nodegroups.Limits    // nil unless the cluster borrows and runs the cluster autoscaler
 	cni            string                // detected CNI; empty if unknown
 	obstacle       podnetwork.Obstacle   // a CNI setting that blocks the tunnel
 	lookups        []dnsLookup           // DNS names among the peer's endpoints

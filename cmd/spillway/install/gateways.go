@@ -1,9 +1,11 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -20,7 +22,7 @@ import (
 const (
 	// GatewayInstalled is the value of the gateway label on nodes that install chose. uninstall removes labels with
 	// this value.
-	GatewayInstalled = "installed"
+	GatewayInstalled = v1alpha1.GatewayManaged
 
 	// defaultGatewayCount allows for one active gateway and one standby.
 	defaultGatewayCount = 2
@@ -31,29 +33,62 @@ const (
 	reasonNotReady = "it is not Ready"
 )
 
-// chooseGateways returns the nodes to label as gateways.
+// chooseGateways returns the nodes to label as gateways. For a new release, it also adds their node group to the values,
+// so that the controller replaces them within it.
 func (i *installRun) chooseGateways() ([]string, error) {
 	if i.options.noTunnel || i.options.command == "upgrade" {
 		return nil, nil
 	}
-	gateways, err := pickGateways(i.state.nodes, i.options.gatewayNodes)
-	if allGatewaysTemporary(i.state.nodes, gateways) {
-		i.steps.Note("All gateways are spot nodes or Karpenter's nodes, and the tunnel fails when they are replaced. "+
-			"Label a permanent node with %s, or add that label to the template of their node group.", v1alpha1.LabelGateway)
+	network, _ := i.values["network"].(map[string]any)
+	given, _ := network["gatewayNodeSelector"].(map[string]any)
+	nodes := i.state.nodes
+	if len(i.options.gatewayNodes) == 0 {
+		nodes = slices.DeleteFunc(slices.Clone(nodes), func(n corev1.Node) bool { return !cluster.IsGateway(&n) && !isInGroup(&n, given) })
 	}
-	return gateways, err
+	gateways, err := pickGateways(nodes, i.options.gatewayNodes)
+	if err != nil || len(gateways) == 0 || len(given) > 0 {
+		return gateways, err
+	}
+	key, value := commonGroup(nodes, gateways)
+	if key == "" && len(i.options.gatewayNodes) == 0 {
+		key, value = corev1.LabelOSStable, "linux"
+	}
+	if key == "" || i.wasEverDeployed() {
+		i.steps.Note("These gateways are not replaced when their nodes are. To change that, set network.gatewayNodeSelector to the labels of a node group.")
+		return gateways, nil
+	}
+	i.values = MergeValues(i.values, map[string]any{"network": map[string]any{"gatewayNodeSelector": map[string]any{key: value}}})
+	i.steps.Note("Spillway keeps its gateways among the nodes with %s=%s, so each of them may get the tunnel's keys (network.gatewayNodeSelector).", key, value)
+	return gateways, nil
 }
 
-// allGatewaysTemporary reports whether nodes are added as gateways, and neither they nor an existing gateway are permanent.
-func allGatewaysTemporary(nodes []corev1.Node, added []string) bool {
-	return len(added) > 0 && !slices.ContainsFunc(nodes, func(n corev1.Node) bool {
-		return (cluster.IsGateway(&n) || slices.Contains(added, n.Name)) && !nodegroups.IsTemporary(&n)
-	})
+func isInGroup(node *corev1.Node, selector map[string]any) bool {
+	for key, want := range selector {
+		if value, labeled := node.Labels[key]; want != nil && (!labeled || value != fmt.Sprint(want)) {
+			return false
+		}
+	}
+	return true
+}
+
+// commonGroup returns the label of the node group that the named nodes are in, or empty strings if there is none.
+func commonGroup(nodes []corev1.Node, names []string) (key, value string) {
+	groups := map[[2]string]bool{}
+	for i := range nodes {
+		if slices.Contains(names, nodes[i].Name) {
+			key, value = nodegroups.GroupLabel(&nodes[i])
+			groups[[2]string{key, value}] = true
+		}
+	}
+	if len(groups) != 1 {
+		return "", ""
+	}
+	return key, value
 }
 
 // pickGateways returns the nodes to label: the requested nodes that are not gateways yet. If none is requested and the
-// cluster has no gateway, it returns the first Ready workers by name. Temporary nodes come last, because a replacement
-// does not inherit the label.
+// cluster has no gateway, it returns the first Ready nodes by name of one node group. It prefers workers, then permanent
+// nodes, then a group with a node for a standby.
 func pickGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 	if len(requested) > 0 {
 		return namedGateways(nodes, requested)
@@ -61,24 +96,32 @@ func pickGateways(nodes []corev1.Node, requested []string) ([]string, error) {
 	if slices.ContainsFunc(nodes, func(n corev1.Node) bool { return cluster.IsGateway(&n) }) {
 		return nil, nil
 	}
-	var workers, temporary, controlPlane []string
+	type group struct {
+		rank  int
+		label string
+	}
+	groups := map[group][]string{}
 	for i := range nodes {
 		node := &nodes[i]
+		key, value := nodegroups.GroupLabel(node)
+		g := group{label: key + "=" + value}
 		switch {
 		case ineligibleReason(node) != "":
+			continue
 		case isControlPlane(node):
-			controlPlane = append(controlPlane, node.Name)
+			g.rank = 2 // for example, a single-node cluster
 		case nodegroups.IsTemporary(node):
-			temporary = append(temporary, node.Name)
-		default:
-			workers = append(workers, node.Name)
+			g.rank = 1
 		}
+		names := slices.Sorted(slices.Values(append(groups[g], node.Name)))
+		groups[g] = names[:min(len(names), defaultGatewayCount)]
 	}
-	workers = slices.Concat(slices.Sorted(slices.Values(workers)), slices.Sorted(slices.Values(temporary)))
-	if len(workers) == 0 {
-		workers = slices.Sorted(slices.Values(controlPlane)) // for example, a single-node cluster
+	if len(groups) == 0 {
+		return nil, nil
 	}
-	return workers[:min(len(workers), defaultGatewayCount)], nil
+	return groups[slices.MinFunc(slices.Collect(maps.Keys(groups)), func(a, b group) int {
+		return cmp.Or(a.rank-b.rank, len(groups[b])-len(groups[a]), slices.Compare(groups[a], groups[b]))
+	})], nil
 }
 
 func namedGateways(nodes []corev1.Node, requested []string) ([]string, error) {

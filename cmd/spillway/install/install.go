@@ -68,7 +68,8 @@ func Command(term console.Terminal) *cobra.Command {
 ordinary Helm release: spillway, in the namespace spillway-system.
 
 You can run it again at any time: it creates only what is missing, and keeps the values of the release unless you give
-new ones. If no node has the label spillway.dev/gateway, it chooses up to two nodes as gateways of the tunnel.`,
+new ones. If no node has the label spillway.dev/gateway, it chooses up to two nodes of one node group as gateways of the
+tunnel. The controller then replaces them within that group.`,
 		Example: `  # run the preflight checks and list the objects to create
   spillway install --context home --dry-run
 

@@ -1,6 +1,8 @@
 package install
 
 import (
+	"fmt"
+	"io"
 	"strings"
 	"testing"
 
@@ -14,27 +16,41 @@ import (
 	"github.com/spillway-dev/spillway/charts"
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
+	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-func TestAllGatewaysTemporary(t *testing.T) {
-	karpenter, gateway := clustertest.Labelled("karpenter.sh/nodepool", "default"), clustertest.Labelled(v1alpha1.LabelGateway, "")
-	temporary := clustertest.RealNode("a", karpenter)
+func TestChooseGateways_Group(t *testing.T) {
+	inPool := func(name, pool string) corev1.Node {
+		return clustertest.RealNode(name, clustertest.Labelled("cloud.google.com/gke-nodepool", pool))
+	}
+	cloud, onPremises := []corev1.Node{inPool("a", "gpu"), inPool("b", "main"), inPool("c", "main")}, []corev1.Node{clustertest.RealNode("a")}
 	for name, row := range map[string]struct {
-		other corev1.Node
-		added []string
-		want  bool
+		nodes     []corev1.Node
+		requested []string
+		given     map[string]any
+		want      string
 	}{
-		"only a temporary node is added": {clustertest.RealNode("b"), []string{"a"}, true},
-		"a permanent node is added too":  {clustertest.RealNode("b"), []string{"a", "b"}, false},
-		"a permanent gateway exists":     {clustertest.RealNode("b", gateway), []string{"a"}, false},
-		"no node is added":               {clustertest.RealNode("b", karpenter, gateway), nil, false},
+		"a group with a standby":    {nodes: cloud, want: "[b c] map[cloud.google.com/gke-nodepool:main]"},
+		"no groups":                 {nodes: onPremises, want: "[a] map[kubernetes.io/os:linux]"},
+		"named nodes of one group":  {nodes: cloud, requested: []string{"a"}, want: "[a] map[cloud.google.com/gke-nodepool:gpu]"},
+		"named nodes of two groups": {nodes: cloud, requested: []string{"a", "b"}, want: "[a b] <nil>"},
+		"named nodes of no group":   {nodes: onPremises, requested: []string{"a"}, want: "[a] <nil>"},
+		"the administrator's group": {nodes: cloud, given: map[string]any{"cloud.google.com/gke-nodepool": "gpu"},
+			want: "[a] map[cloud.google.com/gke-nodepool:gpu]"},
+		"labelled by hand": {nodes: []corev1.Node{clustertest.RealNode("a", clustertest.Labelled(v1alpha1.LabelGateway, ""))}, want: "[] <nil>"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			if got := allGatewaysTemporary([]corev1.Node{temporary, row.other}, row.added); got != row.want {
-				t.Errorf("got %t, want %t", got, row.want)
-			}
-		})
+		run := &installRun{
+			options: installOptions{command: "install", gatewayNodes: row.requested}, state: clusterState{nodes: row.nodes},
+			steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, ""), values: map[string]any{"network": map[string]any{}},
+		}
+		if row.given != nil {
+			run.values["network"] = map[string]any{"gatewayNodeSelector": row.given}
+		}
+		gateways, err := run.chooseGateways()
+		if got := fmt.Sprint(gateways, run.values["network"].(map[string]any)["gatewayNodeSelector"]); err != nil || got != row.want {
+			t.Errorf("%s: %s, %v; want %s", name, got, err, row.want)
+		}
 	}
 }
 
@@ -53,7 +69,7 @@ func TestPickGateways(t *testing.T) {
 		"workers before control-plane nodes": {[]corev1.Node{clustertest.RealNode("a", controlPlane),
 			clustertest.RealNode("b")}, nil, "b", ""},
 		"permanent nodes before those of Karpenter": {[]corev1.Node{clustertest.RealNode("a", karpenter),
-			clustertest.RealNode("b", karpenter), clustertest.RealNode("c")}, nil, "c a", ""},
+			clustertest.RealNode("b", karpenter), clustertest.RealNode("c")}, nil, "c", ""},
 		"permanent nodes before spot nodes": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled("cloud.google.com/gke-spot", "true")),
 			clustertest.RealNode("b"), clustertest.RealNode("c")}, nil, "b c", ""},
 		"a cluster of one node": {[]corev1.Node{clustertest.RealNode("a", controlPlane)}, nil, "a", ""},

@@ -47,6 +47,7 @@ func (inv Inventory) checkAutoscalers(provider string, share *v1alpha1.Share) []
 		priority, known := inv.priorities[share.PriorityClassName]
 		noticed := known && priority >= expendablePriority || share.PriorityClassName == v1alpha1.ScaleUpPriorityClass
 		switch {
+		case share.PriorityClassName == v1alpha1.TrustedPriorityClass: // applies to all pools
 		case len(share.Pools) == 0 && !noticed:
 			findings = append(findings, console.Warn(check,
 				grow+"; to only keep the nodes in use, with --share-priority-class "+v1alpha1.ScaleUpPriorityClass+".",

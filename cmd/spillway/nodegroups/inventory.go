@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/internal/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -51,7 +52,7 @@ func Read(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) Inventor
 	group.Go(func() {
 		// GKE and AKS run the autoscaler outside the cluster, so its status is the only trace of it.
 		status, err := c.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).
-			Get(ctx, "cluster-autoscaler-status", metav1.GetOptions{})
+			Get(ctx, autoscaler.StatusConfigMap, metav1.GetOptions{})
 		if err == nil {
 			inv.maxSizes = parseMaxSizes(status.Data["status"])
 		}

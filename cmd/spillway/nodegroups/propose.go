@@ -36,6 +36,16 @@ func poolLabels() []string {
 		"cloud.google.com/gke-nodepool", "kubernetes.azure.com/agentpool"}
 }
 
+// GroupLabel returns the label that names the node group of a node, or empty strings if it has none that is known.
+func GroupLabel(node *corev1.Node) (key, value string) {
+	for _, key := range poolLabels() {
+		if value := node.Labels[key]; value != "" {
+			return key, value
+		}
+	}
+	return "", ""
+}
+
 // modelLabels returns the labels that name a node's GPU model.
 func modelLabels() []string {
 	return []string{"nvidia.com/gpu.product", "cloud.google.com/gke-accelerator", "k8s.amazonaws.com/accelerator",

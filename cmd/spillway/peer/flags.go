@@ -31,6 +31,7 @@ type peerFlags struct {
 	ingressClass          string
 	priorityClass         string
 	maxGrace              string
+	terms                 termFlags
 	nodeName, nodeLabels  string
 	pools                 poolFlags
 	dryRun                bool
@@ -58,7 +59,8 @@ type peerOptions struct {
 	ingressClass       *string // empty means none
 	priorityClass      *string // empty means the installation's default
 	maxGrace           *int64  // in seconds; 0 means no limit
-	nodeName           string  // empty means the existing name, or spillway-NAME
+	terms              termOptions
+	nodeName           string // empty means the existing name, or spillway-NAME
 	nodeLabels         map[string]string
 	pools              []poolOptions
 	dryRun             bool
@@ -84,6 +86,9 @@ const peerExample = `  # borrow everything that is free in the cluster of contex
   # see which pools it proposes, then take two; the provider's autoscaler may add nodes to "spot"
   spillway peer --remote-context cloud --dry-run
   spillway peer --remote-context cloud --pool spot --pool-up-to spot:cpu=200,memory=800Gi --pool arm64
+
+  # both clusters are yours: offloaded pods rank with the provider's own, and are protected like them on all nodes
+  spillway peer --remote-context cloud --trusted
 
   # a pool of tainted GPU nodes that grows from zero
   spillway peer --remote-context cloud --pool a100:gpu=a100 --pool-taints a100:nvidia.com/gpu \
@@ -182,6 +187,7 @@ func (f *peerFlags) registerShare(flags *pflag.FlagSet) {
 		"PriorityClass of the consumer's pods at the provider, with a value below 0 so that the provider's own pods come first (default spillway-tenant)")
 	flags.StringVar(&f.maxGrace, "share-max-grace", "",
 		"maximum termination grace period of the consumer's pods at the provider, for example 10m (default: no limit)")
+	f.terms.register(flags)
 	flags.StringVar(&f.podSecurity, "pod-security", "",
 		"Pod Security level at the provider: privileged, baseline or restricted (default baseline)")
 	flags.BoolVar(&f.sameNamespaces, "same-namespaces", false, "use the same names for namespaces at the provider, if they are free there")
@@ -323,7 +329,7 @@ func (f *peerFlags) parsePodLimits(options *peerOptions) error {
 		}
 		options.maxGrace = &seconds
 	}
-	return nil
+	return f.parseTerms(options)
 }
 
 func (f *peerFlags) parseTunnel(options *peerOptions) (err error) {

@@ -43,6 +43,7 @@ type peerRun struct {
 	providerNodes      []corev1.Node     // likewise
 	plan               *poolPlan         // nil until the pools are checked
 	findings           []console.Finding
+	terms              []string   // see reportTerms
 	manifests          []manifest // what --dry-run -o yaml prints
 }
 
@@ -61,7 +62,7 @@ func (p *peerRun) finish(term console.Terminal, result Result, err error) error 
 	result.Consumer, result.Provider = cluster.SideOf(p.consumer, p.name), cmp.Or(cluster.SideOf(p.provider, p.consumerName), result.Provider)
 	result.Tunnel, result.Services, result.Findings, result.DryRun = p.tunnelResult(), p.exchangeResult(), p.findings, p.options.dryRun
 	if p.plan != nil {
-		result.Pools, result.Autoscalers = p.poolResults(), p.plan.inventory.Autoscalers
+		result.Pools, result.Autoscalers, result.Terms = p.poolResults(), p.plan.inventory.Autoscalers, p.terms
 	}
 	if err == nil && p.plan != nil {
 		result.Proposal = p.proposal()

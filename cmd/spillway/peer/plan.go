@@ -80,6 +80,7 @@ func desiredShare(existing *v1alpha1.Peering, options peerOptions) *v1alpha1.Sha
 			share.MaxGracePeriodSeconds = options.maxGrace
 		}
 	}
+	options.terms.apply(share)
 	return share
 }
 

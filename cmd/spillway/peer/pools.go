@@ -46,7 +46,10 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 		}
 		p.steps.DeferNote("%s", pool)
 	}
-	findings := plan.inventory.Check(p.provider.Context, plan.share)
+	if err := p.reportTerms(ctx); err != nil {
+		return "", err
+	}
+	findings := append(plan.inventory.Check(p.provider.Context, plan.share), p.checkHomeAutoscaler(ctx)...)
 	if plan.addedRest {
 		findings = append(findings, console.Warn("pools", "If that is not wanted, remove the pool from both Peerings.",
 			"pool %s is added for the nodes that %s has offered so far, and that no other pool selects",
@@ -64,6 +67,23 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 		return "none", nil
 	}
 	return console.Plural(len(plan.share.Pools), "pool"), nil
+}
+
+// checkHomeAutoscaler warns if the virtual nodes, including the planned ones, can keep the consumer from adding nodes.
+func (p *peerRun) checkHomeAutoscaler(ctx context.Context) []console.Finding {
+	if p.consumer == nil {
+		return nil
+	}
+	virtual := max(1, len(p.plan.borrow.Pools))
+	real := 0
+	for i := range p.consumerNodes {
+		if peer, isVirtual := p.consumerNodes[i].Labels[v1alpha1.LabelPeer]; !isVirtual {
+			real++
+		} else if peer != p.name {
+			virtual++
+		}
+	}
+	return nodegroups.ReadLimits(ctx, p.consumer).Check(p.consumer.Context, real, virtual)
 }
 
 // requireField returns an error if c's Peering CRD lacks spec.PARENT.FIELD, which feature needs. It reads the OpenAPI

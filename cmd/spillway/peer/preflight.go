@@ -54,6 +54,7 @@ func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
 	if p.provider != nil {
 		p.findings = slices.Concat(p.findings, p.proxyURLFindings(), p.invitationFindings())
 	}
+	p.findings = append(p.findings, p.loadBalancerFindings(ctx)...)
 	for _, finding := range p.findings {
 		p.steps.DeferNote("%s", finding)
 	}
@@ -61,6 +62,32 @@ func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
 		return console.Plural(len(p.findings), "warning"), nil
 	}
 	return "none", nil
+}
+
+// loadBalancerFindings warns if a cluster could not tell its peer the addresses of new gateways, because these pass
+// through the tunnel, and the peer cannot be dialed.
+func (p *peerRun) loadBalancerFindings(ctx context.Context) (findings []console.Finding) {
+	if desiredVia(p.consumerPeering, p.tunnel, p.options.via) != v1alpha1.APIViaTunnel || !p.tunnel.usesTunnel() {
+		return nil
+	}
+	home := desiredTunnel(p.consumerPeering, p.tunnel, p.options.endpoints).Endpoints
+	remote := desiredTunnel(p.providerPeering, p.tunnel, p.options.remoteEndpoints).Endpoints
+	check := func(c *cluster.Cluster, own []string, peerIsHidden bool) {
+		if c == nil || len(own) > 0 || !peerIsHidden {
+			return
+		}
+		service, err := c.Kube.CoreV1().Services(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.GatewayPrefix+"0", metav1.GetOptions{})
+		if err == nil && service.Spec.Type == corev1.ServiceTypeLoadBalancer {
+			return
+		}
+		findings = append(findings, console.Warn("load balancer",
+			"Put a load balancer in front of them, as the Service "+v1alpha1.GatewayPrefix+"0 or as their endpoint.",
+			"if all gateways of %s are replaced at once and cannot reach the peer's, the tunnel stays down until you peer again: "+
+				"with --api-via tunnel, their new addresses pass through it", c.Context))
+	}
+	check(p.provider, remote, p.consumer == nil || slices.Contains(home, endpointNone))
+	check(p.consumer, home, slices.Contains(remote, endpointNone))
+	return findings
 }
 
 // proxyURLFindings warns that the kubeconfig's proxy-url is not copied. It is usually local to the user's machine, and

@@ -22,6 +22,8 @@ type Result struct {
 	Pools       []PoolResult `json:"pools,omitempty"`
 	Autoscalers []string     `json:"autoscalers,omitempty"`
 	Proposal    *Proposal    `json:"proposal,omitempty"`
+	// Terms describe where the consumer's pods can hold the provider's nodes.
+	Terms []string `json:"terms,omitempty"`
 	// Invitation is what invite has issued, withdrawn or got an answer to, or what join was given.
 	Invitation *v1alpha1.InvitationStatus `json:"invitation,omitempty"`
 	// Token is the text of the invitation that invite has issued. It is a secret.

@@ -77,7 +77,11 @@ func adviseTunnel(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 	doctor := "`" + ref.Spillway("doctor", p.Name) + " --remote-context PEER` checks each hop and reports the one that fails."
 	switch c.Reason {
 	case v1alpha1.ReasonNoGateway:
-		return "Label a node as a gateway: " + ref.Kubectl("label node NODE", v1alpha1.LabelGateway+"=")
+		if local := LocalNetwork(p); local != nil && len(local.Gateways) > 0 {
+			return "The peer " + p.Name + " needs a gateway, not this cluster. There, run: kubectl label node NODE " + v1alpha1.LabelGateway + "="
+		}
+		return "Label a node as a gateway: " + ref.Kubectl("label node NODE", v1alpha1.LabelGateway+"=") +
+			". To have gateways replaced automatically, set the chart's network.gatewayNodeSelector to the labels of a node group."
 	case v1alpha1.ReasonNoNetwork:
 		return "Check that the peer's Peering has a tunnel too (spillway status there), and run `spillway peer` again with the same contexts to exchange " +
 			"the clusters' network information."

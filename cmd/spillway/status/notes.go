@@ -32,7 +32,8 @@ func peeringNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 			out = append(out, note{Message: warning.Message})
 		}
 	}
-	return slices.Concat(out, volumesNotes(ref, p), ingressNotes(ref, p), tenantNotes(ref, p), portsNotes(ref, p))
+	return slices.Concat(out, volumesNotes(ref, p), ingressNotes(ref, p), tenantNotes(ref, p), portsNotes(ref, p), protectionNotes(ref, p),
+		gatewayNotes(p))
 }
 
 // clusterNotes reports permissive cluster-wide defaults kept through an upgrade. spillwayd records them in annotations
@@ -68,6 +69,30 @@ func portsNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		Action: "To close the other ports, as for new Peerings: " +
 			patchHint(ref, p, "borrow.openPorts", string(v1alpha1.OpenPortsService), string(v1alpha1.OpenPortsAll)),
 	}}
+}
+
+// protectionNotes reports a tenant with a growing pool that kept disruptionProtection: JobsOnly through an upgrade.
+func protectionNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
+	if p.Spec.Share == nil || p.Spec.Share.DisruptionProtection != "" || p.Status.Tenant == nil || p.Status.Tenant.Terms == nil ||
+		p.Status.Tenant.Terms.DisruptionProtection != v1alpha1.DisruptionProtectionJobsOnly ||
+		!slices.ContainsFunc(p.Spec.Share.Pools, func(pool v1alpha1.SharedPool) bool { return pool.Grows != nil }) {
+		return nil
+	}
+	return []note{{
+		Message: "your autoscaler does not yet treat this tenant's pods like your own: it disrupts them despite do-not-disrupt or local storage",
+		Action: "To protect them in pools that grow, also with their PodDisruptionBudgets, as for new tenants: " + patchHint(ref, p,
+			"share.disruptionProtection", string(v1alpha1.DisruptionProtectionGrowingPools), string(v1alpha1.DisruptionProtectionJobsOnly)),
+	}}
+}
+
+// gatewayNotes reports the warning in the message of a tunnel that is up.
+func gatewayNotes(p *v1alpha1.Peering) []note {
+	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp); c != nil && c.Reason == v1alpha1.ReasonTunnelUp {
+		if _, warning, found := strings.Cut(c.Message, "; but "); found {
+			return []note{{Message: "the tunnel is up, but " + warning}}
+		}
+	}
+	return nil
 }
 
 func volumesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {

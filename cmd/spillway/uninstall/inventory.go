@@ -57,7 +57,6 @@ type inventory struct {
 	peerings     []v1alpha1.Peering
 	chart        []*resource.Info
 	nodes        []corev1.Node // virtual nodes
-	gateways     []string      // nodes that install labelled
 	tenants      []string      // cluster IDs, from the labels of tenant objects
 	csrs         []string
 	crds         []string
@@ -155,7 +154,6 @@ func (u *uninstallRun) findNodes(ctx context.Context, t *inventory) error {
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
 		if node.Labels[v1alpha1.LabelGateway] == install.GatewayInstalled {
-			t.gateways = append(t.gateways, node.Name)
 			t.Created = append(t.Created, fmt.Sprintf("label %s of Node %s", v1alpha1.LabelGateway, node.Name))
 		}
 		if node.Labels[v1alpha1.LabelPeer] == "" {

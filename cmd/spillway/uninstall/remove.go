@@ -272,8 +272,13 @@ func (u *uninstallRun) deleteNodesAndCSRs(ctx context.Context) (string, error) {
 	if err := unpeer.ForceDeleteNodes(ctx, u.home, u.found.nodes); err != nil {
 		return "", err
 	}
-	for _, name := range u.found.gateways {
-		err := install.LabelNode(ctx, u.home, name, "")
+	// The controller may have moved them since the inventory was taken.
+	gateways, err := u.home.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelGateway + "=" + v1alpha1.GatewayManaged})
+	if err != nil {
+		return "", cluster.WrapError(u.home, "list the gateway nodes", err)
+	}
+	for i := range gateways.Items {
+		err := install.LabelNode(ctx, u.home, gateways.Items[i].Name, "")
 		if err != nil && !apierrors.IsNotFound(err) {
 			return "", err
 		}

@@ -67,6 +67,8 @@ type Verdict struct {
 	Workloads []Plan // sorted by kind and name
 	// Refusals prevent the Migration from starting, and Warnings do not. Each message tells the user what to do.
 	Refusals, Warnings []string
+	// Expendable is true if volumes move to a peer whose cluster autoscaler would delete the nodes of their pods.
+	Expendable bool
 }
 
 // Plan describes how one workload would move.

@@ -9,6 +9,7 @@ import (
 	security "k8s.io/pod-security-admission/api"
 	securitypolicy "k8s.io/pod-security-admission/policy"
 
+	"github.com/spillway-dev/spillway/internal/nodepool"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -57,6 +58,28 @@ func PodSecurityViolations(level string, pod *corev1.Pod) string {
 		return ""
 	}
 	return result.ForbiddenDetail()
+}
+
+// checkPreemption warns if pods with volumes would rank below the provider's own pods on one of the destination's nodes.
+func (c *checker) checkPreemption() {
+	if c.to == placement.Home {
+		return
+	}
+	preemptible := false
+	for _, n := range c.nodes {
+		info := nodepool.InfoOf(n)
+		if info != nil && (info.Grows != nil || info.Priority == v1alpha1.TenantPriorityEqual) {
+			continue
+		}
+		preemptible, c.verdict.Expendable = true, c.verdict.Expendable || info != nil && info.Priority == v1alpha1.TenantPriorityExpendable
+	}
+	const remedy = "Ask its administrator for a pool that grows, or for spillway peer --trusted"
+	if c.verdict.Expendable {
+		c.warn("%s runs the cluster autoscaler, which deletes nodes that run only offloaded pods, and its own pods can preempt them: "+
+			"a database would be stopped without regard for its PodDisruptionBudget. %s", c.to, remedy)
+	} else if preemptible {
+		c.warn("the own pods of %s can preempt offloaded pods, and a database then stays down until it has capacity again. %s", c.to, remedy)
+	}
 }
 
 // checkServiceReferences warns about Services of other namespaces that pods in the peer cannot resolve, or resolve to

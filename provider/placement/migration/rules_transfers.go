@@ -170,6 +170,7 @@ func (c *checker) checkTransfers() {
 	c.checkStorageQuotas(moving, transfers)
 	c.checkPeerStorage(moving)
 	c.warnOfTransfers(moving)
+	c.checkPreemption()
 }
 
 // refusePVCs adds one refusal for each cause, so that a large StatefulSet does not exceed the size of a condition.

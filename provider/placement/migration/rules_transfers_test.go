@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/nodepool"
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -279,6 +280,15 @@ func TestCheck_RefusesTransfersHome(t *testing.T) {
 	})
 }
 
+func withPriority(priority v1alpha1.TenantPriority, grows *v1alpha1.PoolGrowth) func(*Input) {
+	return func(in *Input) {
+		info := nodepool.Info{Priority: priority, PoolCapacity: v1alpha1.PoolCapacity{Grows: grows}}
+		for _, n := range in.Nodes {
+			metav1.SetMetaDataAnnotation(&n.ObjectMeta, v1alpha1.AnnotationCapacity, info.Encode())
+		}
+	}
+}
+
 func TestCheck_WarnsOfTransfers(t *testing.T) {
 	for name, row := range map[string]struct {
 		change func(*Input)
@@ -289,15 +299,21 @@ func TestCheck_WarnsOfTransfers(t *testing.T) {
 		"ReadWriteOncePod": {all(fromWest, withAccessMode(corev1.ReadWriteOncePod)), []string{"everything is copied while it is stopped"}},
 		"an unused mapping": {func(in *Input) { in.Spec.Volumes.StorageClasses = map[string]string{"fast": "a", "fsat": "b"} },
 			[]string{"has the StorageClass fsat", "backups"}},
+		"preemptible":        {withPriority("", nil), []string{"backups", "can preempt offloaded pods"}},
+		"expendable":         {withPriority(v1alpha1.TenantPriorityExpendable, nil), []string{"backups", "runs the cluster autoscaler"}},
+		"a growing pool":     {withPriority("", &v1alpha1.PoolGrowth{}), []string{"backups"}},
 		"a Deployment":       {ofDeployment, []string{"backups", "it is unavailable from the eviction"}},
 		"unreadable storage": {func(in *Input) { in.Storage = nil }, []string{"only the controller checks the PVCs"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := newStatefulInput()
-			row.change(&in)
-			got := Check(in).Warnings
-			if !cmp.Equal(got, row.want, cmp.Comparer(func(a, b string) bool { return strings.Contains(a, b) || strings.Contains(b, a) })) {
-				t.Errorf("got %q, want %q", got, row.want)
+			all(withPriority(v1alpha1.TenantPriorityEqual, nil), row.change)(&in)
+			got := Check(in)
+			if !cmp.Equal(got.Warnings, row.want, cmp.Comparer(func(a, b string) bool { return strings.Contains(a, b) || strings.Contains(b, a) })) {
+				t.Errorf("got %q, want %q", got.Warnings, row.want)
+			}
+			if got.Expendable != (name == "expendable") {
+				t.Errorf("Expendable is %t", got.Expendable)
 			}
 		})
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/address"
 	"github.com/spillway-dev/spillway/internal/nodepool"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // HomeConfig configures the consumer's side.
@@ -140,11 +141,13 @@ type Pool struct {
 
 // Terms are a peer's requirements for new twins. Existing twins are not changed.
 type Terms struct {
-	PriorityClass string               // priorityClassName of twins; may be empty
-	Nodes         map[string]string    // labels of the nodes that twins may run on; empty for all
-	Grace         int64                // maximum termination grace period in seconds; 0 for no limit
-	Taints        []string             // taints that twins may tolerate, as KEY or KEY=VALUE
-	Budgets       bool                 // home's PodDisruptionBudgets delay the peer's drains
-	Readiness     bool                 // home's readiness gates apply at the peer too
-	Namespaces    map[string]types.UID // UIDs of the tenant namespaces, by their names at the peer
+	PriorityClass string                        // priorityClassName of twins; may be empty
+	Nodes         map[string]string             // labels of the nodes that twins may run on; empty for all
+	Grace         int64                         // maximum termination grace period in seconds; 0 for no limit
+	Taints        []string                      // taints that twins may tolerate, as KEY or KEY=VALUE
+	Budgets       bool                          // home's PodDisruptionBudgets delay the peer's drains
+	BudgetPools   []string                      // the pools to which Budgets applies; empty for all
+	Protection    v1alpha1.DisruptionProtection // also applies to existing twins; empty if unknown
+	Readiness     bool                          // home's readiness gates apply at the peer too
+	Namespaces    map[string]types.UID          // UIDs of the tenant namespaces, by their names at the peer
 }

@@ -94,7 +94,7 @@ func (ns *RemoteNamespace) Env() translate.Env {
 	terms := state.Terms
 	env.Terms = translate.Terms{
 		PriorityClass: terms.PriorityClass, Nodes: terms.Nodes, Grace: terms.Grace, Taints: terms.Taints,
-		Readiness: terms.Readiness, Namespace: terms.Namespaces[ns.Remote],
+		Readiness: terms.Readiness, Namespace: terms.Namespaces[ns.Remote], BudgetPools: terms.BudgetPools, Protection: terms.Protection,
 	}
 	ns.Pair.Home.Hooks.CompleteEnv(ns, &env)
 	return env

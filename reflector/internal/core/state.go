@@ -26,7 +26,7 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 		Trigger(p.reconnected)
 	}
 	if !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) ||
-		!apiequality.Semantic.DeepEqual(before.Pools, after.Pools) {
+		before.Terms.Protection != after.Terms.Protection || !apiequality.Semantic.DeepEqual(before.Pools, after.Pools) {
 		for _, pod := range p.Pods.List() {
 			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
 		}
@@ -77,7 +77,8 @@ func affectedKinds(before, after *State) (out []Kind) {
 	if before.IngressClass != after.IngressClass || before.NoIngressToNames != after.NoIngressToNames {
 		out = append(out, KindIngress)
 	}
-	if before.Terms.Budgets != after.Terms.Budgets {
+	if before.Terms.Budgets != after.Terms.Budgets || before.Terms.Protection != after.Terms.Protection ||
+		!slices.Equal(before.Terms.BudgetPools, after.Terms.BudgetPools) {
 		out = append(out, KindPDB)
 	}
 	return out

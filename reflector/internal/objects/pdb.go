@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/informer"
 	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/copier"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -66,7 +68,9 @@ func (b *pdbTracker) desired(ns *core.RemoteNamespace,
 		residency.Object{Kind: residency.PodDisruptionBudget, Present: have != nil}); action != residency.Sync {
 		return nil, action == residency.Retain, nil
 	}
-	want = translate.Budget(local, minAvailable(&local.Status, local.Generation, countHealthyPods(ns.Pair, local)), ns.Env())
+	if !isIgnoredBudget(&local.Status, ns.Pair.State().Terms.Protection) {
+		want = translate.Budget(local, minAvailable(&local.Status, local.Generation, countHealthyPods(ns.Pair, local)), ns.Env())
+	}
 	k := ns.Pair.KeyFor(core.KindPDB, local.Namespace, local.Name)
 	if have == nil || want != nil && want.Spec.MinAvailable.IntValue() >= have.Spec.MinAvailable.IntValue() ||
 		b.decreasingFor(k, time.Now()) >= DecreaseDelay {
@@ -77,26 +81,34 @@ func (b *pdbTracker) desired(ns *core.RemoteNamespace,
 	return nil, true, nil
 }
 
+// isIgnoredBudget reports whether a budget never allows a disruption, under terms that do not protect twins like the
+// peer's own pods. Its drains would wait in vain.
+func isIgnoredBudget(status *policyv1.PodDisruptionBudgetStatus, protection v1alpha1.DisruptionProtection) bool {
+	return status.DesiredHealthy >= status.ExpectedPods &&
+		protection != v1alpha1.DisruptionProtectionGrowingPools && protection != v1alpha1.DisruptionProtectionAll
+}
+
 // minAvailable returns how many pods must stay available in a peer: the desired healthy pods, minus those that are
-// healthy elsewhere. It is 0 if the budget never allows a disruption, because the peer would wait in vain.
+// healthy elsewhere.
 func minAvailable(status *policyv1.PodDisruptionBudgetStatus, generation int64, healthyInPeer int32) int32 {
-	if status.ObservedGeneration < generation || status.DesiredHealthy >= status.ExpectedPods {
+	if status.ObservedGeneration < generation {
 		return 0
 	}
 	return status.DesiredHealthy - max(0, status.CurrentHealthy-healthyInPeer)
 }
 
-// countHealthyPods counts the healthy pods on the virtual node that a budget selects.
+// countHealthyPods counts the healthy pods that a budget selects, in the peer's pools where it applies.
 func countHealthyPods(p *core.Pair, budget *policyv1.PodDisruptionBudget) int32 {
 	selector, err := metav1.LabelSelectorAsSelector(budget.Spec.Selector)
 	if err != nil {
 		return 0
 	}
 	var n int32
+	pools := p.State().Terms.BudgetPools
 	for _, pod := range p.Pods.Index(cache.NamespaceIndex, budget.Namespace) {
 		ready := translate.Condition(pod.Status.Conditions, corev1.PodReady)
 		if pod.DeletionTimestamp == nil && ready != nil && ready.Status == corev1.ConditionTrue &&
-			selector.Matches(labels.Set(pod.Labels)) {
+			selector.Matches(labels.Set(pod.Labels)) && (len(pools) == 0 || slices.Contains(pools, p.Pool(pod.Spec.NodeName).Name)) {
 			n++
 		}
 	}

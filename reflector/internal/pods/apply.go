@@ -119,7 +119,7 @@ func (c *Controller) createTwin(ctx context.Context, ns *core.RemoteNamespace, l
 	}
 	c.reportDroppedFields(ns, local, sent, stored)
 	c.checkEventsAnnotation(local)
-	if message := c.twinDeletionMessage(local.UID); message != "" {
+	if message := c.twinDeletion(local.UID).message; message != "" {
 		c.home.Config.Events.Eventf(local, corev1.EventTypeNormal, reasonTwinRecreated,
 			"%s terminated this pod and has recreated it: %s", local.Spec.NodeName, message)
 	}

@@ -60,14 +60,20 @@ type Controller struct {
 	quota     quotaWaiters
 
 	mu           sync.RWMutex
-	deletedTwins map[types.UID]string // guarded by mu; why twins were deleted, by local pod UID
+	deletedTwins map[types.UID]twinDeletion // guarded by mu; by local pod UID
+}
+
+// twinDeletion records why a twin was deleted.
+type twinDeletion struct {
+	message string
+	cause   *corev1.PodCondition // nil unless the twin was terminated on a node
 }
 
 // New returns the Controller of a pair.
 func New(cfg Config) *Controller {
 	return &Controller{
 		home: cfg.Pair.Home, pair: cfg.Pair, objects: cfg.Objects, volumes: cfg.Volumes,
-		history: newWriteHistory(), traces: newStartupTraces(cfg.Pair), deletedTwins: map[types.UID]string{},
+		history: newWriteHistory(), traces: newStartupTraces(cfg.Pair), deletedTwins: map[types.UID]twinDeletion{},
 	}
 }
 
@@ -127,25 +133,24 @@ func (c *Controller) recordTwinDeleted(namespace string, twin *corev1.Pod) {
 	if local, ok := c.pair.Pods.Get(namespace, twin.Name); !ok || local.UID != uid {
 		return
 	}
-	message := "it was deleted at the provider"
-	if target := translate.Condition(twin.Status.Conditions, corev1.DisruptionTarget); target != nil && target.Message != "" {
-		message = target.Message
-	} else if twin.DeletionTimestamp == nil {
-		message = "it no longer exists at the provider"
+	deletion := twinDeletion{message: "it no longer exists at the provider"}
+	if isTerminating(twin) {
+		cause := translate.DeletionCause(twin, namespace)
+		if deletion.message = cause.Message; twin.Spec.NodeName != "" {
+			deletion.cause = &cause
+		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.deletedTwins[uid] = message
+	c.deletedTwins[uid] = deletion
 }
 
-// twinDeletionMessage returns why the twin of a local pod was deleted, or "" if no deletion was observed.
-func (c *Controller) twinDeletionMessage(uid types.UID) string {
+// twinDeletion returns why the twin of a local pod was deleted, or the zero value if no deletion was observed.
+func (c *Controller) twinDeletion(uid types.UID) twinDeletion {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.deletedTwins[uid]
 }
-
-func (c *Controller) sawTwinDeleted(uid types.UID) bool { return c.twinDeletionMessage(uid) != "" }
 
 // forget drops all state of a deleted local pod.
 func (c *Controller) forget(local *corev1.Pod) {

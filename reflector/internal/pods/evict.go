@@ -22,15 +22,12 @@ const (
 	// restart or a rollout at the provider, and is a tenth of what a pod on an unreachable real node waits. In a growing
 	// pool, StartsWithin is added.
 	RescheduleTimeout = 30 * time.Second
-	// reasonPlaceLost is the Event reason for a pod that is evicted after RescheduleTimeout. reasonNodeTainted is the
-	// one for a pod whose twin the provider's taint manager deletes, for example from a dead node.
-	reasonPlaceLost, reasonNodeTainted = "PlaceLost", "NodeTaintedAtProvider"
+	// reasonPlaceLost is the Event reason for a pod that is evicted after RescheduleTimeout.
+	reasonPlaceLost = "PlaceLost"
 	// reasonTwinRecreated is the Event reason for a pod whose twin was deleted by the provider and created again.
 	reasonTwinRecreated = "MadeAgain"
 	// poolRemovedMessage explains core.ReasonPoolRemoved.
 	poolRemovedMessage = "its pool is no longer offered or borrowed, and takes no new pods"
-	// reasonTaintManager is the DisruptionTarget reason that pkg/controller/tainteviction sets.
-	reasonTaintManager = "DeletionByTaintManager"
 )
 
 // podTimers records since when pods are in some state. It uses the local clock, because the peer's may differ. The zero
@@ -132,27 +129,16 @@ func planLeavePool(local *corev1.Pod, env planEnv) step {
 	return s
 }
 
-// isTaintEvicted reports whether the provider's taint manager is deleting the twin of a pod that has a controller.
-// Kubernetes replaces such a pod without waiting for its containers, because a dead node never reports them. A bare pod
-// stays, and gets a new twin once the old one is gone.
-func isTaintEvicted(local, twin *corev1.Pod) bool {
-	target := translate.Condition(twin.Status.Conditions, corev1.DisruptionTarget)
-	return twin.DeletionTimestamp != nil && target != nil && target.Status == corev1.ConditionTrue && target.Reason == reasonTaintManager &&
-		metav1.GetControllerOfNoCopy(local) != nil
-}
-
-// planTaintEviction deletes a pod as the taint manager does, ignoring PodDisruptionBudgets. The pod object stays until
-// its twin is gone, so that a StatefulSet pod never runs twice.
-func planTaintEviction(node string) step {
-	return step{kind: core.StepEvict, force: true, reason: reasonNodeTainted, message: fmt.Sprintf(
-		"the node of %s that runs this pod is unreachable or is being drained: the pod's controller creates a replacement", node)}
-}
-
 // evict uses the Eviction API, which honors PodDisruptionBudgets, unless the step is forced. A blocked eviction is
 // retried.
 func (c *Controller) evict(ctx context.Context, local *corev1.Pod, next step) error {
 	preconditions := metav1.NewUIDPreconditions(string(local.UID))
 	remove := func() error { return eviction.Evict(ctx, c.home.Config.Client, local, preconditions) }
+	if next.patch != nil {
+		if err := c.patchLocal(ctx, local, types.StrategicMergePatchType, next.patch, "status"); err != nil {
+			return err
+		}
+	}
 	if next.force {
 		remove = func() error {
 			return c.home.Config.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name,

@@ -19,7 +19,7 @@ type step struct {
 	kind core.StepKind
 
 	twin         *corev1.Pod   // create
-	patch        []byte        // patch, set status, hold, patch local
+	patch        []byte        // patch, set status, hold, patch local; evict: of the status, may be nil
 	subresource  string        // patch; empty for the pod itself
 	gracePeriod  time.Duration // delete twin
 	ifUnchanged  bool          // delete twin: only if it still has its resourceVersion
@@ -51,6 +51,8 @@ type planEnv struct {
 	syncErr core.SyncError
 	// sawTwinDeleted is true if the watch has reported the deletion of this pod's twin.
 	sawTwinDeleted bool
+	// deletionCause is the DisruptionTarget condition of that twin, if the provider had begun to terminate it.
+	deletionCause *corev1.PodCondition
 	// recreateIn is how much longer the peer may be unreachable before the pod is removed and replaced elsewhere. A
 	// negative value means now, and zero means never.
 	recreateIn time.Duration
@@ -147,7 +149,7 @@ func planDeleting(local, twin *corev1.Pod, env planEnv) step {
 	if twin.DeletionTimestamp == nil || isGraceShortened(local, twin) {
 		return step{kind: core.StepDeleteTwin, gracePeriod: grace}
 	}
-	return step{kind: core.StepNone}
+	return planStopServing(local, twin, env)
 }
 
 // planDeletingWithoutNamespace handles a terminating local pod that has no tenant namespace. If the pod has run, its
@@ -220,6 +222,11 @@ func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 		s.confirmTwinGone = !env.sawTwinDeleted
 		return s
 	}
+	if env.deletionCause != nil && !env.peerLost { // the twin has terminated faster than it was reconciled
+		if s := planDisruption(local, *env.deletionCause, env); s.kind != core.StepNone {
+			return s
+		}
+	}
 	if env.refusal != "" {
 		return planNotOffloaded(local, core.ReasonNotAllowed, env.refusal, env.apiNow())
 	}
@@ -248,14 +255,13 @@ func planWithTwin(local, twin *corev1.Pod, env planEnv) step {
 	if env.peerLost {
 		return planPeerLost(local)
 	}
-	if isTaintEvicted(local, twin) {
-		return planTaintEviction(env.NodeName)
-	}
-	if twin.DeletionTimestamp != nil {
-		// The twin is being deleted at the provider. The exit of its containers does not apply to the local pod, unless
-		// they had already completed.
-		if twin.Status.Phase != corev1.PodSucceeded || local.Spec.RestartPolicy == corev1.RestartPolicyAlways {
+	if isTerminating(twin) {
+		// The exit of its containers does not apply to the local pod, unless they had already completed.
+		switch {
+		case twin.Spec.NodeName == "": // it has never run
 			return step{kind: core.StepNone}
+		case twin.Status.Phase != corev1.PodSucceeded || local.Spec.RestartPolicy == corev1.RestartPolicyAlways:
+			return planDisruption(local, translate.DeletionCause(twin, local.Namespace), env)
 		}
 	} else if patch, subresource, err := translate.Drift(local, twin, env.Env); err != nil {
 		return step{kind: core.StepNone, err: err}
@@ -263,7 +269,12 @@ func planWithTwin(local, twin *corev1.Pod, env planEnv) step {
 		return step{kind: core.StepPatch, patch: patch, subresource: subresource}
 	}
 	env.Now = env.apiNow()
-	return planStatus(local, translate.PodStatus(local, twin, env.Env))
+	status := translate.PodStatus(local, twin, env.Env)
+	s := planStatus(local, status)
+	if s.message = disruptionMessage(local, &status, env.NodeName); s.message != "" {
+		s.reason = reasonDisrupted
+	}
+	return s
 }
 
 // planPeerLost only adds tolerations without a time limit, so that the taint manager does not evict the pod during the
@@ -305,10 +316,5 @@ func isSettled(twin *corev1.Pod) bool {
 	if podstatus.IsTerminal(twin) || twin.DeletionTimestamp != nil {
 		return true
 	}
-	for _, c := range twin.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
+	return isReady(twin)
 }

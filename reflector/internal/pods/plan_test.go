@@ -284,29 +284,12 @@ func TestPlan_BothExist(t *testing.T) {
 
 func held(pod *corev1.Pod) { pod.Spec.Tolerations[0].TolerationSeconds = nil }
 
-func TestPlan_TwinDeletedByProvider(t *testing.T) {
-	l := LocalPod()
-	runPlan(t, map[string]planRow{
-		"it still runs": {local: LocalPod(Running), twin: TwinOf(l, Running, Deleted(30, 20)),
-			want: stepSummary{Kind: core.StepNone}},
-		"it has failed by that": {local: LocalPod(Running, RestartNever),
-			twin: TwinOf(LocalPod(RestartNever), inPhase(corev1.PodFailed), Deleted(30, 20)), want: stepSummary{Kind: core.StepNone}},
-		"it has succeeded before": {local: LocalPod(Running, RestartNever),
-			twin: TwinOf(LocalPod(RestartNever), inPhase(corev1.PodSucceeded), Deleted(30, 20)),
-			want: stepSummary{Kind: core.StepSetStatus}, patchHas: []string{`"phase":"Succeeded"`}},
-		"all have terminated, and will be back": {local: LocalPod(Running),
-			twin: TwinOf(l, inPhase(corev1.PodSucceeded), Deleted(30, 20)), want: stepSummary{Kind: core.StepNone}},
-		"its image changed at home too": {local: LocalPod(Running, func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }),
-			twin: TwinOf(l, Running, Deleted(30, 20)), want: stepSummary{Kind: core.StepNone}},
-	})
-}
-
 func TestPlan_LocalTerminal(t *testing.T) {
 	grace := int64(7)
 	l := LocalPod(func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = &grace })
 	runPlan(t, map[string]planRow{
-		"its twin has terminated, and stays for its logs": {local: LocalPod(inPhase(corev1.PodSucceeded)),
-			twin: TwinOf(l, inPhase(corev1.PodSucceeded)), want: stepSummary{Kind: core.StepNone}},
+		"its twin has terminated, and stays for its logs": {local: LocalPod(inPhase(corev1.PodSucceeded), exited),
+			twin: TwinOf(l, inPhase(corev1.PodSucceeded), exited), want: stepSummary{Kind: core.StepNone}},
 		"its twin runs but the pod was failed at home": {local: LocalPod(inPhase(corev1.PodFailed)),
 			twin: TwinOf(l, Running), want: stepSummary{Kind: core.StepDeleteTwin, Grace: 7 * time.Second}},
 		"its twin is terminating": {local: LocalPod(inPhase(corev1.PodFailed)),
@@ -328,29 +311,6 @@ func TestPlan_RefusalIsWrittenOnce(t *testing.T) {
 	if got := plan(local, nil, env); got.kind != core.StepNone || got.reason != core.ReasonNotAllowed {
 		t.Errorf("the same refusal an hour later: %+v, want no write", got.summary())
 	}
-}
-
-// A pod whose node at the provider dies is deleted at home, as on a real node. A twin that is deleted for another
-// reason is recreated.
-func TestPlan_NodeTainted(t *testing.T) {
-	deletedByUser := func(pod *corev1.Pod) { EvictedByTaint(pod); pod.Status.Conditions = pod.Status.Conditions[:1] }
-	runPlan(t, map[string]planRow{
-		"a pod of a ReplicaSet": {
-			local: LocalPod(Running, OwnedByReplicaSet), twin: TwinOf(LocalPod(), Running, EvictedByTaint),
-			want: stepSummary{Kind: core.StepEvict, Reason: reasonNodeTainted},
-		},
-		"a pod without a controller": {
-			local: LocalPod(Running), twin: TwinOf(LocalPod(), Running, EvictedByTaint), want: stepSummary{Kind: core.StepNone},
-		},
-		"it is deleted already, and its containers may run": {
-			local: LocalPod(Running, OwnedByReplicaSet, Deleted(5, 5)), twin: TwinOf(LocalPod(), Running, EvictedByTaint),
-			want: stepSummary{Kind: core.StepNone},
-		},
-		"deleted at the provider for another reason": {
-			local: LocalPod(Running, OwnedByReplicaSet), twin: TwinOf(LocalPod(), Running, deletedByUser),
-			want: stepSummary{Kind: core.StepNone},
-		},
-	})
 }
 
 func TestPlan_HoldsPodBehindEarlierTwin(t *testing.T) {

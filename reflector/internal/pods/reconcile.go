@@ -151,7 +151,8 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 		return env
 	}
 	env.Env = ns.PodEnv(local)
-	env.sawTwinDeleted = c.sawTwinDeleted(local.UID)
+	deletion := c.twinDeletion(local.UID)
+	env.sawTwinDeleted, env.deletionCause = deletion.message != "", deletion.cause
 	env.poolRemoved = c.pair.Pool(local.Spec.NodeName).Removed
 	env.evictIn, env.guardWait = c.evictIn(local, twin, env), c.keepOffNode(local, twin, env)
 	if twin == nil || env.peerLost {

@@ -145,11 +145,6 @@ func (t *startupTrace) advance(twin *corev1.Pod, now time.Time) {
 	}
 }
 
-func isReady(twin *corev1.Pod) bool {
-	c := translate.Condition(twin.Status.Conditions, corev1.PodReady)
-	return c != nil && c.Status == corev1.ConditionTrue
-}
-
 // onStatusWritten is called after the status of a twin, which may be nil, was written to its local pod.
 func (t *startupTraces) onStatusWritten(local, twin *corev1.Pod) {
 	if twin == nil {
@@ -179,7 +174,7 @@ func (t *startupTraces) onStatusWritten(local, twin *corev1.Pod) {
 // traceStepStart records the start of a step, and returns the context for its requests.
 func (c *Controller) traceStepStart(ctx context.Context, next step, local *corev1.Pod) context.Context {
 	if next.kind == core.StepCreate {
-		c.traces.onCreateRequested(local, c.sawTwinDeleted(local.UID))
+		c.traces.onCreateRequested(local, c.twinDeletion(local.UID).message != "")
 	}
 	return c.traces.withSpan(ctx, local)
 }

@@ -113,3 +113,42 @@ metadata:
 spec:
   policyName: spillway-node-status
   validationActions: [Deny]
+---
+# Gateways renew the Leases of virtual nodes while no controller runs. They must not keep a failed real node Ready.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: spillway-gateway-leases
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: kube-node-lease}
+    resourceRules:
+      - apiGroups: [coordination.k8s.io]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [leases]
+  matchConditions:
+    - name: gateway
+      expression: request.userInfo.username == 'system:serviceaccount:spillway-node:spillway-gateway'
+  validations:
+    - expression: "'spillway.dev/peer' in oldObject.metadata.?labels.orValue({})"
+      message: a gateway may only renew the Leases of virtual nodes
+      reason: Forbidden
+    - expression: >-
+        object.metadata.?labels == oldObject.metadata.?labels && object.metadata.?annotations == oldObject.metadata.?annotations &&
+        object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+        object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+        dyn(object.spec).all(k, k == 'renewTime' || k in dyn(oldObject.spec) && dyn(object.spec)[k] == dyn(oldObject.spec)[k]) &&
+        dyn(oldObject.spec).all(k, k in dyn(object.spec))
+      message: a gateway may only change spec.renewTime of a Lease
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: spillway-gateway-leases
+spec:
+  policyName: spillway-gateway-leases
+  validationActions: [Deny]

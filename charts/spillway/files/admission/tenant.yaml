@@ -582,3 +582,41 @@ metadata:
 spec:
   policyName: spillway-tenant-pods
   validationActions: [Deny]
+---
+# Once a pod has held a cordoned node for share.holdDrainsSeconds, the provider labels it and removes the annotations that
+# protect it from autoscalers. The tenant must not undo that.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: spillway-tenant-hold
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchExpressions:
+        - {key: spillway.dev/tenant, operator: Exists}
+    objectSelector:
+      matchExpressions:
+        - {key: spillway.dev/hold-expired, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [pods]
+  matchConditions:
+    - name: judged
+      expression: request.userInfo.username.startsWith('system:serviceaccount:spillway-tenant-')
+  validations:
+    - expression: >-
+        'spillway.dev/hold-expired' in object.metadata.?labels.orValue({}) &&
+        object.metadata.?annotations[?'cluster-autoscaler.kubernetes.io/safe-to-evict'].orValue('') == 'true' &&
+        !('karpenter.sh/do-not-disrupt' in object.metadata.?annotations.orValue({}))
+      message: a tenant's pod must not hold a cordoned node beyond the limit (share.holdDrainsSeconds)
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: spillway-tenant-hold
+spec:
+  policyName: spillway-tenant-hold
+  validationActions: [Deny]

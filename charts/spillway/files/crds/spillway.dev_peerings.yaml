@@ -387,6 +387,20 @@ spec:
                 description: 'share makes this cluster a provider: the peer may run
                   pods in it, within these limits.'
                 properties:
+                  disruptionProtection:
+                    description: |-
+                      disruptionProtection specifies where the tenant's pods are protected from autoscalers and drains like this cluster's
+                      own: by PodDisruptionBudgets, by the annotations do-not-disrupt and safe-to-evict, and by the cluster autoscaler's
+                      rules for bare pods and local storage. This can delay consolidation and drift without a limit; holdDrainsSeconds
+                      limits how long it delays a drain. GrowingPools: in pools that grow. All: on all nodes. JobsOnly: only the
+                      annotations of Jobs' pods in pools that grow. None: nowhere. Defaults to GrowingPools, or to JobsOnly for a tenant
+                      from chart 0.3 or older.
+                    enum:
+                    - None
+                    - JobsOnly
+                    - GrowingPools
+                    - All
+                    type: string
                   endpointCIDRs:
                     description: |-
                       endpointCIDRs lists the private CIDRs that the tenant's EndpointSlices may point to, in addition to those of the
@@ -410,11 +424,12 @@ spec:
                     type: boolean
                   holdDrainsSeconds:
                     description: |-
-                      holdDrainsSeconds is how long the tenant's PodDisruptionBudgets may block the drain of a node, in seconds since the
-                      node was cordoned. After that, Spillway deletes all budgets in the tenant's namespaces with pods on the node, and
-                      allows none until those pods have left or the node is uncordoned. Budgets also delay scale-down by an autoscaler.
-                      At least 1. If unset (the default), Spillway deletes every PodDisruptionBudget in the tenant's namespaces,
-                      including your own.
+                      holdDrainsSeconds is how long the tenant's pods may hold a node, in seconds since it was cordoned, or tainted by
+                      Karpenter or the cluster autoscaler. After that, PodDisruptionBudgets and annotations no longer protect the pods on
+                      that node, and their grace periods are capped at this value or 30 s, whichever is longer. If it is set, the tenant's
+                      budgets apply on all nodes, regardless of disruptionProtection. Where they apply nowhere, Spillway deletes every
+                      budget in the tenant's namespaces, including your own. At least 1. Defaults to 3600, or to no limit for a tenant
+                      from chart 0.3 or older while disruptionProtection is unset.
                     format: int64
                     minimum: 1
                     type: integer
@@ -666,11 +681,12 @@ spec:
                       rule: size(self) <= 16
                   priorityClassName:
                     description: |-
-                      priorityClassName is the PriorityClass of the tenant's pods. Its value must be negative, so that this cluster's
-                      pods, whose default priority is 0, are scheduled first and can preempt them. A cluster autoscaler adds nodes for
-                      the tenant's pods only if the value is at least -10. With pools, such a class applies only to those that grow, and
-                      a lower one only to the others. Defaults to spillway-tenant (-1000000), and for pools that grow to
-                      spillway-tenant-scale-up (-10). Both are installed with Spillway.
+                      priorityClassName is the PriorityClass of the tenant's pods. With a negative value, this cluster's pods, whose
+                      default priority is 0, are scheduled first and can preempt them. A cluster autoscaler adds nodes for the tenant's
+                      pods only if the value is at least -10. With pools, such a class applies only to those that grow, and a lower one
+                      only to the others. A class with the value 0 and preemptionPolicy Never, such as spillway-tenant-trusted, applies to
+                      all pools. Other classes are refused. Defaults to spillway-tenant (-1000000), and for pools that grow to
+                      spillway-tenant-scale-up (-10). All three are installed with Spillway.
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
@@ -1640,6 +1656,17 @@ spec:
                     description: terms are the requirements that the tenant's pods
                       must meet. If unset, there are none.
                     properties:
+                      budgetPools:
+                        description: budgetPools lists the pools to which keepsBudgets
+                          applies. If empty, it applies to all nodes.
+                        items:
+                          type: string
+                        type: array
+                        x-kubernetes-list-type: set
+                      disruptionProtection:
+                        description: disruptionProtection is the effective value of
+                          share.disruptionProtection. Empty means JobsOnly.
+                        type: string
                       enforced:
                         description: enforced is true if the provider rejects pods
                           that violate these terms.
@@ -1671,6 +1698,12 @@ spec:
                       podSecurity:
                         description: podSecurity is the Pod Security Standard that
                           the pods must meet. If empty, it is unknown.
+                        type: string
+                      priority:
+                        description: |-
+                          priority describes the priority of the pods outside pools that grow. Equal: that of the provider's own pods.
+                          Expendable: so low that the provider's cluster autoscaler deletes nodes that run nothing else. Empty: below that of
+                          the provider's own pods.
                         type: string
                       priorityClassName:
                         description: priorityClassName is the PriorityClass that the

@@ -21,6 +21,8 @@ type dryRunResult struct {
 	Dependencies []string      `json:"along,omitempty"`  // objects that are copied along with the pods
 	Refusals     []string      `json:"breaks,omitempty"` // reasons to refuse the Migration, one sentence each
 	Notes        []string      `json:"notes,omitempty"`  // warnings and hints, one sentence each
+
+	expendable bool // see migration.Verdict
 }
 
 // plannedMove is the plan for one workload.
@@ -42,7 +44,7 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 			Notes: []string{"You may not read nodes, so only the controller can check this Migration"}}, nil
 	}
 	verdict := migration.Check(snap.input())
-	r := dryRunResult{Moves: []plannedMove{}, Refusals: verdict.Refusals, Notes: verdict.Warnings}
+	r := dryRunResult{Moves: []plannedMove{}, Refusals: verdict.Refusals, Notes: verdict.Warnings, expendable: verdict.Expendable}
 	if rule := peerings.UncheckedRule(snap.namespace); rule != "" && !snap.peeringsRead && verdict.To != "" {
 		r.Notes = append(r.Notes, rule)
 	}

@@ -30,6 +30,7 @@ type migrateOptions struct {
 	volumes   volumeFlags
 	spec      v1alpha1.MigrationSpec // set by complete
 	dryRun    bool
+	yes       bool
 	wait      console.WaitFlags
 	format    string
 
@@ -130,6 +131,7 @@ func (o *migrateOptions) addFlags(flags *pflag.FlagSet) {
 		"move pods even if a cloud load balancer, or a network policy under Cilium, would cut them off in the peer")
 	o.volumes.addFlags(flags)
 	console.DryRunVar(flags, &o.dryRun, "only print the moves, their dependencies and any blockers")
+	flags.BoolVarP(&o.yes, "yes", "y", false, "do not ask before volumes move to a peer whose autoscaler can delete their pods' nodes")
 	o.wait.AddFlags(flags, "everything has moved")
 	flags.StringVarP(&o.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 }
@@ -213,6 +215,7 @@ something fails.`,
 
 func runMigrate(ctx context.Context, term console.Terminal, opts migrateOptions) error {
 	m := &migrator{opts: opts, steps: console.NewSteps(term, opts.format)}
+	m.confirm = func(ctx context.Context, question string) bool { return console.Confirm(ctx, term, m.steps, question) }
 	err := m.run(ctx)
 	result := m.result()
 	return console.Finish(term, m.steps, opts.format, &result, err)

@@ -21,6 +21,7 @@ import (
 type migrator struct {
 	opts       migrateOptions
 	steps      *console.Steps
+	confirm    func(ctx context.Context, question string) bool
 	home       *cluster.Cluster
 	migration  *v1alpha1.Migration // the desired object until it is created, then the latest observed one
 	check      *dryRunResult
@@ -68,7 +69,19 @@ func (m *migrator) run(ctx context.Context) error {
 		m.steps.Headline("This was a dry run: nothing was changed.")
 		return nil
 	}
+	if err := m.confirmExpendable(ctx); err != nil {
+		return err
+	}
 	return m.createAndWait(ctx)
+}
+
+// confirmExpendable asks before volumes move to a peer whose cluster autoscaler would delete the nodes of their pods.
+func (m *migrator) confirmExpendable(ctx context.Context) error {
+	question := "The cluster autoscaler of " + m.opts.to.peer + " can delete the nodes under these pods at any time. Move their volumes anyway?"
+	if !m.check.expendable || m.opts.yes || m.confirm(ctx, question) {
+		return nil
+	}
+	return console.Problemf("Answer y, or give --yes.", "nothing has moved")
 }
 
 // prepare reads the snapshot, validates the request against it, and names the Migration.
