@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/charts"
 	"github.com/spillway-dev/spillway/e2e/framework"
@@ -214,7 +215,7 @@ func (d *ordinaryDay) restartDuringExec(t *testing.T) {
 	d.spillway(t, "upgrade", "--context", homeName, "--chart", d.chart, "--no-wait", "--set", "network.gatewayNodeSelector.pool=edge")
 	framework.Eventually(t, waitTimeout, "another replica leads", func(ctx context.Context) error {
 		lease, err := d.home.Kube.CoordinationV1().Leases(lab.SpillwayNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
-		if err == nil && slices.Contains([]string{"", leader.Name}, *lease.Spec.HolderIdentity) {
+		if err == nil && slices.Contains([]string{"", leader.Name}, ptr.Deref(lease.Spec.HolderIdentity, "")) {
 			err = errors.New("the Lease has no new holder")
 		}
 		return err

@@ -81,15 +81,20 @@ func trimNode(n *corev1.Node) {
 	}
 }
 
-// trimAgent keeps the identity of an agent, and its node if it is Ready.
+// trimAgent keeps the identity of an agent, its node and its Ready condition.
 func trimAgent(pod *corev1.Pod) {
-	out := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: pod.Name, Namespace: pod.Namespace, UID: pod.UID, ResourceVersion: pod.ResourceVersion}}
-	if pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	}) {
-		out.Spec.NodeName = pod.Spec.NodeName
+	*pod = corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: pod.Name, Namespace: pod.Namespace, UID: pod.UID, ResourceVersion: pod.ResourceVersion,
+			DeletionTimestamp: pod.DeletionTimestamp},
+		Spec:   corev1.PodSpec{NodeName: pod.Spec.NodeName},
+		Status: corev1.PodStatus{Conditions: slices.DeleteFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type != corev1.PodReady })},
 	}
-	*pod = out
+}
+
+func isAgentReady(pod *corev1.Pod) bool {
+	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
+	})
 }
 
 func (c *Controller) wake() {
@@ -166,7 +171,7 @@ func (c *Controller) isCacheStale() bool {
 func (c *Controller) observe(now time.Time) (nodes []node, requeueAfter time.Duration) {
 	ready, since := map[string]bool{}, map[types.UID]time.Time{}
 	for _, pod := range c.agents.List() {
-		ready[pod.Spec.NodeName] = true
+		ready[pod.Spec.NodeName] = ready[pod.Spec.NodeName] || isAgentReady(pod)
 	}
 	for _, n := range c.nodes.List() {
 		left := warmUp
