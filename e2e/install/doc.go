@@ -14,6 +14,6 @@
 //suite:needs cores=0.6 memory=4GiB takes=7m only=TestUpgradeFromFirstRelease
 //suite:needs cores=0.6 memory=4GiB takes=5m only=TestRollBackToSecondRelease
 //suite:needs name=second-release cores=0.65 memory=4GiB takes=3m only=TestUpgradeFromSecondRelease,TestUpgradeRemovesCopies
-//suite:needs cores=1.2 memory=4GiB takes=10m only=TestOrdinaryDay
+//suite:needs cores=2 memory=4GiB takes=7m only=TestOrdinaryDay
 //suite:needs cores=0.6 memory=3GiB takes=90s only=TestManyPods
 package install

@@ -153,17 +153,20 @@ func (s *scenario) testEvictionStorm() {
 
 // checkAllHaveEvent returns an error unless each pod has an Event with the given reason.
 func (s *scenario) checkAllHaveEvent(ctx context.Context, pods []types.UID, reason string) error {
-	events, err := s.consumer.Kube.CoreV1().Events(s.ns).List(ctx, metav1.ListOptions{FieldSelector: "reason=" + reason})
+	events, err := s.consumer.Kube.CoreV1().Events(s.ns).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
-	hasEvent := map[types.UID]bool{}
+	hasEvent, others := map[types.UID]bool{}, map[types.UID][]string{}
 	for _, e := range events.Items {
-		hasEvent[e.InvolvedObject.UID] = true
+		if e.Reason == reason {
+			hasEvent[e.InvolvedObject.UID] = true
+		}
+		others[e.InvolvedObject.UID] = append(others[e.InvolvedObject.UID], e.Reason+": "+e.Message)
 	}
 	for _, uid := range pods {
 		if !hasEvent[uid] {
-			return fmt.Errorf("%d of %d pods have an Event %s, not %s", len(hasEvent), len(pods), reason, uid)
+			return fmt.Errorf("%d of %d pods have an Event %s, not %s, which has %q", len(hasEvent), len(pods), reason, uid, others[uid])
 		}
 	}
 	return nil

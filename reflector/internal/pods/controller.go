@@ -58,6 +58,7 @@ type Controller struct {
 	rejected  templateSet // templates that the peer rejects
 	takenBack templateSet // templates of pods that were taken back
 	quota     quotaWaiters
+	disrupted disruptedOwners
 
 	mu           sync.RWMutex
 	deletedTwins map[types.UID]twinDeletion // guarded by mu; by local pod UID

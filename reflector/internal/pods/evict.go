@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/eviction"
+	"github.com/spillway-dev/spillway/internal/serverclock"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -88,7 +89,7 @@ func isBurst(local *corev1.Pod) bool {
 // evicted. A negative value means now, and zero means never.
 func (c *Controller) evictIn(local, twin *corev1.Pod, env planEnv) time.Duration {
 	evictable := !env.peerLost && local.DeletionTimestamp == nil
-	displaced := evictable && (isDisplaced(local, twin, env.sawTwinDeleted) || twin == nil && env.poolRemoved) && isReplaceable(local)
+	displaced := evictable && (isDisplaced(local, twin, env.sawTwinDeleted || env.isReplacement) || twin == nil && env.poolRemoved) && isReplaceable(local)
 	since := c.displaced.observe(local.UID, displaced, env.now)
 	switch {
 	case evictable && twin == nil && c.isPermanentlyRejected(local):
@@ -113,7 +114,7 @@ func planEviction(node string, twinSeenGone bool) step {
 			"%s permanently rejects this pod: its controller creates a replacement, which runs elsewhere", node)}
 	}
 	return step{kind: core.StepEvict, reason: reasonPlaceLost, message: fmt.Sprintf(
-		"%s terminated this pod and has had no capacity for it for at least %s: its controller creates a replacement, which may run anywhere that its policy allows",
+		"%s terminated this pod or its predecessor, and has had no capacity for it for at least %s: its controller creates a replacement, which may run anywhere that its policy allows",
 		node, RescheduleTimeout)}
 }
 
@@ -140,6 +141,7 @@ func (c *Controller) evict(ctx context.Context, local *corev1.Pod, next step) er
 		}
 	}
 	if next.force {
+		c.disrupted.record(local, serverclock.Home.Now())
 		remove = func() error {
 			return c.home.Config.Client.CoreV1().Pods(local.Namespace).Delete(ctx, local.Name,
 				metav1.DeleteOptions{Preconditions: preconditions})

@@ -2,8 +2,11 @@ package pods
 
 import (
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	. "github.com/spillway-dev/spillway/reflector/internal/reflectortest"
@@ -69,5 +72,23 @@ func TestIsDisplaced(t *testing.T) {
 				t.Errorf("%v, want %v", got, row.want)
 			}
 		})
+	}
+}
+
+func TestDisruptedOwners(t *testing.T) {
+	now := time.Unix(1000, 0)
+	podOf := func(kind string, created time.Duration) *corev1.Pod {
+		apiVersion := map[string]string{"ReplicaSet": "apps/v1", "StatefulSet": "apps/v1", "Job": "batch/v1"}[kind]
+		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(now.Add(created)),
+			OwnerReferences: []metav1.OwnerReference{{APIVersion: apiVersion, Kind: kind, UID: types.UID(kind), Controller: new(true)}}}}
+	}
+	var d disruptedOwners
+	d.record(podOf("ReplicaSet", -time.Hour), now)
+	d.record(podOf("Job", -time.Hour), now)
+	for i, pod := range []*corev1.Pod{podOf("ReplicaSet", time.Second), podOf("ReplicaSet", 2*replacementWindow), podOf("Job", time.Second),
+		podOf("StatefulSet", time.Second), {}} {
+		if got := d.isReplacement(pod); got != (i == 0) {
+			t.Errorf("pod %d: isReplacement is %t", i, got)
+		}
 	}
 }

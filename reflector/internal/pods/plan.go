@@ -51,6 +51,8 @@ type planEnv struct {
 	syncErr core.SyncError
 	// sawTwinDeleted is true if the watch has reported the deletion of this pod's twin.
 	sawTwinDeleted bool
+	// isReplacement is true if the pod replaces one that the provider has terminated.
+	isReplacement bool
 	// deletionCause is the DisruptionTarget condition of that twin, if the provider had begun to terminate it.
 	deletionCause *corev1.PodCondition
 	// recreateIn is how much longer the peer may be unreachable before the pod is removed and replaced elsewhere. A
@@ -104,7 +106,7 @@ func plan(local, twin *corev1.Pod, env planEnv) step {
 	case env.evictIn < 0 && env.poolRemoved && twin == nil:
 		return planLeavePool(local, env)
 	case env.evictIn < 0:
-		return planEviction(env.NodeName, twin != nil || env.sawTwinDeleted)
+		return planEviction(env.NodeName, twin != nil || env.sawTwinDeleted || env.isReplacement)
 	case twin == nil:
 		return planWithoutTwin(local, env)
 	default:
@@ -244,7 +246,7 @@ func planWithoutTwin(local *corev1.Pod, env planEnv) step {
 		return step{kind: core.StepNone}
 	}
 	twin := translate.Twin(local, env.Env)
-	if core.HasStarted(local) || env.sawTwinDeleted {
+	if core.HasStarted(local) || env.sawTwinDeleted || env.isReplacement {
 		twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
 	}
 	return step{kind: core.StepCreate, twin: twin}

@@ -153,6 +153,7 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 	env.Env = ns.PodEnv(local)
 	deletion := c.twinDeletion(local.UID)
 	env.sawTwinDeleted, env.deletionCause = deletion.message != "", deletion.cause
+	env.isReplacement = twin == nil && !core.HasStarted(local) && c.disrupted.isReplacement(local)
 	env.poolRemoved = c.pair.Pool(local.Spec.NodeName).Removed
 	env.evictIn, env.guardWait = c.evictIn(local, twin, env), c.keepOffNode(local, twin, env)
 	if twin == nil || env.peerLost {
