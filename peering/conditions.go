@@ -114,6 +114,8 @@ func tenantReadyCondition(o observation) conditionState {
 	case o.accessEnded:
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonRevoked,
 			"the tenant's access is revoked (share.revoked); its pods, namespaces and volumes are kept"}
+	case errors.Is(o.tenantErr, tenant.ErrCredentialDenied):
+		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonCredentialDenied, o.tenantErr.Error()}
 	case o.tenantErr != nil:
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonTenantFailed, o.tenantErr.Error()}
 	case o.spec.ClusterID == "":
@@ -176,7 +178,8 @@ func noAccessCondition(o observation, err error) conditionState {
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonCredentialMissing, fmt.Sprintf("%v: %s", err, remedy)}
 	}
 	return conditionState{metav1.ConditionFalse, v1alpha1.ReasonCredentialRejected, fmt.Sprintf("%s rejects the credential of Secret "+
-		"%s/%s. Either access is revoked, or the credential is outdated, as after a restore from a backup: %s",
+		"%s/%s. Either access is revoked, or the credential is outdated, as after a restore from a backup or a change of the "+
+		"provider's signing key; spillway status at the provider says which: %s",
 		o.server(), v1alpha1.SystemNamespace, o.spec.API.SecretName, remedy)}
 }
 

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/spillway-dev/spillway/internal/informer"
@@ -65,7 +66,9 @@ type Config struct {
 	// OnPeeringChange is called for each change of a Peering. before is nil for an added one, and after for a deleted
 	// one. It must not block or modify them. May be nil.
 	OnPeeringChange func(before, after *v1alpha1.Peering)
-	Log             *zap.Logger
+	// Events records who has gained or lost access. May be nil.
+	Events record.EventRecorder
+	Log    *zap.Logger
 }
 
 // Controller reconciles all Peerings of one cluster. Create it with New and call Run once.
@@ -115,6 +118,7 @@ func New(cfg Config) (*Controller, error) {
 	})
 	c.farEndpoints = tenant.NewHomeEndpoints(cfg.Client, cfg.Log)
 	c.tenants = &tenant.Tenants{Client: cfg.Client, Caches: c.caches, Made: map[string]*tenant.State{}, Bind: c.bindClusterID,
+		ForgetNetwork: c.forgetNetwork, Event: c.event,
 		Callers: func(p *v1alpha1.Peering) []string {
 			return network.ShortcutSourceCIDRs(p, c.peerings.List())
 		}}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -46,6 +47,28 @@ func (c *Controller) bindClusterID(ctx context.Context, p *v1alpha1.Peering, clu
 	return "", nil
 }
 
+// forgetNetwork removes the peer's network, with its WireGuard keys, from a Peering. The aliases stay.
+func (c *Controller) forgetNetwork(ctx context.Context, p *v1alpha1.Peering) error {
+	if p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil {
+		return nil
+	}
+	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q},"spec":{"tunnel":{"remote":null}}}`, p.UID)
+	if _, err := c.client.Patch(ctx, p.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManagerNetwork}); err != nil {
+		return fmt.Errorf("remove spec.tunnel.remote of Peering %s: %w", p.Name, err)
+	}
+	return nil
+}
+
+// event records and logs a change of access. The log outlasts the Event.
+func (c *Controller) event(p *v1alpha1.Peering, eventType, reason, message string) {
+	c.cfg.Log.Info(message, zap.String("peer", p.Name), zap.String("reason", reason))
+	if c.cfg.Events != nil {
+		c.cfg.Events.Event(&corev1.ObjectReference{
+			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.PeeringKind, Name: p.Name, UID: p.UID,
+		}, eventType, reason, message)
+	}
+}
+
 // syncCredential passes both Peerings to the credential manager of a consumer's link, and reports its state.
 func (c *Controller) syncCredential(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, obs *observation) {
 	remote, manager := obs.link.Remote, c.credentials[p.Name]
@@ -63,6 +86,9 @@ func (c *Controller) syncCredential(ctx context.Context, p *v1alpha1.Peering, st
 		if t := remote.Status.Tenant; t.CredentialIssueTime != nil && len(validation.IsDNS1123Subdomain(t.RenewalSecretName)) == 0 {
 			reported.Name, reported.IssueTime = t.RenewalSecretName, t.CredentialIssueTime
 		}
+	}
+	if before := status.Credential; reported.Name != "" && (before == nil || before.Name != reported.Name) {
+		c.event(p, corev1.EventTypeNormal, "CredentialReceived", "this cluster uses the provider's credential "+reported.Name)
 	}
 	reported.Invitation, status.Credential = obs.credential.Invitation, nil
 	if reported != (v1alpha1.CredentialStatus{}) {

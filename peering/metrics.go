@@ -2,6 +2,7 @@ package peering
 
 import (
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -28,6 +29,11 @@ var (
 		Help: "1 if the peer has not redeemed its invitation yet or its access is revoked, 0 otherwise. Such a Peering is not Ready.",
 		In:   metrics.Controller, Labels: []string{"peer"},
 	})
+	credentialAge = scrape.Gauge(metrics.Spec{
+		Name: "spillway_credential_age_seconds",
+		Help: "Age of a Peering's long-lived credential. The role is consumer for this cluster's own, and provider for that of its tenant.",
+		In:   metrics.Controller, Labels: []string{"peer", "role"},
+	})
 	peeringOffer = scrape.Gauge(metrics.Spec{
 		Name: "spillway_capacity_shared",
 		Help: "Total capacity that this cluster offers to the peer, including what the peer already uses. The unit is core, byte or count.",
@@ -45,8 +51,14 @@ func (c *Controller) collectMetrics(s *metrics.Sink) {
 					strings.ToLower(string(status)))
 			}
 		}
+		if c := p.Status.Credential; c != nil && c.IssueTime != nil {
+			s.Set(credentialAge, max(time.Since(c.IssueTime.Time), 0).Seconds(), p.Name, "consumer")
+		}
 		if p.Spec.Share == nil {
 			continue
+		}
+		if t := p.Status.Tenant; t != nil && t.CredentialIssueTime != nil {
+			s.Set(credentialAge, max(time.Since(t.CredentialIssueTime.Time), 0).Seconds(), p.Name, "provider")
 		}
 		s.Set(peeringInactive, metrics.FromBool(p.Spec.ClusterID == "" || p.Spec.IsRevoked()), p.Name)
 		if p.Status.Tenant != nil {

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/peering/internal/credential"
 	"github.com/spillway-dev/spillway/peering/link"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -130,9 +131,7 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 		return false, after, err
 	}
 	if peer == peerUsable && !hasLiveDuplicate(p, c.peerings.List()) {
-		granted := link.GrantedNamespaces(s.Remote)
-		l.RequestAsync(nil, granted) // keep the background sync from requesting them again
-		if err := l.Request(ctx, nil, granted); err != nil {
+		if err := l.Unpeer(ctx, link.GrantedNamespaces(s.Remote)); err != nil {
 			c.cfg.Log.Warn("failed to release tenant namespaces", zap.String("peer", p.Name), zap.Error(err))
 		}
 	}
@@ -173,6 +172,12 @@ func (c *Controller) addFinalizers(ctx context.Context, p *v1alpha1.Peering, bor
 }
 
 func (c *Controller) dropFinalizer(ctx context.Context, p *v1alpha1.Peering, name string) error {
+	if p.DeletionTimestamp != nil && (name == v1alpha1.FinalizerConsumer || !slices.Contains(p.Finalizers, v1alpha1.FinalizerConsumer)) {
+		// A chart of an earlier version lacks the permission, which must not block the removal.
+		if err := credential.Delete(ctx, c.cfg.Client.CoreV1(), p); err != nil && !apierrors.IsForbidden(err) {
+			return err
+		}
+	}
 	return c.setFinalizers(ctx, p, slices.DeleteFunc(slices.Clone(p.Finalizers), func(f string) bool { return f == name }))
 }
 

@@ -316,10 +316,10 @@ rules:
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies/status]
     verbs: [patch]
-  # Read Migrations and report their progress.
+  # Read Migrations, report their progress, and record their outcome in an annotation.
   - apiGroups: [spillway.dev]
     resources: [migrations]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, patch]
   - apiGroups: [spillway.dev]
     resources: [migrations/status]
     verbs: [patch]
@@ -957,6 +957,10 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [create, delete]
+  # Delete the credentials of a deleted Peering.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [delete]
   # Publish each peer that this cluster borrows from as a ClusterProfile.
   - apiGroups: [multicluster.x-k8s.io]
     resources: [clusterprofiles]
@@ -1947,6 +1951,48 @@ spec:
         'spillway.dev/peer-selector="' + variables.selector + '"; run the pod on another node, or ask a cluster administrator to change the annotation or the labels'
 ---
 # Source: templates/admission.yaml
+# Warns of a restriction that has no effect, or not the intended one. Secrets and ConfigMaps are left to spillway audit,
+# because a policy cannot select them by their annotations.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+  name: spillway-namespace-keys
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: spillway.dev/tenant, operator: DoesNotExist}
+        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [spillway-node]}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [namespaces]
+  variables:
+    - name: unknown
+      expression: >-
+        object.metadata.?labels.orValue({}).filter(k, k.matches('(?i)^spil+way([.][a-z]+)?/') &&
+        !(k in ['spillway.dev/offload', 'spillway.dev/ingress-controller', 'spillway.dev/bench'])).map(k, 'label ' + k) +
+        object.metadata.?annotations.orValue({}).filter(k, k.matches('(?i)^spil+way([.][a-z]+)?/') &&
+        k != 'spillway.dev/peer-selector').map(k, 'annotation ' + k)
+  validations:
+    - expression: object.metadata.?labels[?'spillway.dev/offload'].orValue('enabled') in ['enabled', 'disabled', 'services']
+      message: label spillway.dev/offload has an unknown value, so nothing new goes to any peer; use enabled, disabled or services
+    - expression: size(variables.unknown) == 0
+      message: a key has no effect; restrictions are the label spillway.dev/offload and the annotation spillway.dev/peer-selector
+      messageExpression: >-
+        variables.unknown[0] + ' has no effect; restrictions are the label spillway.dev/offload and the annotation spillway.dev/peer-selector'
+---
+# Source: templates/admission.yaml
 # A tenant's Services are for its own pods, and must not expose or intercept addresses of the cluster or its nodes.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -2577,6 +2623,45 @@ spec:
       message: a tenant's pod must not hold a cordoned node beyond the limit (share.holdDrainsSeconds)
 ---
 # Source: templates/admission.yaml
+# Spillway knows a tenant namespace by these keys. Without them, it would start the tenant's pods again in another one.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+  name: spillway-tenant-namespaces
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: spillway.dev/tenant, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [namespaces]
+  variables:
+    - name: tenant
+      expression: oldObject.metadata.?labels[?'spillway.dev/tenant'].orValue('not-joined.')
+    - name: origin
+      expression: oldObject.metadata.?annotations[?'spillway.dev/origin-namespace'].orValue('')
+  validations:
+    - expression: >-
+        variables.tenant.startsWith('not-joined.') || object.metadata.?labels[?'spillway.dev/tenant'].orValue('') == variables.tenant &&
+        (variables.origin == '' || object.metadata.?annotations[?'spillway.dev/origin-namespace'].orValue('') == variables.origin)
+      message: >-
+        a tenant namespace must keep its label spillway.dev/tenant and its annotation spillway.dev/origin-namespace, or its pods would
+        start a second time elsewhere
+      reason: Forbidden
+---
+# Source: templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -2680,6 +2765,23 @@ spec:
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]
+---
+# Source: templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+  name: spillway-namespace-keys
+spec:
+  policyName: spillway-namespace-keys
+  validationActions: [Warn]
 ---
 # Source: templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -2906,6 +3008,23 @@ metadata:
   name: spillway-tenant-hold
 spec:
   policyName: spillway-tenant-hold
+  validationActions: [Deny]
+---
+# Source: templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: spillway
+    app.kubernetes.io/instance: spillway
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/part-of: spillway
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: spillway-0.4.0
+  name: spillway-tenant-namespaces
+spec:
+  policyName: spillway-tenant-namespaces
   validationActions: [Deny]
 ---
 # Source: templates/webhook.yaml

@@ -257,7 +257,7 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 		VolumeNamespace: v1alpha1.SystemNamespace, PodName: os.Getenv("POD_NAME"), Kubelet: kubelets.newServer(),
 		Changed: func(peer string) { controller.Wake(peer) }, WatchPods: costs.WatchPods, Events: recorder,
 	})
-	cfg.Nodes, cfg.OnPeeringChange = virtualNodes{nodes, costs}, costs.OnPeeringChange
+	cfg.Nodes, cfg.OnPeeringChange, cfg.Events = virtualNodes{nodes, costs}, costs.OnPeeringChange, recorder
 	controller, err := peering.New(cfg)
 	if err != nil {
 		return err

@@ -220,7 +220,7 @@ func TestMetrics_ChartQueries(t *testing.T) {
 
 // notOnDashboard are the metrics that are meant only for debugging.
 var notOnDashboard = []string{
-	"spillway_workqueue_adds_total", "spillway_workqueue_unfinished_work_seconds",
+	"spillway_workqueue_adds_total", "spillway_workqueue_unfinished_work_seconds", "spillway_credential_age_seconds",
 }
 
 // checkQueries reports queries that use unknown metrics or labels, and returns the metrics that are used.

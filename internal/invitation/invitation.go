@@ -73,11 +73,18 @@ func (i *Invitation) Check(clusterID string, now time.Time) error {
 	case i.ProviderID == clusterID:
 		return errors.New("the invitation was issued by this cluster, which cannot be peered with itself")
 	case i.ConsumerID != "" && i.ConsumerID != clusterID:
-		return fmt.Errorf("the invitation is meant for another cluster: it is for %s, and this is %s", i.ConsumerID, clusterID)
+		return fmt.Errorf("the invitation is meant for another cluster: it is for %s, and this is %s. %s", i.ConsumerID, clusterID,
+			i.WrongClusterAdvice())
 	case !now.Before(i.ExpirationTime):
 		return fmt.Errorf("%w at %s", ErrExpired, i.ExpirationTime.UTC().Format(time.RFC3339))
 	}
 	return nil
+}
+
+// WrongClusterAdvice says how a provider frees a tenant's name that the wrong cluster has.
+func (i *Invitation) WrongClusterAdvice() string {
+	return fmt.Sprintf("If the wrong cluster has joined, the provider must first remove it and its data (spillway unpeer %s), "+
+		"or invite this one under another name", i.PeeringName)
 }
 
 // Answer is what a provider must know before the tunnel to a consumer can come up. It contains no secrets.

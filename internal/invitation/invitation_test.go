@@ -105,7 +105,7 @@ func TestInvitation_Check(t *testing.T) {
 		want    string
 	}{
 		"the invited cluster": {"home-id", before, ""},
-		"another cluster":     {"edge-id", before, "the invitation is meant for another cluster: it is for home-id, and this is edge-id"},
+		"another cluster":     {"edge-id", before, "the invitation is meant for another cluster: it is for home-id, and this is edge-id. " + i.WrongClusterAdvice()},
 		"the provider":        {"cloud-id", before, "the invitation was issued by this cluster, which cannot be peered with itself"},
 		"too late":            {"home-id", i.ExpirationTime, "the invitation expired at 2030-01-02T03:04:05Z"},
 	} {

@@ -60,6 +60,8 @@ type Object struct {
 	Disabled bool
 	// OnlyIfWanted exempts the object from Grant.All.
 	OnlyIfWanted bool
+	// HasVolume is true for a pod whose volume is in the peer, and for the objects that such a pod refers to.
+	HasVolume bool
 }
 
 // Action is what to do with an object in a peer.
@@ -76,6 +78,9 @@ const (
 
 // Decide returns the action for an object under a grant.
 func Decide(g Grant, o Object) Action {
+	if g.Rule.Mistyped && o.HasVolume {
+		g.Rule = Rule{} // the pod can run nowhere else
+	}
 	granted := g.covers(o) && !o.Disabled && g.Rule.Verdict != Excluded
 	certain := g.Rule.Verdict == Allowed && !g.Uncertain
 	restricted := g.Rule.Verdict != Allowed || o.Disabled

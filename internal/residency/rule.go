@@ -47,6 +47,9 @@ type Rule struct {
 	Verdict Verdict
 	// Message says why the peer is not allowed, and what to do.
 	Message string
+	// Mistyped is true if the rule is Invalid only because of the namespace's label. A pod whose volume is in the peer
+	// may then still run there.
+	Mistyped bool
 }
 
 // Parse parses the value of Annotation.
@@ -62,20 +65,29 @@ func Parse(selector string) (labels.Selector, error) {
 
 // Check evaluates the rule of a namespace against the labels of a Peering.
 func Check(namespace, peering metav1.Object) Rule {
-	text, found := namespace.GetAnnotations()[Annotation]
-	if !found {
-		return Rule{}
+	if text, found := namespace.GetAnnotations()[Annotation]; found {
+		selector, err := Parse(text)
+		if err != nil {
+			return Rule{Verdict: Invalid, Message: fmt.Sprintf("annotation %s of namespace %s is invalid, so nothing new goes to any peer: %v",
+				Annotation, namespace.GetName(), err)}
+		}
+		if !selector.Matches(labels.Set(peering.GetLabels())) {
+			return Rule{Verdict: Excluded, Message: fmt.Sprintf(
+				"namespace %s may not use peer %s: the labels of the Peering do not match its annotation %s=%q",
+				namespace.GetName(), peering.GetName(), Annotation, text)}
+		}
 	}
-	selector, err := Parse(text)
-	if err != nil {
-		return Rule{Invalid, fmt.Sprintf("annotation %s of namespace %s is invalid, so nothing new goes to any peer: %v",
-			Annotation, namespace.GetName(), err)}
-	}
-	if !selector.Matches(labels.Set(peering.GetLabels())) {
-		return Rule{Excluded, fmt.Sprintf("namespace %s may not use peer %s: the labels of the Peering do not match its annotation %s=%q",
-			namespace.GetName(), peering.GetName(), Annotation, text)}
+	if IsMistyped(namespace) {
+		return Rule{Verdict: Invalid, Mistyped: true, Message: fmt.Sprintf(
+			"label %s of namespace %s has the unknown value %q, so nothing new goes to any peer: use enabled, disabled or services",
+			v1alpha1.LabelOffload, namespace.GetName(), namespace.GetLabels()[v1alpha1.LabelOffload])}
 	}
 	return Rule{}
+}
+
+// IsMistyped reports whether an object has an unknown value of v1alpha1.LabelOffload.
+func IsMistyped(o metav1.Object) bool {
+	return Disabled(o) && o.GetLabels()[v1alpha1.LabelOffload] != v1alpha1.OffloadDisabled
 }
 
 // Disabled reports whether a Secret or ConfigMap is labelled to stay at home. An unknown label value counts as

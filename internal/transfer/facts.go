@@ -11,6 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/internal/mover"
@@ -26,6 +27,8 @@ type Facts struct {
 	// MigrationGone is true if the transfer's Migration does not exist. It is the only fact that a transfer needs once
 	// it is Aborted or Released.
 	MigrationGone bool
+	// MigrationUID is the UID of the Migration that has that name now, or empty. Only a restored transfer needs it.
+	MigrationUID types.UID
 
 	// PVCs has those of PVCNames that exist, and Volumes those of VolumeNames.
 	PVCs    map[string]*corev1.PersistentVolumeClaim

@@ -16,6 +16,9 @@ func (p *planner) awaitRelease() *Step {
 		}
 	}
 	if !p.spec.Release {
+		if step := p.recordFinalStatus(); step != nil {
+			return step
+		}
 		reason, message := p.describeCompleted()
 		return wait(reason, "%s", message)
 	}

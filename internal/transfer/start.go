@@ -14,7 +14,7 @@ import (
 
 // start refuses what is unsafe, whoever created the transfer. Otherwise it records the volumes. It changes nothing else.
 func (p *planner) start() *Step {
-	if step := first(p.checkWanted, p.checkOtherTransfers, p.checkReverted); step != nil {
+	if step := first(p.restore, p.checkWanted, p.checkOtherTransfers, p.checkReverted); step != nil {
 		return step
 	}
 	var records []v1alpha1.TransferVolume

@@ -313,8 +313,8 @@ func RenewalToken(ctx context.Context, client kubernetes.Interface, api *v1alpha
 }
 
 func noCredential(api *v1alpha1.APIEndpoint) error {
-	return fmt.Errorf("%w: there is no Secret %s/%s with a key %s or %s", ErrCredentialMissing, v1alpha1.SystemNamespace, api.SecretName,
-		corev1.ServiceAccountTokenKey, v1alpha1.InvitationSecretKey)
+	return fmt.Errorf("%w: neither Secret %s/%s nor the Peering's Secret %sNAME has a key %s", ErrCredentialMissing, v1alpha1.SystemNamespace,
+		api.SecretName, v1alpha1.CredentialSecretPrefix, corev1.ServiceAccountTokenKey)
 }
 
 // Refused reports whether the credential is missing or was rejected, so that another one could help.

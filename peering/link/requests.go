@@ -27,6 +27,7 @@ type requests struct {
 	names    map[string]string // local namespace to preferred remote name
 	released string            // value of v1alpha1.AnnotationReleased
 	renewal  string            // value of v1alpha1.AnnotationTokenRenewal
+	unpeered bool              // it has v1alpha1.AnnotationUnpeered
 	syncedAt time.Time         // when the ConfigMap was last read or written
 }
 
@@ -38,6 +39,7 @@ type namespaceRequester struct {
 	updated chan struct{}              // capacity 1
 
 	requestMu sync.Mutex // serializes Request
+	unpeered  bool       // guarded by requestMu
 }
 
 // RequestAsync is like Request but returns immediately, so that an unresponsive peer does not block others. The caller
@@ -93,11 +95,12 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []
 		before = &requests{
 			names: have.Data, released: have.Annotations[v1alpha1.AnnotationReleased],
 			renewal: have.Annotations[v1alpha1.AnnotationTokenRenewal], syncedAt: now,
+			unpeered: metav1.HasAnnotation(have.ObjectMeta, v1alpha1.AnnotationUnpeered),
 		}
 	}
 	next := &requests{
 		names: maps.Clone(wanted), released: releasedAnnotation(before.released, granted, wanted),
-		renewal: string(v1alpha1.TokenRenewalCredential), syncedAt: before.syncedAt,
+		renewal: string(v1alpha1.TokenRenewalCredential), syncedAt: before.syncedAt, unpeered: l.requester.unpeered,
 	}
 	if patch := requestPatch(before, next); patch != nil {
 		if _, err := configMaps.Patch(ctx, v1alpha1.RequestsConfigMap, types.MergePatchType, patch,
@@ -110,6 +113,15 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []
 	l.requested = next
 	l.mu.Unlock()
 	return nil
+}
+
+// Unpeer releases the granted namespaces, and tells the peer that this cluster has removed its Peering.
+func (l *Link) Unpeer(ctx context.Context, granted []v1alpha1.TenantNamespace) error {
+	l.requester.requestMu.Lock()
+	l.requester.unpeered = true
+	l.requester.requestMu.Unlock()
+	l.RequestAsync(nil, granted) // keep the background sync from requesting them again
+	return l.Request(ctx, nil, granted)
 }
 
 // GrantedNamespaces returns the tenant namespaces listed in the peer's Peering.
@@ -175,6 +187,12 @@ func requestPatch(before, wanted *requests) []byte {
 	}
 	if wanted.renewal != before.renewal {
 		annotations[v1alpha1.AnnotationTokenRenewal] = wanted.renewal
+	}
+	if wanted.unpeered != before.unpeered {
+		annotations[v1alpha1.AnnotationUnpeered] = nil
+		if wanted.unpeered {
+			annotations[v1alpha1.AnnotationUnpeered] = "true"
+		}
 	}
 	if len(annotations) > 0 {
 		patch["metadata"] = map[string]any{"annotations": annotations}

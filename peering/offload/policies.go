@@ -168,7 +168,7 @@ func (p *Policies) Notify(changed func(namespace string)) (stop func()) {
 // that do not use Spillway.
 func (p *Policies) restrictionsChanged(namespace string) {
 	ns, found := p.residency.namespaces.Get("", namespace)
-	if found && ns.Labels[v1alpha1.LabelOffload] != "" || !p.Set(namespace).Empty() ||
+	if found && metav1.HasLabel(ns.ObjectMeta, v1alpha1.LabelOffload) || !p.Set(namespace).Empty() ||
 		len(p.cache.Index(cache.NamespaceIndex, namespace)) > 0 ||
 		len(p.migrations.Index(cache.NamespaceIndex, namespace)) > 0 {
 		p.rebuild(namespace)
@@ -250,9 +250,8 @@ func (p *Policies) evaluate(namespace *corev1.Namespace, pod *corev1.Pod, node s
 	p.mu.RLock()
 	set, vnode := p.sets[namespace.Name], p.nodes[node]
 	p.mu.RUnlock()
-	_, err := residency.Parse(namespace.Annotations[residency.Annotation])
-	_, restricted := namespace.Annotations[residency.Annotation]
-	return set.Evaluate(namespace, pod, vnode.VirtualNode), vnode.labelsKnown && (!restricted || err == nil)
+	valid := residency.Check(namespace, &metav1.ObjectMeta{}).Verdict != residency.Invalid && !residency.IsMistyped(namespace)
+	return set.Evaluate(namespace, pod, vnode.VirtualNode), vnode.labelsKnown && valid
 }
 
 // Grant returns what a namespace allows towards the peer of a virtual node. It reads the data residency rule from the
@@ -323,6 +322,7 @@ type PodRules struct {
 	RuntimeClassName *string
 	Env              map[string]string
 	RecreateAfter    time.Duration
+	Exempt           bool
 }
 
 // Pod evaluates the policies and Migrations for a pod on a virtual node. It ignores the data residency rule; see Grant.
@@ -331,7 +331,7 @@ func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRu
 	set, vnode := p.sets[ns.Name], p.nodes[node]
 	p.mu.RUnlock()
 	v := set.EvaluatePolicies(ns, pod, vnode.VirtualNode) // the scheduler used the node's current labels
-	rules := PodRules{Refusal: v.Refusal, RecreateAfter: v.RecreateAfter}
+	rules := PodRules{Refusal: v.Refusal, RecreateAfter: v.RecreateAfter, Exempt: set.IsExempt(pod, vnode.Peer)}
 	if v.Patch != nil {
 		rules.NodeSelector, rules.Tolerations = v.Patch.NodeSelector, v.Patch.Tolerations
 		rules.RuntimeClassName, rules.Env = v.Patch.RuntimeClassName, v.Patch.Env

@@ -167,10 +167,9 @@ func TestPolicies_Open(t *testing.T) {
 		"shut": governed("shut", v1alpha1.OffloadAlways), "labelled": governed("labelled", v1alpha1.OffloadAlways),
 		"unknown": governed("unknown", v1alpha1.OffloadAlways),
 	}}
-	labels := map[string]string{"shut": v1alpha1.OffloadDisabled, "labelled": v1alpha1.OffloadEnabled}
+	labels := map[string]map[string]string{"shut": {v1alpha1.LabelOffload: v1alpha1.OffloadDisabled}, "labelled": {v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}
 	got := p.Open(func(name string) (*corev1.Namespace, bool) {
-		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
-			Labels: map[string]string{v1alpha1.LabelOffload: labels[name]}}}, name != "unknown"
+		return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels[name]}}, name != "unknown"
 	})
 	if diff := cmp.Diff([]string{"bank", "shop"}, got); diff != "" {
 		t.Error(diff)

@@ -13,8 +13,7 @@ import (
 // reports no node labels; a selector that does not match then makes the grant uncertain instead of revoking it.
 func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node VirtualNode, labelsKnown bool) residency.Grant {
 	g := residency.Grant{Rule: residency.Check(namespace, peering)}
-	label := namespace.Labels[v1alpha1.LabelOffload]
-	g.Services = label == v1alpha1.OffloadServices
+	g.Services = namespace.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices
 	if s.ClosedReason(namespace) != "" {
 		if !g.Services {
 			g.All, g.None = reflectedKinds(s.reflect)
@@ -24,7 +23,7 @@ func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node 
 	g.ServicesIfActive = v1alpha1.OpenServicesOf(peering) == v1alpha1.OpenServicesAll
 	allowing, uncertain := s.rulesAllowing(node, labelsKnown)
 	migrates := s.migratesWith(node.Peer) || slices.Contains(s.volumePeers, node.Peer)
-	g.Pods = label == v1alpha1.OffloadEnabled || migrates || len(allowing) > 0
+	g.Pods = isOpenByLabel(namespace) || migrates || len(allowing) > 0
 	if !g.Pods && len(uncertain) > 0 {
 		g.Pods, g.Uncertain, allowing = true, true, uncertain
 	}

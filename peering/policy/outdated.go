@@ -21,7 +21,7 @@ func (s Set) Outdated(pod *corev1.Pod) bool {
 	if IsMover(pod) {
 		return false
 	}
-	if !hasAssignedNode(pod) && s.restrictionsChanged(pod) {
+	if !hasAssignedNode(pod) && s.forPod(pod).restrictionsChanged(pod) {
 		return true
 	}
 	steeredBy := pod.Annotations[v1alpha1.AnnotationPolicy]

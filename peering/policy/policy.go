@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/internal/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -170,11 +171,18 @@ func isClosedByLabel(namespace *corev1.Namespace) bool {
 	return false
 }
 
+// isOpenByLabel reports whether the namespace's label allows offloading without a policy. An unknown value may replace
+// enabled, so it revokes nothing: the namespace's data residency rule keeps anything new at home.
+func isOpenByLabel(namespace *corev1.Namespace) bool {
+	return namespace.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadEnabled || residency.IsMistyped(namespace)
+}
+
 // closedReasonIgnoringMigrations is like ClosedReason for pods that no Migration governs.
 func (s Set) closedReasonIgnoringMigrations(namespace *corev1.Namespace) string {
-	switch namespace.Labels[v1alpha1.LabelOffload] {
-	case v1alpha1.OffloadEnabled:
+	if isOpenByLabel(namespace) {
 		return ""
+	}
+	switch namespace.Labels[v1alpha1.LabelOffload] {
 	case v1alpha1.OffloadDisabled:
 		return fmt.Sprintf("namespace %s is closed for offloading by its label %s=%s", namespace.Name,
 			v1alpha1.LabelOffload, v1alpha1.OffloadDisabled)
@@ -241,6 +249,9 @@ type Verdict struct {
 // pod is a *corev1.Pod, its PVCs.
 func (s Set) Evaluate(namespace *corev1.Namespace, pod metav1.Object, node VirtualNode) Verdict {
 	v := s.EvaluatePolicies(namespace, pod, node)
+	if full, ok := pod.(*corev1.Pod); ok {
+		s = s.forPod(full)
+	}
 	v.Refusal = cmp.Or(v.Refusal, s.Excluded(node.Peer))
 	return v
 }
@@ -279,7 +290,7 @@ func (s Set) EvaluatePolicies(namespace *corev1.Namespace, pod metav1.Object, no
 		return v
 	}
 	if r == nil {
-		if namespace.Labels[v1alpha1.LabelOffload] != v1alpha1.OffloadEnabled {
+		if !isOpenByLabel(namespace) {
 			v.Refusal = fmt.Sprintf("no OffloadPolicy of namespace %s selects this pod: change a podSelector, or label the namespace %s=%s",
 				namespace.Name, v1alpha1.LabelOffload, v1alpha1.OffloadEnabled)
 		}

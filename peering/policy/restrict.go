@@ -34,7 +34,7 @@ func (s Set) Restrict(namespace *corev1.Namespace, peerings []*v1alpha1.Peering,
 			s.excluded[p.Name] = rule
 		}
 	}
-	s.steerAllPods = namespace.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadEnabled && (disabled != nil || len(s.excluded) > 0)
+	s.steerAllPods = isOpenByLabel(namespace) && (disabled != nil || len(s.excluded) > 0)
 	s.placements = s.placementsOf(s.migrations)
 	return s
 }
@@ -42,6 +42,24 @@ func (s Set) Restrict(namespace *corev1.Namespace, peerings []*v1alpha1.Peering,
 func (r restrictions) excludes(peer string) bool {
 	_, found := r.excluded[peer]
 	return found
+}
+
+// IsExempt reports whether a pod may run in a peer although the namespace's label is mistyped, because its volume is there.
+func (s Set) IsExempt(pod *corev1.Pod, peer string) bool {
+	return s.excluded[peer].Mistyped && (s.Volumes(pod).Peer == peer || s.isAllowedByVolume(pod, peer))
+}
+
+// forPod returns the set without the exclusion that a pod is exempt from.
+func (s Set) forPod(pod *corev1.Pod) Set {
+	for peer := range s.excluded {
+		if s.IsExempt(pod, peer) {
+			s.excluded = maps.Clone(s.excluded)
+			delete(s.excluded, peer)
+			s.placements = s.placementsOf(s.migrations)
+			break
+		}
+	}
+	return s
 }
 
 // Excluded returns why the namespace's data residency rule allows no new pods in a peer, or "".
@@ -88,6 +106,7 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 	if hasAssignedNode(pod) || IsMover(pod) {
 		return Steered{}, false
 	}
+	s = s.forPod(pod)
 	if out, follows := s.steerByVolumes(pod); follows {
 		s.avoidExcludedPeers(&out)
 		return out, true

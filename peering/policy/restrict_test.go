@@ -19,7 +19,10 @@ func peeringInRegion(name, region string) *v1alpha1.Peering {
 }
 
 func shopNamespace(label, selector string) *corev1.Namespace {
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{v1alpha1.LabelOffload: label}}}
+	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
+	if label != "" {
+		ns.Labels = map[string]string{v1alpha1.LabelOffload: label}
+	}
 	if selector != "" {
 		ns.Annotations = map[string]string{residency.Annotation: selector}
 	}

@@ -95,7 +95,7 @@ func (s Set) FollowsVolumes(pod *corev1.Pod) (volumes.Verdict, bool) {
 	peer, known := v.Place()
 	unsteered := pod.Annotations[v1alpha1.AnnotationPolicy] == "" && pod.Annotations[v1alpha1.AnnotationPlacement] != "" &&
 		slices.Contains(pod.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: v1alpha1.GatePlacement})
-	return v, v.Constraint == volumes.Held || known && (v.Migrated || unsteered) && !s.excludes(peer)
+	return v, v.Constraint == volumes.Held || known && (v.Migrated || unsteered) && !s.forPod(pod).excludes(peer)
 }
 
 // isAllowedByVolume reports whether a pod may run in a peer regardless of its policy, because it mounts a volume that

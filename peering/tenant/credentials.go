@@ -31,6 +31,11 @@ type credentialState struct {
 	invitation  map[string]string // the data of the invitation's ConfigMap
 
 	lastRemoval, lastCreation time.Time // see credentialInput
+
+	denied     error     // why the next credential of a rotation cannot be created
+	invalid    string    // the name of a credential that the API server has rejected
+	reviewedAt time.Time // State.lastResync when the current credential was last reviewed
+	unpeered   bool      // the consumer has removed its Peering
 }
 
 // AccessEnded reports whether a revocation is complete, even if Ensure fails for another reason.
@@ -44,7 +49,7 @@ func (t *Tenants) ensureCredentials(ctx context.Context, p *v1alpha1.Peering, wa
 	if versions == s.versions {
 		return nil
 	}
-	s.versions, s.revoked, s.lastRemoval = "", s.revoked && want.share.Revoked, cmp.Or(s.lastRemoval, now)
+	s.versions, s.revoked, s.lastRemoval, s.denied = "", s.revoked && want.share.Revoked, cmp.Or(s.lastRemoval, now), nil
 	for range maxCredentialSteps {
 		in, ns, err := t.readCredentials(ctx, p, want)
 		if err != nil {
@@ -76,8 +81,15 @@ func (t *Tenants) ensureCredentials(ctx context.Context, p *v1alpha1.Peering, wa
 		case step.action == actionCreate:
 			s.lastCreation = now
 		}
-		// A conflict means that the input has changed.
-		if err := t.applyCredentialStep(ctx, want, in, step, now); err != nil && !apierrors.IsConflict(err) {
+		if err = t.forgetTunnelKeys(ctx, p, want, step); err == nil {
+			err = t.applyCredentialStep(ctx, want, in, step, now)
+		}
+		switch {
+		case err == nil:
+			t.recordStep(p, in, step)
+		case errors.Is(err, ErrCredentialDenied):
+			return t.handleDenial(ctx, in, state, err)
+		case !apierrors.IsConflict(err): // a conflict means that the input has changed
 			return fmt.Errorf("update the credentials in namespace %s: %w", want.Namespace(), err)
 		}
 	}
@@ -185,6 +197,9 @@ func (t *Tenants) createCredential(ctx context.Context, want Tenant, name string
 		return err
 	}
 	_, err := t.Client.CoreV1().Secrets(want.Namespace()).Apply(ctx, want.credential(name), applyOptions())
+	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
+		return fmt.Errorf("%w, so its administrator must allow that type in namespace %s: %w", ErrCredentialDenied, want.Namespace(), err)
+	}
 	return err
 }
 

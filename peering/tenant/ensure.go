@@ -43,6 +43,11 @@ type Tenants struct {
 	// required if there are Peerings without spec.clusterID.
 	Bind func(ctx context.Context, p *v1alpha1.Peering, clusterID string) (refusal string, err error)
 
+	// ForgetNetwork removes spec.tunnel.remote of a Peering. It may be nil.
+	ForgetNetwork func(context.Context, *v1alpha1.Peering) error
+	// Event records an Event about a Peering. It may be nil.
+	Event func(p *v1alpha1.Peering, eventType, reason, message string)
+
 	audiences string // see loadAudiences
 
 	Held          string                  // what blocked the deletion of namespaces in the last Remove; starts with "; "
@@ -161,6 +166,7 @@ func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alp
 	if err != nil {
 		return false, err
 	}
+	t.observeAccess(ctx, p, want, state, requests)
 	canExchange, err := t.ensureExchange(ctx, want, state, p.Spec.Services != nil, previous != nil && previous.Exchange)
 	state.ExchangeErr = err // does not block the other steps
 	termsErr := t.updateTerms(ctx, &want, state, &p.Status, now)

@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -8,7 +9,7 @@ import (
 
 // warnings returns status.tenant.warnings. maxNamespaces is the effective limit.
 func (s *State) warnings(maxNamespaces int32) []v1alpha1.TenantWarning {
-	var warnings []v1alpha1.TenantWarning
+	warnings := s.credentials.warnings()
 	if message := retainedMessage(s.Kept); message != "" {
 		warnings = append(warnings, v1alpha1.TenantWarning{Reason: v1alpha1.ReasonNamespacesRetained, Message: message})
 	}
@@ -22,6 +23,10 @@ func (s *State) warnings(maxNamespaces int32) []v1alpha1.TenantWarning {
 		warnings = append(warnings, v1alpha1.TenantWarning{Reason: v1alpha1.ReasonNoScaleUpPriorityClass, Message: classes.warning})
 	}
 	return warnings
+}
+
+func hasWarning(tenant *v1alpha1.Tenant, reason string) bool {
+	return tenant != nil && slices.ContainsFunc(tenant.Warnings, func(w v1alpha1.TenantWarning) bool { return w.Reason == reason })
 }
 
 // invalidPoolsMessage says what to change in each invalid pool. It is empty if there are none.

@@ -67,6 +67,13 @@ const (
 	// ReasonInvitationRefused is a reason of ConditionAuthenticated: there is no credential, and the invitation is
 	// damaged, expired, used, withdrawn or meant for another cluster.
 	ReasonInvitationRefused = "InvitationRefused"
+	// ReasonCredentialDenied is a reason of ConditionTenantReady and of a TenantWarning: the provider's admission control
+	// does not let the controller create the token Secret of a credential.
+	ReasonCredentialDenied = "CredentialDenied"
+	// ReasonCredentialInvalid is a reason of a TenantWarning: the API server no longer accepts the current credential.
+	ReasonCredentialInvalid = "CredentialInvalid"
+	// ReasonConsumerUnpeered is a reason of a TenantWarning: the consumer has removed its Peering, and still has access.
+	ReasonConsumerUnpeered = "ConsumerUnpeered"
 )
 
 // Annotations of a Peering.
@@ -80,6 +87,20 @@ const (
 	// AnnotationClusterIDUnverified marks a Peering whose spec.clusterID is what the invited cluster claimed. Such a
 	// tenant gets no shortcuts to other providers. An administrator removes it after checking the ID.
 	AnnotationClusterIDUnverified = "spillway.dev/cluster-id-unverified"
+	// AnnotationRevokedAt is where `spillway revoke` records the API server processes that may still serve watches of the
+	// revoked tenant.
+	AnnotationRevokedAt = "spillway.dev/revoked-at"
+)
+
+const (
+	// AnnotationPeering on a Secret in SystemNamespace names the Peering with which the controller deletes it. An owner
+	// reference would make the garbage collector delete a Secret that is restored from a backup.
+	AnnotationPeering = "spillway.dev/peering"
+	// AnnotationUnpeered on RequestsConfigMap tells the provider that the consumer has removed its Peering.
+	AnnotationUnpeered = "spillway.dev/unpeered"
+	// AnnotationFinalStatus on a Migration or VolumeTransfer that has ended repeats the essentials of its status, which a
+	// restore from a backup of API objects would lose.
+	AnnotationFinalStatus = "spillway.dev/final-status"
 )
 
 // Annotations of a tenant's identity namespace. Only the provider can write them.

@@ -277,8 +277,10 @@ const (
 //
 // ConditionCompleted is True when all pods have moved and the last gate has passed, and False when the Migration is
 // refused or rolled back. ConditionProgressing reports what it is doing or waiting for. ConditionGateHolds is the
-// latest result of the gate.
+// latest result of the gate. ConditionStalled is present and True when it is refused or rolled back, so that Flux stops
+// waiting.
 const (
+	ConditionStalled     = "Stalled"
 	ConditionCompleted   = "Completed"
 	ConditionProgressing = "Progressing"
 	ConditionGateHolds   = "GateHolds"
@@ -372,7 +374,8 @@ type MigrationStatus struct {
 	// +optional
 	CompletionTime *metav1.Time `json:"completionTime,omitempty"`
 
-	// conditions are Ready, Completed, Progressing and GateHolds. Two more are present only while they are False:
+	// conditions are Ready, Completed, Progressing and GateHolds, and Stalled once the Migration is refused or rolled back.
+	// Two more are present only while they are False:
 	// Readable, if a field cannot be parsed, which pauses the Migration, and Reachable, if a load balancer or a network
 	// policy cuts off the pods in the peer.
 	// +optional

@@ -72,7 +72,8 @@ type TenantWarning struct {
 	// reason identifies the problem. NamespacesRetained: namespaces that the tenant has released are kept because they
 	// contain PVCs. NamespaceLimitExceeded: the tenant requests more namespaces than share.maxNamespaces allows.
 	// InvalidPool: a pool in share.pools is invalid and offers nothing. NoScaleUpPriorityClass: the PriorityClass for
-	// pools that grow is missing or has a wrong value.
+	// pools that grow is missing or has a wrong value. CredentialDenied: admission control denies the next credential.
+	// CredentialInvalid: the API server rejects the current one. ConsumerUnpeered: the consumer has removed its Peering.
 	// +required
 	Reason string `json:"reason"`
 

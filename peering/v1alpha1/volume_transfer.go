@@ -24,6 +24,7 @@ import (
 // +kubebuilder:printcolumn:name="Phase",type=string,JSONPath=`.status.phase`
 // +kubebuilder:printcolumn:name="Message",type=string,JSONPath=`.status.message`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="the name must have at most 63 characters, because it is used as a label value"
+// +kubebuilder:validation:XValidation:rule="self.spec.pvcs == oldSelf.spec.pvcs || !oldSelf.?status.?phase.hasValue()",message="spec.pvcs is immutable once the transfer has started: create another VolumeTransfer"
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type VolumeTransfer struct {
 	metav1.TypeMeta   `json:",inline"`
@@ -43,7 +44,7 @@ type VolumeTransfer struct {
 // +kubebuilder:validation:XValidation:rule="has(self.from) != has(self.to)",message="set exactly one of from and to: volumes move between home and a peer"
 // +kubebuilder:validation:XValidation:rule="has(self.reverts) == (self.method != 'Copy')",message="set reverts if, and only if, method is OverwriteRetained or DiscardWrites"
 // +kubebuilder:validation:XValidation:rule="self.workload.kind != 'CronJob'",message="workload must be a Deployment or a StatefulSet"
-// +kubebuilder:validation:XValidation:rule="self.__namespace__ == oldSelf.__namespace__ && self.workload == oldSelf.workload && self.pvcs == oldSelf.pvcs && (has(self.from) ? has(oldSelf.from) && self.from == oldSelf.from : !has(oldSelf.from)) && (has(self.to) ? has(oldSelf.to) && self.to == oldSelf.to : !has(oldSelf.to)) && self.method == oldSelf.method && (has(self.reverts) ? has(oldSelf.reverts) && self.reverts == oldSelf.reverts : !has(oldSelf.reverts))",message="namespace, workload, pvcs, from, to, method and reverts are immutable: create another VolumeTransfer"
+// +kubebuilder:validation:XValidation:rule="self.__namespace__ == oldSelf.__namespace__ && self.workload == oldSelf.workload && self.pvcs.map(p, p.name) == oldSelf.pvcs.map(p, p.name) && (has(self.from) ? has(oldSelf.from) && self.from == oldSelf.from : !has(oldSelf.from)) && (has(self.to) ? has(oldSelf.to) && self.to == oldSelf.to : !has(oldSelf.to)) && self.method == oldSelf.method && (has(self.reverts) ? has(oldSelf.reverts) && self.reverts == oldSelf.reverts : !has(oldSelf.reverts))",message="namespace, workload, pvcs, from, to, method and reverts are immutable: create another VolumeTransfer"
 // +kubebuilder:validation:XValidation:rule="!oldSelf.?abort.orValue(false) || self.?abort.orValue(false)",message="abort cannot be unset: create another VolumeTransfer"
 type VolumeTransferSpec struct {
 	// namespace is the namespace of the PVCs. Immutable.
@@ -57,7 +58,7 @@ type VolumeTransferSpec struct {
 	// +required
 	Workload WorkloadName `json:"workload"`
 
-	// pvcs lists the PVCs, which are switched together. Immutable.
+	// pvcs lists the PVCs, which are switched together. Immutable, except that the controller updates the UIDs after a restore.
 	// +required
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16

@@ -262,6 +262,7 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 		}
 		mg = updated
 	}
+	m.recordFinalStatus(ctx, mg, pass)
 	m.gates.sync(ctx, mg)
 	m.assign(ctx, mg, workloads)
 	if propagated {

@@ -343,7 +343,7 @@ func TestMigrations_CompleteAndRollBack(t *testing.T) {
 		}
 		events := c.drainEvents()
 		for _, want := range []string{"Normal Moving step 1 of 3 (10%)",
-			"Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed all workloads have moved to west"} {
+			"Normal GateHolds step 2 of 3 (50%): its pods were Ready for 10s", "Normal Completed the selected workloads have moved to west"} {
 			if !strings.Contains(events, want) {
 				t.Errorf("no Event %q in\n%s", want, events)
 			}

@@ -21,6 +21,15 @@ groups:
       summary: The tunnel to peer {{ $labels.peer }} is down.
       description: No gateway of this cluster can exchange full-size packets with peer {{ $labels.peer }}. Pods in the peer are unreachable through Services and cannot reach home.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operate/alerts.md#tunneldown
+  - alert: SpillwayCredentialRotationFailing
+    expr: spillway_peering_condition{condition="CredentialRotated", status="false"} == 1
+    for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: The credential for peer {{ $labels.peer }} cannot be rotated.
+      description: The current credential stays in use. The condition CredentialRotated of the Peering has the cause.
+      runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operate/alerts.md#credentialrotationfailing
   - alert: SpillwayReflectionSlow
     expr: |
       histogram_quantile(0.99, sum by (le, peer, direction) (rate(spillway_reflection_duration_seconds_bucket[5m]))) > 5

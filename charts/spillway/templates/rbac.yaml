@@ -31,10 +31,10 @@ rules:
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies/status]
     verbs: [patch]
-  # Read Migrations and report their progress.
+  # Read Migrations, report their progress, and record their outcome in an annotation.
   - apiGroups: [spillway.dev]
     resources: [migrations]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, patch]
   - apiGroups: [spillway.dev]
     resources: [migrations/status]
     verbs: [patch]
@@ -293,6 +293,10 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [create, delete]
+  # Delete the credentials of a deleted Peering.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [delete]
   # Publish each peer that this cluster borrows from as a ClusterProfile.
   - apiGroups: [multicluster.x-k8s.io]
     resources: [clusterprofiles]

@@ -38,6 +38,9 @@ func (c *Controller) plan(ctx context.Context, t *v1alpha1.VolumeTransfer) (tran
 		readers = readers[:1]
 	case phase == "":
 		readers = append(readers, c.readPeer, c.readClasses)
+		if metav1.HasAnnotation(t.ObjectMeta, v1alpha1.AnnotationFinalStatus) {
+			readers = append(readers, c.readMigration)
+		}
 	case !phase.IsCommitted() && phase != v1alpha1.TransferAborting:
 		readers = append(readers, c.readPeer)
 	}
@@ -172,7 +175,10 @@ func (c *Controller) readMigration(ctx context.Context, t *v1alpha1.VolumeTransf
 		return nil
 	}
 	found, err := getAll(ctx, "Migration", c.cfg.Migrations(t.Spec.Namespace).Get, []string{name})
-	f.MigrationGone = found[name] == nil || string(found[name].UID) != uid
+	if found[name] != nil {
+		f.MigrationUID = found[name].UID
+	}
+	f.MigrationGone = found[name] == nil || string(f.MigrationUID) != uid
 	return err
 }
 

@@ -72,6 +72,7 @@ type input struct {
 	// The provider's current credential. issueTime is zero if the provider cannot rotate it.
 	name      string
 	issueTime time.Time
+	denial    string // why the provider cannot create the next credential
 
 	rotateAfter                 time.Duration // 0 means never
 	localRequest, remoteRequest string
@@ -85,7 +86,8 @@ type Manager struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	busySince time.Time // when syncs began to wait or fail; zero after one that did neither; used by run only
+	ownersReplaced bool      // used by run only
+	busySince      time.Time // when syncs began to wait or fail; zero after one that did neither; used by run only
 
 	mu    sync.Mutex
 	input input // guarded by mu
@@ -132,6 +134,11 @@ func (m *Manager) Update(local, remote *v1alpha1.Peering) {
 	if remote != nil && remote.Status.Tenant != nil && !remote.Spec.IsRevoked() {
 		tenant := remote.Status.Tenant
 		in.connected, in.name, in.remoteRequest = true, tenant.RenewalSecretName, remote.Annotations[v1alpha1.AnnotationRotateCredential]
+		for _, warning := range tenant.Warnings {
+			if warning.Reason == v1alpha1.ReasonCredentialDenied {
+				in.denial = warning.Message
+			}
+		}
 		if tenant.CredentialIssueTime != nil {
 			in.issueTime = tenant.CredentialIssueTime.UTC()
 		}
@@ -208,6 +215,10 @@ func (m *Manager) step(ctx context.Context, in input, state *State, now time.Tim
 	if state.Outdated || !in.connected {
 		return redeemErr
 	}
+	if !m.ownersReplaced {
+		err = replaceOwnerReferences(ctx, m.cfg.Local, m.cfg.Peering)
+		m.ownersReplaced = err == nil
+	}
 	caErr := m.syncCA(ctx, in, &secrets)
 	rotateErr := m.syncRotation(ctx, in, &secrets, state, now)
 	state.Outdated = secrets.stored.ca != state.Secrets.stored.ca
@@ -215,7 +226,7 @@ func (m *Manager) step(ctx context.Context, in input, state *State, now time.Tim
 		m.cfg.Link.SetCredentials(secrets.Credentials())
 		state.Secrets = secrets
 	}
-	return errors.Join(redeemErr, caErr, rotateErr)
+	return errors.Join(err, redeemErr, caErr, rotateErr)
 }
 
 // store writes next to the controller's Secret, and then to secrets.

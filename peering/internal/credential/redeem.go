@@ -100,7 +100,7 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 	key := handover.Key(secrets.stored.invitationKey)
 	switch {
 	case requested && (len(key) == 0 || !bytes.Equal(request.PublicKey, key.Public())):
-		return refusal(fmt.Sprintf("the invitation was already used, by cluster %.63q", request.ClusterID))
+		return m.alreadyUsed(inv, request.ClusterID)
 	case response.Refusal != "":
 		return refusal(response.Refusal)
 	case requested && responded:
@@ -128,4 +128,14 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 		return fmt.Errorf("request a credential from the provider: %w", err)
 	}
 	return errWaiting
+}
+
+// alreadyUsed returns the refusal of an invitation with which a cluster has requested a credential.
+func (m *Manager) alreadyUsed(inv *invitation.Invitation, clusterID string) refusal {
+	if clusterID == m.cfg.ClusterID {
+		return refusal(fmt.Sprintf("the invitation was already used, by this cluster's ID, but the Secret %s/%s lacks the credential. "+
+			"Restore that Secret from a backup, without ownerReferences. If it never existed, the invitation was stolen",
+			v1alpha1.SystemNamespace, v1alpha1.CredentialSecretPrefix+m.cfg.Peering.Name))
+	}
+	return refusal(fmt.Sprintf("the invitation was already used, by cluster %.63q. %s", clusterID, inv.WrongClusterAdvice()))
 }

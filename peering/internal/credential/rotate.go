@@ -38,7 +38,10 @@ func (m *Manager) syncRotation(ctx context.Context, in input, secrets *Secrets, 
 		return nil
 	}
 	err := m.rotate(ctx, in, secrets)
-	if err != nil && now.Sub(m.busySince) >= responseTimeout {
+	if errors.Is(err, errWaiting) && in.denial != "" {
+		err = errors.New(in.denial)
+	}
+	if err != nil && (in.denial != "" || now.Sub(m.busySince) >= responseTimeout) {
 		state.RotationReason = v1alpha1.ReasonRotationFailed
 		state.RotationMessage = fmt.Sprintf("the credential could not be rotated, and stays in use: %.500s", err)
 	}

@@ -16,7 +16,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	coreac "k8s.io/client-go/applyconfigurations/core/v1"
-	metaac "k8s.io/client-go/applyconfigurations/meta/v1"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -96,8 +95,7 @@ func save(ctx context.Context, client corev1client.SecretsGetter, p *v1alpha1.Pe
 	}
 	secret := coreac.Secret(v1alpha1.CredentialSecretPrefix+p.Name, v1alpha1.SystemNamespace).WithData(data).
 		WithLabels(map[string]string{"app.kubernetes.io/managed-by": v1alpha1.FieldManager}).
-		WithOwnerReferences(metaac.OwnerReference().
-			WithAPIVersion(v1alpha1.GroupVersion.String()).WithKind(v1alpha1.PeeringKind).WithName(p.Name).WithUID(p.UID))
+		WithAnnotations(map[string]string{v1alpha1.AnnotationPeering: p.Name})
 	_, err := client.Secrets(v1alpha1.SystemNamespace).Apply(ctx, secret, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {
 		return fmt.Errorf("apply Secret %s/%s: %w", v1alpha1.SystemNamespace, *secret.Name, err)

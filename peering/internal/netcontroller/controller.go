@@ -235,7 +235,7 @@ func (c *Controller) announcedNetwork(p *v1alpha1.Peering) (*v1alpha1.ClusterNet
 			return n, network.Check(n)
 		}
 	}
-	if p.Spec.Share == nil {
+	if p.Spec.Share == nil || p.Spec.IsRevoked() { // the holder of a stolen credential may have written it
 		return nil, nil
 	}
 	configMap, ok := c.cfg.Caches.Requests.Get(tenant.Tenant{Peering: p.Name}.Namespace(), v1alpha1.NetworkConfigMap)

@@ -107,6 +107,9 @@ func Soak(spec *v1alpha1.MigrationSpec) time.Duration {
 // new pods by it.
 func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.MigrationStatus, []WorkloadPlacement) {
 	a := &stateMachine{m: m, spec: &m.Spec, status: *m.Status.DeepCopy(), view: view, now: now}
+	if a.restore() {
+		return a.status, nil // the view lacks the restored workloads
+	}
 	if !isFinal(a.status.Phase) {
 		a.updateCounts()
 		if n := a.moved(); n > a.status.MostMoved { // a pod whose readiness flaps is not progress
@@ -121,6 +124,9 @@ func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.Migratio
 	a.updateReleaseIgnored()
 	if m.Spec.Volumes != nil && a.status.Phase == v1alpha1.MigrationRolledBack && a.status.StartTime != nil {
 		a.reportRolledBack()
+	}
+	if phase := a.status.Phase; phase == v1alpha1.MigrationRefused || phase == v1alpha1.MigrationRolledBack {
+		a.setCondition(v1alpha1.ConditionStalled, metav1.ConditionTrue, string(phase), a.status.Message)
 	}
 	a.status.ObservedGeneration = m.Generation
 	return a.status, a.desiredPlacements()

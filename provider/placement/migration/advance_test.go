@@ -118,7 +118,7 @@ func TestAdvance_WholeMigration(t *testing.T) {
 	if took > time.Minute {
 		t.Errorf("took %s", took)
 	}
-	if have := x.condition(v1alpha1.ConditionCompleted); have != "True Completed: all workloads have moved to west" {
+	if have := x.condition(v1alpha1.ConditionCompleted); have != "True Completed: the selected workloads have moved to west" {
 		t.Error(have)
 	}
 	before := x.m.Status

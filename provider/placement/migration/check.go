@@ -69,6 +69,9 @@ type Verdict struct {
 	Refusals, Warnings []string
 	// Expendable is true if volumes move to a peer whose cluster autoscaler would delete the nodes of their pods.
 	Expendable bool
+	// LeftBehind lists, sorted, the running pods that a Migration of the whole namespace does not move, each with its
+	// controller.
+	LeftBehind []string
 }
 
 // Plan describes how one workload would move.

@@ -31,7 +31,9 @@ func (a *stateMachine) setText(text statusText) {
 	a.status.Message, a.status.Detail = text.message, text.detail
 }
 
-func (a *stateMachine) completedMessage() string { return "all workloads have moved to " + a.status.To }
+func (a *stateMachine) completedMessage() string {
+	return "the selected workloads have moved to " + a.status.To
+}
 
 // reportCompleted sets the message of a completed Migration, which says where new pods go.
 func (a *stateMachine) reportCompleted() {

@@ -43,6 +43,7 @@ func rules() []func(*checker) {
 		(*checker).checkReachability,
 		perWorkload((*checker).checkOtherMigrations),
 		(*checker).checkAlreadyMoved,
+		(*checker).checkLeftBehind,
 	}
 }
 

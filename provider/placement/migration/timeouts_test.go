@@ -119,8 +119,8 @@ func TestAdvance_Unpeered(t *testing.T) {
 		unpeered []string
 		want     string
 	}{
-		{[]string{"west"}, "all workloads have moved to west, with which this cluster is no longer peered: new pods go where their OffloadPolicy says"},
-		{nil, "all workloads have moved to west"},
+		{[]string{"west"}, "the selected workloads have moved to west, with which this cluster is no longer peered: new pods go where their OffloadPolicy says"},
+		{nil, "the selected workloads have moved to west"},
 	} {
 		x.view.Unpeered = row.unpeered
 		x.tick()

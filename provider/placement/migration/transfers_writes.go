@@ -41,6 +41,7 @@ func Transfers(m *v1alpha1.Migration, view View, now time.Time) (create []*v1alp
 func (a *stateMachine) desiredSpec(t *v1alpha1.VolumeTransfer) v1alpha1.VolumeTransferSpec {
 	spec, phase := t.Spec, a.status.Phase
 	switch {
+	case t.Status.Phase == "" && t.Annotations[v1alpha1.AnnotationFinalStatus] != "": // restored, and about to be Completed again
 	case CanAbort(t) && !a.isCurrent(t):
 		spec.Abort = true
 	case CanAbort(t):

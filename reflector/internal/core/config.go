@@ -90,6 +90,8 @@ type PodRules struct {
 	// RecreateAfter is how long the peer must be unreachable before the pod is removed, so that its controller creates
 	// a replacement elsewhere. Zero means never.
 	RecreateAfter time.Duration
+	// Exempt is true if the pod may run there although its namespace's label is mistyped, because its volume is there.
+	Exempt bool
 }
 
 // State is a snapshot of what a pair needs to know about its peer. Its maps and slices must not be modified. The zero

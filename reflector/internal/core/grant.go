@@ -88,7 +88,8 @@ func (p *Pair) PodRefusal(local *corev1.Pod, rules PodRules) string {
 		return "static pods belong to the kubelet that created them"
 	}
 	g, disabled := p.Home.Grant(local.Namespace, local.Spec.NodeName), p.Home.DisabledReference(local)
-	if residency.Decide(g, residency.Object{Kind: residency.Pod, Wanted: rules.Refusal == "", Disabled: disabled != ""}) == residency.Sync {
+	o := residency.Object{Kind: residency.Pod, Wanted: rules.Refusal == "", Disabled: disabled != "", HasVolume: rules.Exempt}
+	if residency.Decide(g, o) == residency.Sync {
 		return ""
 	}
 	return cmp.Or(rules.Refusal, g.Rule.Message, disabled,
@@ -127,6 +128,7 @@ func (p *Pair) Decide(namespace, name string, o residency.Object) residency.Acti
 	}
 	reference := namespace + "/" + name
 	o.Wanted = p.Pods.Any(string(k), reference, p.isWanted)
+	o.HasVolume = g.Rule.Mistyped && p.Pods.Any(string(k), reference, func(pod *corev1.Pod) bool { return p.PodRules(pod).Exempt })
 	if k == KindSecret && p.isIngressSecret(namespace, name) {
 		o.Wanted, o.InUse = true, o.Present && p.HasRunningPods(namespace)
 	}
@@ -155,7 +157,7 @@ func (p *Pair) Grants() map[string]residency.Grant {
 	for _, ns := range p.Home.Namespaces.List() {
 		if ns.DeletionTimestamp == nil {
 			g := p.grantOverNodes(ns.Name)
-			grants[ns.Name], active = g, active || g.Pods && g.Rule.Verdict != residency.Excluded
+			grants[ns.Name], active = g, active || g.Pods && g.Rule.Verdict != residency.Excluded && !g.Rule.Mistyped
 		}
 	}
 	for namespace, g := range grants {

@@ -87,6 +87,7 @@ func (c *Controller) reservePod(pod *corev1.Pod, size int) bool {
 	o := residency.Object{Kind: residency.Pod, Wanted: !podstatus.IsTerminal(pod) && !core.IsIdle(pod)}
 	// The twin must fit too. Otherwise waiting pods could fill the budget, and none would start.
 	g := c.home.Grant(pod.Namespace, pod.Spec.NodeName)
+	o.HasVolume = g.Rule.Mistyped && c.pair.PodRules(pod).Exempt
 	return residency.Decide(g, o) == residency.Sync && c.home.Budget.Fits(core.LocalPodKey(pod), 3*size) &&
 		c.home.Budget.Reserve(core.LocalPodKey(pod), size)
 }

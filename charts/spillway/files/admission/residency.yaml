@@ -122,3 +122,44 @@ spec:
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]
+---
+# Warns of a restriction that has no effect, or not the intended one. Secrets and ConfigMaps are left to spillway audit,
+# because a policy cannot select them by their annotations.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: spillway-namespace-keys
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: spillway.dev/tenant, operator: DoesNotExist}
+        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [spillway-node]}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE, UPDATE]
+        resources: [namespaces]
+  variables:
+    - name: unknown
+      expression: >-
+        object.metadata.?labels.orValue({}).filter(k, k.matches('(?i)^spil+way([.][a-z]+)?/') &&
+        !(k in ['spillway.dev/offload', 'spillway.dev/ingress-controller', 'spillway.dev/bench'])).map(k, 'label ' + k) +
+        object.metadata.?annotations.orValue({}).filter(k, k.matches('(?i)^spil+way([.][a-z]+)?/') &&
+        k != 'spillway.dev/peer-selector').map(k, 'annotation ' + k)
+  validations:
+    - expression: object.metadata.?labels[?'spillway.dev/offload'].orValue('enabled') in ['enabled', 'disabled', 'services']
+      message: label spillway.dev/offload has an unknown value, so nothing new goes to any peer; use enabled, disabled or services
+    - expression: size(variables.unknown) == 0
+      message: a key has no effect; restrictions are the label spillway.dev/offload and the annotation spillway.dev/peer-selector
+      messageExpression: >-
+        variables.unknown[0] + ' has no effect; restrictions are the label spillway.dev/offload and the annotation spillway.dev/peer-selector'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: spillway-namespace-keys
+spec:
+  policyName: spillway-namespace-keys
+  validationActions: [Warn]

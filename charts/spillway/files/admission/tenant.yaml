@@ -620,3 +620,41 @@ metadata:
 spec:
   policyName: spillway-tenant-hold
   validationActions: [Deny]
+---
+# Spillway knows a tenant namespace by these keys. Without them, it would start the tenant's pods again in another one.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: spillway-tenant-namespaces
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: spillway.dev/tenant, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [namespaces]
+  variables:
+    - name: tenant
+      expression: oldObject.metadata.?labels[?'spillway.dev/tenant'].orValue('not-joined.')
+    - name: origin
+      expression: oldObject.metadata.?annotations[?'spillway.dev/origin-namespace'].orValue('')
+  validations:
+    - expression: >-
+        variables.tenant.startsWith('not-joined.') || object.metadata.?labels[?'spillway.dev/tenant'].orValue('') == variables.tenant &&
+        (variables.origin == '' || object.metadata.?annotations[?'spillway.dev/origin-namespace'].orValue('') == variables.origin)
+      message: >-
+        a tenant namespace must keep its label spillway.dev/tenant and its annotation spillway.dev/origin-namespace, or its pods would
+        start a second time elsewhere
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: spillway-tenant-namespaces
+spec:
+  policyName: spillway-tenant-namespaces
+  validationActions: [Deny]

@@ -394,7 +394,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  conditions are Ready, Completed, Progressing and GateHolds. Two more are present only while they are False:
+                  conditions are Ready, Completed, Progressing and GateHolds, and Stalled once the Migration is refused or rolled back.
+                  Two more are present only while they are False:
                   Readable, if a field cannot be parsed, which pauses the Migration, and Reachable, if a load balancer or a network
                   policy cuts off the pods in the peer.
                 items:

@@ -121,7 +121,8 @@ spec:
                   the pod is stopped, it has no effect. Defaults to false.
                 type: boolean
               pvcs:
-                description: pvcs lists the PVCs, which are switched together. Immutable.
+                description: pvcs lists the PVCs, which are switched together. Immutable,
+                  except that the controller updates the UIDs after a restore.
                 items:
                   description: TransferPVC is a PVC of a VolumeTransfer.
                   properties:
@@ -208,11 +209,12 @@ spec:
             - message: 'namespace, workload, pvcs, from, to, method and reverts are
                 immutable: create another VolumeTransfer'
               rule: 'self.__namespace__ == oldSelf.__namespace__ && self.workload
-                == oldSelf.workload && self.pvcs == oldSelf.pvcs && (has(self.from)
-                ? has(oldSelf.from) && self.from == oldSelf.from : !has(oldSelf.from))
-                && (has(self.to) ? has(oldSelf.to) && self.to == oldSelf.to : !has(oldSelf.to))
-                && self.method == oldSelf.method && (has(self.reverts) ? has(oldSelf.reverts)
-                && self.reverts == oldSelf.reverts : !has(oldSelf.reverts))'
+                == oldSelf.workload && self.pvcs.map(p, p.name) == oldSelf.pvcs.map(p,
+                p.name) && (has(self.from) ? has(oldSelf.from) && self.from == oldSelf.from
+                : !has(oldSelf.from)) && (has(self.to) ? has(oldSelf.to) && self.to
+                == oldSelf.to : !has(oldSelf.to)) && self.method == oldSelf.method
+                && (has(self.reverts) ? has(oldSelf.reverts) && self.reverts == oldSelf.reverts
+                : !has(oldSelf.reverts))'
             - message: 'abort cannot be unset: create another VolumeTransfer'
               rule: '!oldSelf.?abort.orValue(false) || self.?abort.orValue(false)'
           status:
@@ -418,6 +420,9 @@ spec:
         - message: the name must have at most 63 characters, because it is used as
             a label value
           rule: self.metadata.name.size() <= 63
+        - message: 'spec.pvcs is immutable once the transfer has started: create another
+            VolumeTransfer'
+          rule: self.spec.pvcs == oldSelf.spec.pvcs || !oldSelf.?status.?phase.hasValue()
     served: true
     storage: true
     subresources:

@@ -1,0 +1,67 @@
+package transfer
+
+import (
+	"encoding/json"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// restoreTimeout is how long a restored transfer waits for the other objects of its backup.
+const restoreTimeout = 5 * time.Minute
+
+// finalStatus is the value of v1alpha1.AnnotationFinalStatus, a stored format.
+type finalStatus struct {
+	Name       string                    `json:"name"`
+	CommitTime *metav1.Time              `json:"commitTime"`
+	Volumes    []v1alpha1.TransferVolume `json:"volumes"`
+}
+
+// recordFinalStatus copies what only the status of a completed transfer knows to an annotation.
+func (p *planner) recordFinalStatus() *Step {
+	text, err := json.Marshal(finalStatus{p.transfer.Name, p.status.CommitTime, p.status.Volumes})
+	if err != nil || p.transfer.Annotations[v1alpha1.AnnotationFinalStatus] == string(text) {
+		return nil
+	}
+	return patch(p.transfer, func(t *v1alpha1.VolumeTransfer) {
+		metav1.SetMetaDataAnnotation(&t.ObjectMeta, v1alpha1.AnnotationFinalStatus, string(text))
+	})
+}
+
+// restore completes a transfer again that has lost its status in a restore from a backup. The PVCs and the Migration then
+// have new UIDs, which it adopts if each PVC still has a transferred volume. It returns nil for any other transfer.
+func (p *planner) restore() *Step {
+	var final finalStatus
+	if json.Unmarshal([]byte(p.transfer.Annotations[v1alpha1.AnnotationFinalStatus]), &final) != nil || final.Name != p.transfer.Name {
+		return nil
+	}
+	status := v1alpha1.VolumeTransferStatus{Volumes: final.Volumes}
+	want, changed := p.transfer.DeepCopy(), false
+	patient := p.facts.Now.Sub(p.transfer.CreationTimestamp.Time) < restoreTimeout && !p.spec.Abort
+	for i, spec := range p.spec.PVCs {
+		pvc, record := p.facts.PVCs[spec.Name], recordOf(&status, spec.Name)
+		bound := pvc != nil && leadsTo(p.facts.Volumes[pvc.Spec.VolumeName], pvc.UID)
+		switch {
+		case !bound && patient:
+			return wait("", "restored from a backup: waiting for PVC %s to be bound", spec.Name)
+		case !bound || record == nil || pvc.Spec.VolumeName != record.Volume ||
+			p.facts.Volumes[record.Volume].Annotations[v1alpha1.AnnotationTransferredBy] == "":
+			return p.abort(v1alpha1.ReasonTransferSourceChanged, "the transfer had completed before a restore, but PVC %s no longer has "+
+				"the transferred volume: restore that PersistentVolume, and then this VolumeTransfer again", spec.Name)
+		}
+		want.Spec.PVCs[i].UID, changed = pvc.UID, changed || pvc.UID != spec.UID
+	}
+	switch previous, uid := want.Labels[v1alpha1.LabelMigration], string(p.facts.MigrationUID); {
+	case previous != "" && uid == "" && patient:
+		return wait("", "restored from a backup: waiting for its Migration")
+	case previous != "" && uid != "" && uid != previous:
+		want.Labels[v1alpha1.LabelMigration], changed = uid, true
+	}
+	if changed {
+		return &Step{Kind: Patch, Object: want, Old: p.transfer}
+	}
+	p.status.CommitTime, p.status.Volumes = final.CommitTime, final.Volumes
+	return p.enter(v1alpha1.TransferCompleted, "restored from a backup")
+}

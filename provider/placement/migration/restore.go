@@ -1,0 +1,62 @@
+package migration
+
+import (
+	"encoding/json"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// maxRecordBytes keeps a record well below the size limit of an object's annotations.
+const maxRecordBytes = 128 << 10
+
+// record is the value of v1alpha1.AnnotationFinalStatus, a stored format. Name and To tell a restored Migration from one
+// that a user has derived from its manifest.
+type record struct {
+	Name      string                      `json:"name"`
+	To        v1alpha1.Destination        `json:"to"`
+	Phase     v1alpha1.MigrationPhase     `json:"phase"`
+	Reason    string                      `json:"reason"`
+	Message   string                      `json:"message"`
+	StartTime *metav1.Time                `json:"startTime"`
+	Workloads []v1alpha1.MigratedWorkload `json:"workloads,omitempty"`
+}
+
+// FinalStatus returns the value that v1alpha1.AnnotationFinalStatus should have, which is "" unless the Migration has
+// started and ended. It omits the workloads for which controls is false, because a restore changes which Migration is the
+// newest.
+func FinalStatus(m *v1alpha1.Migration, controls func(v1alpha1.WorkloadName) bool) string {
+	s, c := &m.Status, meta.FindStatusCondition(m.Status.Conditions, v1alpha1.ConditionCompleted)
+	if !isFinal(s.Phase) || s.StartTime == nil || c == nil {
+		return ""
+	}
+	r := record{Name: m.Name, To: m.Spec.To, Phase: s.Phase, Reason: c.Reason, Message: c.Message, StartTime: s.StartTime,
+		Workloads: slices.DeleteFunc(slices.Clone(s.Workloads), func(w v1alpha1.MigratedWorkload) bool { return !controls(w.WorkloadName) })}
+	text, err := json.Marshal(r)
+	if err != nil || len(text) > maxRecordBytes {
+		return ""
+	}
+	return string(text)
+}
+
+// restore gives a Migration that has ended and lost its status in a restore its final phase again, and reports whether
+// it did.
+func (a *stateMachine) restore() bool {
+	var r record
+	if a.status.Phase != "" || json.Unmarshal([]byte(a.m.Annotations[v1alpha1.AnnotationFinalStatus]), &r) != nil ||
+		r.Name != a.m.Name || r.To != a.spec.To || !isFinal(r.Phase) || r.StartTime == nil || r.Reason == "" {
+		return false
+	}
+	a.status.To, a.status.StartTime, a.status.Workloads = placeName(placeOf(a.spec.To)), r.StartTime, r.Workloads
+	if r.Phase == v1alpha1.MigrationCompleted {
+		a.status.Step, a.status.Share = int32(len(Steps(a.spec))), 100
+	}
+	// The backup may have spec.volumes.release from before a rollback, and must not cause a release by itself.
+	a.status.ReleaseIgnored = r.Phase == v1alpha1.MigrationRolledBack && a.spec.Volumes != nil && a.spec.Volumes.Release
+	a.updateMovedTotal()
+	a.finish(r.Phase, r.Reason, r.Message)
+	return true
+}
