@@ -102,6 +102,15 @@ func TestUnpeer_NamesImports(t *testing.T) {
 	type result struct{ Imports []impact }
 	want := result{[]impact{{"home", []string{"shop/db"}, []string{"shop/web"}}, {"cloud", []string{"shop/cart"}, []string{"shop/web"}}}}
 	p := newExchangePair(t)
+	putEndpoint := func(s *clustertest.Server, source string, ready bool) {
+		s.Put("/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/web", clustertest.Stored("shop", "web",
+			map[string]any{"multicluster.kubernetes.io/service-name": "web", "multicluster.kubernetes.io/source-cluster": source},
+			map[string]any{"endpoints": []any{map[string]any{"addresses": []any{"10.0.0.1"}, "conditions": map[string]any{"ready": ready}}}}))
+	}
+	putEndpoint(p.Cloud, "id-cloud", true)
+	putEndpoint(p.Home, "id-home", false)
+	expectOutput(t, p.mustRun(t, "unpeer", "--dry-run"), "In home, 2 imported Services will stop working: shop/db, shop/web")
+	putEndpoint(p.Home, "id-home", true)
 	expectOutput(t, p.mustRun(t, "unpeer", "--remote-context", "cloud", "--dry-run"),
 		"In home, 1 imported Service will stop working: shop/db",
 		"In cloud, 1 imported Service will stop working: shop/cart", "will lose the peer's endpoints and keep the others: shop/web")

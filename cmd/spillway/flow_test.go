@@ -77,7 +77,7 @@ func TestPeer_FirstTime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if string(secret.Data["token"]) != "renew-me" || secret.OwnerReferences[0].UID != atHome.UID ||
+	if string(secret.Data["token"]) != "renew-me" || secret.Annotations[v1alpha1.AnnotationPeering] != atHome.Name ||
 		secret.Labels[cluster.LabelManagedBy] != cluster.ManagedBy {
 		t.Errorf("credential: %+v", secret)
 	}

@@ -115,7 +115,7 @@ func TestMigrate_ShowsEachStep(t *testing.T) {
 	p.putMigration("web-to-cloud", ref(v1alpha1.MigrationCompleted, 1, 10, ""))
 	p.runMigrations(t, ref(v1alpha1.MigrationMoving, 1, 0, "1 pod is moving"),
 		ref(v1alpha1.MigrationGating, 1, 1, "soaks"), ref(v1alpha1.MigrationMoving, 2, 1, ""),
-		ref(v1alpha1.MigrationMoving, 3, 5, ""), ref(v1alpha1.MigrationCompleted, 3, 10, "all workloads have moved to cloud"))
+		ref(v1alpha1.MigrationMoving, 3, 5, ""), ref(v1alpha1.MigrationCompleted, 3, 10, "the selected workloads have moved to cloud"))
 	out := p.mustRun(t, "migrate", "deploy/web", "-n", "shop", "--to", "cloud", "--steps", "10,50%,100",
 		"--max-concurrent", "2", "--on-failure", "pause",
 		"--soak", "1m", "--http", "http://web.shop.svc", "--max-p99", "300ms")

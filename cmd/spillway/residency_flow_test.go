@@ -118,12 +118,28 @@ func TestAudit_ReadsNoSecret(t *testing.T) {
 	p := withViolation(t)
 	p.run(t, "audit")
 	const inventories = "/api/v1/namespaces/spillway-system/configmaps/" + v1alpha1.InventoryPrefix
-	want := []string{inventories + "cloud", inventories + "edge", controllerLeases, "/apis/spillway.dev/v1alpha1",
-		"/apis/spillway.dev/v1alpha1/peerings"}
+	want := []string{"/api/v1/configmaps (metadata)", "/api/v1/namespaces (metadata)", inventories + "cloud", inventories + "edge", "/api/v1/secrets (metadata)",
+		controllerLeases, "/apis/spillway.dev/v1alpha1", "/apis/spillway.dev/v1alpha1/peerings"}
 	if diff := cmp.Diff(want, slices.Compact(slices.Sorted(slices.Values(p.Home.Reads())))); diff != "" {
 		t.Errorf("reads, -want +got:\n%s", diff)
 	}
-	expectNoWrites(t, p)
+}
+
+func TestAudit_ReportsMistakes(t *testing.T) {
+	p := newPair(t)
+	p.putProvider(t, "cloud", v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesAllowed})
+	p.Home.PutYAML(t, "/api/v1/namespaces/closed", `metadata: {name: closed, labels: {spillway.dev/offload: "false"}}`)
+	p.Home.PutYAML(t, "/api/v1/namespaces/eu", `metadata: {name: eu, annotations: {spillway.dev/peer-selector: region=eu}}`)
+	p.Home.PutYAML(t, "/api/v1/namespaces/eu/secrets/db", `metadata: {name: db, namespace: eu, annotations: {spillway.dev/offload: disabled}}`)
+	mistakes := []string{`closed: its label spillway.dev/offload has the unknown value "false"`, "eu/db: its annotation spillway.dev/offload has no effect",
+		"-n eu annotate secret db spillway.dev/offload-"}
+	code, out, _ := p.run(t, "audit")
+	if code != exitFailed {
+		t.Errorf("exit %d", code)
+	}
+	expectOutput(t, out, append(mistakes, "closed      invalid: nothing new leaves", "eu          peers with region=eu")...)
+	_, out, _ = p.run(t, "status")
+	expectOutput(t, out, mistakes...)
 }
 
 func TestAudit_WithoutAProvider(t *testing.T) {

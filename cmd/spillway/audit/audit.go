@@ -1,8 +1,8 @@
 // Package audit implements `spillway audit`, which lists the objects that this cluster has in each peer and those that
 // violate a data residency rule.
 //
-// It reads the Peerings, their inventory ConfigMaps and the controller's Lease. It never reads a Secret or contacts a
-// peer.
+// It reads the Peerings, their inventory ConfigMaps, the controller's Lease, and the metadata of Namespaces, Secrets and
+// ConfigMaps. It never reads the data of a Secret, or contacts a peer.
 package audit
 
 import (
@@ -38,10 +38,11 @@ func Command(term console.Terminal) *cobra.Command {
 		Use:   "audit [NAME]",
 		Short: "List what this cluster has in each peer, and violations of data residency rules",
 		Long: `List how many objects of each kind each namespace has in each peer, or in the peer NAME. Below the table are the
-objects that a data residency rule forbids there, and how to remove them.
+objects that a data residency rule forbids there, and how to remove them. Then come each namespace's rule, and the labels and
+annotations that are misspelled or misplaced.
 
-The numbers come from an inventory that the controller keeps for each peer. The command reads no Secret and contacts no
-peer. The exit status is 1 if there is a violation, or if an inventory is missing or may be stale.`,
+The numbers come from an inventory that the controller keeps for each peer. The command reads only the metadata of Secrets, and
+contacts no peer. The exit status is 1 if there is a violation or such a mistake, or if an inventory is missing or may be stale.`,
 		Example: `  # everything in every peer
   spillway audit
 
@@ -122,7 +123,11 @@ func gather(ctx context.Context, opts options) (report, error) {
 		}
 		r.Peers = append(r.Peers, reportPeer(in, opts.namespace))
 	}
-	return r, nil
+	ctx, cancel = context.WithTimeout(ctx, 3*requestTimeout)
+	defer cancel()
+	restrictions, err := peerings.ReadRestrictions(ctx, c, opts.namespace)
+	r.addRestrictions(restrictions)
+	return r, err
 }
 
 // readInventory returns the data of a peer's inventory ConfigMap.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/residency"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -23,10 +24,38 @@ type report struct {
 	Context   string             `json:"context"`
 	Namespace string             `json:"namespace,omitempty"` // value of --namespace
 	Peers     []peerReport       `json:"peers"`
+	Rules     []namespaceRule    `json:"rules,omitempty"`
+	Mistakes  []peerings.Mistake `json:"mistakes,omitempty"`
+	Unchecked []residency.Kind   `json:"unchecked,omitempty"` // kinds whose labels and annotations the user may not list
 	Error     *console.JSONError `json:"error,omitempty"`
 
 	peerings int // selected Peerings, including those that only share
 	ref      cluster.KubeconfigRef
+}
+
+// namespaceRule is the data residency rule that is in effect for a namespace.
+type namespaceRule struct {
+	Namespace string `json:"namespace"`
+	Rule      string `json:"rule"`
+}
+
+// addRestrictions adds the mistakes, and the rules of the namespaces that have objects in a peer or a restriction.
+func (r *report) addRestrictions(found peerings.Restrictions) {
+	r.Mistakes, r.Unchecked = found.Mistakes, found.Unchecked
+	listed := map[string]bool{r.Namespace: true}
+	for _, p := range r.Peers {
+		for _, ns := range p.Namespaces {
+			listed[ns.Namespace] = true
+		}
+	}
+	for _, m := range r.Mistakes {
+		listed[m.Namespace] = true
+	}
+	for _, ns := range cluster.Pointers(found.Namespaces) {
+		if listed[ns.Name] || metav1.HasLabel(ns.ObjectMeta, v1alpha1.LabelOffload) || metav1.HasAnnotation(ns.ObjectMeta, residency.Annotation) {
+			r.Rules = append(r.Rules, namespaceRule{ns.Name, residency.Describe(ns)})
+		}
+	}
 }
 
 // The states of an inventory.
@@ -123,7 +152,7 @@ func (in input) fromStatus(v v1alpha1.Violation) violation {
 		return violation{v.Namespace, residency.Pod, int(v.Pods), nil, v.Message, in.remedy(v.Namespace, residency.Pod)}
 	}
 	return violation{v.Namespace, residency.Namespace, 1, nil, v.Message,
-		"No running pod causes this. Check the namespace's annotation " + residency.Annotation + " and its PVCs"}
+		"No running pod causes this. Check the namespace's label " + v1alpha1.LabelOffload + ", its annotation " + residency.Annotation + " and its PVCs"}
 }
 
 func (r *peerReport) warn(action, format string, args ...any) {
@@ -183,7 +212,7 @@ func (in input) remedy(namespace string, kind residency.Kind) string {
 			in.flags.Kubectl("-n", namespace, "get pvc")
 	}
 	if kind == residency.Namespace { // the rule is invalid
-		return "Correct the selector: " + in.flags.Kubectl("annotate namespace", namespace, "--overwrite", residency.Annotation+"=SELECTOR")
+		return "Correct its label or annotation: " + in.flags.Kubectl("edit namespace", namespace)
 	}
 	pods := in.flags.Kubectl("-n", namespace, "get pods -o wide")
 	if nodes := in.peering.Status.Nodes; len(nodes) == 1 {
@@ -206,6 +235,9 @@ func (r report) failure() error {
 	var problems []string
 	if len(violating) > 0 {
 		problems = append(problems, "data residency rules are violated in "+console.JoinNames(violating, 5))
+	}
+	if len(r.Mistakes) > 0 {
+		problems = append(problems, "labels or annotations do not restrict as intended")
 	}
 	if len(unknown) > 0 {
 		problems = append(problems, "the audit is incomplete for "+console.JoinNames(unknown, 5))

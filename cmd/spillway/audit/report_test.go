@@ -51,7 +51,7 @@ func TestReport_InventoryState(t *testing.T) {
 		"the namespace is not omitted": {store(fmt.Sprintf(shop, 3)), "shop", stateCurrent, true, "shop"},
 		"an invalid rule": {store(`{"namespaces":[{"namespace":"shop","violations":[{"kind":"namespace","count":1}]}]}`),
 			"", stateCurrent, false,
-			"kubectl annotate namespace shop --overwrite spillway.dev/peer-selector=SELECTOR"},
+			"kubectl edit namespace shop"},
 		"only the status has the violation": {func(in *input) {
 			in.peering.Status.Violations = []v1alpha1.Violation{{Namespace: "blog", Pods: 2, Message: "not in the EU"}}
 		}, "", stateCurrent, false, "cloud: violation in namespace blog: not in the EU.\n  pod (2)\n"},

@@ -44,11 +44,33 @@ func (r report) print(w io.Writer, opts options) error {
 		}
 		paragraphs = append(paragraphs, p.describeViolations()...)
 	}
+	paragraphs = append(paragraphs, r.describeRules()...)
 	if r.OK && table.Len() > 0 {
 		paragraphs = append(paragraphs, "No data residency rule is violated.\n")
 	}
 	_, err := fmt.Fprint(w, strings.Join(slices.DeleteFunc(paragraphs, func(text string) bool { return text == "" }), "\n"))
 	return err
+}
+
+// describeRules returns a table of the rules, and a paragraph for each mistake.
+func (r report) describeRules() (paragraphs []string) {
+	if len(r.Rules) > 0 {
+		var text strings.Builder
+		table := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
+		fmt.Fprintln(table, "NAMESPACE\tMAY USE")
+		for _, rule := range r.Rules {
+			fmt.Fprintf(table, "%s\t%s\n", rule.Namespace, rule.Rule)
+		}
+		_ = table.Flush() // a strings.Builder does not fail
+		paragraphs = append(paragraphs, text.String())
+	}
+	for _, m := range r.Mistakes {
+		paragraphs = append(paragraphs, fmt.Sprintf("%s\n  → %s\n", console.Sentence(m.Message), m.Action))
+	}
+	for _, kind := range r.Unchecked {
+		paragraphs = append(paragraphs, fmt.Sprintf("You may not list %ss, so their labels and annotations were not checked.\n", kind))
+	}
+	return paragraphs
 }
 
 // printTable writes a row for each peer and namespace, and nothing if there is none.

@@ -26,7 +26,19 @@ func NoArguments(cmd *cobra.Command, args []string) error {
 	if cmd.HasSubCommands() {
 		return Usagef(fmt.Sprintf("Use one of: %s.", strings.Join(commandNames(cmd), ", ")), "there is no command %q", args[0])
 	}
-	return Usagef("Remove it; this command takes only flags.", "%s takes no argument, but got %q", cmd.Name(), args[0])
+	return Usagef("See its flags, such as --context for a cluster: "+cmd.CommandPath()+" --help", "%s takes no argument, but got %q", cmd.Name(), args[0])
+}
+
+// NoArgumentsUnlike is NoArguments for a command that affects all of Spillway, and is easily confused with another that
+// takes a name. purpose says what that other command is for.
+func NoArgumentsUnlike(other, purpose string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		return Usagef(fmt.Sprintf("To %s, use: spillway %s NAME", purpose, other),
+			"%s is for the installation of Spillway and takes no argument, but got %q", cmd.Name(), args[0])
+	}
 }
 
 // AtMostOneName is a cobra.PositionalArgs that accepts at most one Peering name.

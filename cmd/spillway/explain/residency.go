@@ -124,7 +124,7 @@ func diagnoseResidencyViolation(f podFacts) *verdict {
 	}
 	if f.namespace != nil && f.peering != nil && residency.Check(f.namespace, f.peering).Verdict == residency.Invalid {
 		return &verdict{text: fmt.Sprintf("stays in the peer %s, but %s", f.peerName(), why),
-			advice: []string{"A cluster administrator corrects the annotation: " + f.ref().Kubectl("edit namespace", f.pod.Namespace)}}
+			advice: []string{"A cluster administrator corrects the namespace: " + f.ref().Kubectl("edit namespace", f.pod.Namespace)}}
 	}
 	return &verdict{text: fmt.Sprintf("is in the peer %s in violation of a data residency rule: %s", f.peerName(), why), advice: []string{
 		"Its copied objects stay there until it terminates. To move it: " + f.kubectl("delete pod", f.pod.Name) +

@@ -18,6 +18,9 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // installOptions holds the flags of install, upgrade and rollback.
@@ -31,6 +34,7 @@ type installOptions struct {
 	skipPreflight bool
 	force         bool // allow downgrades and skipped versions, and take over a pending release
 	dryRun        bool
+	yes           bool
 	noWait        bool
 	editDNS       bool
 	timeout       time.Duration
@@ -54,6 +58,7 @@ type installRun struct {
 	manifest string
 	revision int
 
+	mistyped      []string // namespaces
 	obsolete      []obsoleteCopy
 	obsoleteError string // why obsolete is not known
 }
@@ -110,6 +115,7 @@ func addReleaseFlags(flags *pflag.FlagSet, options *installOptions) {
 	console.DryRunVar(flags, &options.dryRun, "only run the checks and print what would change")
 	flags.BoolVar(&options.skipPreflight, "skip-preflight", false, "do not check the cluster first")
 	flags.BoolVar(&options.force, "force", false, "continue even if versions are skipped, or if another installation seems to be running")
+	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask before changing the installed version")
 	console.WaitVar(flags, &options.noWait)
 	flags.BoolVar(&options.editDNS, "edit-coredns", false,
 		"with services.enabled: let CoreDNS answer names under clusterset.local, and restart it")
@@ -148,12 +154,12 @@ type installResult struct {
 	// ObsoleteCopies are what the upgrade removes from peers. ObsoleteCopiesError says why they could not be listed.
 	ObsoleteCopies      []obsoleteCopy `json:"obsoleteCopies,omitempty"`
 	ObsoleteCopiesError string         `json:"obsoleteCopiesError,omitempty"`
+	// MistypedNamespaces have an unknown value of v1alpha1.LabelOffload.
+	MistypedNamespaces []string `json:"mistypedNamespaces,omitempty"`
 }
 
 // runInstall runs install or upgrade.
 func runInstall(ctx context.Context, term console.Terminal, options installOptions) error {
-	ctx, cancel := context.WithTimeout(ctx, options.timeout)
-	defer cancel()
 	run := &installRun{options: options, term: term, steps: console.NewSteps(term, options.format)}
 	err := run.run(ctx)
 	result := run.result()
@@ -167,8 +173,8 @@ func runInstall(ctx context.Context, term console.Terminal, options installOptio
 
 func (i *installRun) result() installResult {
 	result := installResult{Command: i.options.command, DryRun: i.options.dryRun, Cluster: cluster.SideOf(i.home, ""),
-		Preflight: i.findings,
-		Gateways:  i.gateways, Objects: i.planned, Revision: i.revision, ObsoleteCopies: i.obsolete, ObsoleteCopiesError: i.obsoleteError}
+		Preflight: i.findings, MistypedNamespaces: i.mistyped,
+		Gateways: i.gateways, Objects: i.planned, Revision: i.revision, ObsoleteCopies: i.obsolete, ObsoleteCopiesError: i.obsoleteError}
 	if i.chart != nil {
 		result.Version = i.chart.Metadata.Version
 	}
@@ -183,7 +189,9 @@ func (r *installResult) Ended(s *console.Steps, failure *console.JSONError) {
 	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }
 
-func (i *installRun) run(ctx context.Context) (err error) {
+func (i *installRun) run(parent context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(parent, i.options.timeout)
+	defer cancel()
 	if err := i.open(); err != nil {
 		return err
 	}
@@ -200,6 +208,7 @@ func (i *installRun) run(ctx context.Context) (err error) {
 	if err := i.checkVersion(); err != nil {
 		return err
 	}
+	i.reportMistypedNamespaces(ctx)
 	if err := i.preflight(ctx); err != nil {
 		return err
 	}
@@ -210,7 +219,42 @@ func (i *installRun) run(ctx context.Context) (err error) {
 		return i.printPlan(ctx)
 	}
 	i.reportObsoleteCopies(ctx)
-	return i.apply(ctx)
+	if i.current == nil || i.current.Chart.Metadata.Version == i.chart.Metadata.Version {
+		return i.apply(ctx)
+	}
+	return i.ifConfirmed(parent, fmt.Sprintf("Change Spillway in %s at %s from version %s to version %s?",
+		i.home.Title(), i.home.Server, i.current.Chart.Metadata.Version, i.chart.Metadata.Version), i.apply)
+}
+
+// ifConfirmed asks a question, and then calls change with the timeout.
+func (i *installRun) ifConfirmed(ctx context.Context, question string, change func(context.Context) error) error {
+	if !i.options.yes {
+		if err := console.RequireConfirmation(ctx, i.term, i.steps, question); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, i.options.timeout)
+	defer cancel()
+	return change(ctx)
+}
+
+// reportMistypedNamespaces lists the namespaces whose label an earlier version has ignored.
+func (i *installRun) reportMistypedNamespaces(ctx context.Context) {
+	if i.current == nil {
+		return
+	}
+	namespaces, err := peerings.ListMetadata(ctx, i.home, residency.Namespace, "")
+	if err != nil {
+		i.steps.Note("cannot check the label %s of namespaces: %s", v1alpha1.LabelOffload, cluster.StatusMessage(err))
+	}
+	for _, ns := range namespaces {
+		if residency.IsMistyped(&ns) {
+			i.mistyped = append(i.mistyped, ns.Name)
+			i.steps.Note("namespace %s has the unknown value %q for its label %s, so nothing new will go to any peer. To correct it: %s",
+				ns.Name, ns.Labels[v1alpha1.LabelOffload], v1alpha1.LabelOffload,
+				i.home.Ref().Kubectl("label namespace", ns.Name, "--overwrite", v1alpha1.LabelOffload+"=VALUE")+", with enabled, disabled or services")
+		}
+	}
 }
 
 // open creates the clients and loads the chart and values. It sends no request to the cluster.

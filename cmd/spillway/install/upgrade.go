@@ -69,7 +69,7 @@ the revision could not read a credential, and says what to do.`,
 
   # roll back to a specific revision; helm -n spillway-system history spillway lists them
   spillway rollback --revision 3`,
-		Args: console.NoArguments,
+		Args: console.NoArgumentsUnlike("migrate rollback", "roll back a Migration"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := options.validate(); err != nil {
 				return err
@@ -86,6 +86,7 @@ the revision could not read a credential, and says what to do.`,
 	flags.IntVar(&revision, "revision", 0, "revision of the release to roll back to (default: the previous deployed revision)")
 	flags.BoolVar(&options.force, "force", false, "continue even if another installation seems to be running")
 	console.DryRunVar(flags, &options.dryRun, "only print which revision it would use, and what would change")
+	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask for confirmation")
 	console.WaitVar(flags, &options.noWait)
 	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
 	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
@@ -93,8 +94,6 @@ the revision could not read a credential, and says what to do.`,
 }
 
 func runRollback(ctx context.Context, term console.Terminal, options installOptions, revision int) error {
-	ctx, cancel := context.WithTimeout(ctx, options.timeout)
-	defer cancel()
 	run := &installRun{options: options, term: term, steps: console.NewSteps(term, options.format)}
 	err := run.runRollback(ctx, revision)
 	result := run.result()
@@ -102,7 +101,9 @@ func runRollback(ctx context.Context, term console.Terminal, options installOpti
 }
 
 // runRollback picks and checks the target revision, then rolls back to it.
-func (i *installRun) runRollback(ctx context.Context, revision int) (err error) {
+func (i *installRun) runRollback(parent context.Context, revision int) (err error) {
+	ctx, cancel := context.WithTimeout(parent, i.options.timeout)
+	defer cancel()
 	if i.home, err = cluster.Open(i.options.local, "cluster"); err != nil {
 		return err
 	}
@@ -139,7 +140,9 @@ func (i *installRun) runRollback(ctx context.Context, revision int) (err error) 
 			target.Version, target.Chart.Metadata.Version)
 		return nil
 	}
-	return i.rollBackTo(ctx, target)
+	question := fmt.Sprintf("Roll back Spillway in %s at %s from version %s to version %s, with the values of revision %d?",
+		i.home.Title(), i.home.Server, i.current.Chart.Metadata.Version, target.Chart.Metadata.Version, target.Version)
+	return i.ifConfirmed(parent, question, func(ctx context.Context) error { return i.rollBackTo(ctx, target) })
 }
 
 func (i *installRun) rollBackTo(ctx context.Context, target *release.Release) error {

@@ -77,6 +77,7 @@ func (r *inviteRun) invite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.steps.Note("%s", describeShare(r.plan.share))
 	if r.options.dryRun {
 		r.manifests = []manifest{{
 			[]string{"Apply this in " + r.provider.Title() + ". Then issue the invitation:", "  " + r.inviteCommand()},
@@ -159,8 +160,12 @@ func (r *inviteRun) writePeering(ctx context.Context) (string, error) {
 func (r *inviteRun) waitUntilJoinable(ctx context.Context) (string, error) {
 	err := r.waitForPeering(ctx, r.provider, &r.providerPeering, []string{v1alpha1.ConditionTenantReady}, func() bool {
 		c := peerings.Condition(r.providerPeering, v1alpha1.ConditionTenantReady)
-		return r.providerPeering.Spec.IsRevoked() || c != nil && (c.Status == metav1.ConditionTrue || c.Reason == v1alpha1.ReasonNotJoined)
+		return r.providerPeering.Spec.IsRevoked() || c != nil && (c.Status == metav1.ConditionTrue || c.Reason == v1alpha1.ReasonNotJoined ||
+			c.Reason == v1alpha1.ReasonCredentialDenied)
 	})
+	if c := peerings.Condition(r.providerPeering, v1alpha1.ConditionTenantReady); err == nil && c != nil && c.Reason == v1alpha1.ReasonCredentialDenied {
+		return "", console.Problemf(peerings.Advise(r.provider.Ref(), r.providerPeering, *c), "%s", c.Message)
+	}
 	if err = cmp.Or(err, checkNotRevoked(r.provider, r.providerPeering)); err != nil {
 		return "", err
 	}
@@ -282,7 +287,11 @@ func (r *inviteRun) printNextSteps() {
 	r.steps.Headline("The invitation is a secret, and works once. Send it to the administrator of %s, who runs: spillway join FILE",
 		r.consumerName)
 	if tenant, ready := peerings.TenantOf(r.providerPeering); ready && tenant.JoinTime != nil {
-		r.steps.Note("The current credential of %s works until the invitation is redeemed.", r.consumerName)
+		r.steps.Note("Redeeming it ends any earlier credential of %s.", r.consumerName)
+	}
+	if id := r.providerPeering.Spec.ClusterID; id != "" {
+		r.steps.Note("Only the cluster with the ID %s can redeem it. If that is the wrong cluster, invite the right one under another name, "+
+			"or unpeer first. To see what that deletes: %s", id, r.provider.Ref().Spillway("unpeer", r.consumerName, "--dry-run"))
 	}
 	if r.viaTunnel() {
 		r.steps.Note("join prints an answer. Pass it to: %s", r.provider.Ref().Spillway("invite", r.consumerName, "--answer FILE"))

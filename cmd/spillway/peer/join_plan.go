@@ -84,8 +84,8 @@ func checkJoinable(c *cluster.Cluster, existing *v1alpha1.Peering, inv *invitati
 			"the invitation claims to come from the cluster that %s lends to as %q", c.Title(), existing.Name)
 	case existing.Spec.API != nil && existing.Spec.API.PeeringName != inv.PeeringName &&
 		!meta.IsStatusConditionFalse(existing.Status.Conditions, v1alpha1.ConditionAuthenticated):
-		return console.Problemf("Ask for the output of `spillway invite "+existing.Spec.API.PeeringName+"`, or first run: "+
-			c.Ref().Spillway("unpeer", existing.Name), "the invitation is for the tenant %q, but the Peering %q of %s borrows from that provider as %q",
+		return console.Problemf("Ask for the output of `spillway invite "+existing.Spec.API.PeeringName+"`, or unpeer first. To see what that deletes: "+
+			c.Ref().Spillway("unpeer", existing.Name, "--dry-run"), "the invitation is for the tenant %q, but the Peering %q of %s borrows from that provider as %q",
 			inv.PeeringName, existing.Name, c.Title(), existing.Spec.API.PeeringName)
 	}
 	return nil

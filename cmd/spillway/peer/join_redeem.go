@@ -189,7 +189,7 @@ func (r *joinRun) updateSecret(ctx context.Context) error {
 	}
 	changes := map[string]any{"data": map[string][]byte{v1alpha1.InvitationSecretKey: []byte(r.invitation.Encode())}}
 	if r.hasStaleOwner() {
-		changes["metadata"] = map[string]any{"ownerReferences": desiredSecret(r.consumerPeering, nil).OwnerReferences}
+		changes["metadata"] = map[string]any{"ownerReferences": nil, "annotations": desiredSecret(r.consumerPeering, nil).Annotations}
 	}
 	if err := patch(ctx, mergePatch(changes)); err != nil {
 		return err
@@ -241,6 +241,9 @@ func (r *joinRun) explainOpen() (reason, action string) {
 			return "waiting for the provider to enter the answer; " + reason, "Check that the provider's administrator has entered the answer."
 		}
 		return reason, action
+	case status != nil && r.api.Server != r.invitation.Server && r.options.remoteServer == "":
+		return cmp.Or(status.Message, "waiting for the provider"), "The Peering has kept the address " + r.api.Server +
+			". If the provider's address has changed, repeat the command with --remote-server " + r.invitation.Server
 	case status != nil:
 		return cmp.Or(status.Message, "waiting for the provider"),
 			"Check that pods of this cluster reach " + r.api.Server + ", or give another address with --remote-server."

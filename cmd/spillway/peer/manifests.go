@@ -38,6 +38,9 @@ func printManifests(w io.Writer, manifests []manifest) error {
 // leaves to other field managers. It omits what the controllers write. existing may be nil.
 func peeringManifest(want, existing *v1alpha1.Peering, acceptCIDRs []string) *v1alpha1.Peering {
 	out := want.DeepCopy()
+	// Deleting a Peering deletes the tenant's namespaces and volumes.
+	metav1.SetMetaDataAnnotation(&out.ObjectMeta, "argocd.argoproj.io/sync-options", "Prune=false,Delete=false")
+	metav1.SetMetaDataAnnotation(&out.ObjectMeta, "kustomize.toolkit.fluxcd.io/prune", "disabled")
 	if out.Spec.Tunnel != nil {
 		out.Spec.Tunnel.AcceptedRanges = acceptedCIDRs(existing, acceptCIDRs)
 	}

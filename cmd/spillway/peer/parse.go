@@ -1,8 +1,10 @@
 package peer
 
 import (
+	"maps"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -113,6 +116,15 @@ func parseResources(flag, text string) (corev1.ResourceList, error) {
 	pairs, err := parsePairs(flag, text)
 	if err != nil {
 		return nil, err
+	}
+	var unknown, instead []string
+	for _, name := range slices.Sorted(maps.Keys(pairs)) {
+		if right := peerings.CheckResourceName(corev1.ResourceName(name)); right != "" {
+			unknown, instead = append(unknown, name), append(instead, right+" instead of "+name)
+		}
+	}
+	if len(unknown) > 0 {
+		return nil, console.Usagef("Use "+strings.Join(instead, ", and ")+".", "%s: no node has a resource named %s", flag, strings.Join(unknown, " or "))
 	}
 	list := corev1.ResourceList{}
 	for name, value := range pairs {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -22,12 +23,11 @@ func checkConflict(c *cluster.Cluster, flag string, existing []v1alpha1.Peering,
 		p := &existing[i]
 		switch {
 		case p.Name == name && p.Spec.ClusterID != id && p.Spec.ClusterID != "" && id != "":
-			return console.Problemf(fmt.Sprintf("Choose another name with %s, or remove that one first: %s %s", flag,
+			return console.Problemf(fmt.Sprintf("Choose another name with %s, or remove that one first. To see what that deletes: %s %s --dry-run", flag,
 				c.Ref().Spillway("unpeer"), name),
 				"%s already has a Peering %q, with another cluster (id %s, not %s)", c.Title(), name, p.Spec.ClusterID, id)
 		case p.Name != name && p.Spec.ClusterID == id && id != "":
-			return console.Problemf(fmt.Sprintf("A cluster has only one Peering per peer: use %s %s to change that one, or remove it first: %s %s",
-				flag, p.Name, c.Ref().Spillway("unpeer"), p.Name),
+			return console.Problemf(fmt.Sprintf("A cluster has only one Peering per peer: use %s %s to change that one.", flag, p.Name),
 				"%s is already peered with that cluster, under the name %q", c.Title(), p.Name)
 		case p.Name == name && p.DeletionTimestamp != nil:
 			return console.Problemf(fmt.Sprintf("Wait until it is gone (%s %s shows the progress), then try again.",
@@ -43,7 +43,7 @@ func checkNotRevoked(c *cluster.Cluster, p *v1alpha1.Peering) error {
 	if p == nil || !p.Spec.IsRevoked() {
 		return nil
 	}
-	return console.Problemf("To restore it: "+c.Ref().Spillway("revoke", p.Name, "--undo"),
+	return console.Problemf(peerings.AdviseRevoked(c.Ref(), p.Name),
 		"%s has revoked the access of %q", c.Title(), p.Name)
 }
 
@@ -132,7 +132,7 @@ func checkNode(ref cluster.KubeconfigRef, existing *v1alpha1.Peering, name strin
 	wanted := v1alpha1.VirtualNodeOf(name, want)
 	if existing != nil && existing.Spec.Borrow != nil {
 		if old := v1alpha1.VirtualNodeOf(name, existing.Spec.Borrow); old != wanted {
-			return console.Problemf("Omit --node-name, or restart the peering: "+ref.Spillway("unpeer", name)+", then peer again.",
+			return console.Problemf("Omit --node-name, or unpeer and peer again. To see what that deletes: "+ref.Spillway("unpeer", name, "--dry-run"),
 				"the virtual node of Peering %q is called %q, and a node's name cannot be changed", name, old)
 		}
 	}
@@ -163,7 +163,7 @@ func isBorrowUpToDate(existing *v1alpha1.Peering, want *v1alpha1.Peering) bool {
 // isSecretUpToDate reports whether existing matches want in the fields that writeCredential sets.
 func isSecretUpToDate(existing, want *corev1.Secret) bool {
 	return existing != nil && bytes.Equal(existing.Data[tokenKey], want.Data[tokenKey]) && containsAll(existing.Labels, want.Labels) &&
-		equality.Semantic.DeepEqual(existing.OwnerReferences, want.OwnerReferences)
+		containsAll(existing.Annotations, want.Annotations)
 }
 
 func containsAll(have, want map[string]string) bool {

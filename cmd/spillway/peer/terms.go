@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
@@ -128,4 +130,24 @@ func describeTerms(share *v1alpha1.Share, existing *v1alpha1.Peering, provider s
 		fmt.Sprintf("%s, PodDisruptionBudgets, do-not-disrupt and safe-to-evict protect offloaded pods like the own pods of %s.", where, provider),
 		fmt.Sprintf("That can delay a drain by %s, and consolidation and drift without a limit, so nodes may be paid for longer. "+
 			"To refuse it: --disruption-protection None", hold))
+}
+
+// describeShare says how much of the provider a share offers.
+func describeShare(share *v1alpha1.Share) string {
+	nodes := "all nodes"
+	if len(share.NodeSelector) > 0 {
+		nodes = "the nodes with " + labels.Set(share.NodeSelector).String()
+	}
+	if len(share.Pools) > 0 {
+		nodes = "the pools' nodes"
+	}
+	text := fmt.Sprintf("Shared: %d%% of the free capacity of %s, including devices such as GPUs", cmp.Or(share.Percent, 100), nodes)
+	var caps []string
+	for name, amount := range share.Resources {
+		caps = append(caps, fmt.Sprintf("%s=%s", name, &amount))
+	}
+	if slices.Sort(caps); len(caps) == 0 {
+		return text + ". To cap it, use --share-resources."
+	}
+	return text + ", with requests of at most " + strings.Join(caps, ", ") + ". Other resources, and limits, are not capped."
 }

@@ -12,7 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	applycorev1 "k8s.io/client-go/applyconfigurations/core/v1"
-	applymetav1 "k8s.io/client-go/applyconfigurations/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
@@ -132,16 +131,15 @@ func mergeCABundles(kubeconfig, clusterCA []byte, proxied bool) []byte {
 	return slices.Concat(bytes.TrimSpace(kubeconfig), []byte("\n"), bytes.TrimSpace(clusterCA), []byte("\n"))
 }
 
-// writeCredential writes the consumer's Secret. The Peering owns it, so it is garbage-collected with the Peering. The
+// writeCredential writes the consumer's Secret. The controller deletes it with the Peering. The
 // namespace exists, because the controller's Lease was found in it.
 func (p *peerRun) writeCredential(ctx context.Context) (string, error) {
 	want := desiredSecret(p.consumerPeering, p.token)
 	if isSecretUpToDate(p.secret, want) {
 		return console.Unchanged, nil
 	}
-	owner := want.OwnerReferences[0]
-	config := applycorev1.Secret(want.Name, want.Namespace).WithLabels(want.Labels).WithData(want.Data).WithType(want.Type).
-		WithOwnerReferences(applymetav1.OwnerReference().WithAPIVersion(owner.APIVersion).WithKind(owner.Kind).WithName(owner.Name).WithUID(owner.UID))
+	config := applycorev1.Secret(want.Name, want.Namespace).WithLabels(want.Labels).WithAnnotations(want.Annotations).
+		WithData(want.Data).WithType(want.Type)
 	_, err := p.consumer.Kube.CoreV1().Secrets(want.Namespace).Apply(ctx, config,
 		metav1.ApplyOptions{FieldManager: peerings.ManagerBorrow, Force: true})
 	if err != nil {
@@ -154,12 +152,10 @@ func (p *peerRun) writeCredential(ctx context.Context) (string, error) {
 func desiredSecret(peering *v1alpha1.Peering, token []byte) *corev1.Secret {
 	return &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{
-			Name:      secretName(peering.Name),
-			Namespace: v1alpha1.SystemNamespace,
-			Labels:    map[string]string{cluster.LabelManagedBy: cluster.ManagedBy},
-			OwnerReferences: []metav1.OwnerReference{{
-				APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.PeeringKind, Name: peering.Name, UID: peering.UID,
-			}},
+			Name:        secretName(peering.Name),
+			Namespace:   v1alpha1.SystemNamespace,
+			Labels:      map[string]string{cluster.LabelManagedBy: cluster.ManagedBy},
+			Annotations: map[string]string{v1alpha1.AnnotationPeering: peering.Name},
 		},
 		Type: corev1.SecretTypeOpaque,
 		Data: map[string][]byte{tokenKey: token},

@@ -34,6 +34,12 @@ func AdviseNotJoined(ref cluster.KubeconfigRef, p *v1alpha1.Peering) string {
 	return "Create an invitation, and pass it to the other cluster's administrator: " + invite
 }
 
+// AdviseRevoked returns the ways to restore the access of a revoked tenant.
+func AdviseRevoked(ref cluster.KubeconfigRef, name string) string {
+	return "If its credential may be stolen, discard it: " + ref.Spillway("revoke", name, "--undo --discard-credential") +
+		". To make that same credential valid again, omit --discard-credential"
+}
+
 // adviseAccess returns the suggested action for a condition about invitations, credentials or a revocation, or "" for
 // any other. The controller's messages name the remedy, so the advice adds who runs which command.
 func adviseAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) string {
@@ -48,10 +54,9 @@ func adviseAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 		return AdviseNotJoined(ref, p)
 	case v1alpha1.ReasonRevoked:
 		if p.Spec.IsRevoked() && c.Type != v1alpha1.ConditionAuthenticated {
-			return "To restore the access: " + ref.Spillway("revoke", p.Name, "--undo") +
-				". To delete the tenant with its data: " + ref.Spillway("unpeer", p.Name)
+			return AdviseRevoked(ref, p.Name) + ". To see what deleting the tenant would destroy: " + ref.Spillway("unpeer", p.Name, "--dry-run")
 		}
-		return "Only the provider's administrator can restore it: `spillway revoke " + atProvider + " --undo`."
+		return "Only the provider's administrator can restore it: see `spillway status` there."
 	case v1alpha1.ReasonJoining:
 		return "Wait a few seconds; if it persists, check that this cluster can reach the provider's API server, and that " +
 			"spillwayd is running there."
@@ -59,6 +64,8 @@ func adviseAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condi
 		return rejoin
 	case v1alpha1.ReasonCredentialMissing, v1alpha1.ReasonCredentialRejected:
 		return rejoin + ". With a kubeconfig for both clusters, running `spillway peer` again works too."
+	case v1alpha1.ReasonCredentialDenied:
+		return "Exempt the namespace " + v1alpha1.TenantNamespacePrefix + p.Name + " from the policy in the message; spillwayd retries."
 	case v1alpha1.ReasonRotationFailed:
 		return "spillwayd retries. Check that spillwayd is running in the provider, and see: " + ref.ControllerLogs()
 	case v1alpha1.ReasonRotationUnsupported:

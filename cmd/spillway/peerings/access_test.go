@@ -25,8 +25,8 @@ func TestAdvise_Access(t *testing.T) {
 	}{
 		"an open invitation":      {invited(time.Hour), v1alpha1.ReasonNotJoined, "must run `spillway join`"},
 		"an expired invitation":   {invited(-time.Hour), v1alpha1.ReasonNotJoined, "Create an invitation"},
-		"revoked here":            {revoked, v1alpha1.ReasonRevoked, "spillway revoke cloud --undo --context c"},
-		"revoked by the provider": {consumer, v1alpha1.ReasonRevoked, "`spillway revoke home --undo`"},
+		"revoked here":            {revoked, v1alpha1.ReasonRevoked, "spillway revoke cloud --undo --discard-credential --context c"},
+		"revoked by the provider": {consumer, v1alpha1.ReasonRevoked, "Only the provider's administrator"},
 		"joining":                 {consumer, v1alpha1.ReasonJoining, "can reach the provider's API server"},
 		"a refused invitation":    {consumer, v1alpha1.ReasonInvitationRefused, "`spillway invite home`"},
 		"a rejected credential":   {consumer, v1alpha1.ReasonCredentialRejected, "spillway join FILE --name cloud --context c"},

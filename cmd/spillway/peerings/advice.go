@@ -24,7 +24,8 @@ func Advise(ref cluster.KubeconfigRef, p *v1alpha1.Peering, c metav1.Condition) 
 	case v1alpha1.ReasonForbidden:
 		return "Check that spillwayd is running in the peer and that its Peering there is TenantReady; then run `spillway peer` again."
 	case v1alpha1.ReasonWrongCluster:
-		return fmt.Sprintf("Check that %s is the peer; if it was rebuilt, run `%s` and peer again.", server, ref.Spillway("unpeer", p.Name))
+		return fmt.Sprintf("Check that %s is the peer; if it was rebuilt, unpeer and peer again. To see what that deletes: %s", server,
+			ref.Spillway("unpeer", p.Name, "--dry-run"))
 	case v1alpha1.ReasonUnreachable:
 		return adviseUnreachable(ref, server)
 	case v1alpha1.ReasonNoOffer:
@@ -61,7 +62,7 @@ func adviseUnreachable(ref cluster.KubeconfigRef, server string) string {
 		return advice + "inside a pod a loopback address refers to the pod itself, so set an address that pods can reach: " +
 			ref.Spillway("peer") + " --remote-server https://ADDRESS:PORT"
 	}
-	return advice + "if its pods need another address, run `spillway peer` again with --remote-server."
+	return advice + "if its pods need another address or the address has changed, edit spec.api.server, or run `spillway peer` again with --remote-server."
 }
 
 // NewKeysAdvice returns the suggested action for two clusters that have the same WireGuard keys, as a cluster and its

@@ -2,6 +2,7 @@ package status
 
 import (
 	"context"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -61,6 +62,12 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 		return err
 	}
 	o.Controller = cluster.ControllerDeployment(ctx, c)
+	if slices.ContainsFunc(selected, func(p v1alpha1.Peering) bool { return p.Spec.Borrow != nil }) {
+		ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
+		defer cancel()
+		restrictions, _ := peerings.ReadRestrictions(ctx, c, "") // audit waits longer, and reports errors
+		o.Mistakes = restrictions.Mistakes
+	}
 	if agents, err := c.Kube.CoreV1().Namespaces().Get(ctx, cluster.NodeNamespace, metav1.GetOptions{}); err == nil {
 		o.AgentNamespace = agents
 	}

@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -33,7 +35,33 @@ func peeringNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		}
 	}
 	return slices.Concat(out, volumesNotes(ref, p), ingressNotes(ref, p), tenantNotes(ref, p), portsNotes(ref, p), protectionNotes(ref, p),
-		gatewayNotes(p))
+		gatewayNotes(p), resourceNotes(ref, p))
+}
+
+// mistakeNotes reports the first few misspelled or misplaced restrictions.
+func mistakeNotes(ref cluster.KubeconfigRef, mistakes []peerings.Mistake) (out []note) {
+	const maxNotes = 5
+	for _, m := range mistakes[:min(len(mistakes), maxNotes)] {
+		out = append(out, note{m.Message, m.Action})
+	}
+	if more := len(mistakes) - maxNotes; more > 0 {
+		out = append(out, note{fmt.Sprintf("%d more labels or annotations do not restrict as intended", more), "To list them: " + ref.Spillway("audit")})
+	}
+	return out
+}
+
+// resourceNotes reports caps that cap nothing.
+func resourceNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) (out []note) {
+	if p.Spec.Share == nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Spec.Share.Resources)) {
+		if right := peerings.CheckResourceName(name); right != "" {
+			out = append(out, note{fmt.Sprintf("share.resources caps %q, but no node has a resource of that name", name),
+				"Use " + right + ": " + ref.Kubectl("edit peering", p.Name)})
+		}
+	}
+	return out
 }
 
 // clusterNotes reports permissive cluster-wide defaults kept through an upgrade. spillwayd records them in annotations

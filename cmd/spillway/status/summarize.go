@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -32,6 +33,7 @@ type Objects struct {
 	Policies   []v1alpha1.OffloadPolicy
 	Transfers  []v1alpha1.VolumeTransfer
 	Services   *services.Objects
+	Mistakes   []peerings.Mistake
 }
 
 // Summarize returns the Overview of the named Peering, or of all if name is empty. It does not modify objects.
@@ -59,6 +61,7 @@ func Summarize(objects Objects, name string) Overview {
 	o.addMoves(objects.Migrations, objects.Policies, name)
 	o.addTransfers(objects.Transfers, name)
 	o.Notes = append(installationNotes(o.ref(), objects.Controller), clusterNotes(o.flags, objects.AgentNamespace)...)
+	o.Notes = append(o.Notes, mistakeNotes(o.flags, objects.Mistakes)...)
 	return o
 }
 

@@ -94,7 +94,7 @@ both clusters, unless you use --discard-volumes. It never deletes a retained dis
 
   # in a provider, also terminate the pods of other clusters
   spillway uninstall --context cloud --evict-tenants --yes`,
-		Args: console.NoArguments,
+		Args: console.NoArgumentsUnlike("unpeer --dry-run", "see what removing one peering does"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := options.validate(); err != nil {
 				return err

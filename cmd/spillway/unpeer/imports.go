@@ -4,16 +4,21 @@ import (
 	"context"
 	"fmt"
 
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
+
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
+	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // importImpact is the effect of removing a Peering on the ServiceImports of one cluster. Names are namespace/name.
 type importImpact struct {
 	Context string `json:"context,omitempty"` // empty: the other cluster was not found
-	// Broken imports have no other exporter. Reduced ones lose the peer's endpoints and keep others.
+	// Broken imports have no ready endpoint in another cluster. Reduced ones lose the peer's endpoints and keep others.
 	Broken  []string `json:"broken,omitempty"`
 	Reduced []string `json:"reduced,omitempty"`
 	// Error says why the imports could not be read.
@@ -52,8 +57,19 @@ func readImpact(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) im
 		impact.Error = err.Error()
 		return impact
 	}
+	list, err := c.Kube.DiscoveryV1().EndpointSlices(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: mcs.LabelSourceCluster})
+	if err != nil {
+		impact.Error = cluster.WrapError(c, "list EndpointSlices", err).Error()
+		return impact
+	}
+	remaining := map[string]int{}
+	for _, s := range cluster.Pointers(list.Items) {
+		if s.Labels[mcs.LabelSourceCluster] != clusterset.Name(p.Spec.ClusterID) {
+			remaining[s.Namespace+"/"+s.Labels[mcs.LabelServiceName]] += clusterset.CountReady([]*discoveryv1.EndpointSlice{s})
+		}
+	}
 	for _, i := range objects.ImportsFrom(p) {
-		if name := i.Namespace + "/" + i.Name; len(i.Status.Clusters) == 1 {
+		if name := i.Namespace + "/" + i.Name; remaining[name] == 0 {
 			impact.Broken = append(impact.Broken, name)
 		} else {
 			impact.Reduced = append(impact.Reduced, name)

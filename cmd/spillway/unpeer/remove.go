@@ -278,8 +278,8 @@ func (u *Run) wrapWaitError(ctx context.Context, c *cluster.Cluster, err error, 
 	return console.Problemf(action, "unpeering has not finished after %s: in %s %s", u.Options.Timeout, c.Title(), status)
 }
 
-// removeSecrets deletes the Secrets with the credentials, if the Peering owns them. The garbage collector would too, but
-// only after the command has exited. If the user lacks the permission, they are left to the garbage collector.
+// removeSecrets deletes the Secrets with the credentials, if they belong to the Peering. The controller does that
+// too, but only for a Peering that is deleted. It is no error if the user lacks the permission.
 func removeSecrets(ctx context.Context, r removal) error {
 	if api := r.peering.Spec.API; api != nil {
 		if err := removeSecret(ctx, r, api.SecretName); err != nil {
@@ -299,7 +299,7 @@ func removeSecret(ctx context.Context, r removal, name string) error {
 		return cluster.WrapError(r.cluster, "read Secret "+name, err)
 	}
 	isPeering := func(owner metav1.OwnerReference) bool { return owner.UID == r.peering.UID }
-	if !slices.ContainsFunc(secret.OwnerReferences, isPeering) {
+	if secret.Annotations[v1alpha1.AnnotationPeering] != r.peering.Name && !slices.ContainsFunc(secret.OwnerReferences, isPeering) {
 		return nil
 	}
 	err = secrets.Delete(ctx, secret.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(secret.UID))})

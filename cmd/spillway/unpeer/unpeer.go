@@ -33,6 +33,7 @@ type Options struct {
 	Force          bool
 	DiscardVolumes bool
 	dryRun         bool
+	yes            bool
 	Timeout        time.Duration
 	format         string
 }
@@ -80,11 +81,11 @@ func Command(term console.Terminal) *cobra.Command {
 	var options Options
 	cmd := &cobra.Command{
 		Use:   "unpeer [NAME]",
-		Short: "Bring the pods home and remove a peering",
+		Short: "Remove a peering, and the tenant's pods and volumes in the provider",
 		Long: `Remove a peering from both clusters. Controllers replace the pods on the virtual node, then the node
 is deleted with everything that the provider created for this cluster. If new pods would stay Pending, for example
 because of an OffloadPolicy with when: Always, the command says so and changes nothing. It also names the imported
-Services that will stop working, in both clusters.
+Services that will stop working, in both clusters. At a terminal, it asks first.
 
 This also works if the provider does not answer: the command cleans this cluster, and says what is left in the other one
 and how to remove it later. You can leave out NAME if there is only one Peering, or if --remote-context says which.
@@ -119,6 +120,7 @@ spillway migrate rollback --discard-writes.`,
 			"remove the node, its pods and finalizers from here, without a grace period")
 	flags.BoolVar(&options.DiscardVolumes, "discard-volumes", false,
 		"abort volume transfers, and lose the data of transferred volumes whose only current copy is in the provider")
+	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask for confirmation")
 	flags.DurationVar(&options.Timeout, "timeout", 2*time.Minute, "how long to wait for the removal to finish")
 	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
 	return cmd
@@ -140,10 +142,8 @@ func (w *Options) complete() error {
 }
 
 func runUnpeer(ctx context.Context, term console.Terminal, options Options) error {
-	ctx, cancel := context.WithTimeout(ctx, options.Timeout)
-	defer cancel()
 	u := &Run{Options: options, Steps: console.NewSteps(term, options.format)}
-	err := u.run(ctx)
+	err := u.run(ctx, term)
 	return console.FinishChange(term, u.Steps, options.format, u.result(), err)
 }
 
@@ -168,7 +168,9 @@ func (u *Run) result() *unpeerResult {
 	return result
 }
 
-func (u *Run) run(ctx context.Context) error {
+func (u *Run) run(parent context.Context, term console.Terminal) error {
+	ctx, cancel := context.WithTimeout(parent, u.Options.Timeout)
+	defer cancel()
 	if err := u.open(ctx); err != nil {
 		return err
 	}
@@ -179,7 +181,7 @@ func (u *Run) run(ctx context.Context) error {
 		return err
 	}
 	if u.Options.borrowOnly && !isBorrowing(u.Peering) {
-		return console.Problemf("Omit --borrow-only to stop sharing.", "the Peering %q of %s borrows nothing",
+		return console.Problemf("Check --context. This cluster is the provider.", "the Peering %q of %s borrows nothing",
 			u.Peering.Name, u.Home.Title())
 	}
 	lookup := make(chan RemoteLookup, 1)
@@ -188,11 +190,8 @@ func (u *Run) run(ctx context.Context) error {
 		<-lookup
 		return err
 	}
-	if removalAtHome(u.Home, u.Peering, u.Options.borrowOnly).endsExchange() {
-		other := <-lookup // the peer's imports have to be read before the removal withdraws them
-		u.previewImports(ctx, other)
-		lookup <- other
-	}
+	asks := !u.Options.yes && u.Peering.Spec.ClusterID != "" && console.IsInteractive()
+	u.previewPeer(ctx, lookup, asks || u.Options.dryRun)
 	refusal := u.guardBeforeChange(ctx, lookup)
 	if u.Options.dryRun {
 		if refusal != nil {
@@ -206,11 +205,34 @@ func (u *Run) run(ctx context.Context) error {
 	if refusal == nil && !u.Options.Force {
 		refusal = u.podImpact.checkSafe(u.Peering.Name)
 	}
+	if refusal == nil && asks {
+		refusal = console.RequireConfirmation(parent, term, u.Steps,
+			fmt.Sprintf("Remove the peering %s from %s at %s, with all that is listed above?", u.Peering.Name, u.Home.Title(), u.Home.Server))
+		ctx, cancel = context.WithTimeout(parent, u.Options.Timeout) // the time to answer does not count
+		defer cancel()
+	}
 	if refusal != nil {
 		<-lookup
 		return refusal
 	}
 	return u.Remove(ctx, lookup)
+}
+
+// previewPeer prints the impact on imported Services and, if somebody decides by it, on the PVCs in the other cluster.
+// lookup has its value again on return.
+func (u *Run) previewPeer(ctx context.Context, lookup chan RemoteLookup, withPVCs bool) {
+	endsExchange := removalAtHome(u.Home, u.Peering, u.Options.borrowOnly).endsExchange()
+	if !endsExchange && !withPVCs {
+		return
+	}
+	other := <-lookup // the peer's imports have to be read before the removal withdraws them
+	lookup <- other
+	if endsExchange {
+		u.previewImports(ctx, other)
+	}
+	if withPVCs && other.peering != nil && other.peering.Spec.Share != nil {
+		u.previewPVCs(ctx, other.cluster, other.peering)
+	}
 }
 
 // open creates the clients. It sends no request to the other cluster.
@@ -291,10 +313,12 @@ func (u *Run) preview(ctx context.Context) error {
 		u.Steps.Note("%s", line)
 	}
 	if u.Peering.Spec.Share != nil && !u.Options.borrowOnly {
-		u.previewPVCs(ctx)
+		u.previewPVCs(ctx, u.Home, u.Peering)
 	}
-	if !isBorrowing(u.Peering) {
-		return u.previewTwins(ctx)
+	if !isBorrowing(u.Peering) || u.Peering.Spec.Share != nil && !u.Options.borrowOnly {
+		if err := u.previewTwins(ctx); err != nil || !isBorrowing(u.Peering) {
+			return err
+		}
 	}
 	nodes, err := cluster.VirtualNodes(ctx, u.Home, u.Peering.Name)
 	if err != nil {

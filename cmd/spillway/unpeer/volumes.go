@@ -56,12 +56,16 @@ func (u *Run) hasDataInProvider(ctx context.Context, consumer *cluster.Cluster, 
 	return slices.ContainsFunc(pvs.Items, func(pv corev1.PersistentVolume) bool { return pv.DeletionTimestamp == nil })
 }
 
-// previewPVCs names the consumer's PVCs that are deleted when this cluster stops sharing.
-func (u *Run) previewPVCs(ctx context.Context) {
-	pvcs, err := u.Home.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx,
-		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + u.Peering.Spec.ClusterID})
+// previewPVCs names the tenant's PVCs that are deleted when the provider c stops sharing through p.
+func (u *Run) previewPVCs(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) {
+	whose, where := "that cluster", "here"
+	if c != u.Home {
+		whose, where = "this cluster", "in "+c.Context
+	}
+	pvcs, err := c.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx,
+		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + p.Spec.ClusterID})
 	if err != nil {
-		u.Steps.Note("Any PVCs of that cluster will be deleted here: %s", cluster.WrapError(u.Home, "list PersistentVolumeClaims", err))
+		u.Steps.Note("Any PVCs of %s will be deleted %s: %s", whose, where, cluster.WrapError(c, "list PersistentVolumeClaims", err))
 		return
 	}
 	var names []string
@@ -69,7 +73,7 @@ func (u *Run) previewPVCs(ctx context.Context) {
 		names = append(names, pvc.Namespace+"/"+pvc.Name)
 	}
 	if len(names) > 0 {
-		u.Steps.Note("%s of that cluster will be deleted here, with the data: %s", console.Plural(len(names), "PVC"),
+		u.Steps.Note("%s of %s will be deleted %s, with the data: %s", console.Plural(len(names), "PVC"), whose, where,
 			console.JoinNames(names, 5))
 	}
 }

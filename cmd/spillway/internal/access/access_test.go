@@ -172,7 +172,7 @@ func TestRevoke_DiscardsCredentialBeforeUndo(t *testing.T) {
 		p.Spec.Share.Revoked = true
 		setCondition(p, v1alpha1.ConditionTenantReady, metav1.ConditionFalse, v1alpha1.ReasonRevoked)
 	})
-	if _, err := f.run("revoke", "peer", "--undo", "--discard-credential", "--timeout", "1s"); err == nil {
+	if _, err := f.run("revoke", "peer", "--undo", "--discard-credential", "--force", "--timeout", "1s"); err == nil {
 		t.Fatal("succeeded although the controller has not replaced the credential")
 	}
 	if !f.Peering(t, "home", "peer").Spec.IsRevoked() {
@@ -180,7 +180,10 @@ func TestRevoke_DiscardsCredentialBeforeUndo(t *testing.T) {
 	}
 	f = newFixture(t, shares, func(p *v1alpha1.Peering) { p.Spec.Share.Revoked = true })
 	f.runController(f.reconcileTenant)
-	f.expectOutput([]string{"spillway invite peer"}, "revoke", "peer", "--undo", "--discard-credential")
+	if _, err := f.run("revoke", "peer", "--undo", "--discard-credential"); err == nil || !strings.Contains(err.Error(), "cannot tell whether") {
+		t.Fatalf("without Leases of API servers: %v", err)
+	}
+	f.expectOutput([]string{"spillway invite peer"}, "revoke", "peer", "--undo", "--discard-credential", "--force")
 	f.expectWrites("DELETE "+credentialPath, "PATCH "+peeringPath)
 }
 

@@ -30,7 +30,8 @@ const revokeExample = `  # at the provider: end the access of the consumer home
   # restore its access
   spillway revoke home --context cloud --undo
 
-  # if its credential was stolen: discard that, and invite the consumer again
+  # if its credential was stolen: revoke, restart the API servers, discard the credential, and invite the consumer again
+  spillway revoke home --context cloud --terminate-pods
   spillway revoke home --context cloud --undo --discard-credential
   spillway invite home --context cloud`
 
@@ -48,6 +49,9 @@ when new requests of the tenant are rejected, after about 15 seconds. Watches an
 
 The tenant's pods keep running, unless you give --terminate-pods. Its namespaces and volumes are kept; spillway unpeer
 deletes them. --undo restores the access, with the same credential.
+
+--undo --discard-credential replaces a stolen credential, and forgets the tenant's tunnel keys. A watch that the thief has
+opened would still receive new Secrets, so the command refuses until every API server has restarted since the revocation.
 
 The command sets spec.share.revoked of the Peering. If the Peering comes from Git, you can set the field there instead.`,
 		Example: revokeExample,
@@ -70,6 +74,8 @@ The command sets spec.share.revoked of the Peering. If the Peering comes from Gi
 	flags.BoolVar(&r.undo, "undo", false, "restore the tenant's access")
 	flags.BoolVar(&r.discardCredential, "discard-credential", false,
 		"with --undo: invalidate the tenant's credential first, so that the consumer needs a new invitation")
+	flags.BoolVar(&r.force, "force", false,
+		"with --discard-credential: do not check that the API servers have restarted, because you know it or nothing was stolen")
 	flags.BoolVarP(&r.yes, "yes", "y", false, "do not ask for confirmation")
 	r.addOutputFlags(flags)
 	return cmd
@@ -87,7 +93,7 @@ type revokeResult struct {
 // revocation holds the state of one run of revoke.
 type revocation struct {
 	target
-	terminatePods, undo, discardCredential, yes bool
+	terminatePods, undo, discardCredential, force, yes bool
 
 	term             console.Terminal
 	confirm          func(context.Context, console.Terminal, *console.Steps, string) bool
@@ -99,6 +105,8 @@ func (r *revocation) complete(args []string) error {
 	switch {
 	case r.undo && r.terminatePods:
 		return console.Usagef("Give only one of them.", "--undo restores the access, so it cannot be combined with --terminate-pods")
+	case r.force && !r.discardCredential:
+		return console.Usagef("Omit it.", "--force requires --discard-credential")
 	case r.discardCredential && !r.undo:
 		return console.Usagef("Revoke first, and then give both flags.", "--discard-credential requires --undo")
 	}
@@ -110,7 +118,7 @@ func (r *revocation) run(ctx context.Context) error {
 		return err
 	}
 	if r.peering.Spec.Share == nil {
-		return console.Problemf("Run the command at the provider. To stop borrowing: "+r.cluster.Ref().Spillway("unpeer", r.name),
+		return console.Problemf("Run the command at the provider. To move this cluster's pods out of that peer: "+r.cluster.Ref().Spillway("drain", r.name),
 			"%s shares nothing with %s, so there is no access to revoke or restore", r.cluster.Title(), r.name)
 	}
 	r.cluster.Role = "provider"
@@ -168,6 +176,9 @@ func (r *revocation) revoke(ctx context.Context) error {
 	if err := r.steps.Run("the tenant's access has ended", func() (string, error) { return "", r.waitForAccessEnded(ctx) }); err != nil {
 		return err
 	}
+	if r.peering.Spec.ClusterID != "" {
+		_, _ = r.earlierAPIServers(ctx) // --discard-credential reports an error
+	}
 	if r.terminatePods {
 		if err := r.steps.Run("the tenant's pods are terminated", func() (string, error) { return r.deletePods(ctx) }); err != nil {
 			return err
@@ -186,7 +197,8 @@ func (r *revocation) setRevoked(ctx context.Context, revoked bool) (string, erro
 	if revoked {
 		value = "true"
 	}
-	patched, err := r.patch(ctx, fmt.Appendf(nil, `{"metadata":{"uid":%q},"spec":{"share":{"revoked":%s}}}`, r.peering.UID, value))
+	patched, err := r.patch(ctx, fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:null}},"spec":{"share":{"revoked":%s}}}`,
+		r.peering.UID, v1alpha1.AnnotationRevokedAt, value))
 	if err != nil {
 		return "", err
 	}
@@ -266,12 +278,12 @@ func (r *revocation) printRevoked(ctx context.Context) {
 	}
 	if r.peering.Spec.ClusterID != "" {
 		r.steps.Note("Its namespaces and volumes are kept.")
-		r.steps.Note("Watches and streams that it has open, such as logs and exec, can go on until they end.")
+		r.steps.Note("Watches and streams that it has open, such as logs and exec, can go on until the API servers restart.")
 	}
 	if peerings.ModeOf(r.peering) == v1alpha1.TunnelModeExternal {
 		r.steps.Note("The networks are connected externally, so its pods can still reach this cluster's until you disconnect them.")
 	}
-	r.steps.Note("To undo: %s", ref.Spillway("revoke", r.name, "--undo"))
+	r.steps.Note("%s", peerings.AdviseRevoked(ref, r.name))
 }
 
 func (r *revocation) restore(ctx context.Context) error {
@@ -284,6 +296,9 @@ func (r *revocation) restore(ctx context.Context) error {
 		return err
 	}
 	if r.discardCredential && r.peering.Spec.ClusterID != "" {
+		if err := r.steps.Run("no watch of the tenant is open", func() (string, error) { return r.checkRestarted(ctx) }); err != nil {
+			return err
+		}
 		if err := r.steps.Run("the credential is discarded", func() (string, error) { return r.deleteCredential(ctx) }); err != nil {
 			return err
 		}
@@ -299,6 +314,9 @@ func (r *revocation) restore(ctx context.Context) error {
 	}
 	if r.discardCredential || peerings.AwaitsJoin(r.peering) {
 		r.steps.Headline("%s is not revoked, and needs a new invitation: %s", r.name, ref.Spillway("invite", r.name))
+		if r.result.CredentialDiscarded {
+			r.steps.Note("Once it has joined, its administrator replaces the Secrets that were copied here.")
+		}
 		return nil
 	}
 	r.steps.Headline("%s has access with its existing credential, and reconnects by itself.", r.name)

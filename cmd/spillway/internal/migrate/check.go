@@ -18,9 +18,10 @@ import (
 // dryRunResult predicts the effect of a Migration.
 type dryRunResult struct {
 	Moves        []plannedMove `json:"moves"`
-	Dependencies []string      `json:"along,omitempty"`  // objects that are copied along with the pods
-	Refusals     []string      `json:"breaks,omitempty"` // reasons to refuse the Migration, one sentence each
-	Notes        []string      `json:"notes,omitempty"`  // warnings and hints, one sentence each
+	Dependencies []string      `json:"along,omitempty"`      // objects that are copied along with the pods
+	Refusals     []string      `json:"breaks,omitempty"`     // reasons to refuse the Migration, one sentence each
+	Notes        []string      `json:"notes,omitempty"`      // warnings and hints, one sentence each
+	LeftBehind   []string      `json:"leftBehind,omitempty"` // running pods that a Migration of the whole namespace does not move
 
 	expendable bool // see migration.Verdict
 }
@@ -44,7 +45,8 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 			Notes: []string{"You may not read nodes, so only the controller can check this Migration"}}, nil
 	}
 	verdict := migration.Check(snap.input())
-	r := dryRunResult{Moves: []plannedMove{}, Refusals: verdict.Refusals, Notes: verdict.Warnings, expendable: verdict.Expendable}
+	r := dryRunResult{Moves: []plannedMove{}, Refusals: verdict.Refusals, Notes: verdict.Warnings, expendable: verdict.Expendable,
+		LeftBehind: verdict.LeftBehind}
 	if rule := peerings.UncheckedRule(snap.namespace); rule != "" && !snap.peeringsRead && verdict.To != "" {
 		r.Notes = append(r.Notes, rule)
 	}
@@ -109,6 +111,9 @@ func (r dryRunResult) lines() []string {
 	}
 	if len(r.Dependencies) > 0 {
 		lines = append(lines, "Dependencies: "+strings.Join(r.Dependencies, ", "))
+	}
+	for _, pod := range r.LeftBehind {
+		lines = append(lines, "Does not move: pod "+pod)
 	}
 	lines = append(lines, r.Notes...)
 	for _, b := range r.Refusals {

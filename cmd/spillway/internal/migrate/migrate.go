@@ -111,7 +111,7 @@ The Migration object stays when everything has moved, so that new pods go to the
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVar(&to, "to", "", "destination: the name of a peer, or home (peer/home for a peer of that name)")
-	flags.BoolVar(&all, "all", false, "move all workloads of the namespace")
+	flags.BoolVar(&all, "all", false, "move the Deployments, StatefulSets and CronJobs of the namespace")
 	flags.StringVarP(&selector, "selector", "l", "", "move the workloads with these labels, for example tier=front")
 	opts.addFlags(flags)
 	opts.gates.addFlags(flags)
@@ -176,10 +176,10 @@ func switchNamespaceCommand(term console.Terminal) *cobra.Command {
 	var to string
 	cmd := &cobra.Command{
 		Use:   "namespace NAME --to PEER|home",
-		Short: "Move all workloads of a namespace in one step, and back",
-		Long: `Move all workloads of a namespace in one step. This is a Migration of everything, with the same checks as
+		Short: "Move the workloads of a namespace in one step, and back",
+		Long: `Move the Deployments, StatefulSets and CronJobs of a namespace in one step. This is a Migration, with the same checks as
 spillway migrate: new pods are Ready before the old ones terminate, if the workload allows it, and the Migration rolls back if
-something fails.`,
+something fails. Other pods, such as those of Argo Rollouts and operators, stay where they are, and the command lists them.`,
 		Example: `  spillway switch namespace shop --to cloud --dry-run
   spillway switch namespace shop --to cloud --http http://web.shop.svc/healthz
 

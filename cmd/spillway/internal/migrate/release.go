@@ -93,7 +93,7 @@ func (r *releaser) run(ctx context.Context) error {
 	if err := cluster.RequireControllerIfVisible(ctx, r.home); err != nil {
 		return err
 	}
-	if err := r.confirm(ctx, "Release "+subject+"?"); err != nil {
+	if err := r.confirm(ctx, "Release "+subject+" in "+r.home.Title()+"?"); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)

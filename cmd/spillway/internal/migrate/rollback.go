@@ -123,7 +123,7 @@ func (f *rollbackFlags) announceLoss(ctx context.Context, r *operationRunner) er
 		}
 	}
 	r.steps.Headline("This rollback loses data:%s", console.BulletList(losses))
-	return r.confirm(ctx, "Roll back and lose this data?")
+	return r.confirm(ctx, "Roll back in "+r.home.Title()+" and lose this data?")
 }
 
 func describeLoss(disk transfers.RetainedDisk, method v1alpha1.TransferMethod) string {

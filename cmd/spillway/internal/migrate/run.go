@@ -167,6 +167,9 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 	}
 	if err == nil {
 		m.steps.Headline("%s in %s.", formatSummary(watcher.migration), console.ShortDuration(m.steps.Elapsed()))
+		if m.check != nil && len(m.check.LeftBehind) > 0 {
+			m.steps.Headline("%s did not move:%s", console.Plural(len(m.check.LeftBehind), "pod"), "\n  - "+strings.Join(m.check.LeftBehind, "\n  - "))
+		}
 	}
 	m.disks = printRetained(ctx, m.steps, m.home, watcher.migration)
 	return err
@@ -185,7 +188,7 @@ func (m *migrator) waitForStart(ctx context.Context, watcher *progressWatcher) e
 	if err != nil && !timedOut {
 		return err
 	}
-	if watcher.migration.Status.Phase == v1alpha1.MigrationRefused {
+	if phase := watcher.migration.Status.Phase; phase == v1alpha1.MigrationRefused || phase == v1alpha1.MigrationRolledBack {
 		return statusError(m.home.Flags, watcher.migration)
 	}
 	if timedOut {
