@@ -7,6 +7,6 @@
 //
 //	go test -v -run TestRevoke ./e2e/access
 //
-//suite:needs cores=0.6 memory=3GiB takes=2m30s
+//suite:needs cores=0.6 memory=3GiB takes=5m
 //suite:needs presubmit name=core cores=0.6 memory=3GiB takes=3m15s only=TestInvitation,TestRevoke,TestCredentialRotation
 package access

@@ -48,7 +48,7 @@ func TestRevoke(t *testing.T) {
 		s.expectSame("namespaces and PVCs", storage, s.storage(namespace))
 	})
 	s.step("a discarded credential needs a new invitation", func(s *scenario) {
-		s.revoke("--undo", "--discard-credential")
+		s.revoke("--undo", "--discard-credential", "--force")
 		s.awaitPeering(s.provider, s.tenant, "it is Ready", isReady)
 		framework.Consistently(s, quietPeriod, "the discarded credential gets 401", func(ctx context.Context) error {
 			return s.checkUnauthorized(ctx, credential)

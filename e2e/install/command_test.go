@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/spillway-dev/spillway/e2e/footprint"
@@ -34,12 +35,13 @@ type cliFixture struct {
 
 // commandResult is the output of a command with -o json.
 type commandResult struct {
-	OK       bool
-	Changed  bool
-	Revision int
-	Gateways []string
-	Remains  []string
-	Error    struct{ Message, Action string }
+	OK                 bool
+	Changed            bool
+	Revision           int
+	Gateways           []string
+	Remains            []string
+	MistypedNamespaces []string
+	Error              struct{ Message, Action string }
 }
 
 func newCLIFixture(t *testing.T) *cliFixture {
@@ -198,6 +200,17 @@ func (b *cliFixture) rejectsInvalidValues(t *testing.T) {
 }
 
 func (b *cliFixture) upgradeAndRollBack(t *testing.T) {
+	label := func(value string) {
+		patch := []byte(`{"metadata":{"labels":{"spillway.dev/offload":` + value + `}}}`)
+		if _, err := b.kube.CoreV1().Namespaces().Patch(t.Context(), "default", types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	label(`"false"`)
+	if got := b.mustRun("upgrade", "--dry-run").MistypedNamespaces; len(got) != 1 {
+		t.Errorf("upgrade lists the mistyped namespaces %q", got)
+	}
+	label("null")
 	b.mustRun("upgrade", "--no-wait", "--set", "controller.replicas=3")
 	b.mustRun("upgrade", "--no-wait", "--set", "node.httpPort=9641", "--set", "crds.install=true")
 	replicas := func() int32 {

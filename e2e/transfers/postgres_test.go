@@ -33,6 +33,8 @@ func TestPostgreSQL(t *testing.T) {
 	f.expectDisks(home, original)
 	f.expectText(f.spillway("status", "-o", "json"), f.transfers()[0].Status.Volumes[0].RetainedVolume)
 
+	f.restoreRecords()
+	f.labelNamespace("false") // a typo does not keep the data from coming home
 	db.underLoad(home, func() { f.control("rollback") })
 	if disks := f.disks(home); len(disks) != 2 {
 		t.Errorf("home has the disks %v, want the retained one and a new one", disks)
