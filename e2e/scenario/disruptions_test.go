@@ -38,8 +38,9 @@ func TestDisruptions(t *testing.T) {
 		withShortTolerations(&spec.Template.Spec)
 	})
 	s.awaitAllRunning()
-	t.Run("NodeDeleted", func(t *testing.T) { s.withT(t).testNodeDeleted() })
+	// The storm precedes any cut of the link. A twin that disappears while its watch is down is recreated instead.
 	t.Run("EvictionStorm", func(t *testing.T) { s.withT(t).testEvictionStorm() })
+	t.Run("NodeDeleted", func(t *testing.T) { s.withT(t).testNodeDeleted() })
 	t.Run("DrainWithBudget", func(t *testing.T) { s.withT(t).testDrainWithBudget() })
 	t.Run("ProviderRestored", func(t *testing.T) { s.withT(t).testRestoredFromBackup(s.provider) })
 	t.Run("HomeRestored", func(t *testing.T) { s.withT(t).testRestoredFromBackup(s.consumer) })
