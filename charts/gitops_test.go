@@ -42,3 +42,23 @@ func TestArgoCDHealthCheck(t *testing.T) {
 		state.Close()
 	}
 }
+
+func TestRender_NoToolPrunesCRDs(t *testing.T) {
+	all, err := Render(nil, RenderOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	crds := 0
+	for _, m := range all {
+		if m.Kind != "CustomResourceDefinition" {
+			continue
+		}
+		crds++
+		if !strings.Contains(m.Text, "sync-options: Prune=false,Delete=false") || !strings.Contains(m.Text, "fluxcd.io/prune: disabled") {
+			t.Errorf("CRD %s lacks the annotations against pruning", m.Name)
+		}
+	}
+	if crds == 0 {
+		t.Error("the chart has no CRD")
+	}
+}

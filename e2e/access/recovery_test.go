@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +33,18 @@ func (s *scenario) awaitEvents(c *cluster, p *v1alpha1.Peering, reasons ...strin
 		}
 		return err
 	})
+}
+
+func (s *scenario) expectMetric(c *cluster, series string) {
+	s.Helper()
+	request, err := http.NewRequestWithContext(s.ctx, http.MethodGet, c.metricsURL, nil)
+	s.must(err)
+	response, err := http.DefaultClient.Do(request)
+	s.must(err)
+	defer response.Body.Close()
+	if text, err := io.ReadAll(response.Body); !strings.Contains(string(text), series) {
+		s.Errorf("%s has no series %s (%v)", c.Name(), series, err)
+	}
 }
 
 func (s *scenario) awaitWarning(reason string) {
@@ -183,6 +197,8 @@ func TestRecovery(t *testing.T) {
 		s.allowTokenSecrets(true)
 		s.awaitPeering(s.consumer, cloud, "it has rotated", func(p *v1alpha1.Peering) bool { return p.Status.Credential.Name != before })
 		s.awaitEvents(s.provider, s.providerPeering(), "Joined", "CredentialRotated")
+		s.expectMetric(s.consumer, `spillway_credential_age_seconds{peer="cloud",role="consumer"}`)
+		s.expectMetric(s.provider, `spillway_credential_age_seconds{peer="home",role="provider"}`)
 	})
 	s.step("the credential is restored from a backup", func(s *scenario) {
 		s.awaitAccess()

@@ -223,6 +223,13 @@ func (b *cliFixture) upgradeAndRollBack(t *testing.T) {
 	if n := replicas(); n != 3 {
 		t.Errorf("an upgrade lost a value of the release: %d replicas", n)
 	}
+	// script runs the command at a terminal, at which the user declines.
+	asking := exec.CommandContext(t.Context(), "script", "--quiet", "--return", "--command",
+		b.program+" rollback --no-wait --kubeconfig "+b.config+" --context "+b.cluster.Name(), "/dev/null")
+	asking.Stdin = strings.NewReader("n\n")
+	if out, err := asking.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("Roll back Spillway in")) || !bytes.Contains(out, []byte("Not confirmed")) {
+		t.Errorf("rollback at a terminal: %v\n%s", err, out)
+	}
 	b.mustRun("rollback", "--no-wait", "--revision", "1")
 	if n := replicas(); n != 2 {
 		t.Errorf("after rolling back to revision 1: %d replicas", n)
