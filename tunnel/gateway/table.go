@@ -47,7 +47,8 @@ type member struct {
 	silentSince     time.Time // time of the first miss
 	lastIndirectAck time.Time // when another member last reached it
 	lastHeartbeat   time.Time
-	lost            bool // unreachable both directly and indirectly
+	demotedAt       time.Time // when this node learned that it is not a gateway; zero if it is one
+	lost            bool      // unreachable both directly and indirectly
 }
 
 // ownClaim is this node's claim to a slot.
@@ -194,6 +195,13 @@ func (t *slotTable) candidates(now time.Time) []candidate {
 // slotsToTake returns the slots to request from the fence now, and marks them as pending.
 func (t *slotTable) slotsToTake(now time.Time) []int {
 	t.releaseStale(now)
+	for name, m := range t.members {
+		if t.isGateway(name) {
+			m.demotedAt = time.Time{}
+		} else if m.demotedAt.IsZero() {
+			m.demotedAt = now
+		}
+	}
 	if t.leaving || !t.isGateway(t.self) {
 		return nil
 	}
@@ -232,7 +240,7 @@ func (t *slotTable) assignmentInput(now time.Time) ([]candidate, []string) {
 		holders[slot] = h.Node
 		switch {
 		case slices.Contains(names, h.Node):
-		case waiting || t.mayJoin(h, slot, now) || t.backoff.mayReturn(h.Node, now):
+		case waiting || t.mayJoin(h, slot, now) || t.mayRelease(h.Node, now) || t.backoff.mayReturn(h.Node, now):
 			holders[slot] = reserved
 		default:
 			holders[slot] = ""
@@ -272,6 +280,13 @@ func (t *slotTable) mayJoin(h Holder, slot int, now time.Time) bool {
 		return false
 	}
 	return t.isGateway(h.Node) && now.Sub(t.start) < unseenHolderGracePeriod && now.Sub(t.observedAt[slot]) < unseenHolderGracePeriod
+}
+
+// mayRelease reports whether to wait for a holder that does not know yet that it is no longer a gateway. Until it does,
+// it uses the slot's key and routes its own pods through it, so taking the slot would only start the outage earlier.
+func (t *slotTable) mayRelease(holder string, now time.Time) bool {
+	m, isMember := t.members[holder]
+	return isMember && m.announced.gateway && !m.announced.leaving && !m.lost && now.Sub(m.demotedAt) < demotionGracePeriod
 }
 
 // releaseStale releases slots that no longer exist, and all slots once this node has not been a gateway for

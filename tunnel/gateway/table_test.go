@@ -296,6 +296,31 @@ func TestTable_ReleasesStaleSlots(t *testing.T) {
 	}
 }
 
+func TestTable_WaitsForADemotedHolder(t *testing.T) {
+	for name, row := range map[string]struct {
+		change func(*member)
+		after  time.Duration
+		want   int // slots to take
+	}{
+		"it does not know yet": {func(*member) {}, time.Second, 0},
+		"it never learns":      {func(*member) {}, demotionGracePeriod, 1},
+		"it leaves":            {func(m *member) { m.announced.leaving = true }, 0, 1},
+		"it knows":             {func(m *member) { m.announced.gateway = false }, 0, 1},
+		"it is lost":           {func(m *member) { m.lost = true }, 0, 1},
+	} {
+		tab, now := newTestTable(1)
+		tab.recordAnnouncement("b", announcement{session: 2, version: 1, gateway: true, claims: claims(3)}, now)
+		tab.gateways = []string{"a"}
+		if due := tab.slotsToTake(now); len(due) > 0 {
+			t.Fatalf("%s: takes the slot at once", name)
+		}
+		row.change(tab.members["b"])
+		if due := tab.slotsToTake(now.Add(row.after)); len(due) != row.want {
+			t.Errorf("%s: takes the slots %v", name, due)
+		}
+	}
+}
+
 func TestTable_LostOnlyIfUnreachableIndirectly(t *testing.T) {
 	tab, now := newTestTable(1)
 	tab.recordAnnouncement("b", announcement{session: 2, version: 1, claims: claims(3)}, now)
