@@ -90,6 +90,7 @@ type Controller struct {
 	wg            sync.WaitGroup                 // tracks all goroutines started by Run and the worker
 	links         map[string]*link.Link          // by Peering name; worker only
 	credentials   map[string]*credential.Manager // one for each of links; worker only
+	received      map[string]string              // the credential of the last Event, by Peering name; worker only
 	lastNodes     map[string]Node                // the last Node passed to VirtualNodes, by Peering name; worker only
 }
 
@@ -101,7 +102,7 @@ func New(cfg Config) (*Controller, error) {
 	}
 	c := &Controller{
 		cfg: cfg, client: peerings, status: newStatusWriter(peerings), links: map[string]*link.Link{}, lastNodes: map[string]Node{},
-		credentials: map[string]*credential.Manager{},
+		credentials: map[string]*credential.Manager{}, received: map[string]string{},
 		queue: workqueue.NewTypedRateLimitingQueueWithConfig(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[string](50*time.Millisecond, 10*time.Second),
 			workqueue.TypedRateLimitingQueueConfig[string]{Name: "peerings", MetricsProvider: metrics.Queues{}}),
@@ -290,6 +291,7 @@ func (c *Controller) forget(name string) {
 		c.services.Forget(name)
 	}
 	delete(c.inventories.written, name)
+	delete(c.received, name)
 	c.network.Forget(name)
 	c.status.forget(name)
 	c.tenants.Forget(name)

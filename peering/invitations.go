@@ -87,7 +87,9 @@ func (c *Controller) syncCredential(ctx context.Context, p *v1alpha1.Peering, st
 			reported.Name, reported.IssueTime = t.RenewalSecretName, t.CredentialIssueTime
 		}
 	}
-	if before := status.Credential; reported.Name != "" && (before == nil || before.Name != reported.Name) {
+	// The status is not written during the warm-up, so it alone would cause repeated Events.
+	if before := status.Credential; reported.Name != "" && (before == nil || before.Name != reported.Name) && c.received[p.Name] != reported.Name {
+		c.received[p.Name] = reported.Name
 		c.event(p, corev1.EventTypeNormal, "CredentialReceived", "this cluster uses the provider's credential "+reported.Name)
 	}
 	reported.Invitation, status.Credential = obs.credential.Invitation, nil
