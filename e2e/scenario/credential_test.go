@@ -4,6 +4,7 @@ package scenario
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 
@@ -71,6 +72,13 @@ func (s *scenario) testLockout(reason string, twinsStay bool, action func()) {
 	s.eventually(shortTimeout, "the node is NotReady",
 		func(ctx context.Context) error { return s.checkNodeReady(ctx, corev1.ConditionFalse) })
 	s.ensurePeered()
+	if !twinsStay { // home replaces the pods whose twins it has seen terminate
+		s.eventually(shortTimeout, "the Deployment runs, with one twin for each pod", func(ctx context.Context) error {
+			pods, err := s.listPods(ctx)
+			return errors.Join(err, s.checkReplicas(ctx, "web", 3), s.checkOneTwinEach(ctx, pods))
+		})
+		return
+	}
 	s.eventually(shortTimeout, "all pods run, each with one twin", func(ctx context.Context) error {
 		for _, pod := range pods {
 			current, err := s.getPod(ctx, pod.Name)
@@ -86,9 +94,6 @@ func (s *scenario) testLockout(reason string, twinsStay bool, action func()) {
 		}
 		return s.checkOneTwinEach(ctx, pods)
 	})
-	if !twinsStay {
-		return
-	}
 	for i := range before {
 		s.must(s.checkTwinUntouched(s.ctx, &before[i]))
 	}
