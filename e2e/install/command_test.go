@@ -227,7 +227,7 @@ func (b *cliFixture) upgradeAndRollBack(t *testing.T) {
 	asking := exec.CommandContext(t.Context(), "script", "--quiet", "--return", "--command",
 		b.program+" rollback --no-wait --kubeconfig "+b.config+" --context "+b.cluster.Name(), "/dev/null")
 	asking.Stdin = strings.NewReader("n\n")
-	if out, err := asking.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("Roll back Spillway in")) || !bytes.Contains(out, []byte("Not confirmed")) {
+	if out, err := asking.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("Roll back Spillway in")) || !bytes.Contains(out, []byte("not confirmed")) {
 		t.Errorf("rollback at a terminal: %v\n%s", err, out)
 	}
 	b.mustRun("rollback", "--no-wait", "--revision", "1")
