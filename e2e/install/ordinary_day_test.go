@@ -168,7 +168,7 @@ func (d *ordinaryDay) drain(t *testing.T) {
 	}
 }
 
-// replaceGateways takes each gateway of both clusters away in turn. Nobody labels a node.
+// replaceGateways cordons each gateway of both clusters in turn, and leaves the labels to the controller.
 func (d *ordinaryDay) replaceGateways(t *testing.T) {
 	for _, c := range d.clusters() {
 		for _, node := range c.Nodes {

@@ -39,12 +39,12 @@ func (p *planner) restore() *Step {
 	}
 	status := v1alpha1.VolumeTransferStatus{Volumes: final.Volumes}
 	want, changed := p.transfer.DeepCopy(), false
-	patient := p.facts.Now.Sub(p.transfer.CreationTimestamp.Time) < restoreTimeout && !p.spec.Abort
+	canWait := p.facts.Now.Sub(p.transfer.CreationTimestamp.Time) < restoreTimeout && !p.spec.Abort
 	for i, spec := range p.spec.PVCs {
 		pvc, record := p.facts.PVCs[spec.Name], recordOf(&status, spec.Name)
 		bound := pvc != nil && leadsTo(p.facts.Volumes[pvc.Spec.VolumeName], pvc.UID)
 		switch {
-		case !bound && patient:
+		case !bound && canWait:
 			return wait("", "restored from a backup: waiting for PVC %s to be bound", spec.Name)
 		case !bound || record == nil || pvc.Spec.VolumeName != record.Volume ||
 			p.facts.Volumes[record.Volume].Annotations[v1alpha1.AnnotationTransferredBy] == "":
@@ -54,7 +54,7 @@ func (p *planner) restore() *Step {
 		want.Spec.PVCs[i].UID, changed = pvc.UID, changed || pvc.UID != spec.UID
 	}
 	switch previous, uid := want.Labels[v1alpha1.LabelMigration], string(p.facts.MigrationUID); {
-	case previous != "" && uid == "" && patient:
+	case previous != "" && uid == "" && canWait:
 		return wait("", "restored from a backup: waiting for its Migration")
 	case previous != "" && uid != "" && uid != previous:
 		want.Labels[v1alpha1.LabelMigration], changed = uid, true

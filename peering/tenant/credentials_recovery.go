@@ -37,7 +37,7 @@ func (t *Tenants) handleDenial(ctx context.Context, in credentialInput, state *S
 }
 
 // forgetTunnelKeys removes the network that the tenant has announced, before the credential of a revoked tenant is
-// discarded. Whoever held that credential could have announced their own WireGuard keys.
+// discarded. A stolen credential could have been used to announce other WireGuard keys.
 func (t *Tenants) forgetTunnelKeys(ctx context.Context, p *v1alpha1.Peering, want Tenant, step credentialStep) error {
 	if !step.discard || !want.share.Revoked || t.ForgetNetwork == nil {
 		return nil

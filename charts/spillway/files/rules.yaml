@@ -48,7 +48,7 @@ groups:
       severity: critical
     annotations:
       summary: The controller has no leader.
-      description: Twins and virtual nodes are not reconciled. Pods keep running; virtual nodes become NotReady after five minutes. Check the Lease spillwayd in spillway-system and the logs of the replicas.
+      description: Twins and virtual nodes are not reconciled. Pods keep running; virtual nodes stay Ready only while their tunnel is up. Check the Lease spillwayd in spillway-system and the logs of the replicas.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operate/alerts.md#noleader
   - alert: SpillwayAPIErrors
     expr: |

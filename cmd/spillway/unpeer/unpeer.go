@@ -218,7 +218,7 @@ func (u *Run) run(parent context.Context, term console.Terminal) error {
 	return u.Remove(ctx, lookup)
 }
 
-// previewPeer prints the impact on imported Services and, if somebody decides by it, on the PVCs in the other cluster.
+// previewPeer prints the impact on imported Services and, if withPVCs is true, on the PVCs in the other cluster.
 // lookup has its value again on return.
 func (u *Run) previewPeer(ctx context.Context, lookup chan RemoteLookup, withPVCs bool) {
 	endsExchange := removalAtHome(u.Home, u.Peering, u.Options.borrowOnly).endsExchange()
