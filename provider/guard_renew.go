@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/informer"
 )
 
 // kube-scheduler retries a pod that a guard rejected when that guard is deleted, and otherwise only after five minutes.

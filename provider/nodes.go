@@ -15,9 +15,9 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/spillway-dev/spillway/internal/address"
-	"github.com/spillway-dev/spillway/internal/nodepool"
-	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/internal/network/address"
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/provider/kubelet"
 	"github.com/spillway-dev/spillway/reflector"
 )

@@ -3,7 +3,7 @@ package reflector
 import (
 	"slices"
 
-	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/network/address"
 )
 
 // natGracePeriod is how long an established TCP connection keeps its conntrack entry after its NAT rule has changed.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 

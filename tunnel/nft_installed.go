@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/nftables"
 
-	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/network/address"
 )
 
 // installedNAT reads the NAT rules that an earlier agent left in the kernel. The table does not name peers, so the

@@ -8,7 +8,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/network/address"
 )
 
 // These numbers identify the tunnel's objects in the kernel.

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
-	"github.com/spillway-dev/spillway/internal/firewall"
+	"github.com/spillway-dev/spillway/internal/network/firewall"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 

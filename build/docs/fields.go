@@ -11,7 +11,7 @@ import (
 	apiextensions "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/spillway-dev/spillway/internal/clidoc"
+	"github.com/spillway-dev/spillway/internal/runtime/clidoc"
 )
 
 const fieldsHeader = `<!-- make generate writes this page from the CRDs, and those from peering/v1alpha1. -->

@@ -6,7 +6,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/spillway-dev/spillway/internal/clidoc"
+	"github.com/spillway-dev/spillway/internal/runtime/clidoc"
 )
 
 // renderPrivileges lists, for each workload of the chart, the pod settings that the restricted Pod Security level

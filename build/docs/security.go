@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/spillway-dev/spillway/charts"
-	"github.com/spillway-dev/spillway/internal/clidoc"
+	"github.com/spillway-dev/spillway/internal/runtime/clidoc"
 )
 
 // securityPage updates the generated sections of the security page from the rendered chart, using template comments as

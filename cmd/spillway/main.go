@@ -43,7 +43,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/status"
 	"github.com/spillway-dev/spillway/cmd/spillway/uninstall"
 	"github.com/spillway-dev/spillway/cmd/spillway/unpeer"
-	"github.com/spillway-dev/spillway/internal/clidoc"
+	"github.com/spillway-dev/spillway/internal/runtime/clidoc"
 )
 
 // Exit codes.

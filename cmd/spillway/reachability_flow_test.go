@@ -7,8 +7,8 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"github.com/spillway-dev/spillway/internal/golden"
-	"github.com/spillway-dev/spillway/internal/reachability/reachabilitytest"
+	"github.com/spillway-dev/spillway/internal/rules/reachability/reachabilitytest"
+	"github.com/spillway-dev/spillway/internal/testing/golden"
 )
 
 // TestUnreachable compares what migrate and explain print about load balancers and network policies with

@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
-	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver/httpauth"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 

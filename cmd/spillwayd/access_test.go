@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/leader"
+	"github.com/spillway-dev/spillway/internal/runtime/leader"
 )
 
 // remoteListener makes all connections appear to come from another host.

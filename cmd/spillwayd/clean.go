@@ -5,7 +5,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/spillway-dev/spillway/internal/nodeclean"
+	"github.com/spillway-dev/spillway/cmd/spillwayd/internal/nodeclean"
 	"github.com/spillway-dev/spillway/tunnel"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/health"
-	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
-	"github.com/spillway-dev/spillway/internal/leader"
+	"github.com/spillway-dev/spillway/internal/runtime/health"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver/httpauth"
+	"github.com/spillway-dev/spillway/internal/runtime/leader"
 )
 
 const (

@@ -24,7 +24,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/spillway-dev/spillway/internal/clidoc"
+	"github.com/spillway-dev/spillway/internal/runtime/clidoc"
 	"github.com/spillway-dev/spillway/internal/version"
 )
 

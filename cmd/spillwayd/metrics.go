@@ -5,9 +5,9 @@ package main
 import (
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/metrics"
-	"github.com/spillway-dev/spillway/internal/serverclock"
-	"github.com/spillway-dev/spillway/internal/tracing"
+	"github.com/spillway-dev/spillway/internal/runtime/metrics"
+	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
+	"github.com/spillway-dev/spillway/internal/runtime/tracing"
 )
 
 var leaderGauge = metrics.NewGauge(metrics.Spec{

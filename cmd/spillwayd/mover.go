@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/spillway-dev/spillway/internal/mover"
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
 )
 
 // moverGCPercent is low because a mover's heap is mostly its listing and its hashes, which stay alive.

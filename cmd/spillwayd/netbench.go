@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/spillway-dev/spillway/internal/netbench"
-	"github.com/spillway-dev/spillway/internal/recovery"
+	"github.com/spillway-dev/spillway/internal/network/netbench"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery"
 )
 
 // netbenchRunOptions are the flags of spillwayd netbench run.

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/oneport"
+	"github.com/spillway-dev/spillway/cmd/spillwayd/internal/oneport"
 )
 
 func addOnePortFlag(f *pflag.FlagSet, port *uint16) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/spillway-dev/spillway/internal/predelete"
+	"github.com/spillway-dev/spillway/cmd/spillwayd/internal/predelete"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/health"
+	"github.com/spillway-dev/spillway/internal/runtime/health"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/ready"
 )

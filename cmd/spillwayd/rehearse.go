@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/scratchdata"
+	"github.com/spillway-dev/spillway/internal/transfer/scratchdata"
 )
 
 // rehearseCommand runs in the pods that spillway migrate rehearse creates.

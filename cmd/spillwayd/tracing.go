@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/spillway-dev/spillway/internal/tracing"
+	"github.com/spillway-dev/spillway/internal/runtime/tracing"
 	"github.com/spillway-dev/spillway/internal/version"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/spillway-dev/spillway/internal/oneport"
+	"github.com/spillway-dev/spillway/cmd/spillwayd/internal/oneport"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/usage"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"

@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
-	"github.com/spillway-dev/spillway/internal/invitation"
+	"github.com/spillway-dev/spillway/internal/rules/invitation"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

@@ -60,7 +60,7 @@ func TestImports_ViolationsGiveTheReason(t *testing.T) {
 		"import in the wrong direction": {"reflector", pkg{Imports: modulePaths("provider")}, "reflector must not import provider"},
 		"import that skips a layer": {"provider", pkg{Imports: modulePaths("reflector/translate")},
 			"provider must not import reflector/translate"},
-		"translate imports only the API":   {"reflector/translate", pkg{Imports: modulePaths("internal/informer")}, "translate is pure"},
+		"translate imports only the API":   {"reflector/translate", pkg{Imports: modulePaths("internal/runtime/informer")}, "translate is pure"},
 		"directory outside the table":      {"util", pkg{}, "util is in no component"},
 		"no package imports cmd":           {"peering", pkg{Imports: modulePaths("cmd/spillway")}, "nothing imports cmd"},
 		"no package imports e2e":           {"peering", pkg{Imports: modulePaths("e2e/lab")}, "nothing imports e2e"},

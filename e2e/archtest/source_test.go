@@ -96,9 +96,9 @@ func TestSource_ViolationsGiveTheReason(t *testing.T) {
 		"a sleep in a test":  {"provider/a_test.go", head + "import \"time\"\n\nfunc f() { time.Sleep(1) }\n", "time.Sleep"},
 		"a clock in translate": {"reflector/translate/a.go",
 			"package translate\n\nimport \"time\"\n\nvar x = time.Now()\n", "no clock"},
-		"an unbounded server": {"provider/a.go", head + "import \"net/http\"\n\nvar x = http.Server{}\n", "internal/httpserver"},
+		"an unbounded server": {"provider/a.go", head + "import \"net/http\"\n\nvar x = http.Server{}\n", "internal/runtime/httpserver"},
 		"a server without any limit": {"cmd/spillwayd/a.go",
-			"package main\n\nimport \"net/http\"\n\nvar x = http.ListenAndServe(\"\", nil)\n", "internal/httpserver"},
+			"package main\n\nimport \"net/http\"\n\nvar x = http.ListenAndServe(\"\", nil)\n", "internal/runtime/httpserver"},
 		"a server of the lab":   {"e2e/lab/a.go", "package lab\n\nimport \"net/http\"\n\nvar x = http.Server{}\n", ""},
 		"a key outside the API": {"provider/a.go", head + "const key = \"spillway.dev/peer\"\n", "peering/v1alpha1"},
 		"a key in the API":      {"peering/v1alpha1/a.go", "package v1alpha1\n\nconst key = \"spillway.dev/peer\"\n", ""},
@@ -215,10 +215,10 @@ func plainErrors(s source) []string {
 }
 
 func boundedServers(s source) []string {
-	if s.isTest() || isUnder(s.path, "e2e") || isUnder(s.path, "internal/httpserver") {
+	if s.isTest() || isUnder(s.path, "e2e") || isUnder(s.path, "internal/runtime/httpserver") {
 		return nil
 	}
-	const why = "a server without limits serves until it has no memory left: use internal/httpserver"
+	const why = "a server without limits serves until it has no memory left: use internal/runtime/httpserver"
 	violations := calls(s, why, "http.Serve", "http.ServeTLS", "http.ListenAndServe", "http.ListenAndServeTLS")
 	ast.Inspect(s.ast, func(node ast.Node) bool {
 		if literal, ok := node.(*ast.CompositeLit); ok {

@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/informer"
 )
 
 // podHistory holds every pod state delivered by a watch. On a busy machine, polling alone can miss a whole restart.

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/spillway-dev/spillway/e2e/lab/realnode"
-	"github.com/spillway-dev/spillway/internal/netbench"
+	"github.com/spillway-dev/spillway/internal/network/netbench"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spillway-dev/spillway/internal/leader"
+	"github.com/spillway-dev/spillway/internal/runtime/leader"
 )
 
 const controllerPodLog = "pods/" + SpillwayNamespace + "_spillway-controller-x_uid/controller/0.log"

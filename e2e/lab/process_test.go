@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/internal/leader"
+	"github.com/spillway-dev/spillway/internal/runtime/leader"
 )
 
 // startFailingOnce starts a process whose first run prints message and exits, and whose later runs keep running. The

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/spillway-dev/spillway/internal/leader"
+	"github.com/spillway-dev/spillway/internal/runtime/leader"
 )
 
 // stuckLeader returns an error if a log ends with the exit of a leader that could not stop. The error includes the end of

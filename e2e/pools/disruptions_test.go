@@ -18,7 +18,7 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
 	"github.com/spillway-dev/spillway/e2e/podhistory"
-	"github.com/spillway-dev/spillway/internal/autoscaler"
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

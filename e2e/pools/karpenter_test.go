@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/spillway-dev/spillway/e2e/lab"
-	"github.com/spillway-dev/spillway/internal/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/eviction"
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 )
 
 // drainHoldTimeout is how long the provider lets home's PodDisruptionBudgets block a drain.

@@ -11,7 +11,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/eviction"
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 )
 
 // TestJobPodEvicted verifies that an evicted Job pod in a peer behaves like one at home: it is deleted and the Job

@@ -46,7 +46,7 @@ func TestTiers(t *testing.T) {
 		}
 	})
 	t.Run("privileged tests are in presubmit", func(t *testing.T) {
-		for _, path := range []string{"internal/firewall", "internal/mover", "tunnel/device"} {
+		for _, path := range []string{"internal/network/firewall", "internal/transfer/mover", "tunnel/device"} {
 			if !slices.ContainsFunc(plan(packages, tierPresubmit, false), func(p testPackage) bool { return p.path == path }) {
 				t.Errorf("%s is not in the tier %s", path, tierPresubmit)
 			}

@@ -15,9 +15,9 @@ import (
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
-	"github.com/spillway-dev/spillway/internal/health"
-	"github.com/spillway-dev/spillway/internal/httpserver"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/runtime/health"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver"
+	"github.com/spillway-dev/spillway/internal/runtime/metrics"
 	"github.com/spillway-dev/spillway/peering/view"
 	"github.com/spillway-dev/spillway/tunnel/endpoint"
 	"github.com/spillway-dev/spillway/tunnel/probe"

@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver/httpauth"
 )
 
 // TestHandler_RequiresCredentials checks that a remote client needs credentials for the report and the metrics, but not

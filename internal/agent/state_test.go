@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/peering/view"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/peering/view"
 	"github.com/spillway-dev/spillway/tunnel"
 	"github.com/spillway-dev/spillway/tunnel/probe"

@@ -9,7 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/informer/informertest"
+	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
-	"github.com/spillway-dev/spillway/internal/eviction"
-	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
+	"github.com/spillway-dev/spillway/internal/runtime/informer"
 )
 
 // policyPropagationDelay is how long after a change the webhook may still steer pods by the old policy. Pending pods

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/autoscaler"
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

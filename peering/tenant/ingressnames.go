@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/tools/pager"
 	"k8s.io/client-go/util/workqueue"
 
-	"github.com/spillway-dev/spillway/internal/fairqueue"
-	"github.com/spillway-dev/spillway/internal/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/fairqueue"
+	"github.com/spillway-dev/spillway/internal/runtime/informer"
 )
 
 // Admission policies keep a tenant's Ingresses from routing to ExternalName Services. They check each object against

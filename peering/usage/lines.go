@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/spillway-dev/spillway/internal/exposition"
+	"github.com/spillway-dev/spillway/internal/runtime/exposition"
 )
 
 // blockSize is the increment by which a page grows. A single buffer that doubled would be copied repeatedly and end up

@@ -21,8 +21,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
-	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver/httpauth"
 )
 
 const (

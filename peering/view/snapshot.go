@@ -11,7 +11,7 @@ package view
 import (
 	"net/netip"
 
-	"github.com/spillway-dev/spillway/internal/address"
+	"github.com/spillway-dev/spillway/internal/network/address"
 )
 
 // Snapshot is the cluster state that a node's agent needs. The caller owns it, and can store it as JSON in order to

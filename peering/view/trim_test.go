@@ -23,8 +23,8 @@ import (
 	"k8s.io/utils/ptr"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/internal/informer"
-	"github.com/spillway-dev/spillway/internal/informer/informertest"
+	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

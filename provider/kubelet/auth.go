@@ -13,7 +13,7 @@ import (
 	"k8s.io/apiserver/pkg/server/dynamiccertificates"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/spillway-dev/spillway/internal/httpserver/httpauth"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver/httpauth"
 )
 
 // Access authenticates and authorizes callers of a node's kubelet API. virtual-kubelet's nodeutil.Auth implements it

@@ -3,7 +3,7 @@ package kubelet
 import (
 	"net/http"
 
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/runtime/metrics"
 )
 
 var (

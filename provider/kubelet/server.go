@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 	"k8s.io/client-go/util/connrotation"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/httpserver"
+	"github.com/spillway-dev/spillway/internal/runtime/httpserver"
 )
 
 // nodesPath is the prefix of paths that name their node. A node's handler serves its own name; Shared serves all.

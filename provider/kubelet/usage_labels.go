@@ -3,7 +3,7 @@ package kubelet
 import (
 	"strings"
 
-	"github.com/spillway-dev/spillway/internal/exposition"
+	"github.com/spillway-dev/spillway/internal/runtime/exposition"
 )
 
 // uidLength is the length of a UUID in text form (RFC 9562).

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spillway-dev/spillway/internal/exposition"
+	"github.com/spillway-dev/spillway/internal/runtime/exposition"
 )
 
 // maxIndexBytes bounds the text that a metricIndex retains, because its offsets have 32 bits.

@@ -24,7 +24,7 @@ import (
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/informer/informertest"
+	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
 )
 
 // fixture is a home cluster with one virtual node, the kubelet behind it, and a log store.

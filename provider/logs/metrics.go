@@ -1,6 +1,6 @@
 package logs
 
-import "github.com/spillway-dev/spillway/internal/metrics"
+import "github.com/spillway-dev/spillway/internal/runtime/metrics"
 
 var (
 	linesTotal = metrics.NewCounter(metrics.Spec{

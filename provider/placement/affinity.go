@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/spillway-dev/spillway/internal/podaffinity"
+	"github.com/spillway-dev/spillway/internal/rules/podaffinity"
 )
 
 // The scheduler rejects a node that lacks the topology label of a required pod affinity, and a pod's affinity is

@@ -10,8 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	schedulingcorev1 "k8s.io/component-helpers/scheduling/corev1"
 
-	"github.com/spillway-dev/spillway/internal/podaffinity"
-	"github.com/spillway-dev/spillway/internal/volumes"
+	"github.com/spillway-dev/spillway/internal/rules/podaffinity"
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 )
 
 // unscheduledGrace is how long a pod may be unscheduled before a PVC that does not always prevent scheduling is reported.

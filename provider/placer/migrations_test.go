@@ -31,8 +31,8 @@ import (
 	"k8s.io/utils/clock"
 	clocktesting "k8s.io/utils/clock/testing"
 
-	"github.com/spillway-dev/spillway/internal/informer/informertest"
-	"github.com/spillway-dev/spillway/internal/reachability/reachabilitytest"
+	"github.com/spillway-dev/spillway/internal/rules/reachability/reachabilitytest"
+	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/spillway-dev/spillway/internal/informer/informertest"
-	"github.com/spillway-dev/spillway/internal/volumes"
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
+	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/spillway-dev/spillway/internal/recovery/recoverytest"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery/recoverytest"
 )
 
 // The callbacks that FuzzDelegate selects.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/spillway-dev/spillway/internal/recovery/recoverytest"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery/recoverytest"
 )
 
 // headerOnly is a query whose header counts one question, and that ends after the header.

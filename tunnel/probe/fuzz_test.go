@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spillway-dev/spillway/internal/recovery"
-	"github.com/spillway-dev/spillway/internal/recovery/recoverytest"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery/recoverytest"
 )
 
 // A step of FuzzMachines is a delay in units of 10 ms, a byte that selects the sent message to reply to (0: none), and

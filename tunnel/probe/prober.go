@@ -16,7 +16,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/recovery"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery"
 	"github.com/spillway-dev/spillway/tunnel"
 )
 

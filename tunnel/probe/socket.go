@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
 
-	"github.com/spillway-dev/spillway/internal/recovery"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery"
 )
 
 // packet is a message with its local and remote address.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
-	"github.com/spillway-dev/spillway/internal/recovery"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery"
 )
 
 // maxBatch is the maximum number of datagrams per system call.

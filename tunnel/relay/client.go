@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/recovery"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery"
 )
 
 // Options configures a Client.

@@ -13,8 +13,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/recovery"
-	"github.com/spillway-dev/spillway/internal/recovery/recoverytest"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery/recoverytest"
 )
 
 // readOnlyConn is a connection that delivers a stream.

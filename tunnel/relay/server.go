@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/spillway-dev/spillway/internal/recovery"
+	"github.com/spillway-dev/spillway/internal/runtime/recovery"
 )
 
 // Server accepts relay connections and forwards their datagrams to a WireGuard port on loopback. Each connection uses

@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/bench"
-	"github.com/spillway-dev/spillway/internal/golden"
+	"github.com/spillway-dev/spillway/internal/testing/golden"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/tunnel/report"
 )

@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
-	"github.com/spillway-dev/spillway/internal/golden"
-	"github.com/spillway-dev/spillway/internal/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/testing/golden"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

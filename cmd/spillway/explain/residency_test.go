@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
-	"github.com/spillway-dev/spillway/internal/golden"
-	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/internal/rules/residency"
+	"github.com/spillway-dev/spillway/internal/testing/golden"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
 	"github.com/spillway-dev/spillway/cmd/spillway/exchanged"
-	"github.com/spillway-dev/spillway/internal/golden"
+	"github.com/spillway-dev/spillway/internal/testing/golden"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

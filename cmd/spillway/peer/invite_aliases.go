@@ -8,8 +8,8 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
-	"github.com/spillway-dev/spillway/internal/address"
-	"github.com/spillway-dev/spillway/internal/invitation"
+	"github.com/spillway-dev/spillway/internal/network/address"
+	"github.com/spillway-dev/spillway/internal/rules/invitation"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

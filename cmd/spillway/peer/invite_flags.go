@@ -10,7 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
-	"github.com/spillway-dev/spillway/internal/invitation"
+	"github.com/spillway-dev/spillway/internal/rules/invitation"
 )
 
 // Range and default of --ttl. The API server issues no token for less than minTTL.

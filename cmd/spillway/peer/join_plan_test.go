@@ -6,7 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/internal/invitation"
+	"github.com/spillway-dev/spillway/internal/rules/invitation"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spillway-dev/spillway/internal/netbench"
+	"github.com/spillway-dev/spillway/internal/network/netbench"
 )
 
 // Scenario names, as they appear in the JSON file.

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/spillway-dev/spillway/internal/netbench"
+	"github.com/spillway-dev/spillway/internal/network/netbench"
 )
 
 // testbed is two gateways connected by a veth pair, each with a pod behind it. The first cluster may also have an

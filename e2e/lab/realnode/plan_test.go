@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/spillway-dev/spillway/e2e/lab/realnode/nodespec"
-	"github.com/spillway-dev/spillway/internal/golden"
+	"github.com/spillway-dev/spillway/internal/testing/golden"
 )
 
 func testConfig() Config {

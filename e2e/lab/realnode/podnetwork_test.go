@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spillway-dev/spillway/internal/golden"
+	"github.com/spillway-dev/spillway/internal/testing/golden"
 )
 
 // networkConfig returns a lab with one three-node cluster per network type.

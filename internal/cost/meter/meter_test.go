@@ -22,7 +22,7 @@ import (
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	"github.com/spillway-dev/spillway/internal/cost"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/runtime/metrics"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

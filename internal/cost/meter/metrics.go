@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/spillway-dev/spillway/internal/cost"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/runtime/metrics"
 )
 
 var (

@@ -22,7 +22,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	podsecurity "k8s.io/pod-security-admission/api"
 
-	"github.com/spillway-dev/spillway/internal/mover"
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 

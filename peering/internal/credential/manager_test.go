@@ -18,7 +18,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	certutil "k8s.io/client-go/util/cert"
 
-	"github.com/spillway-dev/spillway/internal/invitation"
+	"github.com/spillway-dev/spillway/internal/rules/invitation"
 	"github.com/spillway-dev/spillway/peering/internal/handover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )

@@ -3,7 +3,7 @@ package migration
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/spillway-dev/spillway/internal/reachability"
+	"github.com/spillway-dev/spillway/internal/rules/reachability"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 

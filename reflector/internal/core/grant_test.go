@@ -3,7 +3,7 @@ package core
 import (
 	"testing"
 
-	"github.com/spillway-dev/spillway/internal/residency"
+	"github.com/spillway-dev/spillway/internal/rules/residency"
 )
 
 func TestUnionOfGrants(t *testing.T) {

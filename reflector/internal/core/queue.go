@@ -8,8 +8,8 @@ import (
 
 	"k8s.io/client-go/util/workqueue"
 
-	"github.com/spillway-dev/spillway/internal/fairqueue"
-	"github.com/spillway-dev/spillway/internal/metrics"
+	"github.com/spillway-dev/spillway/internal/runtime/fairqueue"
+	"github.com/spillway-dev/spillway/internal/runtime/metrics"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/internal/eviction"
+	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 )
 
 const (
