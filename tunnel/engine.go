@@ -134,6 +134,13 @@ func (e *Engine) MTU() int {
 	return e.status.mtu
 }
 
+// HasDevice reports whether the WireGuard device of a slot was open at the end of the last reconcile.
+func (e *Engine) HasDevice(slot int) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.devices[DeviceName(slot)] != nil
+}
+
 // Run applies the Topology and repairs drift until ctx is done. It then closes the userspace WireGuard devices and
 // leaves all other state in the kernel.
 func (e *Engine) Run(ctx context.Context) error {

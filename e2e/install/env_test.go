@@ -197,7 +197,7 @@ func (env *testEnv) diagnostics() string {
 				continue
 			}
 			for _, p := range pods.Items[:min(len(pods.Items), maxPods)] {
-				lines := int64(15)
+				lines := int64(100)
 				ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second) // simulated nodes never answer
 				logs, _ := s.Kube.CoreV1().Pods(namespace).GetLogs(p.Name, &corev1.PodLogOptions{TailLines: &lines}).DoRaw(ctx)
 				cancel()

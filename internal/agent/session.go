@@ -57,6 +57,10 @@ func (a *Agent) syncSessions(localPaths []path) {
 	sessions := map[probe.Key]session{}
 	for _, p := range localPaths {
 		key := probe.Key{Peer: p.peer.Name, Slot: p.slot}
+		if !a.engine.HasDevice(p.slot) { // on a busy node, opening it takes seconds
+			a.chooser.Postpone(endpoint.Key(key))
+			continue
+		}
 		state, ok := a.prober.State(key)
 		if !ok {
 			continue

@@ -158,6 +158,15 @@ func (c *Chooser) Report(key Key, up bool) {
 	}
 }
 
+// Postpone restarts the timeouts of a path that cannot send yet, so that its first candidate is not given up untried.
+func (c *Chooser) Postpone(key Key) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.entries[key]; e != nil {
+		e.state.restartAttempt(time.Now())
+	}
+}
+
 // Current returns the endpoint that a path should use. The zero value means that none is known, and the peer must
 // initiate.
 func (c *Chooser) Current(key Key) Selection {

@@ -85,6 +85,13 @@ func (s *pathState) setUp(now time.Time, up bool) {
 	}
 }
 
+// restartAttempt gives the current candidate its full time again, unless the path is up.
+func (s *pathState) restartAttempt(now time.Time) {
+	if !s.up {
+		s.attemptStart, s.udpStart = now, now
+	}
+}
+
 // nextDeadline returns when step must be called again. Zero means not until an input changes.
 func (s *pathState) nextDeadline() time.Time {
 	switch {

@@ -188,3 +188,22 @@ func FuzzPathState(f *testing.F) {
 		}
 	})
 }
+
+// A gateway that needs longer than a timeout to open its device still tries the first candidate.
+func TestPathState_RestartAttempt(t *testing.T) {
+	holder, standby := target{"a:1", netip.MustParseAddrPort("192.0.2.1:1")}, target{"b:1", netip.MustParseAddrPort("192.0.2.2:1")}
+	var s pathState
+	now := time.Unix(0, 0)
+	s.setCandidates(now, []target{holder, standby}, []string{"a:1"}, true)
+	for range 2 * tlsFallbackDelay / time.Second {
+		now = now.Add(time.Second)
+		s.step(now)
+		s.restartAttempt(now)
+	}
+	if s.step(now.Add(udpAttemptTimeout - 1)); s.onTLS || s.udpTarget != holder {
+		t.Errorf("it has moved on to %v (TLS: %t)", s.udpTarget, s.onTLS)
+	}
+	if s.step(now.Add(udpAttemptTimeout)); s.udpTarget != standby {
+		t.Errorf("it stays at %v after the timeout", s.udpTarget)
+	}
+}
