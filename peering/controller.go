@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/internal/runtime/metrics"
 	"github.com/spillway-dev/spillway/peering/exchange"
 	"github.com/spillway-dev/spillway/peering/internal/credential"
@@ -44,7 +45,6 @@ const (
 	namespacePollInterval = 50 * time.Millisecond
 	// routePollInterval is how often pollRoutes checks for changes.
 	routePollInterval = time.Second
-	reconcileTimeout  = 30 * time.Second
 )
 
 // Config configures a Controller.
@@ -85,9 +85,9 @@ type Controller struct {
 	farEndpoints *tenant.HomeEndpoints
 	services     *exchange.Exchange // nil if Config.Services is false
 
-	ctx           context.Context                // the context of Run
+	ctx           context.Context                // the context of RunPeerings
 	startProvider sync.Once                      // starts the provider's goroutines
-	wg            sync.WaitGroup                 // tracks all goroutines started by Run and the worker
+	wg            sync.WaitGroup                 // tracks the goroutines that the worker starts
 	links         map[string]*link.Link          // by Peering name; worker only
 	credentials   map[string]*credential.Manager // one for each of links; worker only
 	received      map[string]string              // the credential of the last Event, by Peering name; worker only
@@ -173,61 +173,41 @@ func (c *Controller) Borrows(peer string) (yes, known bool) {
 	return ok && p.Spec.Borrow != nil && p.DeletionTimestamp == nil, true
 }
 
-// Run runs the controller until ctx is canceled and waits for its goroutines. Virtual nodes and tenants are left in
-// place.
+// Run runs RunPeerings, RunPolicies and RunServices.
 func (c *Controller) Run(ctx context.Context) {
+	loop.RunAll(ctx, c.RunPeerings, c.RunPolicies, c.RunServices)
+}
+
+// RunPolicies reconciles OffloadPolicies until ctx is canceled.
+func (c *Controller) RunPolicies(ctx context.Context) {
+	offload.NewController(offload.ControllerConfig{REST: c.cfg.REST, Client: c.cfg.Client, Policies: c.cfg.Policies,
+		Pods: c.cfg.Nodes, Log: c.cfg.Log}).Run(ctx)
+}
+
+// RunServices exchanges exported Services until ctx is canceled. It returns at once unless Config.Services is true.
+func (c *Controller) RunServices(ctx context.Context) {
+	if c.services != nil {
+		c.services.Run(ctx)
+	}
+}
+
+// RunPeerings reconciles Peerings until ctx is canceled, and waits for its goroutines. Virtual nodes and tenants are
+// left in place.
+func (c *Controller) RunPeerings(ctx context.Context) {
 	c.ctx = ctx
 	defer collector.Add(c.collectMetrics)()
-	c.wg.Go(func() { c.peerings.Run(ctx) })
-	c.wg.Go(func() {
-		offload.NewController(offload.ControllerConfig{REST: c.cfg.REST, Client: c.cfg.Client, Policies: c.cfg.Policies,
-			Pods: c.cfg.Nodes, Log: c.cfg.Log}).Run(ctx)
-	})
-	c.wg.Go(func() { c.pollRoutes(ctx) })
-	if c.services != nil {
-		c.wg.Go(func() { c.services.Run(ctx) })
-	}
-	c.wg.Go(func() {
-		for c.processNextItem(ctx) {
-		}
-	})
-	<-ctx.Done()
-	c.queue.ShutDown()
+	// One worker is enough: a reconcile never waits for a peer, and sends a bounded number of requests.
+	loop.RunAll(ctx, c.peerings.Run, c.pollRoutes, loop.Workers[string]{
+		Queue: c.queue, Count: 1, Synced: c.peerings.HasSynced, Reconcile: c.reconcile,
+		OnError: func(name string, retries int, err error) {
+			c.cfg.Log.Warn("failed to reconcile Peering", zap.String("peer", name), zap.Error(err), zap.Int("attempt", retries))
+		},
+	}.Run)
 	c.wg.Wait()
 	for name, l := range c.links {
 		c.credentials[name].Stop()
 		l.Stop() // the kubelet API ends its streams, after letting them drain
 	}
-}
-
-// processNextItem reconciles one Peering from the queue. One worker is enough, because a reconcile never waits for a
-// peer and sends a bounded number of requests to the local API server.
-func (c *Controller) processNextItem(ctx context.Context) bool {
-	name, quit := c.queue.Get()
-	if quit {
-		return false
-	}
-	defer c.queue.Done(name)
-	if !c.peerings.HasSynced() {
-		c.queue.AddAfter(name, pollInterval)
-		return true
-	}
-	reconcileCtx, cancel := context.WithTimeout(ctx, reconcileTimeout)
-	defer cancel()
-	after, err := c.reconcile(reconcileCtx, name)
-	switch {
-	case ctx.Err() != nil:
-	case err != nil:
-		c.cfg.Log.Warn("failed to reconcile Peering", zap.String("peer", name), zap.Error(err),
-			zap.Int("attempt", c.queue.NumRequeues(name)))
-		c.queue.AddRateLimited(name)
-	default:
-		c.queue.Forget(name)
-		if after > 0 {
-			c.queue.AddAfter(name, after)
-		}
-	}
-	return true
 }
 
 // reconcile reconciles one Peering and returns the requeue delay, or 0 for no requeue.
@@ -356,7 +336,7 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 	}
 	obs.node, obs.hasNode = c.cfg.Nodes.State(p.Name)
 	if obs.hasNode {
-		status.Nodes = statusNodes(c.lastNodes[p.Name].Pools)
+		status.Nodes, status.PodRestrictions = statusNodes(c.lastNodes[p.Name].Pools), podRestrictions(c.lastNodes[p.Name])
 	}
 	if obs.node.Wanted != nil && obs.link.Answered && obs.link.Err == nil {
 		l.RequestAsync(c.cfg.Policies.NamespaceRequests(obs.node.Wanted), link.GrantedNamespaces(obs.link.Remote))

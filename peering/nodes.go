@@ -71,6 +71,7 @@ type Node struct {
 	TwinProtection   string               // the peer's share.disruptionProtection; empty if unknown
 	TwinReadiness    bool                 // twins are ready in the peer only while this cluster reports them ready
 	TwinSecurity     string               // the Pod Security Standard that the peer enforces; empty if unknown
+	TwinVolumes      string               // the share.volumes that the peer enforces; empty if unknown
 	StorageLimit     string               // the quantity of storage that the peer shares; empty means no limit
 	Features         []string             // the sorted node features to declare
 	TunnelDown       bool                 // the peer has a tunnel that carries no traffic
@@ -104,8 +105,8 @@ func lastKnownNode(p *v1alpha1.Peering, l *link.Link, node *corev1.Node, pools [
 		// The first build of chart 0.2 reported the peer's version as the kubelet version.
 		Version:      cmp.Or(node.Annotations[v1alpha1.AnnotationPeerVersion], node.Status.NodeInfo.KubeletVersion),
 		TwinSecurity: node.Annotations[v1alpha1.AnnotationPodSecurity], Features: node.Status.DeclaredFeatures,
-		StorageLimit: node.Annotations[v1alpha1.AnnotationStorageLimit],
-		Lost:         true, Since: unreachableSince(node, s), Reason: "PeerUnreachable", Message: lostMessage(l.Server(), s.Err),
+		StorageLimit: node.Annotations[v1alpha1.AnnotationStorageLimit], TwinVolumes: node.Annotations[v1alpha1.AnnotationVolumes],
+		Lost: true, Since: unreachableSince(node, s), Reason: "PeerUnreachable", Message: lostMessage(l.Server(), s.Err),
 	}
 }
 
@@ -157,6 +158,9 @@ func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExist
 				}
 			}
 			n.TwinReadiness, n.TwinSecurity = terms.HomeReadiness, string(terms.PodSecurity)
+			if terms.Enforced {
+				n.TwinVolumes = string(terms.Volumes)
+			}
 			n.NoIngressToNames = terms.IngressExternalNames == v1alpha1.ExternalNamesRefused
 		}
 		n.Nameservers, n.ClusterDomain = network.AnnouncedDNS(tenant.DNS)
@@ -165,4 +169,19 @@ func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExist
 		n.Reason, n.Message = "PeerUnreachable", lostMessage(l.Server(), s.Err)
 	}
 	return n
+}
+
+// podRestrictions returns the terms of a node's peer that this version knows, or nil if there are none.
+func podRestrictions(n Node) *v1alpha1.PodRestrictions {
+	var r v1alpha1.PodRestrictions
+	if level := v1alpha1.PodSecurityLevel(n.TwinSecurity); level == v1alpha1.PodSecurityBaseline || level == v1alpha1.PodSecurityRestricted {
+		r.PodSecurity = level
+	}
+	if n.TwinVolumes == string(v1alpha1.TenantVolumesPortable) {
+		r.Volumes = v1alpha1.TenantVolumesPortable
+	}
+	if r == (v1alpha1.PodRestrictions{}) {
+		return nil
+	}
+	return &r
 }

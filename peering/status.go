@@ -2,16 +2,14 @@ package peering
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
-	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 
+	"github.com/spillway-dev/spillway/internal/runtime/statuspatch"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -58,12 +56,11 @@ func (w *statusWriter) write(ctx context.Context, p *v1alpha1.Peering, status *v
 	if w.errs[p.Name] != nil || apiequality.Semantic.DeepEqual(&p.Status, status) {
 		return w.errs[p.Name]
 	}
-	patch, err := statusPatch(&p.Status, status)
+	patch, err := statuspatch.Diff(&p.Status, status)
 	if err != nil || string(patch) == "{}" {
 		return err
 	}
-	stored, err := w.client.Patch(ctx, p.Name, types.MergePatchType, patch,
-		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
+	stored, err := statuspatch.Apply(ctx, w.client, p.Name, patch)
 	w.recordResponse(p.Name, "write", stored, err)
 	return w.errs[p.Name]
 }
@@ -77,16 +74,4 @@ func (w *statusWriter) recordResponse(name, verb string, stored *v1alpha1.Peerin
 	case !apierrors.IsNotFound(err):
 		w.errs[name] = fmt.Errorf("%s status of Peering %s: %w", verb, name, err)
 	}
-}
-
-func statusPatch(have, want *v1alpha1.PeeringStatus) ([]byte, error) {
-	before, err := json.Marshal(v1alpha1.Peering{Status: *have})
-	if err != nil {
-		return nil, err
-	}
-	after, err := json.Marshal(v1alpha1.Peering{Status: *want})
-	if err != nil {
-		return nil, err
-	}
-	return jsonpatch.CreateMergePatch(before, after)
 }

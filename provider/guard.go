@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
 )
@@ -101,7 +102,7 @@ func (g *guardManager) add(peer, poolSuffix string, n *nodeController) *guardRec
 	reconciler := &guardReconciler{manager: g, peer: peer, node: n.name, poolSuffix: poolSuffix, owner: n,
 		wake: make(chan struct{}, 1)}
 	reconciler.podCount.Store(1)
-	signal(g.nodeAdded)
+	loop.Trigger(g.nodeAdded)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.reconcilers[n.name] = reconciler

@@ -19,6 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
 )
@@ -46,7 +47,7 @@ type guardReconciler struct {
 // enqueue triggers a reconcile. It does not block.
 func (g *guardReconciler) enqueue() {
 	if g != nil {
-		signal(g.wake)
+		loop.Trigger(g.wake)
 	}
 }
 

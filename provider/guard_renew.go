@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 )
 
 // kube-scheduler retries a pod that a guard rejected when that guard is deleted, and otherwise only after five minutes.
@@ -31,7 +32,7 @@ func (g *guardManager) openNamespacesChanged() {
 		return
 	}
 	g.enqueueAll()
-	signal(g.openChanges)
+	loop.Trigger(g.openChanges)
 }
 
 // retryRejectedPods renews the guards if a newly opened namespace has pods that were rejected by anti-affinity. It

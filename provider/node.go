@@ -21,6 +21,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -54,6 +55,7 @@ type nodeState struct {
 	capacity    string   // the value of v1alpha1.AnnotationCapacity; empty if unknown
 	storage     string   // the value of v1alpha1.AnnotationStorageLimit
 	version     string   // Kubernetes version of the peer
+	volumes     string   // share.volumes of the peer; empty if unknown
 	podSecurity string   // Pod Security Standard that the peer enforces; empty if unknown
 	features    []string // declared features, sorted
 	tunnelDown  bool
@@ -66,7 +68,8 @@ type nodeState struct {
 func (s nodeState) sameStatus(o nodeState) bool {
 	return maps.Equal(s.labels, o.labels) && apiequality.Semantic.DeepEqual(s.allocatable, o.allocatable) &&
 		slices.Equal(s.features, o.features) && s.capacity == o.capacity && s.storage == o.storage && s.tunnelDown == o.tunnelDown &&
-		s.version == o.version && s.podSecurity == o.podSecurity && s.ready == o.ready && s.reason == o.reason && s.message == o.message
+		s.version == o.version && s.podSecurity == o.podSecurity && s.volumes == o.volumes &&
+		s.ready == o.ready && s.reason == o.reason && s.message == o.message
 }
 
 // nodeController keeps one Node and its Lease in the desired state, using virtual-kubelet's NodeController. It
@@ -109,7 +112,7 @@ func (n *nodeController) setState(state nodeState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !slices.Equal(n.state.taints, state.taints) {
-		signal(n.taintsChanged)
+		loop.Trigger(n.taintsChanged)
 	}
 	if !n.state.sameStatus(state) {
 		n.requestUpdate()
@@ -145,15 +148,7 @@ func (n *nodeController) setEndpoint(endpoint netip.AddrPort) {
 	}
 }
 
-func (n *nodeController) requestUpdate() { signal(n.changed) }
-
-// signal sets a channel of capacity 1 without blocking.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (n *nodeController) requestUpdate() { loop.Trigger(n.changed) }
 
 // takeSignal clears a channel of capacity 1, and reports whether it was set.
 func takeSignal(c <-chan struct{}) bool {
@@ -249,13 +244,13 @@ func (n *nodeController) newCache() *informer.Cache[*corev1.Node] {
 				return
 			}
 			if oldNode == nil || oldNode.UID != newNode.UID {
-				signal(n.created)
+				loop.Trigger(n.created)
 			}
 			if oldNode == nil || !sameGuardLabels(oldNode.Labels, newNode.Labels) {
 				n.guard.enqueue()
 			}
 			if oldNode == nil || !apiequality.Semantic.DeepEqual(oldNode.Spec.Taints, newNode.Spec.Taints) {
-				signal(n.taintsChanged)
+				loop.Trigger(n.taintsChanged)
 			}
 		},
 	})
@@ -316,6 +311,9 @@ func (n *nodeController) desiredNode() *corev1.Node {
 	annotations := map[string]string{v1alpha1.AnnotationPeerVersion: n.state.version}
 	if n.state.podSecurity != "" {
 		annotations[v1alpha1.AnnotationPodSecurity] = n.state.podSecurity
+	}
+	if n.state.volumes != "" {
+		annotations[v1alpha1.AnnotationVolumes] = n.state.volumes
 	}
 	if n.state.storage != "" {
 		annotations[v1alpha1.AnnotationStorageLimit] = n.state.storage

@@ -14,6 +14,7 @@ import (
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -66,7 +67,7 @@ func (n *nodeController) syncTaints(ctx context.Context) {
 		n.setTaintsErr(err)
 	}
 	if err != nil {
-		signal(n.taintsChanged)
+		loop.Trigger(n.taintsChanged)
 	}
 	if patched || err != nil {
 		receive(ctx, time.After(minWriteInterval))

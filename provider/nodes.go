@@ -103,6 +103,8 @@ type Peer struct {
 	TwinReadiness bool
 	// TwinSecurity is the Pod Security Standard that the peer enforces, or empty if unknown.
 	TwinSecurity string
+	// TwinVolumes is the share.volumes that the peer enforces, or empty if unknown.
+	TwinVolumes string
 	// StorageLimit is the quantity of storage that the peer shares, or empty if it has no limit.
 	StorageLimit string
 	// Features become the node's status.declaredFeatures. Sorted.

@@ -113,7 +113,8 @@ func desiredNodeState(peer Peer, pool nodepool.Node) nodeState {
 	}
 	s := nodeState{
 		labels: labels, taints: pool.Taints, allocatable: pool.Offer,
-		version: peer.Version, podSecurity: peer.TwinSecurity, features: peer.Features, storage: peer.StorageLimit, tunnelDown: peer.TunnelDown,
+		version: peer.Version, podSecurity: peer.TwinSecurity, volumes: peer.TwinVolumes,
+		features: peer.Features, storage: peer.StorageLimit, tunnelDown: peer.TunnelDown,
 		ready: true, reason: "PeerReady", message: "peer " + peer.Peer + " is reachable and accepts pods",
 	}
 	if pool.Info != nil {

@@ -74,7 +74,7 @@ network:
   # CIDRs of your other networks, such as 10.0.0.0/8. No peer gets an address in them. Networks to which the nodes have
   # routes are detected automatically.
   reservedRanges: []
-  # Number of active gateways, from 1 to 8. Other nodes with the label spillway.dev/gateway are on standby. 0 makes all
+  # Number of active gateways, from 1 to 7. Other nodes with the label spillway.dev/gateway are on standby. 0 makes all
   # of them active.
   gateways: 1
   # Labels of the node group in which the controller keeps the gateways: it replaces those that are cordoned, not Ready

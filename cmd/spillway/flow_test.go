@@ -150,7 +150,7 @@ func TestPeer_NeverAuthenticated(t *testing.T) {
 // addPod stores a pod on the virtual node. If owner is empty, the pod has no controller.
 func (p *pair) addPod(name, owner string) {
 	pod := map[string]any{
-		"metadata": map[string]any{"name": name, "namespace": "shop"},
+		"metadata": map[string]any{"name": name, "namespace": "shop", "annotations": map[string]any{v1alpha1.AnnotationBurst: "cloud"}},
 		"spec": map[string]any{"nodeName": "spillway-cloud", "containers": []any{map[string]any{"name": "a",
 			"resources": map[string]any{"requests": map[string]any{"cpu": "500m"}}}}},
 		"status": map[string]any{"phase": string(corev1.PodRunning)},

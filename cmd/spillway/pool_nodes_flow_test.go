@@ -26,6 +26,7 @@ func withSecondNode(t *testing.T, podsOnFirst int) *pair {
 	p.Home.Put(gpuNodePath, clustertest.Stored("", "spillway-cloud.gpu", object{v1alpha1.LabelPeer: "cloud", v1alpha1.LabelPool: "gpu"}, nil))
 	pod := clustertest.Stored("shop", "train-0", object{"group": "train"}, object{"spec": object{"nodeName": "spillway-cloud.gpu"}})
 	pod["metadata"].(object)["ownerReferences"] = []any{object{"kind": "ReplicaSet", "name": "train", "controller": true}}
+	pod["metadata"].(object)["annotations"] = object{v1alpha1.AnnotationBurst: "cloud"}
 	p.Home.Put("/api/v1/namespaces/shop/pods/train-0", pod)
 	return p
 }

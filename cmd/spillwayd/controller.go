@@ -17,23 +17,16 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/kubernetes/scheme"
-	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
-	"k8s.io/client-go/tools/record"
 
 	"github.com/spillway-dev/spillway/cmd/spillwayd/internal/resolvconf"
-	"github.com/spillway-dev/spillway/internal/controllers/clusterprofile"
-	"github.com/spillway-dev/spillway/internal/cost/meter"
 	"github.com/spillway-dev/spillway/internal/runtime/health"
 	"github.com/spillway-dev/spillway/internal/runtime/leader"
-	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/admission"
 	"github.com/spillway-dev/spillway/peering/offload"
 	"github.com/spillway-dev/spillway/peering/ready"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
-	"github.com/spillway-dev/spillway/provider"
 )
 
 // controllerOptions are the flags of spillwayd controller.
@@ -239,67 +232,5 @@ func ensureSystemNamespace(ctx context.Context, client kubernetes.Interface) err
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("create namespace %s: %w", v1alpha1.SystemNamespace, err)
 	}
-	return nil
-}
-
-// runControllers wires and runs the leader's controllers until ctx is done. webhook and kubelets may be nil.
-func (o *controllerOptions) runControllers(ctx context.Context, webhook *admission.Server, kubelets *kubeletAPI, cfg peering.Config) error {
-	defer markLeader()()
-	events := record.NewBroadcaster()
-	events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: cfg.Client.CoreV1().Events("")})
-	defer events.Shutdown()
-
-	recorder := events.NewRecorder(scheme.Scheme, corev1.EventSource{Component: "spillway"})
-	costs := meter.New(meter.Config{ConfigMaps: cfg.Client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace), Now: serverclock.Home.Now, Log: cfg.Log})
-	var controller *peering.Controller
-	nodes := provider.NewNodes(provider.Config{
-		Client: cfg.Client, ClusterID: cfg.ClusterID, Rules: policyRules{cfg.Policies}, Log: cfg.Log,
-		VolumeNamespace: v1alpha1.SystemNamespace, PodName: os.Getenv("POD_NAME"), Kubelet: kubelets.newServer(),
-		Changed: func(peer string) { controller.Wake(peer) }, WatchPods: costs.WatchPods, Events: recorder,
-	})
-	cfg.Nodes, cfg.OnPeeringChange, cfg.Events = virtualNodes{nodes, costs}, costs.OnPeeringChange, recorder
-	controller, err := peering.New(cfg)
-	if err != nil {
-		return err
-	}
-	placer, err := newPlacer(cfg, controller, nodes, recorder, placerFeatures{webhook: webhook != nil, transfers: o.transfers.enabled()})
-	if err != nil {
-		return err
-	}
-	runTransfers, err := o.transfers.newController(cfg, nodes, recorder)
-	if err != nil {
-		return err
-	}
-	profiles, err := clusterprofile.New(cfg.REST, cfg.Client, cfg.Log)
-	if err != nil {
-		return err
-	}
-	waitForUsage, err := o.usage.start(ctx, cfg, controller)
-	if err != nil {
-		return err
-	}
-	defer waitForUsage()
-	ready, done := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(done)
-		nodes.Run(ctx, ready)
-	}()
-	<-ready
-	var loops sync.WaitGroup
-	loops.Go(func() { placer.Run(ctx) })
-	loops.Go(func() { runTransfers(ctx) })
-	loops.Go(func() { profiles.Run(ctx) })
-	loops.Go(func() { costs.Run(ctx) })
-	loops.Go(func() { o.network.runGateways(ctx, cfg, recorder) })
-	defer loops.Wait() // must stop before the Lease is released
-	defer cfg.Policies.Notify(nodes.RulesChanged)()
-	if webhook != nil {
-		var webhookDone sync.WaitGroup
-		webhookDone.Go(func() { webhook.Register(ctx) })
-		webhookDone.Go(func() { webhook.EnforceShares(ctx, controller.Shares()) })
-		defer webhookDone.Wait() // must stop before the Lease is released
-	}
-	controller.Run(ctx)
-	<-done
 	return nil
 }

@@ -34,7 +34,7 @@ type networkOptions struct {
 
 func (o *networkOptions) addFlags(f *pflag.FlagSet) {
 	f.IntVar(&o.gateways, "gateways", 1,
-		"number of active gateways among the nodes labelled spillway.dev/gateway, 1 to 8, or 0 for all; the others stand by. One is enough until it is the bottleneck")
+		"number of active gateways among the nodes labelled spillway.dev/gateway, 1 to 7, or 0 for all; the others stand by. One is enough until it is the bottleneck")
 	f.StringToStringVar(&o.gatewaySelector, "gateway-node-selector", nil,
 		"labels of the nodes among which the controller keeps gateways labelled, for example pool=system (default: it labels none)")
 	f.IntVar(&o.standbyGateways, "standby-gateways", 1, "number of gateways that it keeps in addition to the active ones")
@@ -57,8 +57,8 @@ func (o *networkOptions) addFlags(f *pflag.FlagSet) {
 
 func (o *networkOptions) parse() (network.Config, error) {
 	c := network.Config{Gateways: o.gateways, Port: int(o.port)}
-	if o.gateways < 0 || o.gateways > v1alpha1.MaxSlots {
-		return c, fmt.Errorf("--gateways %d: use 0 to %d", o.gateways, v1alpha1.MaxSlots)
+	if o.gateways < 0 || o.gateways > v1alpha1.MaxSlots { // an eighth is accepted, and stands by
+		return c, fmt.Errorf("--gateways %d: use 0 to %d", o.gateways, v1alpha1.MaxActiveGateways)
 	}
 	if _, err := o.gatewayPolicy(); err != nil {
 		return c, err

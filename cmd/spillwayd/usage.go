@@ -67,11 +67,12 @@ func (o *usageOptions) parse() (addr netip.AddrPort, err error) {
 	return addr, nil
 }
 
-// start runs the usage server until ctx is done. wait blocks until it has stopped.
-func (o *usageOptions) start(ctx context.Context, cfg peering.Config, controller *peering.Controller) (wait func(), err error) {
+// newServer returns a function that runs the usage server until its context is done. Without an address it returns at
+// once.
+func (o *usageOptions) newServer(cfg peering.Config, controller *peering.Controller) (run func(context.Context), err error) {
 	addr, err := o.parse()
 	if err != nil || !addr.IsValid() {
-		return func() {}, err
+		return func(context.Context) {}, err
 	}
 	config := usage.Config{
 		REST: cfg.REST, Client: cfg.Client, Source: controller.Occupancy(), Address: addr, Pod: o.pod,
@@ -84,10 +85,5 @@ func (o *usageOptions) start(ctx context.Context, cfg peering.Config, controller
 	if err != nil {
 		return nil, err
 	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		server.Run(ctx)
-	}()
-	return func() { <-done }, nil
+	return server.Run, nil
 }

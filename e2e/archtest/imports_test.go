@@ -35,7 +35,7 @@ func forbiddenImport(componentPath, imported string) string {
 
 // pkg is the output of `go list -json` for one package.
 type pkg struct {
-	ImportPath                         string
+	ImportPath, Name                   string
 	Imports, TestImports, XTestImports []string
 	Deps                               []string // of Imports, transitive
 }
@@ -174,7 +174,7 @@ func modulePaths(paths ...string) []string {
 func listPackages(t *testing.T) []pkg {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-tags=privileged",
-		"-json=ImportPath,Imports,TestImports,XTestImports,Deps", "./...")
+		"-json=ImportPath,Name,Imports,TestImports,XTestImports,Deps", "./...")
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "GOOS=linux") // all packages, also on macOS
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -202,5 +202,27 @@ func expectOne(t *testing.T, violations []string, want string) {
 		t.Errorf("violations %q, want none", violations)
 	case want != "" && (len(violations) != 1 || !strings.Contains(violations[0], want)):
 		t.Errorf("violations %q, want one with %q", violations, want)
+	}
+}
+
+// TestPublicPackages compares the importable packages with the table in architecture.md, which must not grow.
+func TestPublicPackages(t *testing.T) {
+	const released = 51
+	page, err := os.ReadFile(root + "/docs/develop/architecture.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	count := 0
+	for _, p := range listPackages(t) {
+		dir := strings.TrimPrefix(p.ImportPath, module+"/")
+		if p.Name == "main" || slices.Contains(strings.Split(dir, "/"), "internal") || isUnder(dir, "e2e") || isUnder(dir, "build") {
+			continue
+		}
+		if count++; !strings.Contains(string(page), "](../../"+dir+")") {
+			t.Errorf("%s is not in the table of public packages: new packages go under internal", dir)
+		}
+	}
+	if count != released {
+		t.Errorf("there are %d public packages, and %d are released: new packages go under internal", count, released)
 	}
 }

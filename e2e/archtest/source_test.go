@@ -53,7 +53,7 @@ type rule func(source) []string
 func rules() []rule {
 	return []rule{
 		formatted, shortFile, shortFunctions, fewParameters, specificPackageName, noInit, noBackground, noSleep, plainErrors,
-		boundedServers, wellKnownKeys,
+		boundedServers, wellKnownKeys, sharedState,
 	}
 }
 
@@ -99,10 +99,12 @@ func TestSource_ViolationsGiveTheReason(t *testing.T) {
 		"an unbounded server": {"provider/a.go", head + "import \"net/http\"\n\nvar x = http.Server{}\n", "internal/runtime/httpserver"},
 		"a server without any limit": {"cmd/spillwayd/a.go",
 			"package main\n\nimport \"net/http\"\n\nvar x = http.ListenAndServe(\"\", nil)\n", "internal/runtime/httpserver"},
-		"a server of the lab":   {"e2e/lab/a.go", "package lab\n\nimport \"net/http\"\n\nvar x = http.Server{}\n", ""},
-		"a key outside the API": {"provider/a.go", head + "const key = \"spillway.dev/peer\"\n", "peering/v1alpha1"},
-		"a key in the API":      {"peering/v1alpha1/a.go", "package v1alpha1\n\nconst key = \"spillway.dev/peer\"\n", ""},
-		"a key in a message":    {"provider/a.go", head + "const hint = \"set the label spillway.dev/peer\"\n", ""},
+		"a policy set of its own": {"cmd/spillway/a.go", "package main\n\nvar x = policy.NewSet(nil, nil)\n", "internal/state"},
+		"an input of its own":     {"cmd/spillway/a.go", "package main\n\nvar x = migration.Input{}\n", "internal/state"},
+		"a server of the lab":     {"e2e/lab/a.go", "package lab\n\nimport \"net/http\"\n\nvar x = http.Server{}\n", ""},
+		"a key outside the API":   {"provider/a.go", head + "const key = \"spillway.dev/peer\"\n", "peering/v1alpha1"},
+		"a key in the API":        {"peering/v1alpha1/a.go", "package v1alpha1\n\nconst key = \"spillway.dev/peer\"\n", ""},
+		"a key in a message":      {"provider/a.go", head + "const hint = \"set the label spillway.dev/peer\"\n", ""},
 		"failed to": {"provider/a.go",
 			head + "import \"errors\"\n\nvar err = errors.New(\"failed to run\")\n", "failed to"},
 	} {
@@ -223,6 +225,26 @@ func boundedServers(s source) []string {
 	ast.Inspect(s.ast, func(node ast.Node) bool {
 		if literal, ok := node.(*ast.CompositeLit); ok {
 			if t, ok := literal.Type.(*ast.SelectorExpr); ok && fmt.Sprint(t.X, ".", t.Sel) == "http.Server" {
+				violations = append(violations, s.at(literal)+": "+why)
+			}
+		}
+		return true
+	})
+	return violations
+}
+
+// sharedState keeps the input of each planner in one place.
+func sharedState(s source) []string {
+	if s.isTest() || isUnder(s.path, "e2e") || path.Dir(s.path) == "internal/state" {
+		return nil
+	}
+	const why = "copies of a planner's input drift apart: use internal/state"
+	violations := calls(s, why, "policy.NewSet")
+	ast.Inspect(s.ast, func(node ast.Node) bool {
+		if literal, ok := node.(*ast.CompositeLit); ok {
+			t, ok := literal.Type.(*ast.SelectorExpr)
+			if ok && (fmt.Sprint(t.X, ".", t.Sel) == "migration.Input" ||
+				fmt.Sprint(t.X, ".", t.Sel) == "placement.Input" && s.path != "provider/placer/bursts_input.go" && !strings.Contains(s.path, "test/")) {
 				violations = append(violations, s.at(literal)+": "+why)
 			}
 		}

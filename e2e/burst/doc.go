@@ -9,6 +9,6 @@
 // TestStagedMigration needs two cores. It allows no failed request, and its pods drain for a fixed time, which is too
 // short for a kube-proxy that is starved of CPU.
 //
-//suite:needs cores=0.6 memory=3GiB pair=tunnel takes=3m
+//suite:needs cores=0.6 memory=3GiB pair=tunnel takes=4m15s
 //suite:needs cores=2 memory=3GiB only=TestStagedMigration takes=100s
 package burst

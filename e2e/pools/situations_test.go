@@ -26,6 +26,9 @@ type situation struct {
 func situations() []situation {
 	return []situation{
 		{"take-back", testTakeBack, true},
+		{"refused-burst", testRefusedBurst, true},
+		{"refused-allowed", testRefusedAllowed, true},
+		{"migrate-one-per-host", testMigrateOnePerHost, true},
 		{"too-large", testTooLarge, true},
 		{"fragments", testFragments, false},
 		{"fragments-always", testFragmentsAlways, true},

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/internal/runtime/httpserver/httpauth"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/view"
 	"github.com/spillway-dev/spillway/tunnel"
 	"github.com/spillway-dev/spillway/tunnel/endpoint"
@@ -129,12 +130,7 @@ func (a *Agent) viewChanged() {
 }
 
 // Wake schedules a reconcile. It does not block.
-func (a *Agent) Wake() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
-}
+func (a *Agent) Wake() { loop.Trigger(a.wake) }
 
 // Run runs the agent until ctx is done, and waits for its goroutines. It leaves the kernel state in place, so that an
 // upgrade does not interrupt traffic on nodes that are not gateways. `spillwayd node clean` removes that state.
@@ -250,10 +246,7 @@ func (a *Agent) reconcile(ctx context.Context) {
 	local := a.localState(s)
 	a.mu.Lock()
 	if !slices.Equal(a.holders, local.holders) {
-		select {
-		case a.holdersChanged <- struct{}{}:
-		default:
-		}
+		loop.Trigger(a.holdersChanged)
 	}
 	countFailovers(a.holders, local.holders)
 	a.snapshot, a.holders = s, local.holders

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/view"
 	"github.com/spillway-dev/spillway/tunnel/endpoint"
 	"github.com/spillway-dev/spillway/tunnel/probe"
@@ -42,12 +43,7 @@ func newPublisher(a *Agent) *publisher {
 	return &publisher{agent: a, wakeCh: make(chan struct{}, 1), published: map[probe.Key]publishedPath{}}
 }
 
-func (p *publisher) wake() {
-	select {
-	case p.wakeCh <- struct{}{}:
-	default:
-	}
-}
+func (p *publisher) wake() { loop.Trigger(p.wakeCh) }
 
 func (p *publisher) run(ctx context.Context) {
 	for {

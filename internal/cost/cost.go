@@ -54,7 +54,7 @@ func Requests(pod *corev1.Pod) Amounts {
 	_, guard := pod.Labels[v1alpha1.LabelGuard]
 	owner := metav1.GetControllerOfNoCopy(pod)
 	waits := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == v1alpha1.PodConditionOffloaded && c.Status == corev1.ConditionFalse
+		return c.Type == v1alpha1.PodConditionOffloaded && c.Status == corev1.ConditionFalse && c.Reason != v1alpha1.ReasonTwinCannotStart
 	})
 	if guard || waits || podstatus.IsTerminalPhase(pod.Status.Phase) || owner != nil && owner.Kind == "DaemonSet" {
 		return nil

@@ -22,6 +22,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/internal/runtime/httpserver"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -123,12 +124,7 @@ func (s *Server) aliases() (map[string][]address.Alias, bool) {
 	return aliasesByNode(s.peerings.List()...), synced
 }
 
-func (s *Server) wake() {
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
-}
+func (s *Server) wake() { loop.Trigger(s.changed) }
 
 // Ready reports whether the caches have synced and there is a certificate.
 func (s *Server) Ready() bool {

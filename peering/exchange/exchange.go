@@ -25,6 +25,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/runtime/fairqueue"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -216,34 +217,25 @@ func (e *Exchange) Run(ctx context.Context) {
 		syncer.start(ctx)
 	}
 	e.mu.Unlock()
-	var wg sync.WaitGroup
-	wg.Go(func() { e.exports.Run(ctx) })
-	wg.Go(func() { e.imports.Run(ctx) })
-	wg.Go(func() { e.publisher.run(ctx) })
-	wg.Go(func() {
-		select {
-		case <-ctx.Done():
-		case <-e.started:
-			e.runObjectCaches(ctx)
-		}
-	})
-	for range workers {
-		wg.Go(func() {
-			for e.processNextItem(ctx) {
-			}
-		})
-	}
-	<-ctx.Done()
-	e.queue.ShutDown()
-	wg.Wait()
+	loop.RunAll(ctx, e.exports.Run, e.imports.Run, e.publisher.run, e.runObjectCaches, loop.Workers[types.NamespacedName]{
+		Queue: e.queue, Count: workers, Synced: e.hasSynced, Reconcile: e.reconcile,
+		OnError: func(key types.NamespacedName, retries int, err error) {
+			e.cfg.Log.Debug("failed to sync exchanged Service", zap.Stringer("service", key), zap.Int("attempt", retries), zap.Error(err))
+		},
+	}.Run)
 	for _, syncer := range e.peerSyncers() {
 		syncer.close()
 	}
 }
 
-// runObjectCaches runs the caches of initObjectCaches until ctx is done. Namespaces sync first, because trimming the
-// other objects depends on them.
+// runObjectCaches runs the caches of initObjectCaches, from when they are needed until ctx is done. Namespaces sync
+// first, because trimming the other objects depends on them.
 func (e *Exchange) runObjectCaches(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-e.started:
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { e.namespaces.Run(ctx) })
@@ -273,35 +265,13 @@ func (e *Exchange) hasSynced() bool {
 	return known && !slices.ContainsFunc(names, func(name string) bool { return e.peers[name] == nil })
 }
 
-func (e *Exchange) processNextItem(ctx context.Context) bool {
-	key, quit := e.queue.Get()
-	if quit {
-		return false
+// reconcile syncs a Service, and requeues it while it has warnings to repeat.
+func (e *Exchange) reconcile(ctx context.Context, key types.NamespacedName) (time.Duration, error) {
+	after, err := e.sync(ctx, key)
+	if after == 0 && e.warnings.has(key) {
+		after = warningInterval
 	}
-	defer e.queue.Done(key)
-	if !e.hasSynced() {
-		e.queue.AddAfter(key, requeueDelay)
-		return true
-	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	after, err := e.sync(timeoutCtx, key)
-	switch {
-	case ctx.Err() != nil:
-	case err != nil:
-		e.cfg.Log.Debug("failed to sync exchanged Service", zap.Stringer("service", key),
-			zap.Int("attempt", e.queue.NumRequeues(key)), zap.Error(err))
-		e.queue.AddRateLimited(key)
-	default:
-		e.queue.Forget(key)
-		if after == 0 && e.warnings.has(key) {
-			after = warningInterval
-		}
-		if after > 0 {
-			e.queue.AddAfter(key, after)
-		}
-	}
-	return true
+	return after, err
 }
 
 // peerSyncers returns the syncers of all peers, sorted by name.

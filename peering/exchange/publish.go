@@ -18,6 +18,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/runtime/fairqueue"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/clusterset"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -149,44 +150,11 @@ func (p *publisher) run(ctx context.Context) {
 		return
 	case <-p.started:
 	}
-	var wg sync.WaitGroup
-	wg.Go(func() { p.endpoints.Run(ctx) })
-	wg.Go(func() { p.ingresses.Run(ctx) })
-	for range publishWorkers {
-		wg.Go(func() {
-			for p.processNextItem(ctx) {
-			}
-		})
-	}
-	<-ctx.Done()
-	p.queue.ShutDown()
-	wg.Wait()
-}
-
-func (p *publisher) processNextItem(ctx context.Context) bool {
-	key, quit := p.queue.Get()
-	if quit {
-		return false
-	}
-	defer p.queue.Done(key)
-	if !p.exchange.hasSynced() || !p.endpoints.HasSynced() || !p.ingresses.HasSynced() {
-		p.queue.AddAfter(key, requeueDelay)
-		return true
-	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	after, err := p.sync(timeoutCtx, key)
-	switch {
-	case ctx.Err() != nil:
-	case err != nil:
-		p.exchange.cfg.Log.Debug("failed to sync public DNS name", zap.Stringer("service", key),
-			zap.Int("attempt", p.queue.NumRequeues(key)), zap.Error(err))
-		p.queue.AddRateLimited(key)
-	default:
-		p.queue.Forget(key)
-		if after > 0 {
-			p.queue.AddAfter(key, after)
-		}
-	}
-	return true
+	loop.RunAll(ctx, p.endpoints.Run, p.ingresses.Run, loop.Workers[types.NamespacedName]{
+		Queue: p.queue, Count: publishWorkers, Reconcile: p.sync,
+		Synced: func() bool { return p.exchange.hasSynced() && p.endpoints.HasSynced() && p.ingresses.HasSynced() },
+		OnError: func(key types.NamespacedName, retries int, err error) {
+			p.exchange.cfg.Log.Debug("failed to sync public DNS name", zap.Stringer("service", key), zap.Int("attempt", retries), zap.Error(err))
+		},
+	}.Run)
 }

@@ -33,6 +33,7 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 		defer running.Wait()
 		defer e.queue.ShutDown()
 		defer cancel()
+		e.startOnce.Do(func() { close(e.started) })
 		running.Go(func() { e.runObjectCaches(ctx) })
 		<-e.services.Synced()
 		<-e.endpoints.Synced()

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -48,10 +49,7 @@ func (l *Link) RequestAsync(wanted map[string]string, granted []v1alpha1.TenantN
 	l.requester.mu.Lock()
 	l.requester.wanted, l.requester.granted = wanted, granted
 	l.requester.mu.Unlock()
-	select {
-	case l.requester.updated <- struct{}{}:
-	default:
-	}
+	loop.Trigger(l.requester.updated)
 }
 
 // requestLoop sends the latest requests to the peer until ctx is canceled.

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -106,10 +107,7 @@ func (l *Link) PublishNetwork(network *v1alpha1.ClusterNetwork) {
 	if same {
 		return
 	}
-	select {
-	case l.publisher.updated <- struct{}{}:
-	default:
-	}
+	loop.Trigger(l.publisher.updated)
 }
 
 // networkResyncInterval is how often the peer's copy of the announcement is checked.

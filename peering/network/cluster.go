@@ -227,7 +227,7 @@ func (s ClusterNetworkInfo) GatewayNodes() []*corev1.Node {
 
 // Slots returns the number of active gateways.
 func (s ClusterNetworkInfo) Slots() int {
-	n := min(len(s.GatewayNodes()), v1alpha1.MaxSlots)
+	n := min(len(s.GatewayNodes()), v1alpha1.MaxActiveGateways)
 	if s.Gateways > 0 {
 		n = min(n, s.Gateways)
 	}
@@ -436,7 +436,7 @@ func (s ClusterNetworkInfo) NoPodRange(own LocalCIDRs) string {
 
 // Config overrides the discovery of this cluster's network. With the zero value everything is discovered.
 type Config struct {
-	// Gateways is the number of gateway nodes that carry traffic, at most v1alpha1.MaxSlots. The others are standbys. 0
+	// Gateways is the number of gateway nodes that carry traffic, at most v1alpha1.MaxActiveGateways. The others are standbys. 0
 	// means all.
 	Gateways int
 	// PodRanges overrides the nodes' podCIDRs, and ServiceRanges overrides the ServiceCIDR objects.

@@ -3,7 +3,6 @@ package offload
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -15,12 +14,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/runtime/eviction"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
+	"github.com/spillway-dev/spillway/internal/runtime/statuspatch"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -62,10 +62,7 @@ func NewController(cfg ControllerConfig) *Controller {
 
 func (c *Controller) enqueue(namespace string) {
 	c.changes.record(namespace, time.Now())
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	loop.Trigger(c.changed)
 }
 
 // Run reconciles policies and reports unreadable objects until ctx is done.
@@ -101,7 +98,7 @@ func (c *Controller) Run(ctx context.Context) {
 // reconcile updates the status of every readable policy and evicts its violating pods. The pods of an unreadable policy
 // are left alone. peers are the existing peers, or nil if they are not known yet.
 func (c *Controller) reconcile(ctx context.Context, peers []string) {
-	policies := c.cfg.Policies.cache.List()
+	policies := c.cfg.Policies.all()
 	if !c.cfg.Policies.Synced() || len(policies) == 0 {
 		return
 	}
@@ -190,19 +187,7 @@ func (c *Controller) patchStatus(ctx context.Context, p *v1alpha1.OffloadPolicy,
 	if apiequality.Semantic.DeepEqual(p.Status, s) {
 		return nil
 	}
-	patch, err := json.Marshal(map[string]any{
-		// do not overwrite conditions that were written since
-		"metadata": map[string]any{"resourceVersion": p.ResourceVersion},
-		"status": struct {
-			v1alpha1.OffloadPolicyStatus `json:",inline"`
-			Misfits                      []v1alpha1.Misfit `json:"misfits"` // null removes the list
-		}{s, s.Misfits},
-	})
-	if err != nil {
-		return err
-	}
-	_, err = c.cfg.Policies.client(p.Namespace).Patch(ctx, p.Name, types.MergePatchType, patch,
-		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
+	_, err := statuspatch.Replace(ctx, c.cfg.Policies.client(p.Namespace), p, p.Status, s)
 	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 		return nil // retried in the next reconcile
 	}

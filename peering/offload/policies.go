@@ -1,7 +1,6 @@
 package offload
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -13,11 +12,12 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
-	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
+	"github.com/spillway-dev/spillway/internal/state"
+	"github.com/spillway-dev/spillway/internal/state/cached"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -26,11 +26,8 @@ import (
 // Policies caches the OffloadPolicies and Migrations of this cluster and evaluates them. Create it with NewPolicies and
 // call Run once. It is safe for concurrent use.
 type Policies struct {
-	client     func(namespace string) peeringclient.Policies
-	cache      *informer.Cache[*v1alpha1.OffloadPolicy]
-	migrations *informer.Cache[*v1alpha1.Migration]
-	residency  *restrictions
-	storage    *storage
+	client func(namespace string) peeringclient.Policies
+	reader *cached.Reader
 
 	rebuildMu sync.Mutex // serializes rebuild, so that a stale set cannot replace a newer one
 
@@ -73,82 +70,40 @@ func NewPolicies(config *rest.Config) (*Policies, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newPolicies(clients{client, migrations(""), transfers, peerings, objects, kube}), nil
+	return newPolicies(client, cached.Clients{
+		Policies: client(""), Migrations: migrations(""), Transfers: transfers, Peerings: peerings, Metadata: objects, Kube: kube,
+	}), nil
 }
 
-// clients are the clients that Policies watches with.
-type clients struct {
-	policies   func(namespace string) peeringclient.Policies
-	migrations peeringclient.Migrations
-	transfers  peeringclient.VolumeTransfers
-	peerings   peeringclient.Peerings
-	objects    metadata.Interface
-	kube       kubernetes.Interface
-}
-
-func newPolicies(c clients) *Policies {
-	p := &Policies{
-		client: c.policies, sets: map[string]policy.Set{}, nodes: map[string]virtualNode{}, handlers: map[*func(string)]func(string){},
-	}
-	all := c.policies("")
-	p.cache = informer.New(informer.Options[*v1alpha1.OffloadPolicy]{
-		Name: "offload policies", ListWatch: informer.ListWatch(all, all, nil),
-		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc}, Trim: trimManagedFields,
-		Changed: func(oldObj, newObj *v1alpha1.OffloadPolicy) {
-			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID ||
-				oldObj.Annotations[v1alpha1.AnnotationRepatriate] != newObj.Annotations[v1alpha1.AnnotationRepatriate] {
-				p.rebuild(cmp.Or(newObj, oldObj).Namespace)
-			}
-		},
-	})
-	p.migrations = newMigrationCache(c.migrations, p.rebuild)
-	p.residency = newRestrictions(c.objects, c.peerings, p.restrictionsChanged)
-	p.storage = newStorage(c, p.rebuild)
+func newPolicies(client func(namespace string) peeringclient.Policies, c cached.Clients) *Policies {
+	p := &Policies{client: client, sets: map[string]policy.Set{}, nodes: map[string]virtualNode{}, handlers: map[*func(string)]func(string){}}
+	p.reader = cached.New(c, p.rebuild, p.restrictionsChanged)
 	return p
 }
 
-// trimManagedFields keeps only the times of managed fields. They identify pods that were steered by an earlier version
-// of the policy.
-func trimManagedFields(p *v1alpha1.OffloadPolicy) {
-	var times []metav1.ManagedFieldsEntry
-	for _, e := range p.ManagedFields {
-		times = append(times, metav1.ManagedFieldsEntry{Time: e.Time, Subresource: e.Subresource})
-	}
-	p.ManagedFields = times
-}
-
-// newMigrationCache returns a cache that calls changed when a Migration is added or deleted, or changes where it sends
-// pods. The cache is empty on an older installation that lacks the CRD or the permission.
-func newMigrationCache(all peeringclient.Migrations, changed func(namespace string)) *informer.Cache[*v1alpha1.Migration] {
-	return informer.New(informer.Options[*v1alpha1.Migration]{
-		Name: "migrations", ListWatch: informer.IfServed(informer.IfAllowed(informer.ListWatch(all, all, nil))),
-		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
-		Changed: func(oldObj, newObj *v1alpha1.Migration) {
-			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID ||
-				!policy.SameMigrationPlacement(oldObj, newObj) {
-				changed(cmp.Or(newObj, oldObj).Namespace)
-			}
-		},
-	})
-}
-
 // Run runs the informers until ctx is done.
-func (p *Policies) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	wg.Go(func() { p.migrations.Run(ctx) })
-	wg.Go(func() { p.residency.run(ctx) })
-	wg.Go(func() { p.storage.run(ctx) })
-	p.cache.Run(ctx)
-	wg.Wait()
-}
+func (p *Policies) Run(ctx context.Context) { p.reader.Run(ctx) }
 
 // Synced reports whether the caches of policies, Migrations, data residency rules and PVCs have synced.
-func (p *Policies) Synced() bool {
-	return p.cache.HasSynced() && p.migrations.HasSynced() && p.residency.synced() && p.storage.synced()
-}
+func (p *Policies) Synced() bool { return p.reader.Synced() }
 
 // Migrations returns all Migrations, including inactive ones, in no particular order. Callers must not modify them.
-func (p *Policies) Migrations() []*v1alpha1.Migration { return p.migrations.List() }
+func (p *Policies) Migrations() []*v1alpha1.Migration {
+	all, _ := p.reader.Migrations(metav1.NamespaceAll)
+	return all
+}
+
+func (p *Policies) all() []*v1alpha1.OffloadPolicy {
+	all, _ := p.reader.Policies(metav1.NamespaceAll)
+	return all
+}
+
+// Storage returns the cached PVCs, PersistentVolumes and StorageClasses.
+func (p *Policies) Storage() volumes.Cache { return p.reader.Storage() }
+
+// OnVolumeChange sets the function that is called when a PVC, PersistentVolume, StorageClass or VolumeTransfer changes.
+// It replaces the previous one, and must not block.
+func (p *Policies) OnVolumeChange(handler func()) { p.reader.OnVolumeChange(handler) }
 
 // Notify calls changed with the name of a namespace whenever its policies, its transfers or the destinations of its
 // Migrations change, until stop is called. changed must not block.
@@ -167,10 +122,10 @@ func (p *Policies) Notify(changed func(namespace string)) (stop func()) {
 // restrictionsChanged rebuilds the set of a namespace whose data residency rules may have changed. It skips namespaces
 // that do not use Spillway.
 func (p *Policies) restrictionsChanged(namespace string) {
-	ns, found := p.residency.namespaces.Get("", namespace)
-	if found && metav1.HasLabel(ns.ObjectMeta, v1alpha1.LabelOffload) || !p.Set(namespace).Empty() ||
-		len(p.cache.Index(cache.NamespaceIndex, namespace)) > 0 ||
-		len(p.migrations.Index(cache.NamespaceIndex, namespace)) > 0 {
+	ns, found := p.reader.Namespace(namespace)
+	policies, _ := p.reader.Policies(namespace)
+	migrations, _ := p.reader.Migrations(namespace)
+	if found && metav1.HasLabel(ns.ObjectMeta, v1alpha1.LabelOffload) || !p.Set(namespace).Empty() || len(policies)+len(migrations) > 0 {
 		p.rebuild(namespace)
 	}
 }
@@ -178,9 +133,7 @@ func (p *Policies) restrictionsChanged(namespace string) {
 // rebuild recomputes the set of a namespace from the caches.
 func (p *Policies) rebuild(namespace string) {
 	p.rebuildMu.Lock()
-	set := policy.NewSet(p.cache.Index(cache.NamespaceIndex, namespace), p.migrations.Index(cache.NamespaceIndex, namespace))
-	set = p.residency.apply(namespace, set).WithVolumes(p.storage).
-		WithTransfers(p.storage.Transfers(namespace), p.storage.transferredPeers(namespace))
+	set := state.PolicySet(p.reader, namespace)
 	p.mu.Lock()
 	if set.Empty() {
 		delete(p.sets, namespace)
@@ -211,7 +164,7 @@ func (p *Policies) Set(namespace string) policy.Set {
 	if set, governed := p.sets[namespace]; governed {
 		return set
 	}
-	return policy.Set{}.WithVolumes(p.storage) // pods may still wait for a volume that has just come home
+	return policy.Set{}.WithVolumes(p.Storage()) // pods may still wait for a volume that has just come home
 }
 
 // Governed returns, by namespace, the sets that steer pods, including those with a Migration that has not started yet.
@@ -260,7 +213,7 @@ func (p *Policies) Grant(ns *corev1.Namespace, node string) residency.Grant {
 	p.mu.RLock()
 	set, vnode := p.sets[ns.Name], p.nodes[node]
 	p.mu.RUnlock()
-	peering, known := p.residency.peerings.Get("", vnode.Peer)
+	peering, known := p.reader.Peering(vnode.Peer)
 	if !known {
 		g := set.Grant(ns, &v1alpha1.Peering{}, vnode.VirtualNode, false)
 		g.Rule = residency.Rule{Verdict: residency.Invalid, Message: "the Peering of " + node + " is not known yet"}

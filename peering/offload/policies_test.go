@@ -13,8 +13,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
+	"github.com/spillway-dev/spillway/internal/state/cached"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -66,26 +68,16 @@ func (onePolicy) Watch(context.Context, metav1.ListOptions) (watch.Interface, er
 // startPolicies runs a Policies until the test ends. It returns it once synced, with a channel of its notifications.
 func startPolicies(t *testing.T, s fakeMigrations) (*Policies, <-chan string) {
 	t.Helper()
-	p := newPolicies(clients{func(string) peeringclient.Policies { return onePolicy{} }, s, &fakeTransfers{}, fakePeerings{},
-		metadataClient(), informertest.NewClientset()})
+	p := newPolicies(nil, cached.Clients{Policies: onePolicy{}, Migrations: s, Transfers: &fakeTransfers{}, Peerings: fakePeerings{},
+		Metadata: metadataClient(), Kube: informertest.NewClientset()})
 	notified := make(chan string, 100)
 	p.Notify(func(namespace string) { notified <- namespace })
 	var running sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	running.Go(func() { p.Run(ctx) })
 	t.Cleanup(func() { cancel(); running.Wait() })
-	for _, c := range []<-chan struct{}{p.cache.Synced(), p.migrations.Synced(), p.residency.namespaces.Synced(),
-		p.residency.peerings.Synced(),
-		p.residency.disabled["secret"].Synced(), p.residency.disabled["configmap"].Synced(),
-		p.storage.pvcs.Synced(), p.storage.pvs.Synced(), p.storage.classes.Synced()} {
-		select {
-		case <-c:
-		case <-time.After(20 * time.Second):
-			t.Fatal("the caches did not sync")
-		}
-	}
-	if !p.Synced() {
-		t.Fatal("Synced is false although all caches have synced")
+	if !cache.WaitForCacheSync(ctx.Done(), p.Synced) {
+		t.Fatal("the caches did not sync")
 	}
 	return p, notified
 }
@@ -173,26 +165,6 @@ func TestPolicies_Open(t *testing.T) {
 	})
 	if diff := cmp.Diff([]string{"bank", "shop"}, got); diff != "" {
 		t.Error(diff)
-	}
-}
-
-// A trimmed policy still identifies pods that were steered by its earlier version.
-func TestTrimManagedFields_KeepsTimes(t *testing.T) {
-	written := metav1.NewTime(time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC))
-	p := &v1alpha1.OffloadPolicy{
-		ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "shop", ManagedFields: []metav1.ManagedFieldsEntry{
-			{Manager: "kubectl", Time: &written, FieldsV1: metav1.NewFieldsV1("{}")},
-			{Manager: "spillway", Time: &metav1.Time{}, Subresource: "status"}}},
-		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, Peers: []v1alpha1.PeerChoice{{Name: "clowd"}}},
-	}
-	pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", CreationTimestamp: written,
-		Annotations: map[string]string{v1alpha1.AnnotationPolicy: "p"}}}
-	steered, _ := policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Steer(pending)
-	pending.Spec.Tolerations, pending.Spec.Affinity = steered.Tolerations, steered.Affinity
-	p.Spec.Peers[0].Name = "cloud"
-	trimManagedFields(p)
-	if p.ManagedFields[0].FieldsV1 != nil || !policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Outdated(pending) {
-		t.Errorf("the pod is not outdated: %+v", p.ManagedFields)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
+	"github.com/spillway-dev/spillway/internal/state/cached"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -57,8 +58,8 @@ func TestPolicies_FollowsResidencyRules(t *testing.T) {
 			&metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"}, ObjectMeta: key})
 		west := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "west"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 		peerings := fakePeerings{items: []v1alpha1.Peering{west}, changes: watch.NewFake()}
-		p := newPolicies(clients{func(string) peeringclient.Policies { return onePolicy{} },
-			fakeMigrations{changes: watch.NewFake()}, &fakeTransfers{}, peerings, objects, informertest.NewClientset()})
+		p := newPolicies(nil, cached.Clients{Policies: onePolicy{}, Migrations: fakeMigrations{changes: watch.NewFake()}, Transfers: &fakeTransfers{},
+			Peerings: peerings, Metadata: objects, Kube: informertest.NewClientset()})
 		p.SetVirtualNode("west", "far", map[string]string{"region": "eu"}, true)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup

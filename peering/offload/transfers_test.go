@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
+	"github.com/spillway-dev/spillway/internal/state/cached"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -42,8 +43,8 @@ func TestPolicies_FollowTransfers(t *testing.T) {
 			Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", To: "west"}}
 		transfers := &fakeTransfers{items: []v1alpha1.VolumeTransfer{transfer}, changes: watch.NewFake()}
 		kube, objects := informertest.NewClientset(), metadataClient()
-		p := newPolicies(clients{func(string) peeringclient.Policies { return onePolicy{} },
-			fakeMigrations{changes: watch.NewFake()}, transfers, fakePeerings{}, objects, kube})
+		p := newPolicies(nil, cached.Clients{Policies: onePolicy{}, Migrations: fakeMigrations{changes: watch.NewFake()}, Transfers: transfers,
+			Peerings: fakePeerings{}, Metadata: objects, Kube: kube})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()

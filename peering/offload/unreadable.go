@@ -3,7 +3,6 @@ package offload
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"strings"
@@ -13,10 +12,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/statuspatch"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -31,7 +30,7 @@ type unreadableReporter struct {
 	log         *zap.Logger
 	policies    *Policies
 	peerings    *informer.Cache[*v1alpha1.Peering]
-	patchStatus func(ctx context.Context, s statusObject, status []byte) error
+	patchStatus func(ctx context.Context, s statusObject, conditions []metav1.Condition) error
 }
 
 // statusObject is an OffloadPolicy, Migration or Peering with its conditions.
@@ -53,15 +52,15 @@ func newUnreadableReporter(cfg ControllerConfig) (*unreadableReporter, error) {
 	u := &unreadableReporter{client: cfg.Client, log: cfg.Log, policies: cfg.Policies}
 	u.peerings = informer.New(informer.Options[*v1alpha1.Peering]{Name: "peerings that may be unreadable",
 		ListWatch: informer.ListWatch(peerings, peerings, nil)})
-	u.patchStatus = func(ctx context.Context, s statusObject, status []byte) (err error) {
-		opts := metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}
+	u.patchStatus = func(ctx context.Context, s statusObject, conditions []metav1.Condition) (err error) {
+		status := map[string]any{"conditions": conditions} // other fields may have been decoded in part
 		switch s.kind {
 		case v1alpha1.OffloadPolicyKind:
-			_, err = cfg.Policies.client(s.GetNamespace()).Patch(ctx, s.GetName(), types.MergePatchType, status, opts, "status")
+			_, err = statuspatch.Replace(ctx, cfg.Policies.client(s.GetNamespace()), s, status, status)
 		case v1alpha1.MigrationKind:
-			_, err = migrations(s.GetNamespace()).Patch(ctx, s.GetName(), types.MergePatchType, status, opts, "status")
+			_, err = statuspatch.Replace(ctx, migrations(s.GetNamespace()), s, status, status)
 		default:
-			_, err = peerings.Patch(ctx, s.GetName(), types.MergePatchType, status, opts, "status")
+			_, err = statuspatch.Replace(ctx, peerings, s, status, status)
 		}
 		return err
 	}
@@ -70,10 +69,10 @@ func newUnreadableReporter(cfg ControllerConfig) (*unreadableReporter, error) {
 
 func (u *unreadableReporter) reportAll(ctx context.Context) {
 	var all []statusObject
-	for _, p := range u.policies.cache.List() {
+	for _, p := range u.policies.all() {
 		all = append(all, statusObject{p, v1alpha1.OffloadPolicyKind, p.Status.Conditions})
 	}
-	for _, m := range u.policies.migrations.List() {
+	for _, m := range u.policies.Migrations() {
 		all = append(all, statusObject{m, v1alpha1.MigrationKind, m.Status.Conditions})
 	}
 	for _, p := range u.peerings.List() {
@@ -105,15 +104,8 @@ func (u *unreadableReporter) report(ctx context.Context, s statusObject) error {
 	} else if err := u.createEvent(ctx, s, message); err != nil {
 		return err
 	}
-	patch, err := json.Marshal(map[string]any{
-		// do not overwrite conditions that were written since
-		"metadata": map[string]any{"resourceVersion": s.GetResourceVersion()},
-		"status":   map[string]any{"conditions": conditions},
-	})
-	if err != nil {
-		return err
-	}
-	if err = u.patchStatus(ctx, s, patch); apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
+	err := u.patchStatus(ctx, s, conditions)
+	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
 		return nil // retried in the next reconcile
 	}
 	return err

@@ -2,7 +2,6 @@ package offload
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -119,16 +118,12 @@ func TestUnreadableReporter(t *testing.T) {
 	p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionFits, Status: metav1.ConditionTrue}}
 	var patchErr error
 	u := &unreadableReporter{client: client, log: zaptest.NewLogger(t),
-		patchStatus: func(_ context.Context, s statusObject, patch []byte) error {
+		patchStatus: func(_ context.Context, s statusObject, conditions []metav1.Condition) error {
 			if patchErr != nil {
 				return patchErr
 			}
-			var change v1alpha1.OffloadPolicy
-			if err := json.Unmarshal(patch, &change); err != nil {
-				t.Fatal(err)
-			}
-			p.Status.Conditions = change.Status.Conditions
-			written = append(written, fmt.Sprintf("%s@%s: %d conditions", s.kind, change.ResourceVersion, len(change.Status.Conditions)))
+			p.Status.Conditions = conditions
+			written = append(written, fmt.Sprintf("%s@%s: %d conditions", s.kind, s.GetResourceVersion(), len(conditions)))
 			return nil
 		}}
 	report := func() {

@@ -5,8 +5,10 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // BurstPolicies returns the readable policies with when: Burst, in order of precedence. They must not be modified.
@@ -88,4 +90,26 @@ func TogetherLabel(burst *v1alpha1.Burst, pod *corev1.Pod) string {
 		return ""
 	}
 	return burst.Together.Label + "=" + value
+}
+
+// StaysInPeer returns why a pod of a Burst policy never comes home from its peer, or "" if it may.
+func (s Set) StaysInPeer(pod *corev1.Pod) string {
+	owner := metav1.GetControllerOfNoCopy(pod)
+	_, overflowed := pod.Annotations[v1alpha1.AnnotationBurst]
+	_, migrates := s.governingPlacement(pod)
+	switch p := s.For(pod.Labels); {
+	case pod.Labels[v1alpha1.LabelMoving] != "":
+		return ""
+	case owner == nil || owner.Kind != "ReplicaSet" && owner.Kind != "StatefulSet":
+		return "only pods of ReplicaSets and StatefulSets are moved"
+	case len(translate.Claims(&pod.Spec)) > 0:
+		return "pods with PVCs stay with their volumes, which spillway migrate --volumes moves"
+	case PodGroupName(pod) != "" || p != nil && p.Spec.Burst != nil && TogetherLabel(p.Spec.Burst, pod) != "":
+		return "the pods of a group stay together"
+	case migrates:
+		return "a Migration places them"
+	case !overflowed || cmp.Or(pod.Spec.SchedulerName, corev1.DefaultSchedulerName) != corev1.DefaultSchedulerName:
+		return "they did not get there by overflowing"
+	}
+	return ""
 }

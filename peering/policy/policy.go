@@ -30,6 +30,7 @@ type Set struct {
 	volumes     volumes.Lister             // nil if PVCs are unknown
 	transfers   []*v1alpha1.VolumeTransfer // those in progress
 	volumePeers []string                   // sorted; the peers of transfers, and those that have transferred volumes
+	unknown     Unknown
 	restrictions
 }
 

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -18,6 +19,8 @@ import (
 type restrictions struct {
 	excluded map[string]residency.Rule // the peers that the namespace may not use, by name
 	disabled func(kind residency.Kind, name string) bool
+	// refusing has the terms of the peers that are known to refuse some pods.
+	refusing map[string]v1alpha1.PodRestrictions
 	// steerAllPods is true if pods that no policy selects may be offloaded, and so need steering too.
 	steerAllPods bool
 }
@@ -27,6 +30,12 @@ type restrictions struct {
 func (s Set) Restrict(namespace *corev1.Namespace, peerings []*v1alpha1.Peering, disabled func(kind residency.Kind, name string) bool) Set {
 	s.restrictions = restrictions{disabled: disabled}
 	for _, p := range peerings {
+		if r := p.Status.PodRestrictions; r != nil && p.Spec.Borrow != nil {
+			if s.refusing == nil {
+				s.refusing = map[string]v1alpha1.PodRestrictions{}
+			}
+			s.refusing[p.Name] = *r
+		}
 		if rule := residency.Check(namespace, p); rule.Verdict != residency.Allowed && p.Spec.Borrow != nil {
 			if s.excluded == nil {
 				s.excluded = map[string]residency.Rule{}
@@ -59,6 +68,27 @@ func (s Set) forPod(pod *corev1.Pod) Set {
 			break
 		}
 	}
+	return s
+}
+
+// forNewPod returns the set without the peers that would refuse a pod whose policy also allows home. With when: Always
+// the pod is still sent, so that it starts as soon as the provider changes its terms.
+func (s Set) forNewPod(pod *corev1.Pod) Set {
+	r := s.ruleFor(pod.Labels)
+	if _, migrates := s.governingPlacement(pod); migrates || r == nil || r.isNever() || r.isPeersOnly() || s.Volumes(pod).Peer != "" {
+		return s
+	}
+	excluded, refuses := map[string]residency.Rule{}, map[v1alpha1.PodRestrictions]bool{}
+	for peer, terms := range s.refusing {
+		if _, known := refuses[terms]; !known {
+			refuses[terms] = fit.CheckRestrictions(pod, terms).Cause != fit.None
+		}
+		if refuses[terms] {
+			excluded[peer] = residency.Rule{Verdict: residency.Excluded}
+		}
+	}
+	maps.Copy(excluded, s.excluded)
+	s.excluded = excluded
 	return s
 }
 
@@ -128,7 +158,7 @@ func (s Set) Steer(pod *corev1.Pod) (Steered, bool) {
 	if out.Policy != "" && s.needsGate(pod) {
 		out.Gates = withPlacementGate(pod)
 	}
-	if !s.avoidExcludedPeers(&out) && !steered {
+	if !s.forNewPod(pod).avoidExcludedPeers(&out) && !steered {
 		return Steered{}, false
 	}
 	return out, true
@@ -186,7 +216,8 @@ func avoidedPeers(pod *corev1.Pod) []string {
 	return strings.FieldsFunc(pod.Annotations[v1alpha1.AnnotationExcludedPeers], func(r rune) bool { return r == ',' })
 }
 
-// restrictionsChanged reports whether the data residency rules have changed since a pod was steered.
+// restrictionsChanged reports whether the data residency rules or the terms of peers have changed since a pod was
+// steered.
 func (s Set) restrictionsChanged(pod *corev1.Pod) bool {
 	kept := s.KeptAtHome(&pod.Spec) != ""
 	if _, wasKept := pod.Labels[v1alpha1.LabelKeptAtHome]; wasKept {
@@ -200,5 +231,5 @@ func (s Set) restrictionsChanged(pod *corev1.Pod) bool {
 	if kept && s.mayOffload(pod, Steered{Policy: pod.Annotations[v1alpha1.AnnotationPolicy], Tolerations: pod.Spec.Tolerations}) {
 		return true
 	}
-	return !slices.Equal(avoidedPeers(pod), s.toleratedExcludedPeers(pod.Spec.Tolerations))
+	return !slices.Equal(avoidedPeers(pod), s.forNewPod(pod).toleratedExcludedPeers(pod.Spec.Tolerations))
 }

@@ -38,7 +38,7 @@ type Steered struct {
 // steer is Steer without data residency rules.
 func (s Set) steer(pod *corev1.Pod) (Steered, bool) {
 	r := s.ruleFor(pod.Labels)
-	if c, ok := s.MigrationPlacement(pod); ok && !r.isNever() && !c.YieldsToPolicy() {
+	if c, ok := s.governingPlacement(pod); ok {
 		out := c.steer(pod)
 		if c.Divided || c.Place != "" {
 			out.relaxSpread(pod, topologyKeys()...)

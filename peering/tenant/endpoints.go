@@ -23,6 +23,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/runtime/fairqueue"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -111,32 +112,15 @@ func (f *HomeEndpoints) reachabilityCheck(origin string) func(discoveryv1.Endpoi
 
 // Run processes EndpointSlices until ctx is done, and waits for its workers.
 func (f *HomeEndpoints) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	wg.Go(func() { f.slices.Run(ctx) })
-	for range 4 {
-		wg.Go(func() {
-			for f.processNextItem(ctx) {
-			}
-		})
-	}
-	<-ctx.Done()
-	f.queue.ShutDown()
-	wg.Wait()
-}
-
-func (f *HomeEndpoints) processNextItem(ctx context.Context) bool {
-	name, quit := f.queue.Get()
-	if quit {
-		return false
-	}
-	defer f.queue.Done(name)
-	if err := f.sync(ctx, name); err != nil && ctx.Err() == nil {
-		f.log.Debug("readiness of reflected endpoints not updated", zap.Stringer("endpointslice", name), zap.Error(err))
-		f.queue.AddRateLimited(name)
-		return true
-	}
-	f.queue.Forget(name)
-	return true
+	loop.RunAll(ctx, f.slices.Run, loop.Workers[types.NamespacedName]{
+		Queue: f.queue, Count: 4,
+		Reconcile: func(ctx context.Context, name types.NamespacedName) (time.Duration, error) {
+			return 0, f.sync(ctx, name)
+		},
+		OnError: func(name types.NamespacedName, _ int, err error) {
+			f.log.Debug("readiness of reflected endpoints not updated", zap.Stringer("endpointslice", name), zap.Error(err))
+		},
+	}.Run)
 }
 
 func (f *HomeEndpoints) sync(ctx context.Context, name types.NamespacedName) error {

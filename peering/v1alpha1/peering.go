@@ -390,6 +390,10 @@ type PeeringStatus struct {
 	// +optional
 	OpenServices OpenServices `json:"openServices,omitempty"`
 
+	// podRestrictions describes which pods the peer refuses. Set only with borrow.
+	// +optional
+	PodRestrictions *PodRestrictions `json:"podRestrictions,omitempty"`
+
 	// violations lists up to 20 namespaces that have objects in the peer although a data residency rule forbids it.
 	// `spillway audit` lists all of them. Set only with borrow.
 	// +optional

@@ -221,6 +221,17 @@ const (
 	TenantPriorityExpendable TenantPriority = "Expendable"
 )
 
+// PodRestrictions are the terms of a provider that a pod can violate. An empty field refuses no pod, or is unknown.
+type PodRestrictions struct {
+	// podSecurity is the Pod Security Standard that the pods must meet.
+	// +optional
+	PodSecurity PodSecurityLevel `json:"podSecurity,omitempty"`
+
+	// volumes is the provider's share.volumes.
+	// +optional
+	Volumes TenantVolumes `json:"volumes,omitempty"`
+}
+
 // PodSecurityLevel is a level of the Pod Security Standards.
 type PodSecurityLevel string
 

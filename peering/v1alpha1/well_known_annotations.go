@@ -91,12 +91,12 @@ const (
 	// "west=2026-01-02T15:04:05Z" and are comma-separated, oldest first. A pool follows its peer, as in "west/gpu".
 	AnnotationBurst = "spillway.dev/burst"
 
-	// AnnotationTakeBack requests that a pod whose twin has no node is deleted, so that its controller creates a
+	// AnnotationTakeBack requests that a pod whose twin cannot start is deleted, so that its controller creates a
 	// replacement elsewhere. It has no effect once the twin is scheduled. Its value explains why.
 	AnnotationTakeBack = "spillway.dev/take-back"
 
 	// AnnotationExcludedPeers is a comma-separated list of the peers that the pod's node affinity excludes because of
-	// AnnotationPeerSelector.
+	// AnnotationPeerSelector, or because they would refuse the pod.
 	AnnotationExcludedPeers = "spillway.dev/excluded-peers"
 
 	// AnnotationMoving holds the previous state of a pod with LabelMoving, as the JSON of placement.Moving.
@@ -175,7 +175,7 @@ const (
 	// AnnotationMaxGrace is the maximum termination grace period, in seconds. If absent, there is no limit.
 	AnnotationMaxGrace = "spillway.dev/max-grace-period-seconds"
 
-	// AnnotationVolumes is the effective share.volumes. If absent, any volume is allowed.
+	// AnnotationVolumes is the effective share.volumes. If absent, any volume is allowed. Virtual nodes have it too.
 	AnnotationVolumes = "spillway.dev/volumes"
 
 	// AnnotationEndpointRanges lists the CIDRs under which the provider sees the tenant's cluster, and

@@ -14,12 +14,14 @@ const (
 // ReasonNodeDeleted is the reason of the Ready condition that a provider sets on the twins of a deleted Node.
 const ReasonNodeDeleted = "NodeDeleted"
 
-// Reasons of PodConditionOffloaded for a pod that waits for capacity in the peer.
+// Reasons of PodConditionOffloaded for a pod that may be taken back.
 const (
 	// ReasonTwinUnschedulable means that the provider's scheduler finds no node for the twin.
 	ReasonTwinUnschedulable = "Unschedulable"
 	// ReasonTwinRefused means that the provider rejects the twin, for example because the tenant's quota is exceeded.
 	ReasonTwinRefused = "RefusedByProvider"
+	// ReasonTwinCannotStart means that the twin has a node, which fails to pull an image, mount a volume or create a container.
+	ReasonTwinCannotStart = "CannotStart"
 )
 
 // Condition types of ServiceExports and ServiceImports.

@@ -139,8 +139,10 @@ const (
 	// SetNameserver6 is the IPv6 counterpart of SetNameserver4.
 	SetNameserver6 = "[fd53:7069:6c6c::53]:5383"
 
-	// MaxSlots is the maximum number of gateway slots.
+	// MaxSlots is the number of gateway slots that have keys, and that a peer may announce.
 	MaxSlots = 8
+	// MaxActiveGateways is the number of slots that can carry traffic. Further gateways stand by.
+	MaxActiveGateways = 7
 
 	// MaxViolations is the maximum length of a Peering's status.violations.
 	MaxViolations = 20

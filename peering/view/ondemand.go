@@ -3,6 +3,8 @@ package view
 import (
 	"context"
 	"sync"
+
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 )
 
 // onDemand runs a task only while this node needs it, such as a watch that only gateways have.
@@ -13,12 +15,7 @@ type onDemand struct {
 func newOnDemand() onDemand { return onDemand{make(chan struct{}, 1)} }
 
 // wake makes run check again whether the task is needed. It does not block.
-func (d onDemand) wake() {
-	select {
-	case d.wakeCh <- struct{}{}:
-	default:
-	}
-}
+func (d onDemand) wake() { loop.Trigger(d.wakeCh) }
 
 // run runs task while needed returns true, until ctx is done. Two runs of task never overlap.
 func (d onDemand) run(ctx context.Context, needed func() bool, task func(context.Context)) {

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 )
 
 // Drain keeps the kubelet APIs of a terminating process running after their nodes have stopped, so that streams can
@@ -49,10 +51,7 @@ func (d *Drain) add(n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.requests += n; d.requests == 0 && n < 0 {
-		select {
-		case d.idle <- struct{}{}:
-		default:
-		}
+		loop.Trigger(d.idle)
 	}
 	return d.requests
 }

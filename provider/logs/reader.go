@@ -14,6 +14,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
+
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 )
 
 // maxTime is later than any line.
@@ -61,10 +63,7 @@ func (r *containerReader) update(pod *corev1.Pod) {
 		r.pod = pod
 		r.cancelStaleStreamLocked()
 	}
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
+	loop.Trigger(r.changed)
 }
 
 func (r *containerReader) latest() (pod *corev1.Pod, deleted bool) {

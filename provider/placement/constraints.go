@@ -10,8 +10,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	schedulingcorev1 "k8s.io/component-helpers/scheduling/corev1"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/podaffinity"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // unscheduledGrace is how long a pod may be unscheduled before a PVC that does not always prevent scheduling is reported.
@@ -31,22 +33,18 @@ func (c *candidatePod) hasConstraints() bool {
 		slices.ContainsFunc(c.Spec.TopologySpreadConstraints, isHardSpread) || c.hasClaims()
 }
 
+// isRefusedSomewhere reports whether a pod that may still be sent to a peer violates the terms of one.
+func (p *pass) isRefusedSomewhere(c *candidatePod) bool {
+	return c.policy != nil && !Ready(c.Pod.Pod) && slices.ContainsFunc(p.snapshot.restrictions, func(r v1alpha1.PodRestrictions) bool {
+		return fit.CheckRestrictions(c.Pod.Pod, r).Cause != fit.None
+	})
+}
+
 // conflict explains why a pod cannot run on a virtual node that its selectors and tolerations allow. It returns "" if
 // no reason is known.
 func (p *pass) conflict(c *candidatePod, n *node) string {
-	if c.hasClaims() {
-		return "has no devices for the pod's resource claims"
-	}
-	if peer := c.Volumes.Peer; peer != "" && peer != n.peer {
-		return "does not have the pod's volume"
-	}
-	if !c.Volumes.AllowsNode(n.Labels) {
-		return "is not in the allowedTopologies of the StorageClass of the pod's PVC"
-	}
-	for _, spread := range c.Spec.TopologySpreadConstraints {
-		if isHardSpread(spread) && !hasLabel(n, spread.TopologyKey) {
-			return fmt.Sprintf("lacks the label %s of the pod's topology spread constraint", spread.TopologyKey)
-		}
+	if o := fit.CheckVirtual(c.Pod.Pod, c.Volumes, n.Node); o.Cause != fit.None {
+		return o.Message
 	}
 	return p.affinityConflict(c, n)
 }
@@ -147,14 +145,18 @@ func (p *pass) reportVolumes(c *candidatePod) bool {
 	return true
 }
 
-// reportMisfit explains an unschedulable pod without a burst policy that has resource claims or is too large. The
-// scheduler reports the latter as a mismatch of the node affinity.
+// reportMisfit explains an unschedulable pod without a burst policy that has resource claims, would be refused, or is too
+// large. The scheduler reports the last two as a mismatch of the node affinity.
 func (p *pass) reportMisfit(c *candidatePod) {
 	if c.unschedulableCondition() == nil || c.KeptAtHome != "" {
 		return
 	}
 	var gaps []string
 	for _, n := range p.snapshot.virtual {
+		if o := fit.CheckRestrictions(c.Pod.Pod, fit.RestrictionsOf(n.Node)); o.Cause != fit.None && !c.PeersOnly {
+			gaps = append(gaps, o.Describe(n.place))
+			continue
+		}
 		if p.snapshot.ineligibleReason(c.shape.podClass, n) != "" {
 			continue
 		}

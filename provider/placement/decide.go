@@ -50,7 +50,7 @@ type pass struct {
 	out       Outcome
 
 	takenBack, takenNow map[string]Return // History.TakenBack, and what this pass adds to it
-	overdue             map[string]bool   // by takeBackKey: a twin has had no node for too long
+	overdue             map[string]bool   // by takeBackKey: a twin has been pending for too long
 
 	matches    map[string][]*candidatePod // cache of affinityMatches
 	namespaces map[string]labels.Set      // cache of namespaceLabels
@@ -138,7 +138,7 @@ func (p *pass) newCandidate(pod Pod) *candidatePod {
 		c.policy = p.policies[pod.Policy]
 	}
 	c.shape = p.snapshot.shape(pod.Pod, p.snapshot.requests(pod), false)
-	c.constrained = c.hasConstraints()
+	c.constrained = c.hasConstraints() || p.isRefusedSomewhere(c)
 	if c.KeptAtHome == "" && !c.PeersOnly && c.Volumes.HomeOnly() {
 		c.KeptAtHome = c.Volumes.String()
 	}

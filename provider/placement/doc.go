@@ -49,7 +49,7 @@ type Pod struct {
 	// Migrating is true if a Migration places the pod. Its requests count, but the only decision made for it is Bind.
 	Migrating bool
 	// Steered is true if a policy or a Migration may send the pod to a peer, PeersOnly if its policy has when: Always.
-	// They are needed for pods that are not bound, and for those whose twin is unschedulable or was refused.
+	// They are needed for pods that are not bound, and for those whose twin is pending.
 	Steered, PeersOnly bool
 	// Group identifies, within its namespace, the pods that must run in one place; it is empty for a single pod. GroupSize
 	// is how many pods make the group complete, or -1 while that is unknown.
@@ -97,7 +97,7 @@ const (
 	Bind Action = "Bind"
 	// ComeHome moves a pod out of its peer, usually because home has capacity.
 	ComeHome Action = "ComeHome"
-	// TakeBack deletes a pod whose twin has no node, so that its replacement can run where there is capacity.
+	// TakeBack deletes a pod whose twin is pending, so that its replacement can run elsewhere.
 	TakeBack Action = "TakeBack"
 	// Follow allows a pod where its volumes are: in Decision.Peer, or at home. A gated pod is also restricted to that place.
 	Follow Action = "Follow"

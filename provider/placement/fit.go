@@ -9,12 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 	nodeutil "k8s.io/component-helpers/node/util"
-	schedulingcorev1 "k8s.io/component-helpers/scheduling/corev1"
-	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -22,15 +20,16 @@ import (
 // nodeSnapshot indexes the nodes for one call of Decide. It stores resources as vectors instead of maps, and pods with
 // equal requirements share a podShape.
 type nodeSnapshot struct {
-	resources resourceIndex
-	exclusive []exclusiveResource // the last entries of resources
-	nodes     []node              // sorted by name
-	home      []int               // local nodes that accept pods
-	virtual   []*node             // sorted by peer, then in the order of borrow.pools
-	peers     map[string][]*node  // virtual, by peer
-	byName    map[string]int
-	classes   map[string]*podClass
-	shapes    map[string]*podShape
+	resources    resourceIndex
+	exclusive    []exclusiveResource // the last entries of resources
+	nodes        []node              // sorted by name
+	home         []int               // local nodes that accept pods
+	virtual      []*node             // sorted by peer, then in the order of borrow.pools
+	peers        map[string][]*node  // virtual, by peer
+	byName       map[string]int
+	restrictions []v1alpha1.PodRestrictions // of the virtual nodes, without duplicates
+	classes      map[string]*podClass
+	shapes       map[string]*podShape
 }
 
 // node is a Node with its allocatable resources. unavailable explains why it accepts no pods, if so.
@@ -69,13 +68,11 @@ func (n *node) startsWithin() time.Duration {
 
 // podClass is the node requirements of a pod, other than resources.
 type podClass struct {
-	id          int
-	affinity    nodeaffinity.RequiredNodeAffinity
-	tolerations []corev1.Toleration
-	features    []string // features that a virtual node must declare
-	home        []int    // local nodes that the class may run on
-	total       vector   // the total allocatable resources of those nodes
-	ineligible  []string // cache of ineligibleReason, parallel to nodeSnapshot.virtual
+	id           int
+	requirements fit.Requirements
+	home         []int    // local nodes that the class may run on
+	total        vector   // the total allocatable resources of those nodes
+	ineligible   []string // cache of ineligibleReason, parallel to nodeSnapshot.virtual
 }
 
 // podShape is a podClass with resource requests.
@@ -94,7 +91,7 @@ func newNodeSnapshot(in Input) *nodeSnapshot {
 	b.nodes = make([]node, len(nodes))
 	for i, n := range nodes {
 		b.nodes[i] = node{
-			Node: n, index: i, peer: n.Labels[v1alpha1.LabelPeer], unavailable: unavailableReason(n), allocatable: b.allocatable(n),
+			Node: n, index: i, peer: n.Labels[v1alpha1.LabelPeer], unavailable: fit.CheckAvailable(n).Message, allocatable: b.allocatable(n),
 		}
 		b.byName[n.Name] = i
 		if b.nodes[i].peer != Home {
@@ -116,6 +113,9 @@ func (b *nodeSnapshot) addVirtual(n *node) {
 		if t.Key == v1alpha1.TaintPool {
 			n.pool = t.Value
 		}
+	}
+	if r := fit.RestrictionsOf(n.Node); !slices.Contains(b.restrictions, r) {
+		b.restrictions = append(b.restrictions, r)
 	}
 	b.describePool(n)
 	b.virtual = append(b.virtual, n)
@@ -154,20 +154,6 @@ func NodeReady(n *corev1.Node) *corev1.NodeCondition {
 	return ready
 }
 
-// unavailableReason explains why a node accepts no pods, or returns "".
-func unavailableReason(n *corev1.Node) string {
-	if n.Spec.Unschedulable {
-		return "is cordoned"
-	}
-	if NodeReady(n) == nil || n.DeletionTimestamp != nil {
-		return "is not Ready"
-	}
-	if _, down := n.Annotations[v1alpha1.AnnotationTunnelDown]; down {
-		return "has a tunnel that is down"
-	}
-	return ""
-}
-
 // shape returns the shape of a pod. With ignorePeer, it ignores the pod's selector for a peer and its pool, which
 // gives the shape of the pod's replacement.
 func (b *nodeSnapshot) shape(pod *corev1.Pod, requests vector, ignorePeer bool) *podShape {
@@ -194,12 +180,9 @@ func (b *nodeSnapshot) classOf(pod *corev1.Pod) *podClass {
 	key := classKey(pod)
 	c := b.classes[key]
 	if c == nil {
-		c = &podClass{
-			id: len(b.classes), affinity: requiredAffinity(pod), tolerations: pod.Spec.Tolerations,
-			total: make(vector, len(b.resources)), features: requiredFeatures(pod),
-		}
+		c = &podClass{id: len(b.classes), requirements: fit.RequirementsOf(pod), total: make(vector, len(b.resources))}
 		for _, i := range b.home {
-			if b.mismatchReason(c, i) == "" {
+			if c.requirements.Check(b.nodes[i].Node).Cause == fit.None {
 				c.home = append(c.home, i)
 				c.total.add(b.nodes[i].allocatable, 1)
 			}
@@ -209,28 +192,10 @@ func (b *nodeSnapshot) classOf(pod *corev1.Pod) *podClass {
 	return c
 }
 
-// requiredAffinity returns a pod's node selector and affinity without the requirements on size labels. Those only repeat
-// its requests, which are checked with a more useful message.
-func requiredAffinity(pod *corev1.Pod) nodeaffinity.RequiredNodeAffinity {
-	affinity := pod.Spec.Affinity.DeepCopy()
-	if affinity != nil && affinity.NodeAffinity != nil && affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
-		for _, term := range affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
-			for i, e := range term.MatchExpressions {
-				if nodepool.IsSizeLabel(e.Key) && e.Operator == corev1.NodeSelectorOpGt { // only virtual nodes have the label
-					term.MatchExpressions[i] = corev1.NodeSelectorRequirement{
-						Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpExists,
-					}
-				}
-			}
-		}
-	}
-	return nodeaffinity.NewRequiredNodeAffinity(pod.Spec.NodeSelector, affinity)
-}
-
 // classKey returns a key that is equal for pods that may run on the same nodes.
 func classKey(pod *corev1.Pod) string {
 	var key strings.Builder
-	key.WriteString(strings.Join(requiredFeatures(pod), ",") + "|")
+	key.WriteString(strings.Join(fit.RequiredFeatures(pod), ",") + "|")
 	for _, name := range slices.Sorted(maps.Keys(pod.Spec.NodeSelector)) {
 		fmt.Fprintf(&key, "%s=%s,", name, pod.Spec.NodeSelector[name])
 	}
@@ -248,38 +213,13 @@ func classKey(pod *corev1.Pod) string {
 }
 
 // Tolerated reports whether Spillway adds a toleration for a taint when it sends a pod to a virtual node.
-func Tolerated(t *corev1.Taint) bool {
-	return t.Key == v1alpha1.TaintVirtualNode || t.Key == v1alpha1.TaintPool || t.Key == corev1.TaintNodeNetworkUnavailable
-}
-
-// mismatchReason explains why a class may not run on node i regardless of capacity, or returns "".
-func (b *nodeSnapshot) mismatchReason(c *podClass, i int) string {
-	n := &b.nodes[i]
-	if ok, err := c.affinity.Match(n.Node); err != nil || !ok {
-		return "does not match the pod's node selector or affinity"
-	}
-	blocksScheduling := func(t *corev1.Taint) bool {
-		return (t.Effect == corev1.TaintEffectNoSchedule || t.Effect == corev1.TaintEffectNoExecute) &&
-			(n.peer == Home || !Tolerated(t))
-	}
-	taint, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, c.tolerations,
-		blocksScheduling, true)
-	if untolerated {
-		return "has the taint " + taint.Key + ", which the pod does not tolerate"
-	}
-	for _, feature := range c.features {
-		if n.peer != Home && !slices.Contains(n.Status.DeclaredFeatures, feature) {
-			return "does not declare the feature " + feature + ", which the pod needs"
-		}
-	}
-	return ""
-}
+func Tolerated(t *corev1.Taint) bool { return fit.IsSpillwayTaint(t) }
 
 // ineligibleReason explains why a class may not run on a virtual node now regardless of capacity, or returns "".
 func (b *nodeSnapshot) ineligibleReason(c *podClass, n *node) string {
 	if c.ineligible == nil {
 		for _, v := range b.virtual {
-			c.ineligible = append(c.ineligible, cmp.Or(v.unavailable, b.mismatchReason(c, v.index)))
+			c.ineligible = append(c.ineligible, cmp.Or(v.unavailable, c.requirements.Check(v.Node).Message))
 		}
 	}
 	return c.ineligible[n.ordinal]

@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 )
 
 // exclusiveResource is something that only one pod per node can have: a host port, or the slot among pods with
@@ -34,7 +36,7 @@ func newExclusiveResources(pods []Pod) []exclusiveResource {
 		if pods[i].Policy < 0 && pendingTwin(pod) == nil {
 			continue // the scheduler places it
 		}
-		for _, term := range selfAntiAffinityTerms(pod) {
+		for _, term := range fit.SelfAntiAffinity(pod) {
 			name := corev1.ResourceName(fmt.Sprintf("another pod of %s/%s", pod.Namespace, metav1.FormatLabelSelector(term.LabelSelector)))
 			selector, err := metav1.LabelSelectorAsSelector(term.LabelSelector)
 			if _, known := found[name]; known || err != nil {
@@ -67,22 +69,6 @@ func hostPorts(pod *corev1.Pod) map[corev1.ResourceName]bool {
 			protocol := p.Protocol
 			protocol = cmp.Or(protocol, corev1.ProtocolTCP)
 			out[corev1.ResourceName(fmt.Sprintf("host port %s/%d", protocol, p.HostPort))] = true
-		}
-	}
-	return out
-}
-
-// selfAntiAffinityTerms returns the required anti-affinity terms that keep a pod off hosts with pods like itself. Other
-// anti-affinity is left to the scheduler.
-func selfAntiAffinityTerms(pod *corev1.Pod) (out []corev1.PodAffinityTerm) {
-	if pod.Spec.Affinity == nil || pod.Spec.Affinity.PodAntiAffinity == nil {
-		return nil
-	}
-	for _, term := range pod.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution {
-		selector, err := metav1.LabelSelectorAsSelector(term.LabelSelector)
-		own := len(term.Namespaces) == 0 || slices.Contains(term.Namespaces, pod.Namespace)
-		if term.TopologyKey == corev1.LabelHostname && err == nil && own && selector.Matches(labels.Set(pod.Labels)) {
-			out = append(out, term)
 		}
 	}
 	return out

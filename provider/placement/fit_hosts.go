@@ -9,6 +9,9 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/internal/rules/fit"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // hosts tracks the free resources of the provider's nodes behind one virtual node.
@@ -37,14 +40,12 @@ func (b *nodeSnapshot) describePool(n *node) {
 			n.hosts.groups = append(n.hosts.groups, hostGroup{free.Count, b.hostVector(free.Free, n.info.LargestNode)})
 		}
 	}
-	numHosts := int64(n.info.Nodes)
 	if n.info.CanGrow() {
-		n.hosts.newNode, numHosts = b.hostVector(n.info.Grows.NodeSize, nil), math.MaxInt32
+		n.hosts.newNode = b.hostVector(n.info.Grows.NodeSize, nil)
 	}
 	for i, s := range b.exclusive {
-		// Home's scheduler treats the virtual node as one host for host ports, and for anti-affinity if it has a host name.
-		if s.antiAffinity && !hasLabel(n, corev1.LabelHostname) {
-			n.allocatable[b.numRegular()+i] = numHosts
+		if s.antiAffinity {
+			n.allocatable[b.numRegular()+i] = fit.Hosts(n.Node, n.info)
 		}
 	}
 }
@@ -154,7 +155,7 @@ func (p *pass) reserveUnreported() {
 // progress ranks a pod on a virtual node: its twin has no node, it may have one, or it has started.
 func (c *candidatePod) progress() int {
 	switch {
-	case c.pendingTwin() != nil:
+	case c.pendingTwin() != nil && c.pendingTwin().Reason != v1alpha1.ReasonTwinCannotStart:
 		return 0
 	case c.Status.StartTime == nil:
 		return 1

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 )
 
@@ -111,10 +112,7 @@ func (p *pass) suits(b *batch, n *node) bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(b.pods, func(c *candidatePod) bool {
-		matches, err := c.shape.affinity.Match(n.Node)
-		return err != nil || !matches
-	})
+	return !slices.ContainsFunc(b.pods, func(c *candidatePod) bool { return c.shape.requirements.Check(n.Node).Cause == fit.Selector })
 }
 
 // whyNotAtHome returns why the pods of a group cannot all stay at home, or empty strings.

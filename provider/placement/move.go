@@ -1,11 +1,15 @@
 package placement
 
 import (
+	"encoding/json"
 	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // MovingSuffix is appended to a pod's pod-template-hash label by a Release, so that its ReplicaSet no longer selects
@@ -122,3 +126,16 @@ func CleanupMoves(w Workload, now time.Time) []Move {
 }
 
 const kindStatefulSet = "StatefulSet"
+
+// ControllerOf returns the controller that replaces a pod, if one does. That of a released pod is its former ReplicaSet.
+func ControllerOf(pod *corev1.Pod) (kind, name string, found bool) {
+	if Released(pod) {
+		var moving Moving
+		_ = json.Unmarshal([]byte(pod.Annotations[v1alpha1.AnnotationMoving]), &moving) // the name is only for messages
+		return "ReplicaSet", moving.Controller, true
+	}
+	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
+		return owner.Kind, owner.Name, true
+	}
+	return "", "", false
+}

@@ -27,7 +27,7 @@ const (
 	ReasonNotReadyAway    = "NotReadyAway"    // ComeHome: the pod is stuck in its peer and fits elsewhere
 	ReasonWithGroup       = "WithGroup"       // Overflow, Admit: the pod follows the other pods of its group
 	ReasonWaitingForGroup = "WaitingForGroup" // Wait: the pod's group is incomplete, or has no capacity where it is
-	ReasonNoNodeInPeer    = "NoNodeInPeer"    // TakeBack: the pod's twin is unschedulable or was refused
+	ReasonNoNodeInPeer    = "NoNodeInPeer"    // TakeBack: the pod's twin is unschedulable, was refused or cannot start
 	ReasonRepatriated     = "Repatriated"     // ComeHome: a user requested it
 
 	ReasonWaitingForTransfer = "WaitingForTransfer" // Wait: a VolumeTransfer is switching the volume of a PVC

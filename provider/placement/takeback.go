@@ -13,24 +13,40 @@ import (
 )
 
 const (
-	// takeBackTimeout is how long a twin may be without a node, in addition to the time that a new node takes.
+	// takeBackTimeout is how long a twin may be pending, in addition to the time that a new node takes.
 	takeBackTimeout = 30 * time.Second
 	// takeBackInterval is the pause after pods were taken back. Until their replacements exist, the capacity that those
 	// need would seem free.
 	takeBackInterval = 5 * time.Second
 )
 
-// pendingTwin returns the Offloaded condition of a pod whose twin is unschedulable or was refused, or nil.
+// pendingTwin returns the Offloaded condition of a pod whose twin is unschedulable, was refused or cannot start,
+// or nil.
 func pendingTwin(pod *corev1.Pod) *corev1.PodCondition {
 	for i := range pod.Status.Conditions {
 		cond := &pod.Status.Conditions[i]
-		if cond.Type == v1alpha1.PodConditionOffloaded && cond.Status == corev1.ConditionFalse &&
-			(cond.Reason == v1alpha1.ReasonTwinUnschedulable || cond.Reason == v1alpha1.ReasonTwinRefused) {
+		if cond.Type == v1alpha1.PodConditionOffloaded && cond.Status == corev1.ConditionFalse && pendingProblem(cond.Reason) != "" {
 			return cond
 		}
 	}
 	return nil
 }
+
+// pendingProblem describes a reason of the Offloaded condition for which a pod may be taken back, or returns "".
+func pendingProblem(reason string) string {
+	switch reason {
+	case v1alpha1.ReasonTwinUnschedulable:
+		return "has no node for it"
+	case v1alpha1.ReasonTwinRefused:
+		return "refuses it"
+	case v1alpha1.ReasonTwinCannotStart:
+		return "cannot start it"
+	}
+	return ""
+}
+
+// HasPendingTwin reports whether a pod's twin is unschedulable, was refused or cannot start.
+func HasPendingTwin(pod *corev1.Pod) bool { return pendingTwin(pod) != nil }
 
 func (c *candidatePod) pendingTwin() *corev1.PodCondition { return pendingTwin(c.Pod.Pod) }
 
@@ -40,7 +56,7 @@ func (c *candidatePod) isTakenBack() bool {
 	return found && c.location == atPeer
 }
 
-// canTakeBack reports whether the pod's twin has no node, and a replacement of the pod could run elsewhere.
+// canTakeBack reports whether the pod's twin is pending, and a replacement of the pod could run elsewhere.
 func (c *candidatePod) canTakeBack() bool {
 	if c.location != atPeer || c.pendingTwin() == nil || c.isTerminating() || c.Migrating {
 		return false
@@ -105,7 +121,8 @@ func (p *pass) loadTakeBacks() {
 	}
 }
 
-// takeBackDue returns when a pod with a pending twin has waited long enough. No node is added for a refused twin.
+// takeBackDue returns when a pod with a pending twin has waited long enough. Only an unschedulable twin waits for
+// a new node.
 func takeBackDue(c *candidatePod, doublings int) time.Time {
 	cond := c.pendingTwin()
 	due := later(cond.LastTransitionTime.Time, boundSince(c.Pod.Pod)).Add(takeBackTimeout << doublings)
@@ -203,10 +220,7 @@ func (p *pass) decideTakeBack(pods []*candidatePod, why string) {
 		if c.location != atPeer || c.isTakenBack() {
 			continue
 		}
-		problem := "has no node for it"
-		if c.pendingTwin().Reason == v1alpha1.ReasonTwinRefused {
-			problem = "refuses it"
-		}
+		problem := pendingProblem(c.pendingTwin().Reason)
 		key, repeats := takeBackKey(c, c.node), p.repeats(c)
 		p.takenNow[key] = Return{Last: p.in.Now, Failed: max(repeats, p.takenNow[key].Failed)}
 		p.decide(c, TakeBack, c.node, ReasonNoNodeInPeer, fmt.Sprintf("taken back: %s %s, and %s", c.node.place, problem, why))

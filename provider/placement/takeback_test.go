@@ -23,6 +23,7 @@ func TestDecide_TakeBack(t *testing.T) {
 		return History{TakenBack: map[string]Return{"uid-job spillway-cloud." + pool: {Last: noon().Add(-ago), Failed: failed}}}
 	}
 	refused := func(p *Pod) { p.Status.Conditions[0].Reason = v1alpha1.ReasonTwinRefused }
+	cannotStart := func(p *Pod) { p.Status.Conditions[0].Reason = v1alpha1.ReasonTwinCannotStart }
 	pvc := func(p *Pod) {
 		p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}}}
 	}
@@ -50,12 +51,16 @@ func TestDecide_TakeBack(t *testing.T) {
 		"exhaustion ends it": {home: "1", nodes: cloud(exhausted("4")), pods: hangs(1, time.Minute), want: taken},
 		"a refused twin": {home: "1", nodes: cloud(growing("4")), pods: hangs(1, time.Minute, refused), want: taken,
 			says: "refuses it"},
-		"an unreachable peer":    {home: "1", nodes: unreachable, pods: hangs(1, time.Minute)},
-		"a PVC":                  {home: "1", nodes: full, pods: hangs(1, time.Minute, pvc)},
-		"unknown controller":     {home: "1", nodes: full, pods: hangs(1, time.Minute, func(p *Pod) { p.OwnerReferences[0].Kind = "Workflow" })},
-		"no controller":          {home: "1", nodes: full, pods: hangs(1, time.Minute, func(p *Pod) { p.OwnerReferences = nil })},
-		"a Migration":            {home: "1", nodes: full, pods: hangs(1, time.Minute, func(p *Pod) { p.Migrating = true })},
-		"a template with a peer": {home: "1", nodes: full, pods: hangs(1, time.Minute, selecting(v1alpha1.LabelPeer, "cloud"))},
+		"a twin that cannot start": {home: "1", nodes: cloud(growing("4")), pods: hangs(1, time.Minute, cannotStart), want: taken,
+			says: "cannot start it"},
+		"one of Allowed":             {home: "1", nodes: full, pods: hangs(1, time.Minute, cannotStart, steered(false)), want: taken},
+		"one that fits nowhere else": {nodes: full, pods: hangs(1, time.Hour, cannotStart)},
+		"an unreachable peer":        {home: "1", nodes: unreachable, pods: hangs(1, time.Minute)},
+		"a PVC":                      {home: "1", nodes: full, pods: hangs(1, time.Minute, pvc)},
+		"unknown controller":         {home: "1", nodes: full, pods: hangs(1, time.Minute, func(p *Pod) { p.OwnerReferences[0].Kind = "Workflow" })},
+		"no controller":              {home: "1", nodes: full, pods: hangs(1, time.Minute, func(p *Pod) { p.OwnerReferences = nil })},
+		"a Migration":                {home: "1", nodes: full, pods: hangs(1, time.Minute, func(p *Pod) { p.Migrating = true })},
+		"a template with a peer":     {home: "1", nodes: full, pods: hangs(1, time.Minute, selecting(v1alpha1.LabelPeer, "cloud"))},
 
 		"Allowed, to home":         {home: "1", nodes: full, pods: hangs(1, time.Minute, steered(false)), want: taken},
 		"Always, not to home":      {home: "1", nodes: full, pods: hangs(1, time.Minute, steered(true))},

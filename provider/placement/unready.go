@@ -28,6 +28,9 @@ func WhyNotReady(pod *corev1.Pod) string {
 	for _, c := range pod.Status.Conditions {
 		unscheduled := c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable
 		if c.Status == corev1.ConditionFalse && (unscheduled || c.Type == v1alpha1.PodConditionOffloaded) {
+			if c.Reason == v1alpha1.ReasonTwinCannotStart {
+				return formatReason(c.Message, "") // it begins with the reason of the kubelet
+			}
 			return formatReason(c.Reason, c.Message)
 		}
 	}

@@ -152,7 +152,7 @@ func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set)
 			out.Volumes = set.Volumes(pod)
 		}
 	}
-	if _, sent := pod.Annotations[v1alpha1.AnnotationBurst]; sent && out.Policy >= 0 && !out.Migrating && g.peers[pod.Spec.NodeName] != "" {
+	if out.Policy >= 0 && g.peers[pod.Spec.NodeName] != "" && set.StaysInPeer(pod) == "" {
 		out.Movable, out.Settled = b.movable(g, pod)
 	}
 	out.Stays = b.obstacles.reasonFor(pod.UID)
@@ -203,7 +203,7 @@ func isPinnedToNode(pod *corev1.Pod) bool {
 // movable reports whether a controller would replace the pod, and whether that controller has all replicas Ready.
 func (b *burstController) movable(g *burstInput, pod *corev1.Pod) (movable, settled bool) {
 	owner := metav1.GetControllerOf(pod)
-	if owner == nil || owner.Kind != "ReplicaSet" && owner.Kind != "StatefulSet" || hasPVC(pod) {
+	if owner == nil { // it is moving already
 		return false, false
 	}
 	settled, known := g.settled[owner.UID]
@@ -217,11 +217,6 @@ func (b *burstController) movable(g *burstInput, pod *corev1.Pod) (movable, sett
 	settled = hasAllReplicasReady(w)
 	g.settled[owner.UID] = settled
 	return true, settled
-}
-
-// hasPVC reports whether a pod uses a PVC that outlives it. The volume would pull the replacement to the same place.
-func hasPVC(pod *corev1.Pod) bool {
-	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil })
 }
 
 // hasAllReplicasReady reports whether a workload has enough Ready pods. Released pods count until they are evicted, so

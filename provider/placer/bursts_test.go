@@ -180,7 +180,7 @@ func TestBursts_CollectInput(t *testing.T) {
 		webPod("pinned", runsOn("spillway-west"), sentTo("west"), ownedBy("ReplicaSet", "pinned")),
 		webPod("db-0", runsOn("spillway-east"), sentTo("east"), ownedBy("StatefulSet", "db")),
 		webPod("db-1", runsOn("spillway-east"), sentTo("east"), ownedBy("StatefulSet", "db"), func(p *corev1.Pod) {
-			p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}}}
+			p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
 		}),
 	)
 	w.caches.workloads["web"] = placement.Workload{Replicas: 1, Members: []placement.Member{{Pod: w.caches.pods[5]}}}

@@ -2,7 +2,6 @@ package placer
 
 import (
 	"context"
-	"sync"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -12,6 +11,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -81,13 +81,7 @@ func onRelevantChange[T informer.Object](same func(before, after T) bool, change
 
 // Run runs the informers until ctx is done. Call it once.
 func (c *Caches) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){
-		c.nodes.Run, c.replicaSets.Run, c.deployments.Run, c.statefulSets.Run, c.pods.Run,
-	} {
-		wg.Go(func() { run(ctx) })
-	}
-	wg.Wait()
+	loop.RunAll(ctx, c.nodes.Run, c.replicaSets.Run, c.deployments.Run, c.statefulSets.Run, c.pods.Run)
 }
 
 // Synced reports whether all informers have synced. No decision may be made before that.

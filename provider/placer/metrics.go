@@ -14,7 +14,7 @@ var (
 	decisionsTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_placement_decisions_total",
 		Help: "Applied decisions for pending pods: overflow allows a pod in a peer, admit removes its scheduling gate, bind binds it " +
-			"to a virtual node for its pod affinity, take_back requests the replacement of a pod whose twin has no node, wait records why " +
+			"to a virtual node for its pod affinity, take_back requests the replacement of a pod whose twin is unschedulable, refused or cannot start, wait records why " +
 			"it is pending. The peer is empty unless the pod goes to one or leaves one.",
 		In: metrics.Controller, Labels: []string{"action", "peer"},
 	})

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -49,6 +50,7 @@ type migrationController struct {
 	caches    migrationCaches
 	mover     Mover
 	client    func(namespace string) client.Migrations
+	policies  func(namespace string) client.Policies
 	peerings  client.Peerings
 	transfers *transferState
 	clientErr error // set if a client could not be created
@@ -84,10 +86,11 @@ func newMigrationController(cfg Config, caches migrationCaches, mover Mover) *mi
 	migrations, errMigrations := client.NewMigrations(cfg.REST)
 	peerings, errPeerings := client.New(cfg.REST)
 	transfers, errTransfers := client.NewVolumeTransfers(cfg.REST)
-	if m.clientErr = cmp.Or(errMigrations, errPeerings, errTransfers); m.clientErr != nil {
+	policies, errPolicies := client.NewPolicies(cfg.REST)
+	if m.clientErr = cmp.Or(errMigrations, errPeerings, errTransfers, errPolicies); m.clientErr != nil {
 		return m
 	}
-	m.client, m.peerings, m.transfers = migrations, peerings, newTransferState(transfers, m.wake)
+	m.client, m.policies, m.peerings, m.transfers = migrations, policies, peerings, newTransferState(transfers, m.wake)
 	all := m.client("")
 	m.cache = informer.New(informer.Options[*v1alpha1.Migration]{
 		Name: "migrations", ListWatch: informer.ListWatch(all, all, nil), Changed: func(_, _ *v1alpha1.Migration) { m.wake() },
@@ -96,12 +99,7 @@ func newMigrationController(cfg Config, caches migrationCaches, mover Mover) *mi
 }
 
 // wake triggers a pass. It never blocks.
-func (m *migrationController) wake() {
-	select {
-	case m.wakeCh <- struct{}{}:
-	default:
-	}
-}
+func (m *migrationController) wake() { loop.Trigger(m.wakeCh) }
 
 // run reconciles Migrations until ctx is done, and waits for its goroutines.
 func (m *migrationController) run(ctx context.Context) {
@@ -310,7 +308,7 @@ func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, 
 		}
 	}
 	if mg.Status.StartTime == nil && mg.Status.CompletionTime == nil && !mg.Spec.Paused && !mg.Spec.Rollback {
-		v.Verdict = m.check(ctx, mg, pass)
+		v.Verdict = m.check(ctx, mg)
 	}
 	v.Gate, v.Restarted = m.gates.view(mg)
 	v.Budget = m.refused[mg.UID]

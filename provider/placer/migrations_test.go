@@ -33,6 +33,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/reachability/reachabilitytest"
 	"github.com/spillway-dev/spillway/internal/runtime/informer/informertest"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -88,6 +89,9 @@ func newMigrationFixture(t *testing.T, replicas int32, spec v1alpha1.MigrationSp
 		}
 	}
 	c.client.PrependReactor("patch", "pods", c.patchPod)
+	c.client.PrependReactor("list", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
+		return true, &corev1.PodList{Items: state.Values(c.pods)}, nil
+	})
 	for range replicas {
 		c.create()
 	}
@@ -106,7 +110,8 @@ func (c *migrationFixture) restart() {
 	c.m = newMigrationController(Config{Client: c.client, REST: &rest.Config{}, Policies: fixturePolicies{c},
 		Events: c.events, Log: zap.NewNop(), Clock: c.clock}, c, c)
 	c.m.client = func(string) client.Migrations { return fakeMigrationClient{c: c} }
-	c.m.loadNetwork = c.network.Load
+	c.m.policies = func(string) client.Policies { return noPolicies{} }
+	c.m.peerings, c.m.transfers.client, c.m.loadNetwork = noPeerings{}, noTransfers{}, c.network.Load
 	c.t.Cleanup(c.m.gates.shutdown)
 }
 
@@ -252,6 +257,22 @@ func (fixturePolicies) Notify(func(string)) func()      { return func() {} }
 type fakeMigrationClient struct {
 	client.Migrations
 	c *migrationFixture
+}
+
+func (m fakeMigrationClient) List(context.Context, metav1.ListOptions) (*v1alpha1.MigrationList, error) {
+	return &v1alpha1.MigrationList{Items: []v1alpha1.Migration{*m.c.mg}}, nil
+}
+
+type noPolicies struct{ client.Policies }
+
+func (noPolicies) List(context.Context, metav1.ListOptions) (*v1alpha1.OffloadPolicyList, error) {
+	return &v1alpha1.OffloadPolicyList{}, nil
+}
+
+type noTransfers struct{ client.VolumeTransfers }
+
+func (noTransfers) List(context.Context, metav1.ListOptions) (*v1alpha1.VolumeTransferList, error) {
+	return &v1alpha1.VolumeTransferList{}, nil
 }
 
 func (m fakeMigrationClient) Patch(_ context.Context, name string, _ types.PatchType, patch []byte,
@@ -541,7 +562,7 @@ func TestMigrations_Run(t *testing.T) {
 	m := newMigrationController(Config{Client: c.client, REST: &rest.Config{Host: server.URL},
 		Policies: fixturePolicies{c}, Events: c.events, Log: zap.NewNop(),
 		Clock: clock.RealClock{}}, c, c)
-	m.loadNetwork = c.network.Load
+	m.policies, m.peerings, m.transfers.client, m.loadNetwork = c.m.policies, noPeerings{}, noTransfers{}, c.network.Load
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	done := make(chan struct{})
 	go func() { defer close(done); m.run(ctx) }()

@@ -179,30 +179,6 @@ func (m *migrationController) readRoutes(ctx context.Context, s *migration.Stora
 	return nil
 }
 
-// readStorage reads the input for the checks of a Migration with spec.volumes.
-func (m *migrationController) readStorage(ctx context.Context, namespace string) (*migration.Storage, error) {
-	opts := metav1.ListOptions{}
-	pvcs, err := m.cfg.Client.CoreV1().PersistentVolumeClaims(namespace).List(ctx, opts)
-	if err != nil {
-		return nil, fmt.Errorf("list PVCs of %s: %w", namespace, err)
-	}
-	pvs, err := m.cfg.Client.CoreV1().PersistentVolumes().List(ctx, opts)
-	if err != nil {
-		return nil, fmt.Errorf("list persistentvolumes: %w", err)
-	}
-	jobs, err := m.cfg.Client.BatchV1().Jobs(namespace).List(ctx, opts)
-	if err != nil {
-		return nil, fmt.Errorf("list jobs of %s: %w", namespace, err)
-	}
-	s := &migration.Storage{PVCs: pvcs.Items, PVs: pvs.Items, Jobs: jobs.Items}
-	if autoscalers, err := m.cfg.Client.AutoscalingV2().HorizontalPodAutoscalers(namespace).List(ctx, opts); err == nil {
-		s.Autoscalers = autoscalers.Items
-	} else if !isUnavailable(err) {
-		return nil, fmt.Errorf("list horizontalpodautoscalers of %s: %w", namespace, err)
-	}
-	return s, m.readRoutes(ctx, s)
-}
-
 // assignments returns the places of a Migration's gated pods. A pod with PVCs gets one only if live reads agree.
 func (m *migrationController) assignments(ctx context.Context, mg *v1alpha1.Migration, workloads []placement.Workload) []migration.Assignment {
 	set, live := m.cfg.Policies.Set(mg.Namespace), map[types.UID]volumes.Verdict{}

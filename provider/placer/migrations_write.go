@@ -2,7 +2,6 @@ package placer
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -13,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/runtime/statuspatch"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 	"github.com/spillway-dev/spillway/provider/placement/migration"
@@ -21,12 +22,7 @@ import (
 // patchStatus writes a status if the Migration is unchanged, and returns the updated Migration.
 func (m *migrationController) patchStatus(ctx context.Context, mg *v1alpha1.Migration,
 	status v1alpha1.MigrationStatus) (*v1alpha1.Migration, error) {
-	patch, err := statusPatch(mg, status)
-	if err != nil {
-		return nil, err
-	}
-	updated, err := m.client(mg.Namespace).Patch(ctx, mg.Name, types.MergePatchType, patch,
-		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, "status")
+	updated, err := statuspatch.Replace(ctx, m.client(mg.Namespace), mg, mg.Status, status)
 	if err != nil {
 		return nil, fmt.Errorf("patch status of migration %s/%s: %w", mg.Namespace, mg.Name, err)
 	}
@@ -36,34 +32,6 @@ func (m *migrationController) patchStatus(ctx context.Context, mg *v1alpha1.Migr
 	}
 	m.written[mg.UID] = writtenStatus{supersedes: supersedes, migration: updated}
 	return updated, nil
-}
-
-// statusPatch returns a merge patch that replaces a Migration's status, and removes the fields that are no longer set.
-func statusPatch(mg *v1alpha1.Migration, status v1alpha1.MigrationStatus) ([]byte, error) {
-	fields := func(s v1alpha1.MigrationStatus) (map[string]any, error) {
-		out := map[string]any{}
-		text, err := json.Marshal(s)
-		if err != nil {
-			return nil, fmt.Errorf("encode status of migration %s/%s: %w", mg.Namespace, mg.Name, err)
-		}
-		return out, json.Unmarshal(text, &out)
-	}
-	before, err := fields(mg.Status)
-	if err != nil {
-		return nil, err
-	}
-	after, err := fields(status)
-	if err != nil {
-		return nil, err
-	}
-	for name := range before {
-		if _, ok := after[name]; !ok {
-			after[name] = nil
-		}
-	}
-	return json.Marshal(map[string]any{
-		"metadata": map[string]any{"resourceVersion": mg.ResourceVersion, "uid": mg.UID}, "status": after,
-	})
 }
 
 // recordEvents records Events and metrics for a status change.
@@ -103,7 +71,7 @@ func eventType(s v1alpha1.MigrationStatus) string {
 }
 
 // check runs the checks for a Migration that has not started. It returns nil if they cannot run now.
-func (m *migrationController) check(ctx context.Context, mg *v1alpha1.Migration, pass migrationPass) *migration.Verdict {
+func (m *migrationController) check(ctx context.Context, mg *v1alpha1.Migration) *migration.Verdict {
 	now := m.cfg.Clock.Now()
 	if at, ok := m.checkFailedAt[mg.UID]; ok && now.Sub(at) < checkRetryDelay {
 		return nil
@@ -113,7 +81,7 @@ func (m *migrationController) check(ctx context.Context, mg *v1alpha1.Migration,
 	if m.cfg.Policies.Set(mg.Namespace).Empty() {
 		return nil
 	}
-	in, err := m.checkInput(ctx, mg, pass)
+	in, err := m.checkInput(ctx, mg)
 	if err != nil {
 		m.checkFailed(ctx, mg, err)
 		return nil
@@ -139,59 +107,18 @@ func (m *migrationController) checkFailed(ctx context.Context, mg *v1alpha1.Migr
 	}
 }
 
-// checkInput reads the input of migration.Check. It lists from the API server, once per Migration, because a refusal is
-// final and must account for objects that were applied together with the Migration.
-func (m *migrationController) checkInput(ctx context.Context, mg *v1alpha1.Migration, pass migrationPass) (migration.Input, error) {
-	set := m.cfg.Policies.Set(mg.Namespace)
-	in := migration.Input{Name: mg.Name, Spec: mg.Spec, Nodes: m.caches.Nodes(), Pods: m.caches.Pods(), Policy: set.For,
-		Residency: set, Volumes: set.Volumes}
-	for _, other := range pass.all {
-		if other.Namespace == mg.Namespace {
-			in.Others = append(in.Others, other)
-		}
+// checkInput reads the input of migration.Check, once for each Migration.
+func (m *migrationController) checkInput(ctx context.Context, mg *v1alpha1.Migration) (migration.Input, error) {
+	live := state.NewLive(ctx, state.Clients{Kube: m.cfg.Client, Peerings: m.peerings, Policies: m.policies, Migrations: m.client,
+		VolumeTransfers: m.transfers.client, LoadNetwork: m.loadNetwork})
+	in := state.MigrationInput(live, mg, state.Placement{Policies: m.cfg.Policies.Set(mg.Namespace), Nodes: m.caches.Nodes(), Pods: m.caches.Pods()})
+	if in.Storage != nil {
+		in.Storage.Disabled = !m.cfg.Transfers || !live.HasVolumeTransfers()
 	}
-	ns, opts := mg.Namespace, metav1.ListOptions{}
-	var err error
-	if in.Namespace, err = m.cfg.Client.CoreV1().Namespaces().Get(ctx, ns, metav1.GetOptions{}); err != nil {
-		return in, fmt.Errorf("get namespace %s: %w", ns, err)
+	if live.Err() == nil && (in.Namespace == nil || mg.Spec.Volumes != nil && in.Storage == nil) {
+		return in, fmt.Errorf("namespace %s or its volumes cannot be read", mg.Namespace)
 	}
-	deployments, err := m.cfg.Client.AppsV1().Deployments(ns).List(ctx, opts)
-	if err != nil {
-		return in, fmt.Errorf("list deployments of %s: %w", ns, err)
-	}
-	sets, err := m.cfg.Client.AppsV1().StatefulSets(ns).List(ctx, opts)
-	if err != nil {
-		return in, fmt.Errorf("list statefulsets of %s: %w", ns, err)
-	}
-	crons, err := m.cfg.Client.BatchV1().CronJobs(ns).List(ctx, opts)
-	if err != nil {
-		return in, fmt.Errorf("list cronjobs of %s: %w", ns, err)
-	}
-	budgets, err := m.cfg.Client.PolicyV1().PodDisruptionBudgets(ns).List(ctx, opts)
-	if err != nil {
-		return in, fmt.Errorf("list poddisruptionbudgets of %s: %w", ns, err)
-	}
-	quotas, err := m.cfg.Client.CoreV1().ResourceQuotas(ns).List(ctx, opts)
-	if err != nil {
-		return in, fmt.Errorf("list resourcequotas of %s: %w", ns, err)
-	}
-	services, err := m.cfg.Client.CoreV1().Services(ns).List(ctx, opts)
-	if err != nil {
-		return in, fmt.Errorf("list services of %s: %w", ns, err)
-	}
-	in.Deployments, in.StatefulSets, in.CronJobs = deployments.Items, sets.Items, crons.Items
-	in.Budgets, in.Quotas, in.Services = budgets.Items, quotas.Items, services.Items
-	if mg.Spec.Volumes != nil {
-		if in.Storage, err = m.readStorage(ctx, ns); err != nil {
-			return in, err
-		}
-	}
-	if !mg.Spec.To.Home {
-		if in.Network, err = m.loadNetwork(ctx, ns); err != nil && !mg.Spec.AllowUnreachable {
-			return in, fmt.Errorf("check load balancers and network policies: %w", err)
-		}
-	}
-	return in, nil
+	return in, live.Err()
 }
 
 // assign places the gated pods of a Migration's workloads and removes their gates.

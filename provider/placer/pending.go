@@ -82,14 +82,13 @@ func needsPlacer(set policy.Set, pod *corev1.Pod) bool {
 	return v.HomeOnly() || v.Peer != "" && isUnschedulable(pod)
 }
 
-// waitingSince returns since when a steered pod, or its twin, has had no node. A pod in a peer counts only if a
+// waitingSince returns since when a steered pod has had no node, or its twin has been pending. A pod in a peer counts only if a
 // controller could replace it.
 func (p *Placer) waitingSince(pod *corev1.Pod) (since time.Time, waits bool) {
 	c := conditionOf(pod, corev1.PodScheduled)
 	if waits = isUnschedulable(pod); !waits {
 		c = conditionOf(pod, v1alpha1.PodConditionOffloaded)
-		waits = (c.Reason == v1alpha1.ReasonTwinUnschedulable || c.Reason == v1alpha1.ReasonTwinRefused) &&
-			metav1.GetControllerOfNoCopy(pod) != nil
+		waits = placement.HasPendingTwin(pod) && metav1.GetControllerOfNoCopy(pod) != nil
 	}
 	return c.LastTransitionTime.Time, waits && pod.DeletionTimestamp == nil && isSteered(p.cfg.Policies.Set(pod.Namespace), pod)
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/peering/v1alpha1/client"
@@ -116,11 +117,7 @@ func (p *Placer) Run(ctx context.Context) {
 	b.sweep = func(ctx context.Context) (bool, error) {
 		return Sweep(ctx, caches, sweepMover{b}, m.isMoving, p.cfg.Clock.Now())
 	}
-	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){caches.Run, b.groups.run, b.run, m.run, monitor.run} {
-		wg.Go(func() { run(ctx) })
-	}
-	wg.Wait()
+	loop.RunAll(ctx, caches.Run, b.groups.run, b.run, m.run, monitor.run)
 }
 
 // waitUntilNeeded returns true once there are pods to place, and false when ctx is done.
@@ -198,9 +195,4 @@ type notifier struct{ ch chan struct{} }
 func newNotifier() *notifier { return &notifier{ch: make(chan struct{}, 1)} }
 
 // notify never blocks.
-func (b *notifier) notify() {
-	select {
-	case b.ch <- struct{}{}:
-	default:
-	}
-}
+func (b *notifier) notify() { loop.Trigger(b.ch) }

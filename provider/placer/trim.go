@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -102,10 +103,25 @@ func trimContainer(c corev1.Container) corev1.Container {
 	if i := slices.IndexFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return len(m.BindMountOptions) > 0 }); i >= 0 {
 		mounts = append(mounts, c.VolumeMounts[i]) // requires a node feature, as restart rules can
 	}
-	return corev1.Container{
+	out := corev1.Container{
 		Name: c.Name, Image: c.Image, Resources: c.Resources, RestartPolicy: c.RestartPolicy, Ports: ports,
-		RestartPolicyRules: c.RestartPolicyRules, VolumeMounts: mounts,
+		RestartPolicyRules: c.RestartPolicyRules, VolumeMounts: mounts, SecurityContext: c.SecurityContext,
 	}
+	if hasHandlerWithHost(&c) {
+		out.LivenessProbe, out.ReadinessProbe, out.StartupProbe, out.Lifecycle = c.LivenessProbe, c.ReadinessProbe, c.StartupProbe, c.Lifecycle
+	}
+	return out
+}
+
+// hasHandlerWithHost reports whether a probe or hook of a container names a host, which Pod Security forbids.
+func hasHandlerWithHost(c *corev1.Container) bool {
+	hasHost := func(http *corev1.HTTPGetAction, tcp *corev1.TCPSocketAction) bool {
+		return http != nil && http.Host != "" || tcp != nil && tcp.Host != ""
+	}
+	inHook := func(h *corev1.LifecycleHandler) bool { return h != nil && hasHost(h.HTTPGet, h.TCPSocket) }
+	inProbe := func(p *corev1.Probe) bool { return p != nil && hasHost(p.HTTPGet, p.TCPSocket) }
+	return inProbe(c.LivenessProbe) || inProbe(c.ReadinessProbe) || inProbe(c.StartupProbe) ||
+		c.Lifecycle != nil && (inHook(c.Lifecycle.PostStart) || inHook(c.Lifecycle.PreStop))
 }
 
 // trimNode keeps the fields that the scheduling rules read, and the capacity of a pool whatever its size.
@@ -195,7 +211,7 @@ func samePodCondition(a, b corev1.PodCondition) bool {
 
 // sameNode ignores heartbeat times.
 func sameNode(a, b *corev1.Node) bool {
-	return a.Spec.Unschedulable == b.Spec.Unschedulable && maps.Equal(a.Labels, b.Labels) &&
+	return a.Spec.Unschedulable == b.Spec.Unschedulable && maps.Equal(a.Labels, b.Labels) && fit.RestrictionsOf(a) == fit.RestrictionsOf(b) &&
 		a.Annotations[v1alpha1.AnnotationCapacity] == b.Annotations[v1alpha1.AnnotationCapacity] &&
 		a.Annotations[v1alpha1.AnnotationTunnelDown] == b.Annotations[v1alpha1.AnnotationTunnelDown] &&
 		a.DeletionTimestamp.Equal(b.DeletionTimestamp) && equality.Semantic.DeepEqual(a.Spec.Taints, b.Spec.Taints) &&

@@ -44,14 +44,14 @@ func setCondition(list []corev1.PodCondition, c corev1.PodCondition) []corev1.Po
 
 // desiredConditions returns the conditions that local should have. Existing conditions keep their order and new ones
 // are appended.
-func desiredConditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed int64, now time.Time) []corev1.PodCondition {
-	unschedulable := unschedulableCondition(local, twin, now)
+func desiredConditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed int64, env Env) []corev1.PodCondition {
+	pending := pendingCondition(local, twin, env)
 	have := local.Status.Conditions
 	list := make([]corev1.PodCondition, 0, len(have)+len(twin.Status.Conditions)+1)
 	for i := range have {
 		if have[i].Type == v1alpha1.PodConditionOffloaded {
-			if unschedulable != nil {
-				list = append(list, *unschedulable)
+			if pending != nil {
+				list = append(list, *pending)
 			}
 		} else if !isKubeletCondition(have[i].Type) {
 			list = append(list, localCondition(local, twin, i, observed))
@@ -68,8 +68,8 @@ func desiredConditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed 
 			list = append(list, *c)
 		}
 	}
-	if unschedulable != nil {
-		list = setCondition(list, *unschedulable)
+	if pending != nil {
+		list = setCondition(list, *pending)
 	}
 	if c := disruptionCondition(local, twin, phase, observed); c != nil {
 		list = setCondition(list, *c)
@@ -151,9 +151,14 @@ func applyReadinessGates(local *corev1.Pod, ready corev1.PodCondition) corev1.Po
 	return ready
 }
 
-// unschedulableCondition returns the Offloaded condition while the provider's scheduler cannot place the twin, and nil
-// otherwise.
-func unschedulableCondition(local, twin *corev1.Pod, now time.Time) *corev1.PodCondition {
+// pendingCondition returns the Offloaded condition while the provider's scheduler cannot place the twin or its kubelet
+// cannot start it, and nil otherwise.
+func pendingCondition(local, twin *corev1.Pod, env Env) *corev1.PodCondition {
+	now := env.Now
+	if why := StartFailure(local, twin, env); why != "" && !now.IsZero() {
+		message := LocalizeMessage(why, twin.Namespace, local.Namespace)
+		return new(notOffloadedCondition(local, v1alpha1.ReasonTwinCannotStart, message, metav1.NewTime(now)))
+	}
 	remote := Condition(twin.Status.Conditions, corev1.PodScheduled)
 	if remote == nil || remote.Status != corev1.ConditionFalse || remote.Reason != corev1.PodReasonUnschedulable {
 		return nil

@@ -91,6 +91,9 @@ type Env struct {
 	// Patch holds the overrides for twins in this peer. It applies only when a twin is created.
 	Patch TwinPatch
 
+	// SandboxFailure is the last result of SandboxFailure for the pod's twin, if any.
+	SandboxFailure string
+
 	// Terms are the provider's requirements for twins.
 	Terms Terms
 

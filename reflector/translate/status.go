@@ -36,7 +36,7 @@ func PodStatus(local, twin *corev1.Pod, env Env) corev1.PodStatus {
 	s.Resize = from.Resize
 	s.AllocatedResources = from.AllocatedResources
 	s.Resources = from.Resources
-	s.Conditions = desiredConditions(local, twin, s.Phase, s.ObservedGeneration, env.Now)
+	s.Conditions = desiredConditions(local, twin, s.Phase, s.ObservedGeneration, env)
 	if slices.Contains(env.Skip, SubresourceResize) {
 		// The twin's kubelet has not seen the resize. Without this condition, clients would consider it complete.
 		s.Conditions = setCondition(s.Conditions, corev1.PodCondition{
@@ -55,7 +55,7 @@ func finalStatus(local, twin *corev1.Pod, env Env) corev1.PodStatus {
 		return s
 	}
 	copyContainerStatuses(&s, local, twin)
-	s.Conditions = desiredConditions(local, twin, s.Phase, s.ObservedGeneration, env.Now)
+	s.Conditions = desiredConditions(local, twin, s.Phase, s.ObservedGeneration, env)
 	return s
 }
 

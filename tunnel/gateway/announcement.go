@@ -7,7 +7,7 @@ import (
 	"errors"
 )
 
-// MaxSlots is the maximum number of gateway slots.
+// MaxSlots is the number of slots that an announcement can claim.
 const MaxSlots = 8
 
 // announcement is the state that a member publishes about itself. It fits in memberlist's 512 bytes of metadata.

@@ -84,3 +84,8 @@ func ReadID(ctx context.Context, c *Cluster) error {
 	c.ID = id
 	return nil
 }
+
+// ProbeStep is Probe as a step of a command.
+func ProbeStep(ctx context.Context, c *Cluster, steps *console.Steps) error {
+	return steps.Run("the API server answers", func() (string, error) { return c.Server, Probe(ctx, c) })
+}

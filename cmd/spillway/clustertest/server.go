@@ -145,6 +145,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		s.issueInvitationToken(w, r)
 	case strings.HasSuffix(path, "/proxy/report"):
 		s.proxyReport(w, r)
+	case r.URL.Query().Has("sendInitialEvents"): // informers then list
+		writeError(w, http.StatusBadRequest, metav1.StatusReasonBadRequest, "streaming lists are not supported")
 	case r.Method == http.MethodGet && !named && r.URL.Query().Has("watch"):
 		s.watch(w, r, collection, resource)
 	case r.Method == http.MethodGet && !named:

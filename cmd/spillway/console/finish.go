@@ -1,10 +1,14 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
 )
 
 // Failure marks a runtime error of a command. All other errors are usage errors.
@@ -25,6 +29,38 @@ func AsFailure(err error) error {
 type commandResult interface {
 	// Ended records the steps and the error of the command. failure is nil on success.
 	Ended(s *Steps, failure *JSONError)
+}
+
+// Outcome has the fields that the results of commands with steps share. A result embeds it last.
+type Outcome struct {
+	OK      bool       `json:"ok"`
+	Changed bool       `json:"changed"` // something was written to a cluster
+	Steps   []Step     `json:"steps"`
+	Error   *JSONError `json:"error,omitempty"`
+	Seconds float64    `json:"seconds"`
+}
+
+// Ended records the steps and the error of the command.
+func (o *Outcome) Ended(s *Steps, failure *JSONError) {
+	*o = Outcome{OK: failure == nil, Changed: s.Changed, Steps: append([]Step{}, s.Done...), Error: failure, Seconds: Seconds(s.Elapsed())}
+}
+
+// ResultVar adds the flag --output of a command with steps.
+func ResultVar(flags *pflag.FlagSet, format *string) {
+	flags.StringVarP(format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+}
+
+// CheckRunFlags validates --timeout and --output of a command with steps.
+func CheckRunFlags(timeout time.Duration, format string) error {
+	return cmp.Or(CheckTimeout(timeout), CheckFormat(format, FormatJSON, FormatYAML))
+}
+
+// CheckTimeout validates --timeout.
+func CheckTimeout(timeout time.Duration) error {
+	if timeout <= 0 {
+		return Usagef("Use a duration like 60s or 5m.", "--timeout %s must be positive", timeout)
+	}
+	return nil
 }
 
 // JSONError is the form of an error in JSON and YAML output.

@@ -93,8 +93,8 @@ func (o *options) complete() error {
 			return err
 		}
 	}
-	if o.timeout <= 0 {
-		return console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", o.timeout)
+	if err := console.CheckTimeout(o.timeout); err != nil {
+		return err
 	}
 	o.hasRemote = o.remote != cluster.KubeconfigRef{}
 	o.remote = cluster.RemoteRef(o.local, o.remote)

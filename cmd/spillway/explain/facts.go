@@ -10,8 +10,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
-	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -51,7 +51,7 @@ type podFacts struct {
 	dependencies   []Dependency
 	related        []Dependency           // objects copied for the pod that its spec does not reference
 	hiddenServices []translate.ServiceRef // referenced Services that pods in peers cannot resolve
-	hidden         *peerings.Hidden       // why those Services are hidden; nil if unknown
+	hidden         *state.Hidden          // why those Services are hidden; nil if unknown
 	events         []corev1.Event         // Events of the pod
 	volumes        volumes.Verdict        // zero also if the user may not read volumes
 	pvcWarnings    []corev1.Event         // Warning Events of the PVCs, if the pod has not started

@@ -18,7 +18,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
-	"github.com/spillway-dev/spillway/peering/policy"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -125,9 +125,6 @@ func suggestName(kind, name string, otherNamespaces, siblings []string) string {
 
 // gatherHome reads the facts from the pod's own cluster.
 func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err error) {
-	if f.namespace, err = cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().Get(ctx, f.pod.Namespace, metav1.GetOptions{})); err != nil {
-		return cluster.WrapError(c, "read namespace "+f.pod.Namespace, err)
-	}
 	if f.pod.Spec.NodeName != "" {
 		f.node, err = cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().Get(ctx, f.pod.Spec.NodeName, metav1.GetOptions{}))
 		if f.nodeGone = apierrors.IsNotFound(err); f.nodeGone {
@@ -137,85 +134,40 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 			return cluster.WrapError(c, "read node "+f.pod.Spec.NodeName, err)
 		}
 	}
-	nodes, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer}))
-	if err != nil {
-		return cluster.WrapError(c, "list the virtual nodes", err)
+	live := c.Read(ctx)
+	if f.gatherRules(live); live.Err() != nil {
+		return live.Err()
 	}
-	if nodes != nil {
-		f.virtualNodes = nodes.Items
-	}
-	if err := f.gatherPolicies(ctx, c); err != nil {
-		return err
-	}
-	if err := f.gatherPeerings(ctx, c); err != nil {
-		return err
-	}
-	if err := f.gatherResidency(ctx, c); err != nil {
-		return err
+	if alive, why, err := cluster.ControllerAlive(ctx, c, false); err == nil && !alive {
+		f.controllerDown = why
 	}
 	if f.events, err = listPodEvents(ctx, c, f.pod); err != nil {
 		return err
 	}
-	if err := f.gatherVolumes(ctx, c); err != nil {
+	if err := f.gatherPVCWarnings(ctx, c); err != nil {
 		return err
 	}
 	f.dependencies = podDependencies(&f.pod.Spec)
 	forEachParallel(f.dependencies, func(n *Dependency) { n.Home = getPresence(ctx, c, f.pod.Namespace, *n, "") })
-	if err := f.gatherHiddenServices(ctx, c); err != nil {
+	if err := f.gatherHiddenServices(ctx, c, live); err != nil {
 		return err
 	}
 	f.traffic = f.checkTraffic(ctx, c)
 	return f.gatherRelated(ctx, c)
 }
 
-// gatherPolicies reads the OffloadPolicies and Migrations of the pod's namespace. Missing CRDs are not an error.
-func (f *podFacts) gatherPolicies(ctx context.Context, c *cluster.Cluster) error {
-	list, err := cluster.IgnoreForbidden(c.Policies(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(c, "list OffloadPolicies", err)
-	}
-	var policies []*v1alpha1.OffloadPolicy
-	if list != nil {
-		for i := range list.Items {
-			policies = append(policies, &list.Items[i])
-		}
-	}
-	migrationList, err := cluster.IgnoreForbidden(c.Migrations(f.pod.Namespace).List(ctx, metav1.ListOptions{}))
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(c, "list Migrations", err)
-	}
-	var migrations []*v1alpha1.Migration
-	if migrationList != nil {
-		for i := range migrationList.Items {
-			migrations = append(migrations, &migrationList.Items[i])
-		}
-	}
-	f.policies = policy.NewSet(policies, migrations)
-	return nil
-}
-
-// gatherPeerings reads the Peerings that borrow, finds the one for the pod's node, and checks that the controller is
-// running.
-func (f *podFacts) gatherPeerings(ctx context.Context, c *cluster.Cluster) error {
-	list, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
-	if err != nil {
-		return cluster.WrapError(c, "list Peerings", err)
-	}
-	if f.peeringsListed = list != nil; f.peeringsListed {
-		for i := range list.Items {
-			if list.Items[i].Spec.Borrow != nil {
-				f.providers = append(f.providers, list.Items[i])
-			}
-		}
-	}
+// gatherRules reads what decides where the pod may run, and finds the Peering of its node.
+func (f *podFacts) gatherRules(live *state.Live) {
+	f.namespace, _ = live.Namespace(f.pod.Namespace)
+	f.policies = state.PolicySet(live, f.pod.Namespace)
+	f.volumes = f.policies.Volumes(f.pod)
+	nodes, _ := live.VirtualNodes()
+	all, known := live.Peerings()
+	f.virtualNodes, f.peeringsListed = state.Values(nodes), known
+	f.providers = slices.DeleteFunc(state.Values(all), func(p v1alpha1.Peering) bool { return p.Spec.Borrow == nil })
 	if name := f.peerName(); name != "" {
 		f.peering = peerings.Find(f.providers, name)
 	}
-	alive, why, err := cluster.ControllerAlive(ctx, c, false)
-	if err == nil && !alive {
-		f.controllerDown = why
-	}
-	return nil
 }
 
 // listPodEvents lists the Events of a pod. It returns none if that is forbidden.

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
-	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -23,16 +23,13 @@ type hiddenService struct {
 }
 
 // gatherHiddenServices finds the hidden Services of a pod that is or may be offloaded.
-func (f *podFacts) gatherHiddenServices(ctx context.Context, c *cluster.Cluster) error {
+func (f *podFacts) gatherHiddenServices(ctx context.Context, c *cluster.Cluster, live *state.Live) error {
 	if allowed, _ := f.namespaceAllowsOffload(); !allowed && f.peerName() == "" || f.peeringsListed && len(f.providers) == 0 {
 		return nil
 	}
-	hidden, err := peerings.HiddenServices(ctx, c, peerings.TargetsOf(f.providers, f.virtualNodes, f.isCandidatePeer))
-	if err != nil {
-		return cluster.WrapError(c, "list the Services of other namespaces", err)
-	}
+	hidden := state.HiddenServices(live, state.TargetsOf(cluster.Pointers(f.providers), cluster.Pointers(f.virtualNodes), f.isCandidatePeer))
 	if hidden == nil {
-		return nil
+		return live.Err()
 	}
 	data := map[string]map[string]string{}
 	configMaps, _ := translate.References(&f.pod.Spec)

@@ -120,6 +120,9 @@ func (f podFacts) burstWaitMessage(attempts []burstAttempt) string {
 		len(f.pod.Spec.SchedulingGates) > 0 || f.volumes.HomeOnly() || f.transferMessage() != "" {
 		return ""
 	}
+	if _, allRefuse := f.refusals(); allRefuse {
+		return ""
+	}
 	after := defaultBurstAfter
 	burst := policy.Spec.Burst
 	if burst != nil && burst.After != nil {

@@ -1,28 +1,15 @@
 package explain
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
-
-// gatherResidency adds the data residency rules to the policies, as far as the user may read them.
-func (f *podFacts) gatherResidency(ctx context.Context, c *cluster.Cluster) (err error) {
-	namespace := cmp.Or(f.namespace, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.pod.Namespace}})
-	f.policies, err = peerings.Restrict(ctx, c, f.policies, namespace, f.providers)
-	return err
-}
 
 // keptByObject returns a message that names the Secret or ConfigMap that keeps the pod at home, or "" if none does. If
 // the user may not list Secrets, it falls back to the label and annotation that the webhook set.
@@ -84,7 +71,8 @@ func (f podFacts) exclusionAdvice() []string {
 	for _, m := range messages[:min(len(messages), maxNamed)] {
 		next = append(next, "A data residency rule applies: "+console.Sentence(m))
 	}
-	if excluded := f.pod.Annotations[v1alpha1.AnnotationExcludedPeers]; len(next) == 0 && excluded != "" {
+	refusals, _ := f.refusals()
+	if excluded := f.pod.Annotations[v1alpha1.AnnotationExcludedPeers]; len(next)+len(refusals) == 0 && excluded != "" {
 		next = append(next, fmt.Sprintf("When it was created, the annotation %s of its namespace excluded these peers: %s.",
 			residency.Annotation, excluded))
 	}

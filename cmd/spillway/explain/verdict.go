@@ -124,6 +124,10 @@ func (f podFacts) schedulingAdvice() []string {
 		return []string{"It stays at home: " + console.Sentence(why), f.unpinAdvice()}
 	}
 	next := append(f.constraintAdvice(), f.exclusionAdvice()...)
+	refusals, _ := f.refusals()
+	for _, why := range refusals[:min(len(refusals), 3)] {
+		next = append(next, "It would be refused: "+console.Sentence(why))
+	}
 	if f.volumes.Migrated {
 		return append(next, f.notReadyAdvice()...) // policies do not apply
 	}
@@ -212,7 +216,7 @@ func diagnoseLocal(f podFacts) *verdict {
 
 // localReason returns why the pod is on a real node.
 func (f podFacts) localReason() string {
-	switch {
+	switch refusals, allRefuse := f.refusals(); {
 	case f.peeringsListed && len(f.providers) == 0:
 		return "this cluster does not borrow from any peer"
 	case f.keptByVolume() != "":
@@ -223,6 +227,8 @@ func (f podFacts) localReason() string {
 		return f.allPeersExcludedMessage()
 	case f.keptByPolicy() != "":
 		return f.keptByPolicy()
+	case allRefuse && f.policies.For(f.pod.Labels) != nil:
+		return refusals[0]
 	case f.decisionMessage(placement.ReasonWithGroup) != "":
 		return f.decisionMessage(placement.ReasonWithGroup)
 	case f.burstMessage() != "":

@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -127,6 +128,10 @@ func diagnoseRejected(f podFacts) *verdict {
 			advice: []string{"Ask the provider which of its nodes have capacity and which taints they have; " +
 				f.flags.Spillway("status") + " shows the total that it offers. The twin starts " +
 				"automatically when there is capacity."}}
+	case v1alpha1.ReasonTwinCannotStart:
+		v := cmp.Or(diagnoseDependencies(f), diagnoseContainers(f), &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message)})
+		v.advice = append(v.advice, takeBack)
+		return v
 	case reasonVolumeLost, reasonVolumeUnavailable:
 		return &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message)}
 	case reasonPoolRemoved:

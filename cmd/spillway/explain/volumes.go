@@ -11,21 +11,13 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/rules/podaffinity"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// gatherVolumes reads how the pod's PVCs constrain its placement and, if it has not started, their Warning Events.
-func (f *podFacts) gatherVolumes(ctx context.Context, c *cluster.Cluster) error {
-	snapshot, err := peerings.ReadVolumes(ctx, c, f.pod.Namespace, &f.pod.Spec)
-	if err != nil {
-		return err
-	}
-	if snapshot != nil {
-		f.setVolumes(snapshot)
-	}
+// gatherPVCWarnings reads the Warning Events of the PVCs of a pod that has not started.
+func (f *podFacts) gatherPVCWarnings(ctx context.Context, c *cluster.Cluster) error {
 	if hasRun(f.pod) {
 		return nil
 	}
@@ -37,17 +29,6 @@ func (f *podFacts) gatherVolumes(ctx context.Context, c *cluster.Cluster) error 
 		f.pvcWarnings = append(f.pvcWarnings, events...)
 	}
 	return nil
-}
-
-// setVolumes records where the pod's PVCs let it run, and the peers that transferred volumes open for the namespace.
-func (f *podFacts) setVolumes(snapshot *volumes.Snapshot) {
-	var peers []string
-	for _, pv := range snapshot.PVs {
-		if peer, namespace := volumes.TransferredTo(pv); namespace == f.pod.Namespace {
-			peers = append(peers, peer)
-		}
-	}
-	f.volumes, f.policies = volumes.Check(snapshot, f.pod), f.policies.WithVolumes(snapshot).WithTransfers(nil, peers)
 }
 
 // listPVCWarnings lists the Warning Events of a PVC, excluding those of an earlier PVC of that name. It returns none if

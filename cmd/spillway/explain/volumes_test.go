@@ -111,3 +111,14 @@ func TestPodReport_Volumes(t *testing.T) {
 		}),
 	})
 }
+
+// setVolumes records where the pod's PVCs let it run, and the peers that transferred volumes open for the namespace.
+func (f *podFacts) setVolumes(snapshot *volumes.Snapshot) {
+	var peers []string
+	for _, pv := range snapshot.PVs {
+		if peer, namespace := volumes.TransferredTo(pv); namespace == f.pod.Namespace {
+			peers = append(peers, peer)
+		}
+	}
+	f.volumes, f.policies = volumes.Check(snapshot, f.pod), f.policies.WithVolumes(snapshot).WithTransfers(nil, peers)
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -96,7 +97,7 @@ type tenantNamespace struct {
 func newTenantNamespace(peer legacyPeer, home *homeNamespace) *tenantNamespace {
 	t := &tenantNamespace{peer: peer, home: home, referred: map[objectRef]bool{}, wanted: map[objectRef]bool{}, inUse: map[objectRef]bool{}}
 	disabled := func(kind residency.Kind, name string) bool { return home.objects[objectRef{kind, name}].disabled }
-	t.set = policy.NewSet(home.policies, home.migrations).Restrict(home.Namespace, []*v1alpha1.Peering{peer.peering}, disabled)
+	t.set = state.LegacySet(home.policies, home.migrations).Restrict(home.Namespace, []*v1alpha1.Peering{peer.peering}, disabled)
 	at := policy.VirtualNode{Peer: peer.peering.Name, Labels: peer.node.Labels}
 	// A peer that offers no node reports no labels either.
 	labelsKnown := peer.node.Labels[corev1.LabelArchStable] != "" || !peer.node.Status.Allocatable.Pods().IsZero()

@@ -125,8 +125,8 @@ func addReleaseFlags(flags *pflag.FlagSet, options *installOptions) {
 }
 
 func (w *installOptions) validate() error {
-	if w.timeout <= 0 {
-		return console.Usagef("Use a duration like 60s or 5m.", "--timeout %s must be positive", w.timeout)
+	if err := console.CheckTimeout(w.timeout); err != nil {
+		return err
 	}
 	if w.noTunnel && len(w.gatewayNodes) > 0 {
 		return console.Usagef("Use only one of them.", "--no-tunnel and --gateway-nodes are mutually exclusive")
@@ -136,20 +136,16 @@ func (w *installOptions) validate() error {
 
 // installResult is what install, upgrade and rollback print with -o json or yaml.
 type installResult struct {
-	Command   string             `json:"command"` // install, upgrade or rollback
-	OK        bool               `json:"ok"`
-	Changed   bool               `json:"changed"` // something was written to the cluster
-	DryRun    bool               `json:"dryRun,omitempty"`
-	Cluster   *cluster.Side      `json:"cluster,omitempty"`
-	Version   string             `json:"version,omitempty"`  // target chart version
-	From      string             `json:"from,omitempty"`     // previous chart version
-	Revision  int                `json:"revision,omitempty"` // of the Helm release
-	Preflight []console.Finding  `json:"preflight,omitempty"`
-	Gateways  []string           `json:"gateways,omitempty"` // nodes that were labelled
-	Objects   []plannedObject    `json:"objects,omitempty"`  // with --dry-run
-	Steps     []console.Step     `json:"steps"`
-	Error     *console.JSONError `json:"error,omitempty"`
-	Seconds   float64            `json:"seconds"`
+	Command   string            `json:"command"` // install, upgrade or rollback
+	DryRun    bool              `json:"dryRun,omitempty"`
+	Cluster   *cluster.Side     `json:"cluster,omitempty"`
+	Version   string            `json:"version,omitempty"`  // target chart version
+	From      string            `json:"from,omitempty"`     // previous chart version
+	Revision  int               `json:"revision,omitempty"` // of the Helm release
+	Preflight []console.Finding `json:"preflight,omitempty"`
+	Gateways  []string          `json:"gateways,omitempty"` // nodes that were labelled
+	Objects   []plannedObject   `json:"objects,omitempty"`  // with --dry-run
+	console.Outcome
 
 	// ObsoleteCopies are what the upgrade removes from peers. ObsoleteCopiesError says why they could not be listed.
 	ObsoleteCopies      []obsoleteCopy `json:"obsoleteCopies,omitempty"`
@@ -182,11 +178,6 @@ func (i *installRun) result() installResult {
 		result.From = i.current.Chart.Metadata.Version
 	}
 	return result
-}
-
-// Ended records the steps and the error of the command.
-func (r *installResult) Ended(s *console.Steps, failure *console.JSONError) {
-	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
 }
 
 func (i *installRun) run(parent context.Context) (err error) {

@@ -89,7 +89,7 @@ the revision could not read a credential, and says what to do.`,
 	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask for confirmation")
 	console.WaitVar(flags, &options.noWait)
 	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
-	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &options.format)
 	return cmd
 }
 

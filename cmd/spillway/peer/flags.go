@@ -173,7 +173,7 @@ func (f *peerFlags) register(cmd *cobra.Command) {
 		"namespaces whose exported Services both clusters use, such as shop,web, or '*' for all, or none (default: no change; for a new peering none)")
 	console.DryRunVar(flags, &f.dryRun, "only run the checks, and print the pools and the proposal, or with -o yaml the Peerings")
 	flags.DurationVar(&f.timeout, "timeout", time.Minute, "how long to wait for the virtual node and the tunnel")
-	flags.StringVarP(&f.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &f.format)
 }
 
 // registerShare registers the flags for spec.share, except those for pools.
@@ -219,8 +219,8 @@ func (f *peerFlags) parse() (peerOptions, error) {
 		local: f.local, remote: cluster.RemoteRef(f.local, f.remote), remoteServer: f.remoteServer, timeout: f.timeout, format: f.format,
 		name: f.name, consumerName: f.consumerName, nodeName: f.nodeName, dryRun: f.dryRun,
 	}
-	if f.timeout <= 0 {
-		return options, console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", f.timeout)
+	if err := console.CheckTimeout(f.timeout); err != nil {
+		return options, err
 	}
 	for _, err := range []error{console.CheckFormat(f.format, console.FormatJSON, console.FormatYAML), f.checkNames(),
 		f.parseShare(&options), f.parseTunnel(&options)} {

@@ -84,7 +84,7 @@ func (f *peerFlags) registerJoin(flags *pflag.FlagSet) {
 	console.DryRunVar(flags, &f.dryRun, "only run the checks and show the invitation, or with -o yaml print the Peering and the Secret")
 	flags.DurationVar(&f.timeout, "timeout", joinTimeout,
 		"how long to wait for the virtual node and the tunnel; 1h if the provider must enter an answer")
-	flags.StringVarP(&f.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &f.format)
 }
 
 func (f *peerFlags) parseJoin(args []string) (peerOptions, error) {

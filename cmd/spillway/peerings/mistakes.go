@@ -14,6 +14,9 @@ import (
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 )
 
+// metadataList is the Accept header that requests object metadata only, with no fallback to full objects.
+const metadataList = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+
 // Mistake is a label or annotation of a Namespace, Secret or ConfigMap that does not restrict as its author meant.
 type Mistake struct {
 	Kind      residency.Kind `json:"kind"`

@@ -111,7 +111,7 @@ func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Com
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &opts.local, nil)
 	flags.StringVarP(&opts.namespace, "namespace", "n", "", "namespace of the Service (default: that of the context)")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &opts.format)
 	return cmd
 }
 
@@ -122,7 +122,7 @@ func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *R
 	if err != nil {
 		return err
 	}
-	if err := s.Run("the API server answers", func() (string, error) { return c.Server, cluster.Probe(ctx, c) }); err != nil {
+	if err := cluster.ProbeStep(ctx, c, s); err != nil {
 		return err
 	}
 	client, err := mcsclient.NewForConfig(c.Config)

@@ -12,6 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -101,21 +102,11 @@ func (o *Objects) readPods(ctx context.Context, c *cluster.Cluster, p *v1alpha1.
 	return err
 }
 
-// readMoves reads the Migrations and the OffloadPolicies. An older installation may lack their CRDs.
+// readMoves reads the Migrations and the OffloadPolicies.
 func (o *Objects) readMoves(ctx context.Context, c *cluster.Cluster) error {
-	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(c, "list Migrations", err)
-	}
-	if migrations != nil {
-		o.Migrations = migrations.Items
-	}
-	policies, err := cluster.IgnoreForbidden(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(c, "list OffloadPolicies", err)
-	}
-	if policies != nil {
-		o.Policies = policies.Items
-	}
-	return nil
+	live := c.Read(ctx)
+	migrations, _ := live.Migrations(metav1.NamespaceAll)
+	policies, _ := live.Policies(metav1.NamespaceAll)
+	o.Migrations, o.Policies = state.Values(migrations), state.Values(policies)
+	return live.Err()
 }

@@ -68,8 +68,8 @@ fixes are listed below the table.
 			if len(args) == 1 {
 				opts.name = peerings.ParseName(args[0])
 			}
-			if opts.timeout <= 0 {
-				return console.Usagef("Use a duration like 60s or 5m.", "--timeout %s must be positive", opts.timeout)
+			if err := console.CheckTimeout(opts.timeout); err != nil {
+				return err
 			}
 			return console.AsFailure(runStatus(cmd.Context(), term, opts))
 		},

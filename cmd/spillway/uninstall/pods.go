@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
@@ -19,35 +18,23 @@ import (
 // deletePolicies deletes OffloadPolicies and Migrations while the controller can still remove its scheduling gate from
 // pods.
 func (u *uninstallRun) deletePolicies(ctx context.Context) error {
-	policies, err := u.home.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(u.home, "list OffloadPolicies", err)
+	live := u.home.Read(ctx).Required()
+	policies, _ := live.Policies(metav1.NamespaceAll)
+	migrations, _ := live.Migrations(metav1.NamespaceAll)
+	if live.Err() != nil {
+		return live.Err()
 	}
-	migrations, errMigrations := u.home.Migrations(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
-	if errMigrations != nil && !apierrors.IsNotFound(errMigrations) {
-		return cluster.WrapError(u.home, "list Migrations", errMigrations)
-	}
-	total := 0
-	if err == nil {
-		for i := range policies.Items {
-			p := &policies.Items[i]
-			total++
-			if err := u.checkDelete("OffloadPolicy "+p.Name,
-				u.home.Policies(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})); err != nil {
-				return err
-			}
+	for _, p := range policies {
+		if err := u.checkDelete("OffloadPolicy "+p.Name, u.home.Policies(p.Namespace).Delete(ctx, p.Name, metav1.DeleteOptions{})); err != nil {
+			return err
 		}
 	}
-	if errMigrations == nil {
-		for i := range migrations.Items {
-			m := &migrations.Items[i]
-			total++
-			if err := u.checkDelete("Migration "+m.Name,
-				u.home.Migrations(m.Namespace).Delete(ctx, m.Name, metav1.DeleteOptions{})); err != nil {
-				return err
-			}
+	for _, m := range migrations {
+		if err := u.checkDelete("Migration "+m.Name, u.home.Migrations(m.Namespace).Delete(ctx, m.Name, metav1.DeleteOptions{})); err != nil {
+			return err
 		}
 	}
+	total := len(policies) + len(migrations)
 	if total == 0 {
 		return nil
 	}

@@ -53,22 +53,13 @@ type uninstallRun struct {
 
 // uninstallResult is what uninstall prints with -o json or yaml.
 type uninstallResult struct {
-	Command   string             `json:"command"`
-	OK        bool               `json:"ok"`
-	Changed   bool               `json:"changed"` // something was written to the cluster
-	DryRun    bool               `json:"dryRun,omitempty"`
-	Cluster   *cluster.Side      `json:"cluster,omitempty"`
-	Version   string             `json:"version,omitempty"` // chart version that was installed
-	Inventory *inventory         `json:"traces,omitempty"`
-	Remains   []string           `json:"remains,omitempty"` // what could not be removed, and how to remove it later
-	Steps     []console.Step     `json:"steps"`
-	Error     *console.JSONError `json:"error,omitempty"`
-	Seconds   float64            `json:"seconds"`
-}
-
-// Ended records the steps and the error of the command.
-func (r *uninstallResult) Ended(s *console.Steps, failure *console.JSONError) {
-	r.OK, r.Error, r.Changed, r.Steps, r.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
+	Command   string        `json:"command"`
+	DryRun    bool          `json:"dryRun,omitempty"`
+	Cluster   *cluster.Side `json:"cluster,omitempty"`
+	Version   string        `json:"version,omitempty"` // chart version that was installed
+	Inventory *inventory    `json:"traces,omitempty"`
+	Remains   []string      `json:"remains,omitempty"` // what could not be removed, and how to remove it later
+	console.Outcome
 }
 
 // Command returns `spillway uninstall`.
@@ -116,13 +107,13 @@ both clusters, unless you use --discard-volumes. It never deletes a retained dis
 	console.DryRunVar(flags, &options.dryRun, "only print what would happen")
 	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask for confirmation")
 	flags.DurationVar(&options.timeout, "timeout", 5*time.Minute, "how long to wait")
-	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &options.format)
 	return cmd
 }
 
 func (w *uninstallOptions) validate() error {
-	if w.timeout <= 0 {
-		return console.Usagef("Use a duration like 60s or 5m.", "--timeout %s must be positive", w.timeout)
+	if err := console.CheckTimeout(w.timeout); err != nil {
+		return err
 	}
 	if w.pods != podsHome && w.pods != podsRefuse {
 		return console.Usagef("Use home or refuse.", "--pods %q is not valid", w.pods)

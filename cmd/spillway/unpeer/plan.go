@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
@@ -15,6 +14,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/provider/placement"
 )
 
 // podImpact is the effect of unpeering on the pods of the virtual nodes.
@@ -41,12 +41,12 @@ func predictPodImpact(pods []corev1.Pod) podImpact {
 	counts := map[string]int{}
 	for i := range pods {
 		pod := &pods[i]
-		owner := metav1.GetControllerOf(pod)
+		kind, name, replaced := placement.ControllerOf(pod)
 		switch {
 		case podstatus.IsTerminal(pod):
 			f.Finished++
-		case owner != nil:
-			counts[fmt.Sprintf("%s %s/%s", owner.Kind, pod.Namespace, owner.Name)]++
+		case replaced:
+			counts[fmt.Sprintf("%s %s/%s", kind, pod.Namespace, name)]++
 		default:
 			f.Lost = append(f.Lost, pod.Namespace+"/"+pod.Name)
 		}
@@ -64,7 +64,8 @@ func (f podImpact) checkSafe(peer string) error {
 	if len(f.Pending) == 0 {
 		return nil
 	}
-	return console.Problemf("Let them run elsewhere first, for example at home with when: Allowed in their OffloadPolicy; or continue anyway with --force.",
+	return console.Problemf("Let them run elsewhere first, for example at home with when: Allowed in their OffloadPolicy, or with spillway migrate --volumes if they have PVCs; "+
+		"or continue anyway with --force.",
 		"%s can run in %s only, and would stay Pending elsewhere: %s (%s)", console.Plural(len(f.Pending), "pod"), peer,
 		f.Pending[0].Pod, f.Pending[0].Reason)
 }

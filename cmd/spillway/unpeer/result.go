@@ -9,8 +9,6 @@ import (
 // unpeerResult is what unpeer prints with -o json or yaml.
 type unpeerResult struct {
 	Command  string              `json:"command"` // unpeer
-	OK       bool                `json:"ok"`
-	Changed  bool                `json:"changed"` // something was written to a cluster
 	DryRun   bool                `json:"dryRun,omitempty"`
 	Consumer *cluster.Side       `json:"consumer,omitempty"`
 	Provider *cluster.Side       `json:"provider,omitempty"`
@@ -19,12 +17,5 @@ type unpeerResult struct {
 	Imports  []importImpact      `json:"imports,omitempty"` // this cluster first
 	Volumes  []transfers.Blocker `json:"transferredVolumes,omitempty"`
 	Remains  []string            `json:"remains,omitempty"` // what could not be removed, and how to remove it later
-	Steps    []console.Step      `json:"steps"`
-	Error    *console.JSONError  `json:"error,omitempty"`
-	Seconds  float64             `json:"seconds"`
-}
-
-// Ended records the steps and the error of the command.
-func (o *unpeerResult) Ended(s *console.Steps, failure *console.JSONError) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
+	console.Outcome
 }

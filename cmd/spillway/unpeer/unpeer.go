@@ -122,7 +122,7 @@ spillway migrate rollback --discard-writes.`,
 		"abort volume transfers, and lose the data of transferred volumes whose only current copy is in the provider")
 	flags.BoolVarP(&options.yes, "yes", "y", false, "do not ask for confirmation")
 	flags.DurationVar(&options.Timeout, "timeout", 2*time.Minute, "how long to wait for the removal to finish")
-	flags.StringVarP(&options.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &options.format)
 	return cmd
 }
 
@@ -133,8 +133,8 @@ func (w *Options) complete() error {
 			return err
 		}
 	}
-	if w.Timeout <= 0 {
-		return console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", w.Timeout)
+	if err := console.CheckTimeout(w.Timeout); err != nil {
+		return err
 	}
 	w.remoteGiven = w.Remote != cluster.KubeconfigRef{}
 	w.Remote = cluster.RemoteRef(w.Local, w.Remote)

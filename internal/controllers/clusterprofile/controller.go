@@ -25,6 +25,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -67,10 +68,7 @@ func (c *Controller) Run(ctx context.Context) {
 			o.FieldSelector = fields.OneTermEqualSelector("metadata.name", crdName).String()
 		})),
 		Changed: func(_, _ *unstructured.Unstructured) {
-			select {
-			case changed <- struct{}{}:
-			default:
-			}
+			loop.Trigger(changed)
 		},
 	})
 	var wg sync.WaitGroup

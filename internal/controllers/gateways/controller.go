@@ -18,6 +18,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -97,12 +98,7 @@ func isAgentReady(pod *corev1.Pod) bool {
 	})
 }
 
-func (c *Controller) wake() {
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
-}
+func (c *Controller) wake() { loop.Trigger(c.changed) }
 
 // Run reconciles the gateways until ctx is done.
 func (c *Controller) Run(ctx context.Context) {

@@ -20,6 +20,7 @@ import (
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	"github.com/spillway-dev/spillway/internal/cost"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -96,10 +97,7 @@ func (m *Meter) OnPeeringChange(before, after *v1alpha1.Peering) {
 		clear(p.watches)
 	}
 	if p.needsLoad() {
-		select {
-		case m.wake <- struct{}{}:
-		default:
-		}
+		loop.Trigger(m.wake)
 	}
 	if before == nil || after == nil || before.UID != after.UID || before.Generation != after.Generation {
 		p.updateAll(m.cfg.Now())

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/runtime/eviction"
+	"github.com/spillway-dev/spillway/internal/runtime/statuspatch"
 	"github.com/spillway-dev/spillway/internal/transfer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -68,7 +69,6 @@ type objectClient[T any] interface {
 }
 
 func writeObject[T transfer.Object](ctx context.Context, client objectClient[T], step transfer.Step, o T) error {
-	var subresources []string
 	switch step.Kind {
 	case transfer.Create:
 		_, err := client.Create(ctx, o, metav1.CreateOptions{FieldManager: v1alpha1.FieldManager})
@@ -78,14 +78,15 @@ func writeObject[T transfer.Object](ctx context.Context, client objectClient[T],
 			Preconditions: &metav1.Preconditions{UID: new(o.GetUID()), ResourceVersion: new(o.GetResourceVersion())},
 		})
 	case transfer.PatchStatus:
-		subresources = []string{"status"}
+		old := step.Old.(*v1alpha1.VolumeTransfer)
+		_, err := statuspatch.Replace(ctx, client, old, old.Status, step.Object.(*v1alpha1.VolumeTransfer).Status)
+		return err
 	}
 	patch, err := guardedPatch(step.Old, o)
 	if err != nil {
 		return err
 	}
-	_, err = client.Patch(ctx, o.GetName(), types.MergePatchType, patch,
-		metav1.PatchOptions{FieldManager: v1alpha1.FieldManager}, subresources...)
+	_, err = client.Patch(ctx, o.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: v1alpha1.FieldManager})
 	return err
 }
 

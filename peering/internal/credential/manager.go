@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -147,10 +148,7 @@ func (m *Manager) Update(local, remote *v1alpha1.Peering) {
 	defer m.mu.Unlock()
 	if in != m.input {
 		m.input = in
-		select {
-		case m.wake <- struct{}{}:
-		default:
-		}
+		loop.Trigger(m.wake)
 	}
 }
 

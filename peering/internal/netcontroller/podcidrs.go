@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/podnet"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -37,7 +38,7 @@ func newPodCIDRTracker(cfg *Config) *podCIDRTracker {
 	return p
 }
 
-func (p *podCIDRTracker) changed() { notify(p.changes) }
+func (p *podCIDRTracker) changed() { loop.Trigger(p.changes) }
 
 func (p *podCIDRTracker) nodeChanged(name string, node *corev1.Node) {
 	if node != nil && node.Labels[v1alpha1.LabelPeer] != "" {

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/network"
 )
 
@@ -76,7 +77,7 @@ func (w *sampleWatcher) set(samples []sample) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.samples = samples
-	notify(w.updated)
+	loop.Trigger(w.updated)
 }
 
 // run keeps one watch per sample until ctx is canceled.
@@ -117,7 +118,7 @@ func (w *sampleWatcher) watchPod(ctx context.Context, want sample) {
 		ListWatch: informer.ListWatch(w.client, w.client.CoreV1().Pods(want.namespace), func(o *metav1.ListOptions) {
 			o.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, want.name).String()
 		}),
-		Changed: func(_, _ *corev1.Pod) { notify(changed) },
+		Changed: func(_, _ *corev1.Pod) { loop.Trigger(changed) },
 	})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -133,15 +134,7 @@ func (w *sampleWatcher) watchPod(ctx context.Context, want sample) {
 			got, _ = sampleOf(pod)
 		}
 		if got != want {
-			notify(w.stale)
+			loop.Trigger(w.stale)
 		}
-	}
-}
-
-// notify signals a channel of capacity 1 without blocking.
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

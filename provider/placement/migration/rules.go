@@ -4,15 +4,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
-	corev1helpers "k8s.io/component-helpers/scheduling/corev1"
-	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
@@ -30,13 +29,12 @@ func rules() []func(*checker) {
 		(*checker).checkTransfers,
 		perWorkload((*checker).checkPDBs),
 		perWorkload((*checker).checkQuotas),
-		perWorkload((*checker).checkNodeConstraints),
+		perWorkload((*checker).checkFit),
 		perWorkload((*checker).checkOnePerNode),
 		(*checker).checkCapacity,
 		perWorkload((*checker).checkDisruption),
 		perWorkload((*checker).checkTopologySpread),
 		perWorkload((*checker).checkImages),
-		perWorkload((*checker).checkPodSecurity),
 		perWorkload((*checker).checkServiceReferences),
 		perWorkload((*checker).checkHostIP),
 		perWorkload((*checker).checkLocalTraffic),
@@ -152,12 +150,10 @@ func (c *checker) checkVolumes(s *workloadInfo) {
 
 // describeUnmovable describes a volume, other than a PVC, that cannot follow its pod, or returns "".
 func describeUnmovable(v *corev1.Volume) string {
-	source := &v.VolumeSource
 	switch {
-	case source.HostPath != nil:
-		return "hostPath " + source.HostPath.Path
-	case source.EmptyDir != nil, source.ConfigMap != nil, source.Secret != nil, source.Projected != nil, source.DownwardAPI != nil,
-		source.PersistentVolumeClaim != nil, source.Ephemeral != nil, source.Image != nil, *source == (corev1.VolumeSource{}):
+	case v.HostPath != nil:
+		return "hostPath " + v.HostPath.Path
+	case !fit.NeedsNode(v):
 		return ""
 	}
 	return "storage that is attached to this cluster's nodes"
@@ -224,37 +220,33 @@ func blockingField(b *policyv1.PodDisruptionBudget, pods int) string {
 	return ""
 }
 
-func (c *checker) checkNodeConstraints(s *workloadInfo) {
-	nodes := c.schedulableNodes()
-	if c.to == placement.Home || len(nodes) == 0 {
+// checkFit refuses a workload whose pods fit none of the destination's virtual nodes.
+func (c *checker) checkFit(s *workloadInfo) {
+	if c.to == placement.Home {
 		return
 	}
 	pod := &corev1.Pod{Spec: s.template.Spec}
-	matches := func(n *corev1.Node) bool {
-		ok, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(n)
-		return err == nil && ok
+	pod.Spec.TopologySpreadConstraints = nil // the webhook relaxes them
+	var closest fit.Obstacle
+	for _, n := range c.schedulableNodes() {
+		o := fit.Check(pod, volumes.Verdict{}, n)
+		if o.Cause == fit.None || o.Cause == fit.Refused {
+			c.checkRestrictions(s, n)
+			return
+		}
+		if o.Cause > closest.Cause {
+			closest = o
+		}
 	}
-	if !slices.ContainsFunc(nodes, matches) {
+	switch closest.Cause {
+	case fit.None: // checkDestination has reported this
+	case fit.Selector:
 		c.refuse("%s selects nodes by labels that the virtual node of peer %s does not have: change its nodeSelector or affinity, or give the "+
 			"node these labels (spec.borrow.labels of the Peering)", s, c.to)
-		return
-	}
-	var untolerated string
-	tolerated := func(n *corev1.Node) bool {
-		taint, found := corev1helpers.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, pod.Spec.Tolerations,
-			isBlockingTaint, false)
-		if found {
-			untolerated = taint.ToString()
-		}
-		return !found
-	}
-	if !slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return matches(n) && tolerated(n) }) {
+	case fit.Taint:
 		c.refuse("%s does not tolerate taint %s of the virtual node of peer %s: tolerate it in the template, or remove the taint",
-			s, untolerated, c.to)
+			s, closest.Subject, c.to)
+	default:
+		c.refuse("%s cannot run in peer %s: %s. Change its template, or name other workloads", s, c.to, closest.Describe("the peer"))
 	}
-}
-
-// isBlockingTaint reports whether a taint keeps a pod off a virtual node even with the tolerations that Spillway adds.
-func isBlockingTaint(t *corev1.Taint) bool {
-	return !placement.Tolerated(t) && t.Effect != corev1.TaintEffectPreferNoSchedule
 }

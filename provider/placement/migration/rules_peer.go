@@ -6,9 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	security "k8s.io/pod-security-admission/api"
-	securitypolicy "k8s.io/pod-security-admission/policy"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -29,35 +28,17 @@ func (s *workloadInfo) samplePod() *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: s.template.ObjectMeta, Spec: s.template.Spec}
 }
 
-// checkPodSecurity warns about pods that violate the peer's Pod Security level.
-func (c *checker) checkPodSecurity(s *workloadInfo) {
-	if c.to == placement.Home || len(c.nodes) == 0 {
-		return
-	}
-	level := c.nodes[0].Annotations[v1alpha1.AnnotationPodSecurity]
-	if why := PodSecurityViolations(level, s.samplePod()); why != "" {
-		c.warn("%s would be refused by %s, which enforces the Pod Security Standard %s: %s. Change its template, or ask the provider for another level "+
-			"(spillway peer --pod-security)", s, c.to, level, why)
+// checkRestrictions warns about pods that violate the terms of a virtual node's peer.
+func (c *checker) checkRestrictions(s *workloadInfo, n *corev1.Node) {
+	if o := fit.CheckRestrictions(s.samplePod(), fit.RestrictionsOf(n)); o.Cause != fit.None {
+		c.warn("%s would be refused by %s, which %s. Change its template, or ask the provider for another level (%s)", s, c.to, o.Message, o.Subject)
 	}
 }
 
 // PodSecurityViolations describes how a pod violates a level of the Pod Security Standards. It returns "" if the pod
 // complies or the level is unknown.
 func PodSecurityViolations(level string, pod *corev1.Pod) string {
-	enforced, err := security.ParseLevel(level)
-	if err != nil || level == "" {
-		return ""
-	}
-	evaluator, err := securitypolicy.NewEvaluator(securitypolicy.DefaultChecks(), nil)
-	if err != nil {
-		return ""
-	}
-	results := evaluator.EvaluatePod(security.LevelVersion{Level: enforced, Version: security.LatestVersion()}, &pod.ObjectMeta, &pod.Spec)
-	result := securitypolicy.AggregateCheckResults(results)
-	if result.Allowed {
-		return ""
-	}
-	return result.ForbiddenDetail()
+	return fit.PodSecurityViolations(level, pod)
 }
 
 // checkPreemption warns if pods with volumes would rank below the provider's own pods on one of the destination's nodes.

@@ -7,44 +7,51 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// checkOnePerNode refuses a workload that allows one pod per node and has more replicas than the peer has virtual
-// nodes. A virtual node represents a whole cluster.
+// checkOnePerNode refuses a workload that allows one pod per node and has more replicas than the peer has nodes.
 func (c *checker) checkOnePerNode(s *workloadInfo) {
 	nodes := c.schedulableNodes()
 	if c.to == placement.Home || len(nodes) == 0 {
 		return
 	}
-	constraint := ""
-	for _, container := range s.template.Spec.Containers {
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.in.Namespace.Name, Labels: s.template.Labels}, Spec: s.template.Spec}
+	var constraint string
+	var hosts int64
+	if len(fit.SelfAntiAffinity(pod)) > 0 {
+		constraint = "required podAntiAffinity by " + corev1.LabelHostname
+		for _, n := range nodes {
+			if fit.RequirementsOf(pod).Check(n).Cause == fit.None {
+				hosts += fit.Hosts(n, nodepool.InfoOf(n))
+			}
+		}
+	}
+	countsVirtual := slices.ContainsFunc(nodes, func(n *corev1.Node) bool {
+		return nodepool.InfoOf(n) == nil || metav1.HasLabel(n.ObjectMeta, corev1.LabelHostname)
+	})
+	for _, container := range pod.Spec.Containers {
 		for _, port := range container.Ports {
 			if port.HostPort != 0 {
-				constraint = fmt.Sprintf("hostPort %d", port.HostPort)
+				constraint, hosts, countsVirtual = fmt.Sprintf("hostPort %d", port.HostPort), int64(len(nodes)), true
 			}
 		}
 	}
-	if a := s.template.Spec.Affinity; a != nil && a.PodAntiAffinity != nil {
-		for _, term := range a.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution {
-			selector, err := metav1.LabelSelectorAsSelector(term.LabelSelector)
-			if err == nil && term.TopologyKey == corev1.LabelHostname && selector.Matches(labels.Set(s.template.Labels)) {
-				constraint = "required podAntiAffinity by " + corev1.LabelHostname
-			}
-		}
-	}
-	if constraint == "" {
-		return
-	}
-	if int(s.replicas) > len(nodes) {
+	switch fits := int64(s.replicas) <= hosts; {
+	case constraint == "" || hosts == 0: // checkFit or checkCapacity has reported the latter
+	case !fits && countsVirtual:
 		c.refuse("%s has %s, so only one of its pods fits on a node, and peer %s has %d virtual node(s): remove it from the template, "+
 			"or use preferred anti-affinity", s, constraint, c.to, len(nodes))
-		return
+	case !fits:
+		c.refuse("%s has %s, so only one of its %d pods fits on a node, and peer %s shares %d node(s): ask the provider for more, "+
+			"or use preferred anti-affinity", s, constraint, s.replicas, c.to, hosts)
+	case countsVirtual:
+		c.warn("%s has %s: it applies to the virtual node of peer %s, not to the nodes behind it", s, constraint, c.to)
 	}
-	c.warn("%s has %s: it applies to the virtual node of peer %s, not to the nodes behind it", s, constraint, c.to)
 }
 
 // checkDisruption warns about downtime and other side effects of a move.

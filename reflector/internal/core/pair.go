@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
@@ -37,11 +38,12 @@ type Pair struct {
 	Hooks  PairHooks // must be set before Run, and not change afterwards
 	Pods   *PodCache
 
-	Metrics       *PairMetrics
-	Changes       *ChangeTracker
-	Expectations  *Expectations
-	StatusLimiter StatusLimiter
-	Budget        *ByteBudget // limits what the watches of the peer cache
+	Metrics         *PairMetrics
+	Changes         *ChangeTracker
+	Expectations    *Expectations
+	StatusLimiter   StatusLimiter
+	SandboxFailures SandboxFailures
+	Budget          *ByteBudget // limits what the watches of the peer cache
 
 	state          atomic.Pointer[State]
 	suspended      atomic.Bool   // the budget was exceeded, and the watches are stopped
@@ -103,15 +105,7 @@ func (p *Pair) NotifyWantedChanged() {
 }
 
 // MarkInventoryStale requests a new count. It does not block.
-func (p *Pair) MarkInventoryStale() { Trigger(p.inventoryStale) }
-
-// Trigger sends to c without blocking.
-func Trigger(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (p *Pair) MarkInventoryStale() { loop.Trigger(p.inventoryStale) }
 
 // Namespace returns the tenant namespace of a local namespace, or nil.
 func (p *Pair) Namespace(local string) *RemoteNamespace {

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 )
 
 // Set updates the state of the peer and enqueues what depends on the changes. It reports whether the set of tenant
@@ -23,7 +25,7 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 		p.enqueueAllNow()
 	}
 	if before.Lost && !after.Lost {
-		Trigger(p.reconnected)
+		loop.Trigger(p.reconnected)
 	}
 	if !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) ||
 		before.Terms.Protection != after.Terms.Protection || !apiequality.Semantic.DeepEqual(before.Pools, after.Pools) {

@@ -144,6 +144,12 @@ func (c *Controller) reconcile(ctx context.Context, k core.Key, event pendingEve
 	if want == nil {
 		return 0, true, nil
 	}
+	if twin, ok := ns.Twins.Get(ns.Remote, want.InvolvedObject.Name); ok && twin.UID == event.event.InvolvedObject.UID {
+		if failure := translate.SandboxFailure(event.event, twin); failure != "" && failure != p.SandboxFailures.Get(twin) {
+			p.SandboxFailures.Set(twin, failure)
+			c.home.Queue.Add(p.PodKey(ns.Local, twin.Name))
+		}
+	}
 	next, requeueAfter := c.plan(want, now)
 	if done = next == eventNone && requeueAfter == 0; next != eventNone {
 		ctx, cancel := context.WithTimeout(ctx, core.RequestTimeout)
@@ -152,6 +158,7 @@ func (c *Controller) reconcile(ctx context.Context, k core.Key, event pendingEve
 	}
 	if !c.exists(p, want.InvolvedObject) {
 		c.Forget(want.InvolvedObject.UID) // the object was deleted during this step
+		p.SandboxFailures.Forget(want.InvolvedObject.UID)
 	}
 	return requeueAfter, done, err
 }

@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -88,6 +89,7 @@ func (c *Controller) watchNormalEvents(ctx context.Context, ns *core.RemoteNames
 func (c *Controller) OnPodChange(p *core.Pair, before, after *corev1.Pod) {
 	if before != nil && (after == nil || before.UID != after.UID) {
 		c.Forget(before.UID)
+		p.SandboxFailures.Forget(before.UID)
 	}
 	if after != nil {
 		c.requestNormalEvents(p.Namespace(after.Namespace), before, after)
@@ -107,8 +109,8 @@ func (c *Controller) requestNormalEvents(ns *core.RemoteNamespace, before, after
 	case !w.requested:
 		w.requested = true
 		w.start()
-		core.Trigger(w.restartNormal)
+		loop.Trigger(w.restartNormal)
 	case before != nil && !translate.WantsAllEvents(before):
-		core.Trigger(w.restartNormal)
+		loop.Trigger(w.restartNormal)
 	}
 }

@@ -123,7 +123,7 @@ func planEviction(node string, twinSeenGone bool) step {
 func planLeavePool(local *corev1.Pod, env planEnv) step {
 	s := step{kind: core.StepEvict, reason: core.ReasonPoolRemoved, message: fmt.Sprintf(
 		"%s: %s: the pod's controller creates a replacement", env.NodeName, poolRemovedMessage)}
-	if isJobPod(local) && canTakeBack(local, nil) {
+	if isJobPod(local) && canTakeBack(local, nil, env.Env) {
 		s = planTakeBackAnnotation(local, new(poolRemovedMessage))
 	}
 	s.confirmTwinGone = true

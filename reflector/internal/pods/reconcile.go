@@ -151,6 +151,9 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 		return env
 	}
 	env.Env = ns.PodEnv(local)
+	if twin != nil {
+		env.SandboxFailure = c.pair.SandboxFailures.Get(twin)
+	}
 	deletion := c.twinDeletion(local.UID)
 	env.sawTwinDeleted, env.deletionCause = deletion.message != "", deletion.cause
 	env.isReplacement = twin == nil && !core.HasStarted(local) && c.disrupted.isReplacement(local)

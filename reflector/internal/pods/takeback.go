@@ -15,7 +15,7 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// A pod that waits for capacity in the peer is taken back in three writes: delete the unscheduled twin, remove the
+// A pod that does not start in the peer is taken back in three writes: delete the pending twin, remove the
 // Job's finalizer so that the Job counts no failure, and delete the pod. v1alpha1.AnnotationTakeBack stays on the pod
 // throughout and no twin is created for it, so each step follows from the objects alone, also after a restart.
 
@@ -37,19 +37,27 @@ func hasTakeBack(local *corev1.Pod) bool {
 
 // canTakeBack reports whether a pod waits for the peer and would be replaced. A pod that got the annotation from its
 // template has no Offloaded condition yet; deleting it and each replacement would never end.
-func canTakeBack(local, twin *corev1.Pod) bool {
-	return translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded) != nil && hasReplacement(local) &&
-		(twin == nil || twin.Spec.NodeName == "" && !podstatus.IsTerminal(twin))
+func canTakeBack(local, twin *corev1.Pod, env translate.Env) bool {
+	offloaded := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
+	switch {
+	case offloaded == nil || !hasReplacement(local):
+		return false
+	case twin == nil || twin.Spec.NodeName == "" && !podstatus.IsTerminal(twin):
+		return true
+	}
+	// The kubelet fails a pending twin once it is deleted. That must not reach a Job.
+	deleted := twin.DeletionTimestamp != nil && twin.Status.Phase != corev1.PodSucceeded
+	return offloaded.Reason == v1alpha1.ReasonTwinCannotStart && (deleted || translate.StartFailure(local, twin, env) != "")
 }
 
 // planTakeBack handles a local pod with v1alpha1.AnnotationTakeBack. twin may be nil.
 func planTakeBack(local, twin *corev1.Pod, env planEnv) step {
 	switch {
-	case !canTakeBack(local, twin):
+	case !canTakeBack(local, twin, env.Env):
 		return planTakeBackAnnotation(local, nil)
 	case twin != nil:
 		s := planDeleteTwin(twin, minGracePeriod)
-		s.ifUnchanged = true // the scheduler may bind it at any moment
+		s.ifUnchanged = true // it may be bound or started at any moment
 		return s
 	case env.guardWait > 0:
 		return step{kind: core.StepNone, requeueAfter: env.guardWait}
@@ -83,7 +91,7 @@ func planPatchMetadata(local *corev1.Pod, field string, value any) step {
 // keepOffNode keeps the template of a pod that is being taken back off its node, once the twin is gone. It returns how
 // much longer the pod waits for that to take effect. Bursting chooses a place for the replacements of its own pods.
 func (c *Controller) keepOffNode(local, twin *corev1.Pod, env planEnv) time.Duration {
-	if twin != nil || !hasTakeBack(local) || !canTakeBack(local, nil) || isBurst(local) || env.peerLost {
+	if twin != nil || !hasTakeBack(local) || !canTakeBack(local, nil, env.Env) || isBurst(local) || env.peerLost {
 		return 0
 	}
 	template, ok := templateOf(local)

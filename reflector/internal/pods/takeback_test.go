@@ -23,6 +23,15 @@ func TestPlan_TakeBack(t *testing.T) {
 	}
 	job := LocalPod(OwnedByJob, requested, func(pod *corev1.Pod) { pod.Finalizers = append(pod.Finalizers, "example.com/keep") })
 	scheduled := func(pod *corev1.Pod) { pod.Spec.NodeName = "remote-1" }
+	stuck := job.DeepCopy()
+	stuck.Status.Conditions[0].Reason = v1alpha1.ReasonTwinCannotStart
+	waiting := func(reason string) func(*corev1.Pod) {
+		return func(pod *corev1.Pod) {
+			pod.Spec.NodeName, pod.Status.Phase = "remote-1", corev1.PodPending
+			pod.Status.ContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}}}
+		}
+	}
+	failed := func(pod *corev1.Pod) { pod.Status.Phase = corev1.PodFailed }
 	cancel, removal := stepSummary{Kind: core.StepPatchLocal}, []string{`"spillway.dev/take-back":null`}
 	runPlan(t, map[string]planRow{
 		"the twin is unscheduled": {local: job, twin: TwinOf(job, Unschedulable),
@@ -35,6 +44,12 @@ func TestPlan_TakeBack(t *testing.T) {
 		"the finalizer is gone": {local: LocalPod(OwnedByJob, requested, func(pod *corev1.Pod) { pod.Finalizers = nil }),
 			want: stepSummary{Kind: core.StepDeleteLocal, Reason: reasonTakenBack, ConfirmTwinGone: true}},
 		"the peer is lost": {local: job, env: func(e *planEnv) { e.peerLost = true }, want: stepSummary{Kind: core.StepHold}},
+
+		"the twin cannot pull": {local: stuck, twin: TwinOf(stuck, waiting("ImagePullBackOff")), want: stepSummary{Kind: core.StepDeleteTwin, Grace: time.Second}},
+		"the twin cannot mount": {local: stuck, twin: TwinOf(stuck, waiting("ContainerCreating")), env: func(e *planEnv) { e.SandboxFailure = "FailedMount" },
+			want: stepSummary{Kind: core.StepDeleteTwin, Grace: time.Second}},
+		"its kubelet has failed it": {local: stuck, twin: TwinOf(stuck, scheduled, failed, Deleted(0, 1)), want: stepSummary{Kind: core.StepNone}},
+		"the twin has recovered":    {local: stuck, twin: TwinOf(stuck, waiting("ContainerCreating")), want: cancel, patchHas: removal},
 
 		"the twin was scheduled":          {local: job, twin: TwinOf(job, scheduled), want: cancel, patchHas: removal},
 		"the pod has no controller":       {local: LocalPod(requested), want: cancel, patchHas: removal},

@@ -1395,6 +1395,18 @@ spec:
                 description: openServices is the effective value of spec.borrow.openServices.
                   Set only with borrow.
                 type: string
+              podRestrictions:
+                description: podRestrictions describes which pods the peer refuses.
+                  Set only with borrow.
+                properties:
+                  podSecurity:
+                    description: podSecurity is the Pod Security Standard that the
+                      pods must meet.
+                    type: string
+                  volumes:
+                    description: volumes is the provider's share.volumes.
+                    type: string
+                type: object
               pools:
                 description: |-
                   pools lists what each of share.pools offers. offer, nodeLabels and tenant.terms then describe the first pool, for

@@ -35,7 +35,7 @@ type options struct {
 
 func (o *options) addOutputFlags(flags *pflag.FlagSet) {
 	flags.DurationVar(&o.timeout, "timeout", 2*time.Minute, "how long to wait")
-	flags.StringVarP(&o.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &o.format)
 }
 
 // setName takes the name of the Peering from the arguments.
@@ -50,26 +50,14 @@ func (o *options) setName(args []string) error {
 }
 
 func (o *options) validate() error {
-	if o.timeout <= 0 {
-		return console.Usagef("Use a duration like 60s or 2m.", "--timeout %s must be positive", o.timeout)
-	}
-	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
+	return console.CheckRunFlags(o.timeout, o.format)
 }
 
 // outcome holds the fields that the results of both commands have.
 type outcome struct {
-	Command string             `json:"command"`
-	OK      bool               `json:"ok"`
-	Changed bool               `json:"changed"` // something was written to the cluster
-	Peer    string             `json:"peer,omitempty"`
-	Steps   []console.Step     `json:"steps"`
-	Error   *console.JSONError `json:"error,omitempty"`
-	Seconds float64            `json:"seconds"`
-}
-
-// Ended records the steps and the error of the command.
-func (o *outcome) Ended(s *console.Steps, failure *console.JSONError) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
+	Command string `json:"command"`
+	Peer    string `json:"peer,omitempty"`
+	console.Outcome
 }
 
 // target is the Peering that a command acts on.
@@ -85,7 +73,7 @@ func (t *target) connect(ctx context.Context) (err error) {
 	if t.cluster, err = cluster.Open(t.local, "cluster"); err != nil {
 		return err
 	}
-	return t.steps.Run("the API server answers", func() (string, error) { return t.cluster.Server, cluster.Probe(ctx, t.cluster) })
+	return cluster.ProbeStep(ctx, t.cluster, t.steps)
 }
 
 // find connects and reads the Peering.

@@ -5,11 +5,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/internal/cost"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -57,23 +57,20 @@ func currentRates(ctx context.Context, ref cluster.KubeconfigRef, namespace stri
 func listPeers(ctx context.Context, c *cluster.Cluster) (peerings []*v1alpha1.Peering, nodes []*corev1.Node, warnings []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	peeringList, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
-	if err != nil {
-		return nil, nil, nil, cluster.WrapError(c, "list Peerings", err)
-	}
-	nodeList, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer}))
-	if err != nil {
-		return nil, nil, nil, cluster.WrapError(c, "list the virtual nodes", err)
-	}
+	live := c.Read(ctx)
+	peerings, peeringsKnown := live.Peerings()
+	nodes, nodesKnown := live.VirtualNodes()
 	const action = "Ask an administrator to bind the ClusterRole spillway-view to you with a ClusterRoleBinding, or use --prometheus."
 	switch {
-	case peeringList == nil && nodeList == nil:
+	case live.Err() != nil:
+		return nil, nil, nil, live.Err()
+	case !peeringsKnown && !nodesKnown:
 		return nil, nil, nil, console.Problemf(action,
 			"you may list neither Peerings nor nodes in %s, so the prices and the virtual nodes are unknown", c.Title())
-	case peeringList == nil:
-		return nil, cluster.Pointers(nodeList.Items), []string{"You may not list Peerings, so all prices are unknown. " + action}, nil
-	case nodeList == nil:
-		return cluster.Pointers(peeringList.Items), cost.NodesOf(peeringList.Items), nil, nil
+	case !peeringsKnown:
+		return nil, nodes, []string{"You may not list Peerings, so all prices are unknown. " + action}, nil
+	case !nodesKnown:
+		return peerings, cost.NodesOf(state.Values(peerings)), nil, nil
 	}
-	return cluster.Pointers(peeringList.Items), cluster.Pointers(nodeList.Items), nil, nil
+	return peerings, nodes, nil, nil
 }

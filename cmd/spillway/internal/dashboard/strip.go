@@ -84,6 +84,10 @@ func displayStatus(pod *corev1.Pod) string {
 	}
 	for _, c := range pod.Status.Conditions {
 		if (c.Type == corev1.PodScheduled || c.Type == v1alpha1.PodConditionOffloaded) && c.Status == corev1.ConditionFalse && c.Reason != "" {
+			if c.Reason == v1alpha1.ReasonTwinCannotStart {
+				reason, _, _ := strings.Cut(c.Message, ":") // that of the kubelet
+				return reason
+			}
 			return c.Reason
 		}
 	}

@@ -58,7 +58,7 @@ func newCordonCommand(term console.Terminal, opts cordonOptions, cmd *cobra.Comm
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	console.DryRunVar(flags, &opts.dryRun, "only print the nodes that would be changed")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &opts.format)
 	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
@@ -79,7 +79,7 @@ func runCordon(ctx context.Context, s *console.Steps, opts cordonOptions) ([]str
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Run("the API server answers", func() (string, error) { return c.Server, cluster.Probe(ctx, c) }); err != nil {
+	if err := cluster.ProbeStep(ctx, c, s); err != nil {
 		return nil, err
 	}
 	nodes, err := peerNodes(ctx, c, opts.peer)

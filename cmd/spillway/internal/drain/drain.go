@@ -11,14 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
-	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
-	"github.com/spillway-dev/spillway/peering/policy"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -96,7 +95,7 @@ spillway uncordon.`,
 	flags.BoolVar(&opts.discardVolumes, "discard-volumes", false,
 		"also evict the pods of transferred volumes, and leave their only current copy in the peer")
 	console.DryRunVar(flags, &opts.dryRun, "only print what would happen")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &opts.format)
 	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
@@ -105,10 +104,7 @@ func (o drainOptions) validate() error {
 	if o.maxConcurrent < 1 {
 		return console.Usagef("Use 1 or more.", "--max-concurrent %d must be positive", o.maxConcurrent)
 	}
-	if o.timeout <= 0 {
-		return console.Usagef("Use a duration like 60s or 10m.", "--timeout %s must be positive", o.timeout)
-	}
-	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
+	return console.CheckRunFlags(o.timeout, o.format)
 }
 
 func runDrain(ctx context.Context, term console.Terminal, opts drainOptions) error {
@@ -124,16 +120,21 @@ func runDrain(ctx context.Context, term console.Terminal, opts drainOptions) err
 }
 
 // PredictUnpeer returns the effects of removing a peer: the pods whose replacements could not run elsewhere, and the
-// Migrations that would lose their destination.
+// Migrations that would lose their destination. The pods of the transferred volumes are left out, which have a guard of
+// their own.
 func PredictUnpeer(ctx context.Context, c *cluster.Cluster, peer string,
 	nodes []corev1.Node) (stranded []StrandedPod, migrations []string, err error) {
 	d := &drainer{home: c, opts: drainOptions{peer: peer}, nodes: nodes}
+	if d.volumes, err = transfers.AtConsumer(ctx, c, peer); err != nil {
+		return nil, nil, err
+	}
 	if err := d.readSnapshot(ctx); err != nil {
 		return nil, nil, err
 	}
-	d.snapshot.unpeering = true
-	for i := range d.snapshot.migrations {
-		m := &d.snapshot.migrations[i]
+	for name, ns := range d.snapshot.namespaces {
+		d.snapshot.namespaces[name] = namespacePolicies{ns.object, ns.policies.WithoutPeer(peer)}
+	}
+	for _, m := range d.snapshot.migrations {
 		if m.Spec.To.Peer == peer && m.Status.Phase != v1alpha1.MigrationRefused && m.Status.Phase != v1alpha1.MigrationRolledBack {
 			migrations = append(migrations, m.Namespace+"/"+m.Name)
 		}
@@ -147,7 +148,7 @@ func (d *drainer) run(ctx context.Context) (err error) {
 		return err
 	}
 	c := d.home
-	if err := d.steps.Run("the API server answers", func() (string, error) { return c.Server, cluster.Probe(ctx, c) }); err != nil {
+	if err := cluster.ProbeStep(ctx, c, d.steps); err != nil {
 		return err
 	}
 	if d.nodes, err = peerNodes(ctx, c, d.opts.peer); err != nil {
@@ -192,102 +193,38 @@ func (d *drainer) run(ctx context.Context) (err error) {
 
 // readSnapshot reads the input of planDrain into d.snapshot.
 func (d *drainer) readSnapshot(ctx context.Context) error {
-	c, all := d.home, metav1.ListOptions{}
-	snap := snapshot{peer: d.opts.peer, discarded: d.volumes, namespaces: map[string]namespacePolicies{}}
+	live := d.home.Read(ctx)
+	d.snapshot = snapshot{peer: d.opts.peer, discarded: d.volumes}
 	for i := range d.nodes {
-		list, err := c.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OnNode(d.nodes[i].Name))
-		if err != nil {
-			return cluster.WrapError(c, "list the pods on node "+d.nodes[i].Name, err)
-		}
-		snap.pods = append(snap.pods, list.Items...)
+		pods, _ := state.List[corev1.Pod](live.Required(), "the pods on node "+d.nodes[i].Name, "",
+			d.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List, cluster.OnNode(d.nodes[i].Name))
+		d.snapshot.pods = append(d.snapshot.pods, state.Values(pods)...)
 	}
-	nodes, err := c.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer})
-	if err != nil {
-		return cluster.WrapError(c, "list the virtual nodes", err)
-	}
-	for _, node := range nodes.Items {
-		if node.Labels[v1alpha1.LabelPeer] != d.opts.peer {
-			snap.otherNodes = append(snap.otherNodes, node)
-		}
-	}
-	if budgets, err := cluster.IgnoreForbidden(c.Kube.PolicyV1().PodDisruptionBudgets(metav1.NamespaceAll).List(ctx, all)); err != nil {
-		return cluster.WrapError(c, "list PodDisruptionBudgets", err)
-	} else if budgets != nil {
-		snap.budgets = budgets.Items
-	}
-	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, all))
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(c, "list Migrations", err)
-	}
-	if migrations != nil {
-		snap.migrations = migrations.Items
-	}
-	d.snapshot = snap
-	return d.readPolicies(ctx)
+	d.snapshot.nodes, _ = live.Required().Nodes()
+	d.snapshot.budgets, _ = state.List[policyv1.PodDisruptionBudget](live, "PodDisruptionBudgets", "",
+		d.home.Kube.PolicyV1().PodDisruptionBudgets(metav1.NamespaceAll).List, metav1.ListOptions{})
+	d.snapshot.migrations, _ = live.Migrations(metav1.NamespaceAll)
+	d.snapshot.readPolicies(live)
+	return live.Err()
 }
 
-// readPolicies adds the pods' namespaces and their policies to d.snapshot.
-func (d *drainer) readPolicies(ctx context.Context) error {
-	c := d.home
-	list, err := cluster.IgnoreForbidden(c.Policies(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}))
-	if err != nil && !apierrors.IsNotFound(err) {
-		return cluster.WrapError(c, "list OffloadPolicies", err)
-	}
-	namespaces, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{}))
-	if err != nil {
-		return cluster.WrapError(c, "list namespaces", err)
-	}
-	peers, err := cluster.IgnoreForbidden(c.Peerings.List(ctx, metav1.ListOptions{}))
-	if err != nil {
-		return cluster.WrapError(c, "list Peerings", err)
-	}
-	if peers == nil {
-		peers = &v1alpha1.PeeringList{}
-	}
-	policies := map[string][]*v1alpha1.OffloadPolicy{}
-	if list != nil {
-		for i := range list.Items {
-			policies[list.Items[i].Namespace] = append(policies[list.Items[i].Namespace], &list.Items[i])
+// readPolicies adds the pods' namespaces and their policies.
+func (snap *snapshot) readPolicies(r state.Reader) {
+	snap.namespaces = map[string]namespacePolicies{}
+	for i := range snap.pods {
+		name := snap.pods[i].Namespace
+		if _, known := snap.namespaces[name]; !known {
+			object, _ := r.Namespace(name)
+			snap.namespaces[name] = namespacePolicies{object, state.PolicySet(r, name)}
 		}
 	}
-	migrations := map[string][]*v1alpha1.Migration{}
-	for _, m := range cluster.Pointers(d.snapshot.migrations) {
-		migrations[m.Namespace] = append(migrations[m.Namespace], m)
-	}
-	for i := range d.snapshot.pods {
-		ns := d.snapshot.pods[i].Namespace
-		if _, known := d.snapshot.namespaces[ns]; known {
-			continue
-		}
-		entry := namespacePolicies{policies: policy.NewSet(policies[ns], migrations[ns])}
-		for j := 0; namespaces != nil && j < len(namespaces.Items); j++ {
-			if namespaces.Items[j].Name == ns {
-				entry.object = &namespaces.Items[j]
-			}
-		}
-		if entry.policies, err = peerings.Restrict(ctx, c, entry.policies, entry.objectOrDefault(ns), peers.Items); err != nil {
-			return err
-		}
-		d.snapshot.namespaces[ns] = entry
-	}
-	return nil
 }
 
 // Result is what drain, cordon and uncordon print with -o json or yaml.
 type Result struct {
-	Command string             `json:"command"`
-	OK      bool               `json:"ok"`
-	Changed bool               `json:"changed"` // something was written to the cluster
-	DryRun  bool               `json:"dryRun,omitempty"`
-	Drain   *drainSummary      `json:"drain,omitempty"`
-	Nodes   []string           `json:"nodes,omitempty"` // cordoned or uncordoned
-	Steps   []console.Step     `json:"steps"`
-	Error   *console.JSONError `json:"error,omitempty"`
-	Seconds float64            `json:"seconds"`
-}
-
-// Ended records the steps and the error of the command.
-func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
-	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Elapsed())
-	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
+	Command string        `json:"command"`
+	DryRun  bool          `json:"dryRun,omitempty"`
+	Drain   *drainSummary `json:"drain,omitempty"`
+	Nodes   []string      `json:"nodes,omitempty"` // cordoned or uncordoned
+	console.Outcome
 }

@@ -42,10 +42,13 @@ func (snap snapshot) withPolicy(spec v1alpha1.OffloadPolicySpec, migrations []*v
 	snap.namespaces["shop"] = namespacePolicies{policies: policy.NewSet([]*v1alpha1.OffloadPolicy{{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: spec}},
 		migrations)}
 	for _, peer := range peers {
-		snap.otherNodes = append(snap.otherNodes,
-			corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: peer, Labels: map[string]string{v1alpha1.LabelPeer: peer}}})
+		snap.nodes = append(snap.nodes, virtualNode(peer))
 	}
 	return snap
+}
+
+func virtualNode(peer string) *corev1.Node {
+	return new(clustertest.RealNode(peer, clustertest.Labelled(v1alpha1.LabelPeer, peer)))
 }
 
 func renderPlan(snap snapshot) string {

@@ -13,27 +13,29 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
+	"github.com/spillway-dev/spillway/internal/rules/fit"
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/provider/placement"
 	"github.com/spillway-dev/spillway/provider/placement/migration"
 )
 
 // snapshot is the input of planDrain. Objects that the user may not read are missing.
 type snapshot struct {
 	peer       string
-	unpeering  bool                         // the peer is being removed, so Migrations no longer keep pods there
 	pods       []corev1.Pod                 // on the peer's virtual nodes
-	otherNodes []corev1.Node                // virtual nodes of other peers
+	nodes      []*corev1.Node               // local and virtual
 	namespaces map[string]namespacePolicies // of the pods
-	migrations []v1alpha1.Migration         // of all namespaces
-	budgets    []policyv1.PodDisruptionBudget
+	migrations []*v1alpha1.Migration        // of all namespaces
+	budgets    []*policyv1.PodDisruptionBudget
 	discarded  []transfers.Blocker // volumes whose pods may stay Pending
 }
 
 // namespacePolicies is a namespace with its OffloadPolicies and Migrations.
 type namespacePolicies struct {
-	object   *corev1.Namespace
+	object   *corev1.Namespace // nil if the user may not read it
 	policies policy.Set
 }
 
@@ -73,13 +75,13 @@ func planDrain(snap snapshot) drainPlan {
 		if slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.EmptyDir != nil }) {
 			p.withEmptyDir++
 		}
-		switch {
-		case pod.Labels[v1alpha1.LabelMoving] != "": // released for a move; its former controller creates a replacement
-			continue
-		case owner == nil:
+		switch kind, _, replaced := placement.ControllerOf(pod); {
+		case !replaced:
 			p.bare = append(p.bare, name)
 			continue
-		case owner.Kind == "Job":
+		case placement.Released(pod): // it has a replacement already
+			continue
+		case kind == "Job":
 			p.jobs = append(p.jobs, name)
 		}
 		if reason := snap.strandedReason(pod); reason != "" && pod.DeletionTimestamp == nil && !snap.usesDiscardedVolume(pod) {
@@ -94,40 +96,47 @@ func planDrain(snap snapshot) drainPlan {
 }
 
 // strandedReason returns why the replacement of pod could only run in the drained peer, or "" if it could run
-// elsewhere. It considers policies and Migrations, but not capacity.
+// elsewhere. It does not consider what other pods use.
 func (snap snapshot) strandedReason(pod *corev1.Pod) string {
 	if SelectedPeer(pod) == snap.peer {
 		return "its node selector requires that peer"
 	}
-	ns := snap.namespaces[pod.Namespace]
-	if ns.policies.KeptAtHome(&pod.Spec) != "" {
-		return ""
-	}
-	if c, ok := ns.policies.MigrationPlacement(pod); ok && !c.Divided && !c.YieldsToPolicy() && !(snap.unpeering && c.Place == snap.peer) {
-		if c.Place == snap.peer {
-			return fmt.Sprintf("the Migration %s keeps its pods there", c.Migration.Name)
-		}
-		return ""
-	}
-	rule := ns.policies.For(pod.Labels)
-	if rule == nil || rule.Spec.When != v1alpha1.OffloadAlways && rule.Spec.When != "" {
-		return "" // the pod may run at home
-	}
+	ns, next := snap.namespaces[pod.Namespace], policy.Replacement(pod)
 	var schedulable []policy.VirtualNode
-	for i := range snap.otherNodes {
-		node := &snap.otherNodes[i]
-		if node.Spec.Unschedulable {
+	var atHome, inPeer string // the obstacles of the first nodes that the rules allow
+	for _, node := range snap.nodes {
+		peer := node.Labels[v1alpha1.LabelPeer]
+		if peer == snap.peer {
 			continue
 		}
-		place := policy.VirtualNode{Peer: node.Labels[v1alpha1.LabelPeer], Labels: node.Labels}
-		if ns.policies.Evaluate(ns.objectOrDefault(pod.Namespace), pod, place).Refusal == "" {
+		switch o := ns.policies.Check(ns.object, next, node); {
+		case o.Cause == fit.None:
 			return ""
+		case peer == "":
+			atHome = cmp.Or(atHome, o.Describe("node "+node.Name))
+		case o.Cause == fit.Policy:
+			schedulable = append(schedulable, policy.VirtualNode{Peer: peer, Labels: node.Labels})
+		case !node.Spec.Unschedulable:
+			inPeer = cmp.Or(inPeer, o.Describe(nodepool.PlaceName(node)))
 		}
-		schedulable = append(schedulable, place)
 	}
-	reason := fmt.Sprintf("the OffloadPolicy %s allows its pods neither at home nor in another schedulable peer", rule.Name)
-	if excluded := ns.policies.ExcludedFrom(rule.Name, schedulable); excluded != "" {
-		reason += "; " + excluded
+	switch o := ns.policies.Check(ns.object, next, nil); {
+	case o.Cause == fit.None && atHome == "": // home has no nodes now, so an autoscaler adds them
+		return ""
+	case o.Cause == fit.None:
+		return "it fits no node at home: " + atHome
+	case o.Cause == fit.Migration:
+		if c, _ := ns.policies.MigrationPlacement(pod); c.Place == snap.peer {
+			return fmt.Sprintf("the Migration %s keeps its pods there", c.Migration.Name)
+		}
+		return o.Message
+	case o.Cause != fit.Policy || !ns.policies.PeersOnly(next):
+		return o.Message
+	}
+	name := ns.policies.For(pod.Labels).Name
+	reason := fmt.Sprintf("the OffloadPolicy %s allows its pods neither at home nor in another schedulable peer", name)
+	if why := cmp.Or(ns.policies.ExcludedFrom(name, schedulable), inPeer); why != "" {
+		reason += "; " + why
 	}
 	return reason
 }
@@ -139,16 +148,6 @@ func SelectedPeer(pod *corev1.Pod) string {
 		return ""
 	}
 	return pod.Spec.NodeSelector[v1alpha1.LabelPeer]
-}
-
-// objectOrDefault returns the Namespace. If the user may not read it, it is assumed to allow offloading, since it has
-// pods in a peer.
-func (n namespacePolicies) objectOrDefault(name string) *corev1.Namespace {
-	if n.object != nil {
-		return n.object
-	}
-	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name,
-		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 }
 
 // lines returns the plan as text.
@@ -202,8 +201,7 @@ func (p drainPlan) checkSafe(peer string) error {
 // budgetNames names the PodDisruptionBudgets that select pod, or its namespace if none is known.
 func (snap snapshot) budgetNames(pod *corev1.Pod) string {
 	var names []string
-	for i := range snap.budgets {
-		b := &snap.budgets[i]
+	for _, b := range snap.budgets {
 		selector, err := metav1.LabelSelectorAsSelector(b.Spec.Selector)
 		if err == nil && b.Namespace == pod.Namespace && selector.Matches(labels.Set(pod.Labels)) {
 			names = append(names, b.Name)

@@ -5,10 +5,8 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/clustertest"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 func TestDrain_Residency(t *testing.T) {
@@ -16,9 +14,10 @@ func TestDrain_Residency(t *testing.T) {
 		d := &drainer{home: clustertest.NewWithResidency(t, selector).Open(t, "home"), snapshot: newSnapshot(func(pods []corev1.Pod) {
 			pods[0].Spec.ImagePullSecrets = []corev1.LocalObjectReference{{Name: "keys"}} // its replacement runs at home
 		})}
-		d.snapshot.otherNodes = []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: "edge"}}}}
-		if err := d.readPolicies(t.Context()); err != nil {
-			t.Fatal(err)
+		d.snapshot.nodes = []*corev1.Node{virtualNode("edge")}
+		live := d.home.Read(t.Context())
+		if d.snapshot.readPolicies(live); live.Err() != nil {
+			t.Fatal(live.Err())
 		}
 		if plan := planDrain(d.snapshot); len(plan.stranded) != stranded ||
 			stranded > 0 && !strings.Contains(plan.stranded[0].Reason, "may not use peer edge") {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -40,14 +39,15 @@ type plannedMove struct {
 
 // dryRun runs the controller's preflight check on snap. It skips the gates, which only the controller can reach.
 func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
-	if snap.nodes == nil || snap.namespace == nil {
+	if snap.Nodes == nil || snap.Namespace == nil {
 		return dryRunResult{Moves: []plannedMove{},
 			Notes: []string{"You may not read nodes, so only the controller can check this Migration"}}, nil
 	}
-	verdict := migration.Check(snap.input())
+	snap.Spec = snap.migration.Spec // --storage-class may have added mappings
+	verdict := migration.Check(snap.Input)
 	r := dryRunResult{Moves: []plannedMove{}, Refusals: verdict.Refusals, Notes: verdict.Warnings, expendable: verdict.Expendable,
 		LeftBehind: verdict.LeftBehind}
-	if rule := peerings.UncheckedRule(snap.namespace); rule != "" && !snap.peeringsRead && verdict.To != "" {
+	if rule := peerings.UncheckedRule(snap.Namespace); rule != "" && !snap.peeringsRead && verdict.To != "" {
 		r.Notes = append(r.Notes, rule)
 	}
 	dependencies := map[string]bool{}
@@ -61,23 +61,6 @@ func dryRun(_ context.Context, snap snapshot) (dryRunResult, error) {
 	}
 	r.Dependencies = slices.Sorted(maps.Keys(dependencies))
 	return r, nil
-}
-
-// input converts the snapshot for migration.Check.
-func (snap snapshot) input() migration.Input {
-	in := migration.Input{
-		Namespace: snap.namespace, Spec: snap.migration.Spec,
-		Deployments: snap.deployments, StatefulSets: snap.statefulSets, CronJobs: snap.cronJobs, Budgets: snap.budgets,
-		Quotas: snap.quotas, Services: snap.services,
-		Others: cluster.Pointers(snap.migrations), Nodes: cluster.Pointers(snap.nodes), Pods: append(cluster.Pointers(snap.pods),
-			cluster.Pointers(snap.otherPods)...), Policy: snap.policies.For, Residency: snap.policies,
-		ConfigMaps: snap.configMaps, Network: snap.network,
-		Volumes: snap.policies.Volumes, Storage: snap.storage,
-	}
-	if snap.hiddenServices != nil {
-		in.Hidden, in.WhyHidden = snap.hiddenServices.Has, snap.hiddenServices.Reason
-	}
-	return in
 }
 
 // stepsOf returns the percentage of each step of m. The default is a single step of 100.

@@ -133,7 +133,7 @@ func (o *migrateOptions) addFlags(flags *pflag.FlagSet) {
 	console.DryRunVar(flags, &o.dryRun, "only print the moves, their dependencies and any blockers")
 	flags.BoolVarP(&o.yes, "yes", "y", false, "do not ask before volumes move to a peer whose autoscaler can delete their pods' nodes")
 	o.wait.AddFlags(flags, "everything has moved")
-	flags.StringVarP(&o.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &o.format)
 }
 
 // complete validates the flags and builds the Migration's spec.
@@ -223,23 +223,13 @@ func runMigrate(ctx context.Context, term console.Terminal, opts migrateOptions)
 
 // Result is what the commands of this package print with -o json or yaml.
 type Result struct {
-	Command   string             `json:"command"`
-	OK        bool               `json:"ok"`
-	Changed   bool               `json:"changed"` // something was written to the cluster
-	DryRun    bool               `json:"dryRun,omitempty"`
-	Migration *Row               `json:"migration,omitempty"`
-	Check     *dryRunResult      `json:"check,omitempty"`
-	Replaces  []string           `json:"replaces,omitempty"` // Migrations that the new one supersedes
-	Steps     []console.Step     `json:"steps"`
-	Error     *console.JSONError `json:"error,omitempty"`
-	Seconds   float64            `json:"seconds"`
+	Command   string        `json:"command"`
+	DryRun    bool          `json:"dryRun,omitempty"`
+	Migration *Row          `json:"migration,omitempty"`
+	Check     *dryRunResult `json:"check,omitempty"`
+	Replaces  []string      `json:"replaces,omitempty"` // Migrations that the new one supersedes
+	console.Outcome
 
 	// RetainedDisks are those of a finished Migration, or those that release has found.
 	RetainedDisks []transfers.RetainedDisk `json:"retainedDisks,omitempty"`
-}
-
-// Ended records the steps and the error of the command.
-func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
-	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Elapsed())
-	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
 }

@@ -48,8 +48,8 @@ If the Migration or its namespace is gone, the command finds its VolumeTransfers
   # only the disks of one transfer, as spillway status names it
   spillway migrate release volumetransfer/NAME`,
 	}, &r.opts, func(ctx context.Context) error {
-		if r.timeout <= 0 {
-			return console.Usagef("Use a duration like 60s or 5m.", "--timeout %s must be positive", r.timeout)
+		if err := console.CheckTimeout(r.timeout); err != nil {
+			return err
 		}
 		r.steps = console.NewSteps(term, r.opts.format)
 		err := r.run(ctx)

@@ -45,7 +45,7 @@ func (m *migrator) run(ctx context.Context) error {
 		return err
 	}
 	m.home = home
-	if err := m.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Probe(ctx, home) }); err != nil {
+	if err := cluster.ProbeStep(ctx, home, m.steps); err != nil {
 		return err
 	}
 	if !m.opts.dryRun {

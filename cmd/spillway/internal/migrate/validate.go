@@ -96,8 +96,8 @@ func (s snapshot) validateDestination(c *cluster.Cluster) error {
 		reason, action := peerings.ExplainNotReady(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 		return console.Problemf(action, "the peer %s accepts no pods: %s", to, reason)
 	}
-	peerNodes := slices.DeleteFunc(slices.Clone(s.nodes), func(n corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })
-	if len(peerNodes) > 0 && !slices.ContainsFunc(peerNodes, func(n corev1.Node) bool { return !n.Spec.Unschedulable }) {
+	peerNodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })
+	if len(peerNodes) > 0 && !slices.ContainsFunc(peerNodes, func(n *corev1.Node) bool { return !n.Spec.Unschedulable }) {
 		return console.Problemf("Uncordon it: "+c.Flags.Spillway("uncordon", to), "the peer %s is cordoned", to)
 	}
 	return nil

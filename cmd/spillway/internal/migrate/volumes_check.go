@@ -13,7 +13,6 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -42,38 +41,6 @@ func oldCRDsError(c *cluster.Cluster) error {
 		"%s cannot move volumes: its CRDs are from an older version of Spillway, and would drop spec.volumes", c.Title())
 }
 
-// readStorage reads what the check of a Migration with spec.volumes needs. s.storage stays nil if the user may not list
-// PVCs, PersistentVolumes and StorageClasses.
-func (s *snapshot) readStorage(ctx context.Context, c *cluster.Cluster) error {
-	ns, all := s.migration.Namespace, metav1.ListOptions{}
-	pvcs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumeClaims(ns).List(ctx, all))
-	if pvcs == nil {
-		return cluster.WrapError(c, "list the PVCs of namespace "+ns, err)
-	}
-	s.pvcs = pvcs.Items
-	pvs, err := cluster.IgnoreForbidden(c.Kube.CoreV1().PersistentVolumes().List(ctx, all))
-	if pvs == nil {
-		return cluster.WrapError(c, "list PersistentVolumes", err)
-	}
-	classes, err := cluster.IgnoreForbidden(c.Kube.StorageV1().StorageClasses().List(ctx, all))
-	if classes == nil {
-		return cluster.WrapError(c, "list StorageClasses", err)
-	}
-	s.storage = &migration.Storage{PVCs: pvcs.Items, PVs: pvs.Items, Classes: classes.Items, Peerings: s.peerings}
-	if list, err := cluster.IgnoreForbidden(c.Kube.BatchV1().Jobs(ns).List(ctx, all)); err != nil {
-		return cluster.WrapError(c, "list the Jobs of namespace "+ns, err)
-	} else if list != nil {
-		s.storage.Jobs = list.Items
-	}
-	if list, err := cluster.IgnoreForbidden(c.Kube.AutoscalingV2().HorizontalPodAutoscalers(ns).List(ctx, all)); err != nil {
-		return cluster.WrapError(c, "list the HorizontalPodAutoscalers of namespace "+ns, err)
-	} else if list != nil {
-		s.storage.Autoscalers = list.Items
-	}
-	s.storage.Transfers, err = transfers.List(ctx, c)
-	return err
-}
-
 // mapOtherClasses maps each class of the selected PVCs to target, unless it has a mapping.
 func (s snapshot) mapOtherClasses(target string) error {
 	classes, mapping := s.selectedClasses(), s.migration.Spec.Volumes.StorageClasses
@@ -94,7 +61,7 @@ func (s snapshot) selectedClasses() []string {
 	addClassesOf := func(matches func(pvc string) bool) {
 		for i := range s.pvcs {
 			if matches(s.pvcs[i].Name) {
-				classes = append(classes, volumes.ClassOf(&s.pvcs[i]))
+				classes = append(classes, volumes.ClassOf(s.pvcs[i]))
 			}
 		}
 	}
@@ -107,7 +74,7 @@ func (s snapshot) selectedClasses() []string {
 			})
 		}
 	}
-	for _, set := range cluster.Pointers(s.statefulSets) {
+	for _, set := range cluster.Pointers(s.StatefulSets) {
 		if !selected[v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: set.Name}] {
 			continue
 		}

@@ -70,7 +70,7 @@ Ctrl-C. If it succeeds, it annotates the StorageClass, which allows all classes 
 	flags.StringVarP(&opts.namespace, "namespace", "n", "", "existing namespace for the scratch objects (default: a temporary one)")
 	flags.Var(&opts.size, "size", "size of the scratch PVC")
 	flags.DurationVar(&opts.timeout, "timeout", 20*time.Minute, "how long the rehearsal may take, without the cleanup")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &opts.format)
 	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
@@ -99,19 +99,9 @@ func (o *options) complete() error {
 
 // Result is what the command prints with -o json or yaml.
 type Result struct {
-	Command      string             `json:"command"`
-	OK           bool               `json:"ok"`
-	Changed      bool               `json:"changed"` // something was written to the cluster
-	StorageClass string             `json:"storageClass"`
-	Driver       string             `json:"driver,omitempty"`
-	Peer         string             `json:"peer"`
-	Steps        []console.Step     `json:"steps"`
-	Error        *console.JSONError `json:"error,omitempty"`
-	Seconds      float64            `json:"seconds"`
-}
-
-// Ended records the steps and the error of the command.
-func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
-	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Elapsed())
-	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
+	Command      string `json:"command"`
+	StorageClass string `json:"storageClass"`
+	Driver       string `json:"driver,omitempty"`
+	Peer         string `json:"peer"`
+	console.Outcome
 }

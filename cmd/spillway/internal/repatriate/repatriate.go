@@ -24,6 +24,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -60,8 +61,8 @@ type runner struct {
 	steps        *console.Steps
 	home         *cluster.Cluster
 	requestedAt  time.Time
-	policies     []v1alpha1.OffloadPolicy // all policies of the namespaces, to find the one that governs a pod
-	selected     map[string]bool          // namespace/name of the policies to repatriate
+	sets         map[string]policy.Set // of the selected policies, by namespace
+	selected     map[string]bool       // namespace/name of the policies to repatriate
 	virtualNodes map[string]bool
 	result       summary
 }
@@ -74,8 +75,8 @@ func Command(term console.Terminal) *cobra.Command {
 		Short: "Bring home pods that overflowed to peers",
 		Long: `Bring home the pods of bursting policies (OffloadPolicies with when: Burst) now, without waiting until home
 has had free capacity for a while. They move a few at a time, as capacity and PodDisruptionBudgets allow.
-The command reports which pods remain in peers, and why. Pods of Jobs run to completion where they are, and
-pods of a group (a PodGroup, or burst.together) stay together where they are.`,
+The command reports which pods remain in peers, and why. Pods of Jobs run to completion where they are, pods
+with PVCs stay with their volumes, and pods of a group (a PodGroup, or burst.together) stay together where they are.`,
 		Example: `  spillway repatriate -n shop
   spillway repatriate web -n shop --timeout 5m
   spillway repatriate --all-namespaces --no-wait`,
@@ -101,7 +102,7 @@ pods of a group (a PodGroup, or burst.together) stay together where they are.`,
 	flags.BoolVarP(&opts.allNamespaces, "all-namespaces", "A", false, "select the policies of all namespaces")
 	opts.wait.AddFlags(flags, "all pods are home")
 	flags.DurationVar(&opts.timeout, "timeout", 10*time.Minute, "how long to wait for the pods to move home")
-	flags.StringVarP(&opts.format, "output", "o", "", "print one object at the end, as json or yaml (progress goes to stderr)")
+	console.ResultVar(flags, &opts.format)
 	cluster.AddFlags(flags, &opts.local, nil)
 	return cmd
 }
@@ -113,16 +114,14 @@ func (o options) validate() error {
 	if o.allNamespaces && (o.namespace != "" || len(o.names) > 0) {
 		return console.Usagef("Remove it, or specify one namespace with -n.", "--all-namespaces means all policies of all namespaces")
 	}
-	if o.timeout <= 0 {
-		return console.Usagef("Use a duration like 60s or 10m.", "--timeout %s must be positive", o.timeout)
-	}
-	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
+	return console.CheckRunFlags(o.timeout, o.format)
 }
 
 func runRepatriate(ctx context.Context, term console.Terminal, opts options) error {
 	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
-	r := &runner{opts: opts, steps: console.NewSteps(term, opts.format), selected: map[string]bool{}, virtualNodes: map[string]bool{}}
+	r := &runner{opts: opts, steps: console.NewSteps(term, opts.format), sets: map[string]policy.Set{}, selected: map[string]bool{},
+		virtualNodes: map[string]bool{}}
 	err := r.run(ctx)
 	return console.Finish(term, r.steps, opts.format, &Result{Command: "repatriate", Return: &r.result}, err)
 }
@@ -136,21 +135,27 @@ func (r *runner) run(ctx context.Context) error {
 	if r.opts.allNamespaces {
 		namespace = metav1.NamespaceAll
 	}
-	if err := r.steps.Run("the API server answers", func() (string, error) { return home.Server, cluster.Probe(ctx, home) }); err != nil {
+	if err := cluster.ProbeStep(ctx, home, r.steps); err != nil {
 		return err
 	}
 	if err := r.steps.Run("a controller is running",
 		func() (string, error) { return "", cluster.RequireControllerIfVisible(ctx, home) }); err != nil {
 		return err
 	}
-	list, err := home.Policies(namespace).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return cluster.WrapError(home, "list OffloadPolicies", err)
+	live := home.Read(ctx)
+	policies, _ := live.Required().Policies(namespace)
+	if live.Err() != nil {
+		return live.Err()
 	}
-	r.policies = list.Items
-	selected, err := selectPolicies(home.Flags, r.policies, r.opts.names, namespace)
+	selected, err := selectPolicies(home.Flags, state.Values(policies), r.opts.names, namespace)
 	if err != nil {
 		return err
+	}
+	for _, p := range selected {
+		r.sets[p.Namespace] = state.PolicySet(live, p.Namespace)
+	}
+	if live.Err() != nil {
+		return live.Err()
 	}
 	if err := r.annotate(ctx, selected); err != nil {
 		return err
@@ -234,11 +239,11 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 	for i := range nodes.Items {
 		r.virtualNodes[nodes.Items[i].Name] = true
 	}
-	sets := policySets(r.policies)
 	var offloaded map[string]int
+	var staying map[blockedPods]int
 	err = cluster.WatchUntil(ctx, cluster.NamespacedPodSource(r.home, namespace), metav1.ListOptions{},
 		func(pods map[string]*corev1.Pod) bool {
-			offloaded = r.countOffloaded(pods, sets)
+			offloaded, staying = r.countOffloaded(pods)
 			remaining := 0
 			for _, n := range offloaded {
 				remaining += n
@@ -251,7 +256,10 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 			r.steps.Progress("%d of %d came home", r.result.Home, r.result.Pods)
 			return false
 		})
+	r.reportStaying(staying)
 	switch {
+	case err == nil && r.result.Pods == 0 && len(staying) > 0:
+		return "no pod in a peer can move", nil
 	case err == nil && r.result.Pods == 0:
 		return "no pods were in peers", nil
 	case err == nil:
@@ -262,39 +270,31 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 	return "", r.incompleteError(context.WithoutCancel(ctx), offloaded)
 }
 
-// countOffloaded counts the pods that still have to move home, by governing policy.
-func (r *runner) countOffloaded(pods map[string]*corev1.Pod, sets map[string]policy.Set) map[string]int {
-	counts := map[string]int{}
+// countOffloaded counts the pods that still have to move home by policy, and those that never will by policy and reason.
+func (r *runner) countOffloaded(pods map[string]*corev1.Pod) (moving map[string]int, staying map[blockedPods]int) {
+	moving, staying = map[string]int{}, map[blockedPods]int{}
 	for _, pod := range pods {
-		owner := metav1.GetControllerOf(pod)
-		movable := owner != nil && (owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet") || pod.Labels[v1alpha1.LabelMoving] != ""
-		terminal := podstatus.IsTerminal(pod)
-		if !movable || terminal || !r.virtualNodes[pod.Spec.NodeName] || pod.CreationTimestamp.After(r.requestedAt) {
+		set := r.sets[pod.Namespace]
+		p := set.For(pod.Labels)
+		if podstatus.IsTerminal(pod) || cluster.IsDaemonSetPod(pod) || !r.virtualNodes[pod.Spec.NodeName] || pod.CreationTimestamp.After(r.requestedAt) ||
+			p == nil || !r.selected[p.Namespace+"/"+p.Name] {
 			continue
 		}
-		if p := sets[pod.Namespace].For(pod.Labels); p != nil && r.selected[p.Namespace+"/"+p.Name] && !isGrouped(p, pod) {
-			counts[p.Namespace+"/"+p.Name]++
+		if name, why := p.Namespace+"/"+p.Name, set.StaysInPeer(pod); why == "" {
+			moving[name]++
+		} else {
+			staying[blockedPods{Policy: name, Reason: why}]++
 		}
 	}
-	return counts
+	return moving, staying
 }
 
-// isGrouped reports whether a pod is placed with a group, whose members never come home.
-func isGrouped(p *v1alpha1.OffloadPolicy, pod *corev1.Pod) bool {
-	return policy.PodGroupName(pod) != "" || p.Spec.Burst != nil && policy.TogetherLabel(p.Spec.Burst, pod) != ""
-}
-
-// policySets groups policies by namespace.
-func policySets(policies []v1alpha1.OffloadPolicy) map[string]policy.Set {
-	byNamespace := map[string][]*v1alpha1.OffloadPolicy{}
-	for i := range policies {
-		byNamespace[policies[i].Namespace] = append(byNamespace[policies[i].Namespace], &policies[i])
+func (r *runner) reportStaying(staying map[blockedPods]int) {
+	for _, b := range slices.SortedFunc(maps.Keys(staying), func(a, b blockedPods) int { return strings.Compare(a.Policy+a.Reason, b.Policy+b.Reason) }) {
+		b.Pods = staying[b]
+		r.result.Blocked = append(r.result.Blocked, b)
+		r.steps.Note("%s of %s will stay in peers: %s", console.Plural(b.Pods, "pod"), b.Policy, b.Reason)
 	}
-	sets := map[string]policy.Set{}
-	for namespace, list := range byNamespace {
-		sets[namespace] = policy.NewSet(list, nil)
-	}
-	return sets
 }
 
 // incompleteError reports why pods remain in peers after a timeout or an interrupt.
@@ -326,17 +326,7 @@ func (r *runner) incompleteError(ctx context.Context, offloaded map[string]int) 
 
 // Result is what repatriate prints with -o json or yaml.
 type Result struct {
-	Command string             `json:"command"`
-	OK      bool               `json:"ok"`
-	Changed bool               `json:"changed"` // something was written to the cluster
-	Return  *summary           `json:"return,omitempty"`
-	Steps   []console.Step     `json:"steps"`
-	Error   *console.JSONError `json:"error,omitempty"`
-	Seconds float64            `json:"seconds"`
-}
-
-// Ended records the steps and the error of the command.
-func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
-	r.OK, r.Error, r.Changed, r.Seconds = failure == nil, failure, s.Changed, console.Seconds(s.Elapsed())
-	r.Steps = append([]console.Step{}, s.Done...) // never null in JSON
+	Command string   `json:"command"`
+	Return  *summary `json:"return,omitempty"`
+	console.Outcome
 }

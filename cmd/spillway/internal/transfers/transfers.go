@@ -9,25 +9,19 @@ import (
 	"strings"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // List returns the VolumeTransfers. It returns none if the cluster lacks the CRD, or the user may not list them.
 func List(ctx context.Context, c *cluster.Cluster) ([]v1alpha1.VolumeTransfer, error) {
-	list, err := c.VolumeTransfers.List(ctx, metav1.ListOptions{})
-	switch {
-	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
-		return nil, nil
-	case err != nil:
-		return nil, cluster.WrapError(c, "list VolumeTransfers", err)
-	}
-	return list.Items, nil
+	live := c.Read(ctx)
+	all, _ := live.VolumeTransfers()
+	return state.Values(all), live.Err()
 }
 
 // Involves reports whether t moves volumes to or from peer. An empty peer stands for any.

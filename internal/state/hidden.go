@@ -1,15 +1,12 @@
-package peerings
+package state
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -36,16 +33,16 @@ type Target struct {
 }
 
 // TargetsOf returns the providers of this cluster that have a virtual node for which filter returns true.
-func TargetsOf(all []v1alpha1.Peering, nodes []corev1.Node, filter func(policy.VirtualNode) bool) []Target {
+func TargetsOf(all []*v1alpha1.Peering, nodes []*corev1.Node, filter func(policy.VirtualNode) bool) []Target {
 	var out []Target
-	for i := range all {
-		t := Target{Peering: &all[i]}
-		for j := range nodes {
-			if nodes[j].Labels[v1alpha1.LabelPeer] == all[i].Name {
-				t.Nodes = append(t.Nodes, policy.VirtualNode{Peer: all[i].Name, Labels: nodes[j].Labels})
+	for _, p := range all {
+		t := Target{Peering: p}
+		for _, n := range nodes {
+			if n.Labels[v1alpha1.LabelPeer] == p.Name {
+				t.Nodes = append(t.Nodes, policy.VirtualNode{Peer: p.Name, Labels: n.Labels})
 			}
 		}
-		if all[i].Spec.Borrow != nil && slices.ContainsFunc(t.virtualNodes(), filter) {
+		if p.Spec.Borrow != nil && slices.ContainsFunc(t.virtualNodes(), filter) {
 			out = append(out, t)
 		}
 	}
@@ -73,53 +70,28 @@ func (t Target) hides(set policy.Set, ns *corev1.Namespace) (g residency.Grant, 
 
 // HiddenServices returns the Services that are hidden from at least one of targets or, without targets, from every
 // peer. It returns nil if the user lacks the permissions to determine them.
-func HiddenServices(ctx context.Context, c *cluster.Cluster, targets []Target) (*Hidden, error) {
-	listOptions := metav1.ListOptions{}
-	namespaces, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Namespaces().List(ctx, listOptions))
-	if namespaces == nil || err != nil {
-		return nil, err
+func HiddenServices(l *Live, targets []Target) *Hidden {
+	namespaces, known := l.Namespaces()
+	if !known {
+		return nil
 	}
-	services, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Services(metav1.NamespaceAll).List(ctx, listOptions))
-	if services == nil || err != nil {
-		return nil, err
-	}
-	// NotFound means that the CRD is not installed, which is treated as an empty list.
-	policies, err := cluster.IgnoreForbidden(c.Policies(metav1.NamespaceAll).List(ctx, listOptions))
-	if policies == nil && !apierrors.IsNotFound(err) {
-		return nil, err
-	}
-	migrations, err := cluster.IgnoreForbidden(c.Migrations(metav1.NamespaceAll).List(ctx, listOptions))
-	if migrations == nil && !apierrors.IsNotFound(err) {
-		return nil, err
-	}
-	policiesByNamespace, migrationsByNamespace := map[string][]*v1alpha1.OffloadPolicy{}, map[string][]*v1alpha1.Migration{}
-	for i := 0; policies != nil && i < len(policies.Items); i++ {
-		p := &policies.Items[i]
-		policiesByNamespace[p.Namespace] = append(policiesByNamespace[p.Namespace], p)
-	}
-	for i := 0; migrations != nil && i < len(migrations.Items); i++ {
-		m := &migrations.Items[i]
-		migrationsByNamespace[m.Namespace] = append(migrationsByNamespace[m.Namespace], m)
-	}
-	transferred, err := readTransfers(ctx, c)
-	if err != nil {
-		return nil, err
+	services, servicesKnown := l.Services(metav1.NamespaceAll)
+	if _, policiesKnown := grantSet(l, metav1.NamespaceAll); !servicesKnown || !policiesKnown { // also reads them for each namespace
+		return nil
 	}
 	h := &Hidden{services: map[[2]string]bool{}, reasons: map[string]string{}}
-	for i := range namespaces.Items {
-		ns := &namespaces.Items[i]
-		set := transferred.addTo(policy.NewSet(policiesByNamespace[ns.Name], migrationsByNamespace[ns.Name]), ns.Name)
+	for _, ns := range namespaces {
+		set, _ := grantSet(l, ns.Name)
 		if reason, hidden := hiddenReason(set, ns, targets); hidden {
 			h.reasons[ns.Name] = reason
 		}
 	}
-	for i := range services.Items {
-		svc := &services.Items[i]
+	for _, svc := range services {
 		if _, hidden := h.reasons[svc.Namespace]; hidden && !isAPIServerService(svc) {
 			h.services[[2]string{svc.Name, svc.Namespace}] = true
 		}
 	}
-	return h, nil
+	return h
 }
 
 // hiddenReason reports whether the Services of ns are hidden from one of targets, and why. The reason is empty if

@@ -1,8 +1,7 @@
-package offload
+package cached
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,11 +11,11 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// storage implements volumes.Lister with informer caches. Every replica has one, because every replica serves the
-// webhook.
+// storage implements volumes.Lister with informer caches.
 type storage struct {
 	pvcs    *informer.Cache[*corev1.PersistentVolumeClaim]
 	pvs     *metadataCache
@@ -29,9 +28,9 @@ type storage struct {
 }
 
 // newStorage calls rebuild for each namespace whose transfers or transferred volumes may have changed.
-func newStorage(c clients, rebuild func(namespace string)) *storage {
-	s, kube, objects := &storage{rebuild: rebuild}, c.kube, c.objects
-	s.transfers = newTransferCache(c.transfers, func(namespace string) {
+func newStorage(c Clients, rebuild func(namespace string)) *storage {
+	s, kube, objects := &storage{rebuild: rebuild}, c.Kube, c.Metadata
+	s.transfers = newTransferCache(c.Transfers, func(namespace string) {
 		rebuild(namespace)
 		s.notify()
 	})
@@ -149,12 +148,7 @@ func (s *storage) notify() {
 }
 
 func (s *storage) run(ctx context.Context) {
-	var wg sync.WaitGroup
-	wg.Go(func() { s.pvs.Run(ctx) })
-	wg.Go(func() { s.classes.Run(ctx) })
-	wg.Go(func() { s.transfers.run(ctx) })
-	s.pvcs.Run(ctx)
-	wg.Wait()
+	loop.RunAll(ctx, s.pvcs.Run, s.pvs.Run, s.classes.Run, s.transfers.run)
 }
 
 func (s *storage) synced() bool {
@@ -180,8 +174,8 @@ func (s *storage) Transfers(namespace string) []*v1alpha1.VolumeTransfer {
 }
 
 // Storage returns the cached PVCs, PersistentVolumes and StorageClasses.
-func (p *Policies) Storage() volumes.Cache { return p.storage }
+func (r *Reader) Storage() volumes.Cache { return r.storage }
 
 // OnVolumeChange sets the function that is called when a PVC, PersistentVolume, StorageClass or VolumeTransfer changes.
 // It replaces the previous one, and must not block.
-func (p *Policies) OnVolumeChange(handler func()) { p.storage.handler.Store(&handler) }
+func (r *Reader) OnVolumeChange(handler func()) { r.storage.handler.Store(&handler) }

@@ -1,20 +1,20 @@
-package offload
+package cached
 
 import (
 	"cmp"
 	"context"
 	"maps"
-	"slices"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/tools/cache"
+	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
-	"github.com/spillway-dev/spillway/peering/policy"
+	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
@@ -81,12 +81,12 @@ func trimToRules(o *metav1.PartialObjectMetadata) {
 	}
 }
 
-// trimToGrant keeps what policy.Set.Grant reads.
+// trimToGrant keeps what policy.Set reads.
 func trimToGrant(p *v1alpha1.Peering) {
 	*p = v1alpha1.Peering{
 		ObjectMeta: metav1.ObjectMeta{Name: p.Name, ResourceVersion: p.ResourceVersion, Labels: p.Labels},
 		Spec:       v1alpha1.PeeringSpec{Borrow: p.Spec.Borrow},
-		Status:     v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesOf(p)},
+		Status:     v1alpha1.PeeringStatus{OpenServices: v1alpha1.OpenServicesOf(p), PodRestrictions: p.Status.PodRestrictions},
 	}
 }
 
@@ -96,7 +96,8 @@ func sameGrant(a, b *v1alpha1.Peering) bool {
 	if a == nil || b == nil || borrows(a) != borrows(b) {
 		return !borrows(a) && !borrows(b)
 	}
-	return maps.Equal(a.Labels, b.Labels) && a.Status.OpenServices == b.Status.OpenServices
+	return maps.Equal(a.Labels, b.Labels) && a.Status.OpenServices == b.Status.OpenServices &&
+		ptr.Equal(a.Status.PodRestrictions, b.Status.PodRestrictions)
 }
 
 func (r *restrictions) count(namespace string, added bool) {
@@ -110,13 +111,7 @@ func (r *restrictions) count(namespace string, added bool) {
 }
 
 func (r *restrictions) run(ctx context.Context) {
-	var wg sync.WaitGroup
-	wg.Go(func() { r.namespaces.Run(ctx) })
-	for _, c := range r.disabled {
-		wg.Go(func() { c.Run(ctx) })
-	}
-	r.peerings.Run(ctx)
-	wg.Wait()
+	loop.RunAll(ctx, r.namespaces.Run, r.peerings.Run, r.disabled[residency.Secret].Run, r.disabled[residency.ConfigMap].Run)
 }
 
 func (r *restrictions) synced() bool {
@@ -124,21 +119,15 @@ func (r *restrictions) synced() bool {
 		r.disabled[residency.ConfigMap].HasSynced()
 }
 
-// apply adds the data residency rules of a namespace to its set. A cluster that borrows from no peer has no such rules.
-func (r *restrictions) apply(namespace string, set policy.Set) policy.Set {
-	ns, found := r.namespaces.Get("", namespace)
-	peerings := r.peerings.List()
-	if !found || !slices.ContainsFunc(peerings, func(p *v1alpha1.Peering) bool { return p.Spec.Borrow != nil }) {
-		return set
+// Disabled implements state.Reader.
+func (r *Reader) Disabled(namespace string) (func(kind residency.Kind, name string) bool, bool) {
+	r.residency.mu.Lock()
+	defer r.residency.mu.Unlock()
+	if r.residency.counts[namespace] == 0 {
+		return nil, true
 	}
-	var disabled func(residency.Kind, string) bool
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.counts[namespace] > 0 {
-		disabled = func(kind residency.Kind, name string) bool {
-			_, found := r.disabled[kind].Get(namespace, name)
-			return found
-		}
-	}
-	return set.Restrict(&corev1.Namespace{ObjectMeta: ns.ObjectMeta}, peerings, disabled)
+	return func(kind residency.Kind, name string) bool {
+		_, found := r.residency.disabled[kind].Get(namespace, name)
+		return found
+	}, true
 }

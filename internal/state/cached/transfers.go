@@ -1,4 +1,4 @@
-package offload
+package cached
 
 import (
 	"cmp"

@@ -1,0 +1,102 @@
+package state
+
+import (
+	"context"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	autoscalingv2 "k8s.io/api/autoscaling/v2"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/spillway-dev/spillway/peering/policy"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/provider/placement/migration"
+)
+
+// Placement is the input of the Migration check that the controller has in caches.
+type Placement struct {
+	Policies policy.Set // of the Migration's namespace
+	Nodes    []*corev1.Node
+	Pods     []*corev1.Pod // at least those on the destination's nodes; they may be trimmed
+}
+
+// ReadPlacement reads the Placement for a Migration. It has no nodes if they are unknown.
+func ReadPlacement(l *Live, m *v1alpha1.Migration) Placement {
+	p := Placement{Policies: PolicySet(l, m.Namespace)}
+	p.Nodes, _ = l.Nodes()
+	if m.Spec.To.Home {
+		p.Pods, _ = l.Pods(metav1.NamespaceAll)
+	}
+	for _, n := range p.Nodes {
+		if peer := m.Spec.To.Peer; peer != "" && n.Labels[v1alpha1.LabelPeer] == peer {
+			pods, _ := l.PodsOn(n.Name)
+			p.Pods = append(p.Pods, pods...)
+		}
+	}
+	return p
+}
+
+// MigrationInput returns the input of migration.Check. The objects of the namespace are read live also for the
+// controller, because a refusal is final, and must account for objects that were applied together with the Migration.
+// Only the workloads must be readable.
+func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input {
+	ns, kube := m.Namespace, l.clients.Kube
+	in := migration.Input{Name: m.Name, Spec: m.Spec, Nodes: p.Nodes, Policy: p.Policies.For, Residency: p.Policies, Volumes: p.Policies.Volumes}
+	in.Namespace, _ = l.Namespace(ns)
+	in.Deployments = values[appsv1.Deployment](l.Required(), "the Deployments", ns, kube.AppsV1().Deployments(ns).List)
+	in.StatefulSets = values[appsv1.StatefulSet](l.Required(), "the StatefulSets", ns, kube.AppsV1().StatefulSets(ns).List)
+	in.CronJobs = values[batchv1.CronJob](l.Required(), "the CronJobs", ns, kube.BatchV1().CronJobs(ns).List)
+	in.Budgets = values[policyv1.PodDisruptionBudget](l, "the PodDisruptionBudgets", ns, kube.PolicyV1().PodDisruptionBudgets(ns).List)
+	in.Quotas = values[corev1.ResourceQuota](l, "the ResourceQuotas", ns, kube.CoreV1().ResourceQuotas(ns).List)
+	in.Services = values[corev1.Service](l, "the Services", ns, kube.CoreV1().Services(ns).List)
+	in.Others, _ = l.Migrations(ns)
+	own, _ := l.Pods(ns)
+	in.Pods = slices.Concat(own, slices.DeleteFunc(slices.Clone(p.Pods), func(pod *corev1.Pod) bool { return pod.Namespace == ns }))
+	if m.Spec.Volumes != nil {
+		in.Storage = migrationStorage(l, ns)
+	}
+	if m.Spec.To.Home || l.err != nil {
+		return in
+	}
+	in.ConfigMaps = map[string]map[string]string{}
+	for _, o := range values[corev1.ConfigMap](l, "the ConfigMaps", ns, kube.CoreV1().ConfigMaps(ns).List) {
+		in.ConfigMaps[o.Name] = o.Data
+	}
+	peerings, _ := l.Peerings()
+	if h := HiddenServices(l, TargetsOf(peerings, p.Nodes, func(n policy.VirtualNode) bool { return n.Peer == m.Spec.To.Peer })); h != nil {
+		in.Hidden, in.WhyHidden = h.Has, h.Reason
+	}
+	var err error
+	if in.Network, err = l.clients.LoadNetwork(l.ctx, ns); !m.Spec.AllowUnreachable {
+		l.fail("check load balancers and network policies", err)
+	}
+	return in
+}
+
+// migrationStorage returns nil if the PVCs, the PersistentVolumes or the StorageClasses are unknown.
+func migrationStorage(l *Live, ns string) *migration.Storage {
+	pvcs, pvcsKnown := l.PVCs(ns)
+	pvs, pvsKnown := l.PVs()
+	classes, classesKnown := l.StorageClasses()
+	if !pvcsKnown || !pvsKnown || !classesKnown {
+		return nil
+	}
+	peerings, _ := l.Peerings()
+	transfers, _ := l.VolumeTransfers()
+	kube := l.clients.Kube
+	return &migration.Storage{
+		PVCs: Values(pvcs), PVs: Values(pvs), Classes: Values(classes), Peerings: Values(peerings), Transfers: Values(transfers),
+		Jobs:        values[batchv1.Job](l, "the Jobs", ns, kube.BatchV1().Jobs(ns).List),
+		Autoscalers: values[autoscalingv2.HorizontalPodAutoscaler](l, "the HorizontalPodAutoscalers", ns, kube.AutoscalingV2().HorizontalPodAutoscalers(ns).List),
+	}
+}
+
+// values lists all objects of a kind in a namespace. It returns none if they are unknown.
+func values[T any, L runtime.Object](l *Live, what, namespace string, fetch func(context.Context, metav1.ListOptions) (L, error)) []T {
+	items, _ := List[T](l, what, namespace, fetch, metav1.ListOptions{})
+	return Values(items)
+}
