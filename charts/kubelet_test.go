@@ -52,7 +52,7 @@ func TestOnePort(t *testing.T) {
 	text := string(Join(all))
 	for part, want := range map[string]int{
 		"--one-port=10250": 1, "{name: webhook, containerPort: 10250}": 1, "{port: 10250, protocol: TCP}": 3,
-		"--webhook-address": 0, "name: usage": 0, "9443": 0, "9444": 0, "endPort": 0,
+		"--webhook-address": 0, "name: usage": 0, "9443": 0, "9444": 0, ", endPort": 0,
 	} {
 		if got := strings.Count(text, part); got != want {
 			t.Errorf("%q occurs %d times, want %d", part, got, want)

@@ -196,6 +196,7 @@ func (c *Controller) RunServices(ctx context.Context) {
 func (c *Controller) RunPeerings(ctx context.Context) {
 	c.ctx = ctx
 	defer collector.Add(c.collectMetrics)()
+	defer c.cfg.Policies.Notify(c.wakeOpenPods)()
 	// One worker is enough: a reconcile never waits for a peer, and sends a bounded number of requests.
 	loop.RunAll(ctx, c.peerings.Run, c.pollRoutes, loop.Workers[string]{
 		Queue: c.queue, Count: 1, Synced: c.peerings.HasSynced, Reconcile: c.reconcile,
@@ -240,7 +241,9 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 	if p.Spec.IsRevoked() && status.Tunnel != nil {
 		status.Tunnel.Local, status.Tunnel.Paths = nil, nil // agents keep a tunnel only while the local network is published
 	}
-	obs.tunnel = tunnel
+	if obs.tunnel = tunnel; status.Tunnel != nil {
+		obs.announced = status.Tunnel.Local
+	}
 	if shares {
 		after = c.reconcileProvider(ctx, p, status, &obs)
 	}
@@ -329,6 +332,12 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 	}
 	if obs.link.Remote != nil && isWrongCluster(*obs) {
 		return
+	}
+	if remote := obs.link.Remote; remote != nil && remote.Spec.Share != nil {
+		status.NamespaceNames = v1alpha1.NamespaceNamesSuffixed
+		if remote.Spec.Share.NamespaceNames == v1alpha1.NamespaceNamesSameIfFree {
+			status.NamespaceNames = v1alpha1.NamespaceNamesSameIfFree
+		}
 	}
 	if err := c.ensureNode(ctx, p, l, obs.link, obs.isTunnelDown()); err != nil {
 		obs.linkErr = err

@@ -36,6 +36,7 @@ func (c *Controller) reportAccess(ctx context.Context, p *v1alpha1.Peering, stat
 		c.queue.AddAfter(p.Name, inventoryRetryInterval) // without a virtual node, rule changes trigger no reconcile
 	}
 	setAccess(p, status, node)
+	c.reportOpenPods(p, status)
 	if err := c.inventories.write(ctx, p, node.Inventory); err != nil {
 		c.cfg.Log.Warn("failed to write inventory", zap.String("peer", p.Name), zap.Error(err))
 		c.queue.AddAfter(p.Name, inventoryRetryInterval)

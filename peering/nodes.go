@@ -55,6 +55,8 @@ type Node struct {
 	Addresses         *address.Table    // maps the peer's pod IPs to their local aliases; nil means no translation
 	OwnAddresses      *address.Table    // maps local addresses to their aliases in the peer; nil means no translation
 	OwnPods           []netip.Prefix    // sorted CIDRs that contain only local pods; empty while unknown
+	Networks          []address.Alias   // borrow.networks that the peer has accepted, with its aliases
+	HomeZones         bool              // the Peering has borrow.dnsZones
 	HomeAPI           netip.AddrPort    // where the peer's pods reach the local API server; invalid if they cannot
 	// the peer's resolvers for this cluster's DNS names, in order of preference; may be empty
 	Nameservers      []netip.Addr

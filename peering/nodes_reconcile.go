@@ -61,7 +61,7 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	}
 	last.Addresses, last.OwnAddresses = network.PeerAddressTable(&p.Spec, c.network.KnownCIDRs()...), network.LocalAddressTable(&p.Spec)
 	last.OwnPods, last.HomeAPI = network.OwnPods(p), network.OwnAPI(p, last.OwnAddresses)
-	last.TunnelDown = tunnelDown
+	last.TunnelDown, last.Networks, last.HomeZones = tunnelDown, network.OwnNetworks(p), len(p.Spec.Borrow.DNSZones) > 0
 	for _, n := range last.Pools {
 		c.cfg.Policies.SetVirtualNode(p.Name, n.Name, n.Labels, n.LabelsKnown)
 	}

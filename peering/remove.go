@@ -29,7 +29,7 @@ func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows,
 			return after, err
 		}
 		status.Nodes, status.OpenNamespaces, status.OpenServices, status.Violations = nil, nil, "", nil
-		status.PodRestrictions = nil
+		status.PodRestrictions, status.OpenPodNamespaces, status.NamespaceNames = nil, nil, ""
 		status.Credential = nil
 		return 0, c.dropFinalizer(ctx, p, v1alpha1.FinalizerConsumer)
 	}

@@ -72,6 +72,10 @@ type Peer struct {
 	OwnAddresses *address.Table
 	// OwnPods are the sorted CIDRs that contain only pods of this cluster. It is empty while they are unknown.
 	OwnPods []netip.Prefix
+	// Networks are the networks that twins reach through this cluster, with the peer's aliases for them. HomeZones is true
+	// if this cluster also resolves DNS zones for them.
+	Networks  []address.Alias
+	HomeZones bool
 	// HomeAPI is the address at which the peer's pods reach this cluster's API server, or the zero value if they
 	// cannot.
 	HomeAPI netip.AddrPort

@@ -136,6 +136,12 @@ type PacketPeer struct {
 	// Shortcuts are a subset of Remote. Opened are additional aliases of local CIDRs.
 	Shortcuts []Shortcut
 	Opened    []PacketAllowedCIDR
+	// Networks is empty unless this node is a gateway. Its Excluded include the addresses of nodes and API servers.
+	Networks Networks
+	// DNS are the local addresses to which a gateway redirects the peer's DNS queries, at most one per family.
+	DNS            []netip.AddrPort
+	TenantNetworks []TenantNetwork
+	OpenTwins      []netip.Addr
 	// Translate are the aliases of local CIDRs that this node applies to packets to and from Remote.
 	Translate []address.Alias
 	// API is the address at which the peer reaches this cluster's API server. Zero means no access.

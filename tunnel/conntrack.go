@@ -73,7 +73,7 @@ func staleFlowsBetween(before, after Packets) staleFlows {
 	for _, p := range before.Peers {
 		slots[p.Name] = p.Slots
 	}
-	var out staleFlows
+	out := staleFlows{cidrs: revokedNetworks(before.Peers, after.Peers)}
 	for _, p := range after.Peers {
 		for _, remote := range p.Remote {
 			oldRules, existed := old[remote]

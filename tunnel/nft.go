@@ -48,6 +48,7 @@ func replaceTable(conn *nftables.Conn, p Packets) error {
 	b.addEgressFilter()
 	b.addNATChains()
 	b.addHomeAddressChains()
+	b.addTenantNetworkChains()
 	b.addMSSClamping()
 	b.addSlotMarking()
 	return b.err
@@ -243,6 +244,7 @@ func (b *tableBuilder) addSlotMarking() {
 	}
 	b.addSet(&nftables.Set{Name: "slots", IsMap: true, KeyType: nftables.TypeMark, DataType: nftables.TypeVerdict}, slots)
 	flows := b.addChain("flows", "", nil, 0)
+	b.keepNetworkRepliesHere(flows)
 	choose := []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: "slots", IsDestRegSet: true}}
 	for _, f := range families() {
 		// Replies of the API server leave by this gateway: their source is not translated back yet, so their hash would

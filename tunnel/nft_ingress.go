@@ -19,6 +19,7 @@ func (b *tableBuilder) addPeerChains() {
 	for i, p := range b.packets.Peers {
 		c := b.addChain(peerChain(i), "", nil, 0)
 		b.conn.AddObj(&nftables.CounterObj{Table: b.table, Name: refusedCounter(i)})
+		b.addNetworkFilter(c, i, p)
 		b.addTransitFilter(c, i, p)
 		b.addRule(c, []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: common.Name}})
 		b.addAllowedCIDRChains(c, i, p)
@@ -132,6 +133,8 @@ func (b *tableBuilder) addIngressFilter() {
 		b.addRule(c, matchEstablished(), []expr.Any{accept()}) // most packets, which thus need no set lookup
 		if hook.name == "forward" {
 			b.untrackInvalidTransit(c)
+		} else {
+			b.dropNetworksAtInput(c)
 		}
 		for _, f := range families() {
 			b.addRule(c, f.match(),

@@ -18,6 +18,7 @@ import (
 func (b *tableBuilder) addNATChains() {
 	dnat := b.addChain("translate-in", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, -105)
 	snat := b.addChain("translate-out", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, 95)
+	b.addNetworkNAT(dnat, snat)
 	for _, f := range families() {
 		for _, device := range b.packets.Devices {
 			b.addAPIServerDNAT(dnat, f, device)

@@ -148,6 +148,7 @@ func differsOnlyInPods(a, b Packets) bool {
 		p.Peers = slices.Clone(p.Peers)
 		for i := range p.Peers {
 			p.Peers[i].Reachable, p.Peers[i].Ports, p.Peers[i].Twins, p.Peers[i].Strangers = nil, nil, nil, nil
+			p.Peers[i].OpenTwins = nil
 			p.Peers[i].Offered, p.Peers[i].Offers, p.Peers[i].Opened = nil, nil, allowedCIDRsWithoutPods(p.Peers[i].Opened)
 		}
 		return p
@@ -163,7 +164,7 @@ func (s *tableSyncer) updatePodSets(conn *nftables.Conn, want Packets) error {
 				name      string
 				old, want []netip.Addr
 			}{{reachableSet(i, f), old.Reachable, p.Reachable}, {twinSet(i, f), old.Twins, p.Twins},
-				{nonTenantSet(i, f), old.Strangers, p.Strangers}} {
+				{nonTenantSet(i, f), old.Strangers, p.Strangers}, {openTwinSet(i, f), old.OpenTwins, p.OpenTwins}} {
 				if slices.Equal(set.old, set.want) {
 					continue
 				}

@@ -382,6 +382,7 @@ func (p *planner) planPackets() {
 		for _, o := range peer.Opened {
 			pp.Opened = append(pp.Opened, PacketAllowedCIDR{o.As, p.nodeAliases(o.Alias, nil), o.Reachable, o.Ports})
 		}
+		p.planNetworks(peer, &pp)
 		out.Peers = append(out.Peers, pp)
 	}
 	p.config.Packets = out

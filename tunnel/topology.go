@@ -34,6 +34,8 @@ type Topology struct {
 	API API
 	// Answer are the node-local addresses on which this node serves DNS to its pods.
 	Answer []netip.Addr
+	// NodeIPs are all addresses of the nodes. They are excluded from the peers' Networks and TenantNetworks.
+	NodeIPs []netip.Addr
 	// Port is the UDP port of slot 0; slot k listens on Port+k on every node that holds it.
 	Port uint16
 }
@@ -96,6 +98,38 @@ type Peer struct {
 	Exchanges bool
 	Offered   []netip.Addr
 	Offers    []AllowedPort
+	// Networks are the networks outside this cluster that the peer may reach. Gateways masquerade that traffic.
+	Networks Networks
+	// DNSPort, unless it is 0, is the port of Topology.Answer that gets the peer's DNS queries. The peer sends them to
+	// its alias of the API server.
+	DNSPort uint16
+	// TenantNetworks are networks behind the peer, whose aliases are in Remote. OpenTwins are the only pods of this node
+	// that reach them.
+	TenantNetworks []TenantNetwork
+	OpenTwins      []netip.Addr
+}
+
+// Networks are networks outside this cluster that a peer may reach through it.
+type Networks struct {
+	// Aliases are the networks, and the CIDRs to which the peer sends.
+	Aliases []address.Alias
+	// Allowed are the destinations to which it may connect, unless they are in Excluded.
+	Allowed  []NetworkPorts
+	Excluded []netip.Prefix
+}
+
+// NetworkPorts is a range of ports in a CIDR.
+type NetworkPorts struct {
+	CIDR        netip.Prefix
+	Protocol    uint8 // IP protocol number
+	First, Last uint16
+}
+
+// TenantNetwork is a network behind a peer. Its twins use the real addresses, other than those in Except, and their node
+// rewrites them to the alias.
+type TenantNetwork struct {
+	address.Alias
+	Except []netip.Prefix
 }
 
 // Shortcut is an alias of a peer's CIDR to which only the pods of the named tenant may send.

@@ -186,6 +186,7 @@ controller:
   # Additional flags, such as [--kubelet-cert-file=/tls/tls.crt]. See spillwayd controller --help.
   extraArgs: []
   # Additional environment variables, as in a pod spec: [{name: HTTPS_PROXY, value: "http://proxy:3128"}].
+  # The tunnel's TLS transport also uses HTTPS_PROXY and NO_PROXY if they have a value, unless node.extraEnv sets a proxy.
   extraEnv: []
   # Additional volumes, as in a pod spec.
   extraVolumes: []

@@ -434,6 +434,10 @@ rules:
   - apiGroups: [cilium.io]
     resources: [ciliumnetworkpolicies, ciliumclusterwidenetworkpolicies]
     verbs: [list]
+  # Warn about ServiceAccounts whose cloud role does not follow their pods into a peer.
+  - apiGroups: [""]
+    resources: [serviceaccounts]
+    verbs: [list, watch]
   # Request pod-bound tokens, so that offloaded pods keep their ServiceAccount identity.
   - apiGroups: [""]
     resources: [serviceaccounts/token]

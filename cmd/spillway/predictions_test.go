@@ -147,7 +147,7 @@ func (w *world) addPeer(name string) {
 	level, volumes := w.pick("baseline", "privileged", "restricted", ""), w.pick("Portable", "")
 	w.put("/apis/spillway.dev/v1alpha1/peerings/"+name, `{metadata: {name: %s, labels: {region: %s}}, spec: {borrow: {}},
 		status: {observedGeneration: 1, podRestrictions: {podSecurity: %q, volumes: %q}, conditions: [{type: %s, status: "True"}]}}`,
-name, w.pick("eu", "us"), level, volumes, v1alpha1.ConditionNodeReady)
+		name, w.pick("eu", "us"), level, volumes, v1alpha1.ConditionNodeReady)
 	largest := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(w.pick("8", "2"))}
 	info := nodepool.Info{PoolCapacity: v1alpha1.PoolCapacity{Nodes: 100, LargestNode: largest}}
 	w.must(yaml.Unmarshal(fmt.Appendf(nil, "[{count: 100, free: {cpu: %q}}]", largest.Cpu()), &info.FreeNodes))

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
+	"golang.org/x/net/http/httpproxy"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/spillway-dev/spillway/internal/agent"
@@ -126,6 +128,7 @@ func runNode(ctx context.Context, o nodeOptions) error {
 	a, err := agent.New(agent.Config{
 		REST: config, Client: client, Node: o.node, Address: address, Port: o.port, GossipPort: o.gossipPort,
 		HTTPPort: o.httpPort, Guard: guard, StateFile: o.stateFile, Sysctls: o.sysctls, Userspace: o.userspace, DNS: dns, Log: log,
+		Proxy: tunnelProxy().ProxyFunc(),
 	})
 	if err != nil {
 		return err
@@ -154,4 +157,16 @@ func validateClusterDomain(domain string) error {
 		return fmt.Errorf("--cluster-domain %q: %s", domain, strings.Join(problems, "; "))
 	}
 	return nil
+}
+
+// tunnelProxy returns the proxy settings for the tunnel's TLS transport: the agent's own or, without those, the
+// controller's. The chart passes these with a prefix, so that they do not apply to the agent's requests to its API server.
+func tunnelProxy() *httpproxy.Config {
+	if own := httpproxy.FromEnvironment(); own.HTTPSProxy != "" {
+		return own
+	}
+	get := func(name string) string {
+		return cmp.Or(os.Getenv("TUNNEL_"+name), os.Getenv("TUNNEL_"+strings.ToLower(name)))
+	}
+	return &httpproxy.Config{HTTPSProxy: get("HTTPS_PROXY"), NoProxy: get("NO_PROXY")}
 }

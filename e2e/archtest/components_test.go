@@ -25,10 +25,10 @@ func components() []component {
 			"charts", "cmd/spillway/cluster", "cmd/spillway/console", "cmd/spillway/exchanged", "cmd/spillway/nodegroups",
 			"cmd/spillway/peerings", "internal/cost", "internal/network/address", "internal/network/netbench", "internal/rules/fit",
 			"internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podaffinity", "internal/rules/podstatus",
-			"internal/rules/reachability", "internal/rules/residency", "internal/rules/volumes", "internal/runtime/clidoc",
-			"internal/runtime/eviction", "internal/runtime/httpserver", "internal/state", "internal/version", "peering/clusterset",
-			"peering/podnet", "peering/policy", "peering/v1alpha1", "provider/placement", "provider/placement/migration",
-			"reflector/translate", "tunnel/report",
+			"internal/rules/portability", "internal/rules/reachability", "internal/rules/residency", "internal/rules/volumes",
+			"internal/runtime/clidoc", "internal/runtime/eviction", "internal/runtime/httpserver", "internal/state", "internal/version",
+			"peering/clusterset", "peering/podnet", "peering/policy", "peering/v1alpha1", "provider/placement",
+			"provider/placement/migration", "reflector/translate", "tunnel/report",
 		}, "the CLI only reads and writes API objects, so that everything works without it"},
 		{"cmd/spillway/cluster", []string{
 			"cmd/spillway/console", "internal/rules/podstatus", "internal/state", "internal/version", "peering/v1alpha1",
@@ -103,6 +103,8 @@ func components() []component {
 			"oneport only routes requests to existing servers"},
 		{"internal/rules/podaffinity", nil, "podaffinity is pure: it evaluates required pod affinity"},
 		{"internal/rules/podstatus", nil, library},
+		{"internal/rules/portability", []string{"peering/v1alpha1", "reflector/translate"}, "portability is pure: the controller and the CLI share it"},
+		{"internal/network/proxydial", nil, library},
 		{"cmd/spillwayd/internal/predelete", []string{"peering/v1alpha1"}, "predelete only lists Peerings"},
 		{"internal/rules/reachability", []string{"peering/v1alpha1"},
 			"reachability finds what would cut off offloaded pods, and does not place them"},
@@ -133,6 +135,7 @@ func components() []component {
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/statuspatch",
 			"peering/clusterset", "peering/exchange", "peering/internal/credential", "peering/internal/netcontroller", "peering/link",
 			"peering/network", "peering/offload", "peering/podnet", "peering/policy", "peering/tenant", "peering/v1alpha1",
+			"reflector/translate",
 		}, "peering reconciles Peerings and does not manage nodes, pods or the tunnel"},
 		{"peering/clusterset", []string{"peering/v1alpha1"},
 			"clusterset is pure: it merges the exports of several clusters"},
@@ -146,8 +149,8 @@ func components() []component {
 			"credential is given its link, and does not reconcile Peerings"},
 		{"peering/internal/handover", nil, "handover is pure: the consumer and the provider share it"},
 		{"peering/internal/netcontroller", []string{
-			"internal/network/address", "internal/runtime/informer", "internal/runtime/loop", "peering/network", "peering/podnet",
-			"peering/tenant", "peering/v1alpha1",
+			"internal/network/address", "internal/runtime/informer", "internal/runtime/loop", "peering/clusterset", "peering/network",
+			"peering/podnet", "peering/tenant", "peering/v1alpha1",
 		}, "netcontroller negotiates networks and is given its links to peers"},
 		{"peering/link", []string{
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/tracing", "peering/network",
@@ -156,9 +159,9 @@ func components() []component {
 		{"peering/network", []string{"internal/network/address", "peering/v1alpha1"},
 			"network is pure: it computes aliases and keys from the CIDRs of both clusters"},
 		{"peering/offload", []string{
-			"internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/residency", "internal/rules/volumes",
-			"internal/runtime/eviction", "internal/runtime/informer", "internal/runtime/loop", "internal/runtime/statuspatch",
-			"internal/state", "internal/state/cached", "peering/policy", "peering/v1alpha1",
+			"internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
+			"internal/rules/volumes", "internal/runtime/eviction", "internal/runtime/informer", "internal/runtime/loop",
+			"internal/runtime/statuspatch", "internal/state", "internal/state/cached", "peering/policy", "peering/v1alpha1",
 		}, "offload reconciles policies and knows a peer only by the labels of its virtual node"},
 		{"peering/podnet", []string{
 			"internal/network/address", "internal/runtime/informer", "internal/rules/podstatus", "peering/v1alpha1",
@@ -176,9 +179,9 @@ func components() []component {
 		}, "tenant creates the objects of a tenant and never connects to the consumer"},
 		{"peering/v1alpha1", nil, "the API types do not depend on their users"},
 		{"provider", []string{
-			"internal/network/address", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/residency",
-			"internal/runtime/exposition", "internal/runtime/httpserver", "internal/runtime/informer", "internal/runtime/loop",
-			"internal/runtime/metrics", "peering/v1alpha1", "reflector",
+			"internal/network/address", "internal/network/proxydial", "internal/rules/nodepool", "internal/rules/podstatus",
+			"internal/rules/residency", "internal/runtime/exposition", "internal/runtime/httpserver", "internal/runtime/informer",
+			"internal/runtime/loop", "internal/runtime/metrics", "peering/v1alpha1", "reflector",
 		}, "provider manages virtual nodes and leaves twins to reflector"},
 		{"provider/logs", []string{
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "reflector",
@@ -189,8 +192,8 @@ func components() []component {
 			"internal/rules/volumes", "peering/v1alpha1",
 		}, "placement is pure: it decides where pods run"},
 		{"provider/placement/migration", []string{
-			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/reachability",
-			"internal/rules/volumes", "peering/v1alpha1", "provider/placement", "reflector/translate",
+			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability",
+			"internal/rules/reachability", "internal/rules/volumes", "peering/v1alpha1", "provider/placement", "reflector/translate",
 		}, "migration is pure: it validates and advances Migrations"},
 		{"provider/placer", []string{
 			"internal/rules/fit", "internal/rules/podaffinity", "internal/rules/podstatus", "internal/rules/reachability",
@@ -234,7 +237,8 @@ func components() []component {
 		{"reflector/translate", []string{"internal/rules/autoscaler", "internal/rules/podstatus", "peering/v1alpha1"},
 			"translate is pure: it builds a twin from a local object"},
 		{"tunnel", []string{
-			"internal/network/address", "internal/network/firewall", "internal/runtime/recovery", "tunnel/report",
+			"internal/network/address", "internal/network/firewall", "internal/network/proxydial", "internal/runtime/recovery",
+			"tunnel/report",
 		}, "tunnel turns a desired topology into kernel state"},
 		{"tunnel/report", nil, "report has only the types that agents and their clients share"},
 	}

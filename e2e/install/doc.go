@@ -16,4 +16,5 @@
 //suite:needs name=second-release cores=0.65 memory=4GiB takes=3m only=TestUpgradeFromSecondRelease,TestUpgradeRemovesCopies
 //suite:needs cores=2 memory=4GiB takes=7m only=TestOrdinaryDay
 //suite:needs cores=0.6 memory=3GiB takes=90s only=TestManyPods
+//suite:needs name=surroundings cores=0.65 memory=4GiB takes=3m only=TestBehindProxy,TestNetworksWithPreviousRelease
 package install

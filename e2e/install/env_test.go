@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"github.com/spillway-dev/spillway/charts"
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
+	"github.com/spillway-dev/spillway/internal/network/proxydial/proxytest"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -41,7 +43,13 @@ var shared = framework.SharedFixture[*testEnv]{
 	Start: startEnv, Down: func(ctx context.Context, env *testEnv) error { return env.down(ctx) },
 }
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) {
+	if address := os.Getenv(proxyEnvVar); address != "" {
+		fmt.Fprintln(os.Stderr, http.ListenAndServe(address, proxytest.Handler(func(r *http.Request) string { return r.Host })))
+		os.Exit(1)
+	}
+	os.Exit(shared.Main(m))
+}
 
 // testEnv is two clusters of real nodes that have the image built from this checkout, and the CLI.
 type testEnv struct {

@@ -14,6 +14,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
@@ -213,4 +214,45 @@ func (u *upgradeLab) peeringsReady(ctx context.Context) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// TestNetworksWithPreviousRelease checks that a declaration is reported while the provider is too old for it, and takes
+// effect with its upgrade. An upgraded Peering must open no pods.
+func TestNetworksWithPreviousRelease(t *testing.T) {
+	u := newUpgradeLab(t, lab.PreviousRelease(), awayName)
+	patch := func(cluster, peering, spec string) {
+		_, err := u.clusters[cluster].Peerings.Patch(t.Context(), peering, types.MergePatchType, []byte(`{"spec":`+spec+`}`), metav1.PatchOptions{})
+		u.check(err)
+	}
+	await := func(what string, check func(*v1alpha1.Peering) bool) {
+		framework.Eventually(t, waitTimeout, what, func(ctx context.Context) error {
+			p, err := u.clusters[homeName].Peerings.Get(ctx, awayName, metav1.GetOptions{})
+			if err == nil && !check(p) {
+				err = fmt.Errorf("the status is %+v", p.Status)
+			}
+			return err
+		})
+	}
+	hasReason := func(reason string) func(*v1alpha1.Peering) bool {
+		return func(p *v1alpha1.Peering) bool {
+			c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionNetworksOpen)
+			return c != nil && c.Reason == reason && p.Status.Tunnel.OpenPods == ""
+		}
+	}
+	peer := exec.CommandContext(t.Context(), filepath.Join(u.current, "spillway"), "peer", "--kubeconfig", u.lab.Kubeconfig(),
+		"--context", homeName, "--remote-context", awayName, "--tunnel", "Off", "--home-dns-zone", "corp.internal")
+	if out, err := peer.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("is too old for borrow.dnsZones")) {
+		t.Errorf("a declaration in a consumer of the previous release: %v\n%s", err, out)
+	}
+	patch(awayName, homeName, `{"tunnel":{"mode":"Tunnel"}}`)
+	patch(homeName, awayName, `{"tunnel":{"mode":"Tunnel"}}`)
+	await("the networks are exchanged", func(p *v1alpha1.Peering) bool {
+		return p.Spec.Tunnel.Remote != nil && len(p.Spec.Tunnel.Remote.SeenRanges) > 0
+	})
+	u.upgrade(homeName, u.current)
+	patch(homeName, awayName, `{"borrow":{"networks":[{"cidr":"192.168.77.0/24","ports":[{"port":5432}]}]}}`)
+	await("the declaration is reported", hasReason(v1alpha1.ReasonNotAccepted))
+	u.createWorkload("shop", awayName)
+	u.upgrade(awayName, u.current)
+	await("the declaration takes effect", hasReason(v1alpha1.ReasonNetworksOpen))
 }

@@ -41,6 +41,8 @@ type call struct {
 	// ResolvConf is the path of the resolv.conf that lookup uses, and QType is its query type.
 	ResolvConf string
 	QType      uint16
+	// LastRecord makes lookup return the end of a CNAME chain instead of its start.
+	LastRecord bool
 	// Brief makes a single, short attempt. Use it when no answer is expected.
 	Brief bool
 	// Timeout replaces the default of a few seconds, which suits a caller that polls.

@@ -191,6 +191,9 @@ func (c call) lookup() callResult {
 			return callResult{Error: fmt.Sprintf("%s at %s: %v", name, server, err)}
 		}
 		if len(answer.Answer) > 0 {
+			if c.LastRecord {
+				slices.Reverse(answer.Answer)
+			}
 			fields := strings.Fields(answer.Answer[0].String()) // name, TTL, class, type, data
 			return callResult{Source: strings.Join(append(fields[:1:1], fields[3:]...), " ")}
 		}

@@ -3,6 +3,7 @@
 package pools
 
 import (
+	"context"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -52,11 +53,20 @@ func testMigrateOnePerHost(s *scenario) {
 	s.await("quorum", counts{atHome: 3})
 	migrate := []string{"migrate", "deployment/quorum", "-n", s.ns, "--to", s.provider.Name(), "--steps", "100", "--soak", "1s"}
 	s.scale("quorum", 4)
-	if out, err := s.consumer.spillway(s.ctx, append(migrate, "--dry-run")...); err == nil || !strings.Contains(out+err.Error(), "shares 3 node(s)") {
+	run := func(args ...string) (out string, err error) {
+		s.eventually("no other scenario is adding a pool to the peer", func(ctx context.Context) error {
+			if out, err = s.consumer.spillway(ctx, args...); err != nil && strings.Contains(out+err.Error(), "the virtual node is being registered") {
+				return err
+			}
+			return nil
+		})
+		return out, err
+	}
+	if out, err := run(append(migrate, "--dry-run")...); err == nil || !strings.Contains(out+err.Error(), "shares 3 node(s)") {
 		s.Errorf("four pods on three nodes: %v\n%s", err, out)
 	}
 	s.scale("quorum", 3)
-	_, err := s.consumer.spillway(s.ctx, migrate...)
+	_, err := run(migrate...)
 	s.must(err)
 	s.await("quorum", counts{at.node: 3})
 }

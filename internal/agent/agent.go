@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"net/url"
 	"reflect"
 	"slices"
 	"sync"
@@ -50,6 +51,8 @@ type Config struct {
 	Userspace bool
 	// Sysctls is a writable mount of /proc/sys/net, which is the default.
 	Sysctls string
+	// Proxy, if set, returns the proxy for the TLS endpoint of a peer, or nil.
+	Proxy func(endpoint *url.URL) (*url.URL, error)
 	// DNS configures the DNS forwarder.
 	DNS DNS
 	Log *zap.Logger
@@ -112,7 +115,7 @@ func New(cfg Config) (*Agent, error) {
 	}
 	a.prober = probe.New(probe.Options{Log: cfg.Log.Named("probe"), Changed: func(probe.Key) { a.Wake() }})
 	a.podProber = probe.NewPodProber(a.Wake)
-	a.chooser = endpoint.New(endpoint.Options{Log: cfg.Log.Named("endpoint"), Port: cfg.Port, Changed: a.endpointChanged})
+	a.chooser = endpoint.New(endpoint.Options{Log: cfg.Log.Named("endpoint"), Port: cfg.Port, Proxy: cfg.Proxy, Changed: a.endpointChanged})
 	a.relays = newRelays(cfg)
 	a.dns = newDNSForwarder(cfg)
 	a.publisher, a.lostPeers = newPublisher(a), newLostPeers()

@@ -49,6 +49,9 @@ type tenantNames struct {
 	namespaces map[string]string
 	twins      []netip.Addr
 	services   []view.ServiceAddress
+	zones      []string
+	openTwins  []netip.Addr
+	home       netip.Addr
 }
 
 func newDNSForwarder(cfg Config) *dnsForwarder {
@@ -86,7 +89,8 @@ func (f *dnsForwarder) sync(s view.Snapshot, now time.Time) error {
 
 func (f *dnsForwarder) setTable(table names.Table, tenants []tenantNames, addrs []netip.Addr) {
 	if f.tenants != nil && reflect.DeepEqual(f.tenants, tenants) &&
-		slices.Equal(f.last.Upstream, table.Upstream) && slices.Equal(f.last.Pods, table.Pods) {
+		slices.Equal(f.last.Upstream, table.Upstream) && slices.Equal(f.last.Pods, table.Pods) &&
+		reflect.DeepEqual(f.last.Peers, table.Peers) {
 		return
 	}
 	f.last, f.tenants = table, tenants
@@ -114,10 +118,10 @@ func hasTenants(s view.Snapshot) bool {
 	return slices.ContainsFunc(s.Peers, func(p view.Peer) bool { return p.Shares })
 }
 
-// dnsListenAddrs returns the addresses on which this node serves DNS. There are none unless the cluster has tenants or
-// exchanges Services.
+// dnsListenAddrs returns the addresses on which this node serves DNS. There are none unless the cluster has tenants,
+// exchanges Services or resolves DNS zones for a peer.
 func (c Config) dnsListenAddrs(s view.Snapshot) []netip.Addr {
-	if exchanges := slices.ContainsFunc(s.Peers, func(p view.Peer) bool { return p.Exchanges }); c.DNS.Off || !hasTenants(s) && !exchanges {
+	if c.DNS.Off || !slices.ContainsFunc(s.Peers, func(p view.Peer) bool { return p.Shares || p.Exchanges || len(p.Zones) > 0 }) {
 		return nil
 	}
 	var out []netip.Addr
@@ -145,16 +149,27 @@ func dnsTable(s view.Snapshot, upstream []netip.AddrPort) (names.Table, []tenant
 	}
 	tenants := []tenantNames{}
 	for _, p := range s.Peers {
+		if len(p.Zones) > 0 {
+			zones := names.PeerZones{Zones: p.Zones}
+			for _, m := range p.Remote {
+				zones.Sources = append(zones.Sources, m.As)
+			}
+			t.Peers = append(t.Peers, zones)
+		}
 		if !p.Shares {
 			continue
 		}
-		tenants = append(tenants, tenantNames{p.Namespaces, p.Twins, p.Services})
+		tenants = append(tenants, tenantNames{p.Namespaces, p.Twins, p.Services, p.TenantZones, p.OpenTwins, p.TenantDNS})
 		known := names.Of(p.Namespaces)
 		for _, s := range p.Services {
 			known.Address(s.Home, s.Here)
 		}
 		for _, a := range p.Twins {
 			t.Askers[a] = known
+		}
+		withZones := known.WithZones(p.TenantZones, netip.AddrPortFrom(p.TenantDNS, names.Port))
+		for _, a := range p.OpenTwins {
+			t.Askers[a] = withZones
 		}
 	}
 	return t, tenants

@@ -12,6 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/view"
 	"github.com/spillway-dev/spillway/tunnel"
 	"github.com/spillway-dev/spillway/tunnel/endpoint"
+	"github.com/spillway-dev/spillway/tunnel/names"
 	"github.com/spillway-dev/spillway/tunnel/probe"
 )
 
@@ -31,7 +32,7 @@ type localState struct {
 func buildTopology(s view.Snapshot, state localState) tunnel.Topology {
 	t := tunnel.Topology{
 		ClusterID: s.ClusterID, Self: state.self, Pods: s.Pods, NodeRanges: s.NodeRanges, Port: state.port,
-		Answer: state.dnsAddrs, Told: s.Told,
+		Answer: state.dnsAddrs, Told: s.Told, NodeIPs: s.NodeIPs,
 		API: tunnel.API{Service: s.APIService, Endpoints: s.APIEndpoints},
 	}
 	for _, n := range s.Nodes {
@@ -63,6 +64,7 @@ func buildPeer(p view.Peer, t tunnel.Topology, state localState) tunnel.Peer {
 		peer.Remote = append(slices.Clip(peer.Remote), s.Alias)
 		peer.Shortcuts = append(peer.Shortcuts, tunnel.Shortcut{As: s.As, Tenant: s.Tenant})
 	}
+	setNetworks(&peer, p)
 	for _, o := range p.Opened {
 		peer.Opened = append(peer.Opened, tunnel.AllowedCIDR{Alias: o.Alias, Reachable: o.Reachable, Ports: allowedPorts(o.Ports)})
 	}
@@ -82,6 +84,21 @@ func buildPeer(p view.Peer, t tunnel.Topology, state localState) tunnel.Peer {
 		peer.Slots = append(peer.Slots, ps)
 	}
 	return peer
+}
+
+// setNetworks copies the networks outside the two clusters that each may reach through the other.
+func setNetworks(peer *tunnel.Peer, p view.Peer) {
+	peer.Networks = tunnel.Networks{Aliases: p.Networks.Aliases, Excluded: p.Networks.Excluded}
+	for _, ports := range p.Networks.Allowed {
+		peer.Networks.Allowed = append(peer.Networks.Allowed, tunnel.NetworkPorts(ports))
+	}
+	if len(p.Zones) > 0 {
+		peer.DNSPort = names.PeerPort
+	}
+	for _, n := range p.TenantNetworks {
+		peer.Remote = append(slices.Clip(peer.Remote), n.Alias)
+		peer.TenantNetworks, peer.OpenTwins = append(peer.TenantNetworks, tunnel.TenantNetwork(n)), p.OpenTwins
+	}
 }
 
 func allowedPorts(list []view.AllowedPort) []tunnel.AllowedPort {

@@ -66,7 +66,12 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 	for _, o := range values[corev1.ConfigMap](l, "the ConfigMaps", ns, kube.CoreV1().ConfigMaps(ns).List) {
 		in.ConfigMaps[o.Name] = o.Data
 	}
+	in.ServiceAccounts = values[corev1.ServiceAccount](l, "the ServiceAccounts", ns, kube.CoreV1().ServiceAccounts(ns).List)
+	in.Secret = func(name string) map[string]string { return l.secretData(ns, name) }
 	peerings, _ := l.Peerings()
+	if i := slices.IndexFunc(peerings, func(p *v1alpha1.Peering) bool { return p.Name == m.Spec.To.Peer }); i >= 0 {
+		in.Peering = peerings[i]
+	}
 	if h := HiddenServices(l, TargetsOf(peerings, p.Nodes, func(n policy.VirtualNode) bool { return n.Peer == m.Spec.To.Peer })); h != nil {
 		in.Hidden, in.WhyHidden = h.Has, h.Reason
 	}
@@ -75,6 +80,19 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 		l.fail("check load balancers and network policies", err)
 	}
 	return in
+}
+
+// secretData returns the data of a Secret, or nil if it cannot be read. Only warnings depend on it.
+func (l *Live) secretData(namespace, name string) map[string]string {
+	secret, err := l.clients.Kube.CoreV1().Secrets(namespace).Get(l.ctx, name, metav1.GetOptions{})
+	if err != nil {
+		return nil
+	}
+	data := map[string]string{}
+	for key, value := range secret.Data {
+		data[key] = string(value)
+	}
+	return data
 }
 
 // migrationStorage returns nil if the PVCs, the PersistentVolumes or the StorageClasses are unknown.

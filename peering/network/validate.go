@@ -39,7 +39,7 @@ func Parse(text string) (*v1alpha1.ClusterNetwork, error) {
 // Check validates the network of an untrusted peer, including everything that the API server would reject in
 // spec.tunnel.remote. The error wraps ErrInvalidNetwork.
 func Check(n *v1alpha1.ClusterNetwork) error {
-	for _, check := range []func(*v1alpha1.ClusterNetwork) error{CheckRanges, checkGateways, checkKeys, checkAliases} {
+	for _, check := range []func(*v1alpha1.ClusterNetwork) error{CheckRanges, checkGateways, checkKeys, checkAliases, checkNetworks} {
 		if err := check(n); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalidNetwork, err)
 		}

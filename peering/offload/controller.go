@@ -50,9 +50,10 @@ type ControllerConfig struct {
 
 // Controller writes the status of OffloadPolicies, and evicts pods that violate a policy whose spec.misfits is Evict.
 type Controller struct {
-	cfg     ControllerConfig
-	changed chan struct{} // signals a policy change
-	changes recentChanges
+	cfg      ControllerConfig
+	changed  chan struct{} // signals a policy change
+	changes  recentChanges
+	accounts *serviceAccounts // set by Run
 }
 
 // NewController returns a Controller. It does nothing until Run is called.
@@ -75,6 +76,8 @@ func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { reporter.peerings.Run(ctx) })
+	c.accounts = newServiceAccounts(c.cfg.Client)
+	wg.Go(func() { c.accounts.run(ctx) })
 	wg.Go(func() { c.reportKept(ctx, reporter.providerNames) })
 	defer c.cfg.Policies.Notify(c.enqueue)()
 	for namespace := range c.cfg.Policies.Governed() { // policies may have changed while no controller ran
@@ -116,8 +119,9 @@ func (c *Controller) reconcile(ctx context.Context, peers []string) {
 			continue
 		}
 		result := c.evaluate(p, namespace, byNamespace[p.Namespace])
-		if err := c.patchStatus(ctx, p,
-			result.status(p, c.cfg.Policies.Set(p.Namespace).Problem(p.Name), peers, metav1.Now())); err != nil {
+		status := result.status(p, c.cfg.Policies.Set(p.Namespace).Problem(p.Name), peers, metav1.Now())
+		c.accounts.setCondition(&status, result.pods)
+		if err := c.patchStatus(ctx, p, status); err != nil {
 			c.cfg.Log.Warn("OffloadPolicy status not updated", zap.String("namespace", p.Namespace),
 				zap.String("name", p.Name), zap.Error(err))
 		}
@@ -130,6 +134,7 @@ func (c *Controller) reconcile(ctx context.Context, peers []string) {
 // evaluation is the result of checking the remote pods of one policy.
 type evaluation struct {
 	total      int
+	pods       []*corev1.Pod
 	violations []policyViolation // sorted by pod name
 }
 
@@ -145,7 +150,7 @@ func (c *Controller) evaluate(p *v1alpha1.OffloadPolicy, namespace *corev1.Names
 		if verdict.Policy != p.Name || podstatus.IsTerminal(pod) {
 			continue
 		}
-		e.total++
+		e.total, e.pods = e.total+1, append(e.pods, pod)
 		if verdict.Refusal != "" && certain {
 			e.violations = append(e.violations, policyViolation{pod, verdict.Refusal})
 		}

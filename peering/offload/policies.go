@@ -274,6 +274,8 @@ type PodRules struct {
 	Tolerations      []corev1.Toleration
 	RuntimeClassName *string
 	Env              map[string]string
+	PolicyMirrors    []v1alpha1.ImageMirror
+	PeeringMirrors   []v1alpha1.ImageMirror
 	RecreateAfter    time.Duration
 	Exempt           bool
 }
@@ -287,7 +289,10 @@ func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRu
 	rules := PodRules{Refusal: v.Refusal, RecreateAfter: v.RecreateAfter, Exempt: set.IsExempt(pod, vnode.Peer)}
 	if v.Patch != nil {
 		rules.NodeSelector, rules.Tolerations = v.Patch.NodeSelector, v.Patch.Tolerations
-		rules.RuntimeClassName, rules.Env = v.Patch.RuntimeClassName, v.Patch.Env
+		rules.RuntimeClassName, rules.Env, rules.PolicyMirrors = v.Patch.RuntimeClassName, v.Patch.Env, v.Patch.ImageMirrors
+	}
+	if peering, known := p.reader.Peering(vnode.Peer); known && peering.Spec.Borrow != nil {
+		rules.PeeringMirrors = peering.Spec.Borrow.ImageMirrors
 	}
 	return rules
 }

@@ -171,11 +171,33 @@ type TwinPatch struct {
 	// +kubebuilder:validation:MaxProperties=32
 	Env map[string]string `json:"env,omitempty"`
 
+	// imageMirrors rewrites the twin's images. At most 16. They take precedence over those of the Peering.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=16
+	ImageMirrors []ImageMirror `json:"imageMirrors,omitempty"`
+
 	// storageClassName is the provider's StorageClass for the PVCs of this namespace. The annotation
 	// spillway.dev/remote-class on a PVC overrides it. If several policies set this field, the first applies.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	StorageClassName *string `json:"storageClassName,omitempty"`
+}
+
+// ImageMirror replaces the prefix of an image. If several match, the longest prefix applies.
+type ImageMirror struct {
+	// prefix is a registry with an optional path, such as registry.corp.internal or docker.io/library. It matches whole
+	// path segments of the image's full name, so docker.io also matches the image nginx.
+	// +required
+	// +kubebuilder:validation:MaxLength=255
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-zA-Z0-9]([-.a-zA-Z0-9]*[a-zA-Z0-9])?(:[0-9]+)?(/[a-z0-9]([-._a-z0-9]*[a-z0-9])?)*$')",message="must be a registry with an optional path, without a scheme, a tag or a trailing slash, such as registry.example.com/team"
+	Prefix string `json:"prefix"`
+
+	// replacement replaces prefix, for example mirror.example.com/corp.
+	// +required
+	// +kubebuilder:validation:MaxLength=255
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-zA-Z0-9]([-.a-zA-Z0-9]*[a-zA-Z0-9])?(:[0-9]+)?(/[a-z0-9]([-._a-z0-9]*[a-z0-9])?)*$')",message="must be a registry with an optional path, without a scheme, a tag or a trailing slash, such as registry.example.com/team"
+	Replacement string `json:"replacement"`
 }
 
 // RemoteNamespace specifies the name of a namespace in a provider.
@@ -318,6 +340,13 @@ const (
 	ReasonSelectorInvalid = "SelectorInvalid"
 )
 
+// ConditionIdentityKept of an OffloadPolicy is present, and False, only while pods in peers lack a cloud role that they
+// would have at home. It does not affect Ready. Reason: CloudIdentity.
+const (
+	ConditionIdentityKept = "IdentityKept"
+	ReasonCloudIdentity   = "CloudIdentity"
+)
+
 // Reasons of the ConditionReady of an OffloadPolicy, which is True when the whole policy can be applied.
 const (
 	ReasonPolicyFollowed = "Followed"
@@ -337,9 +366,9 @@ type OffloadPolicyStatus struct {
 
 	// conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Bursting is True (Overflowed) while
 	// pods are in peers, and otherwise False (AtHome). ComingHome is True (Returning) while pods return, and otherwise
-	// False (NothingToReturn, or Held with the cause). Two more are present only while they are False: Readable, if a
-	// field cannot be parsed, and, for when: Burst, Reachable, if a load balancer or a network policy would cut off the
-	// pods in a peer.
+	// False (NothingToReturn, or Held with the cause). Three more are present only while they are False: Readable, if a
+	// field cannot be parsed; IdentityKept, if pods in peers lack their cloud role; and, for when: Burst, Reachable, if a
+	// load balancer or a network policy would cut off the pods in a peer.
 	// +optional
 	// +listType=map
 	// +listMapKey=type

@@ -208,6 +208,37 @@ type Borrow struct {
 	// +kubebuilder:validation:Enum=Allowed;All
 	OpenServices OpenServices `json:"openServices,omitempty"`
 
+	// openPods specifies which pods of this cluster the peer can reach by IP, on any port, although no Service selects
+	// them. Namespace: those of namespaces in which an OffloadPolicy or a Migration sends pods to this peer, except pods
+	// that must stay at home. None: no pod. It applies only to tunnel mode Tunnel. Defaults to Namespace, or to None for a
+	// Peering from chart 0.3 or earlier.
+	// +optional
+	// +kubebuilder:validation:Enum=Namespace;None
+	OpenPods OpenPods `json:"openPods,omitempty"`
+
+	// networks lists up to 32 networks outside this cluster that twins reach through its gateways, under their real
+	// addresses. This cluster's pod and Service CIDRs and the addresses of its nodes are always excluded. It requires
+	// tunnel mode Tunnel. Defaults to none.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=32
+	Networks []HomeNetwork `json:"networks,omitempty"`
+
+	// dnsZones lists up to 32 DNS zones, such as corp.internal, that this cluster's DNS resolves for twins. The cluster
+	// domains are always excluded. It requires tunnel mode Tunnel. Defaults to none.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=253
+	// +kubebuilder:validation:items:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="a zone must be a DNS name in lower case, without a wildcard or a trailing dot, such as corp.internal"
+	DNSZones []string `json:"dnsZones,omitempty"`
+
+	// imageMirrors rewrites the images of twins in this peer. At most 16. Those of an OffloadPolicy take precedence.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=16
+	ImageMirrors []ImageMirror `json:"imageMirrors,omitempty"`
+
 	// prices apply to all pods in this peer, unless their pool has its own. Without prices, the cost is unknown.
 	// +optional
 	Prices *Prices `json:"prices,omitempty"`
@@ -327,7 +358,7 @@ type PeeringStatus struct {
 	ClusterID string `json:"clusterID,omitempty"`
 
 	// conditions are Ready and, where they apply, TenantReady, Authenticated, NodeReady, TunnelUp and
-	// ServicesExchanged. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved, TenantRemoved and Readable are
+	// ServicesExchanged and NetworksOpen. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved, TenantRemoved and Readable are
 	// present only while they are False.
 	// +optional
 	// +listType=map
@@ -389,6 +420,15 @@ type PeeringStatus struct {
 	// openServices is the effective value of spec.borrow.openServices. Set only with borrow.
 	// +optional
 	OpenServices OpenServices `json:"openServices,omitempty"`
+
+	// openPodNamespaces lists the namespaces whose pods the peer may reach because of spec.borrow.openPods.
+	// +optional
+	// +listType=atomic
+	OpenPodNamespaces []OpenPodNamespace `json:"openPodNamespaces,omitempty"`
+
+	// namespaceNames is the provider's share.namespaceNames. Set only with borrow.
+	// +optional
+	NamespaceNames NamespaceNames `json:"namespaceNames,omitempty"`
 
 	// podRestrictions describes which pods the peer refuses. Set only with borrow.
 	// +optional

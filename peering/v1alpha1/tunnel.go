@@ -152,6 +152,33 @@ type ClusterNetwork struct {
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MaxLength=49
 	OpenShortcuts []string `json:"openShortcuts,omitempty"`
+
+	// networks lists the CIDRs of the advertiser's borrow.networks, without those that another one contains.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=49
+	Networks []string `json:"networks,omitempty"`
+
+	// networkAliases answers the recipient's networks. Chart 0.3 does not set it.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=32
+	NetworkAliases []NetworkAlias `json:"networkAliases,omitempty"`
+
+	// dnsZones lists the DNS zones that the advertiser resolves for its twins.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=253
+	DNSZones []string `json:"dnsZones,omitempty"`
+
+	// seenDNSZones lists the recipient's DNS zones that the advertiser forwards to it. Chart 0.3 does not set it.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=253
+	SeenDNSZones []string `json:"seenDNSZones,omitempty"`
 }
 
 // Shortcut is a direct route between two providers of the same tenant. It lets the tenant's pods in the advertiser
@@ -297,6 +324,21 @@ type TunnelStatus struct {
 	// openPorts is the effective value of spec.borrow.openPorts. Empty means All.
 	// +optional
 	OpenPorts OpenPorts `json:"openPorts,omitempty"`
+
+	// openPods is the effective value of spec.borrow.openPods. Empty means None.
+	// +optional
+	OpenPods OpenPods `json:"openPods,omitempty"`
+
+	// excludedCIDRs lists this cluster's pod and Service CIDRs that overlap spec.borrow.networks. They stay closed, like
+	// the addresses of its nodes.
+	// +optional
+	// +listType=atomic
+	ExcludedCIDRs []string `json:"excludedCIDRs,omitempty"`
+
+	// dnsUpstream lists the addresses of this cluster's DNS, which resolves spec.borrow.dnsZones.
+	// +optional
+	// +listType=atomic
+	DNSUpstream []string `json:"dnsUpstream,omitempty"`
 
 	// paths reports the tunnel of each gateway slot, as measured by the gateway that holds the slot. A gateway updates
 	// its entry when the state changes, and at most once a minute for statistics alone.

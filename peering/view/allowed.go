@@ -21,6 +21,7 @@ const managedByKubernetes = "endpointslice-controller.k8s.io"
 //   - the twins of its pods, on any port;
 //   - if this cluster borrows from it, the endpoints of the Services that are open towards it, limited to the Services'
 //     ports if the Peering says so;
+//   - if this cluster borrows from it, the pods that borrow.openPods opens, on any port;
 //   - the endpoints of the Services that are exported to it.
 func allowedPods(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Addr, ports []AllowedPort) {
 	if p.Spec.Share != nil {
@@ -31,6 +32,11 @@ func allowedPods(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Add
 		}
 	}
 	if p.Spec.Borrow != nil {
+		for _, addr := range openPodIPs(p, in) {
+			if a, ok := s.parsePodIP(addr.String(), true); ok {
+				anyPort = append(anyPort, a)
+			}
+		}
 		byPort := p.Status.Tunnel.OpenPorts == v1alpha1.OpenPortsService
 		for _, slice := range openSlices(p, in) {
 			for _, a := range s.localEndpoints(in.self, slice) {

@@ -63,7 +63,9 @@ func build(in input) Snapshot {
 	for _, p := range tunnels {
 		peer := buildPeer(p, in, s)
 		peer.Slots = withUniqueKeys(peer.Slots, p, tunnels)
-		s.Peers = append(s.Peers, peer)
+		if s.Peers = append(s.Peers, peer); len(peer.Networks.Aliases)+len(peer.TenantNetworks) > 0 && s.NodeIPs == nil {
+			s.NodeIPs = nodeIPs(in.nodes)
+		}
 	}
 	s.dropConflictingServices()
 	s.dropTransitAliases()
@@ -187,6 +189,8 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 	peer.Reachable, peer.Ports = allowedPods(p, in, s)
 	peer.Shortcuts, peer.Opened = outboundShortcuts(p, in.peerings), inboundShortcuts(p, in, s)
 	peer.Doors = externalPorts(p, in, peer.Local, s.Nodes)
+	peer.Networks, peer.Zones = homeNetworks(p), local.DNSZones
+	peer.setTenantNetworks(p, in.pods)
 	for _, path := range p.Status.Tunnel.Paths {
 		if path.Up && path.MTU > 0 && (peer.MTU == 0 || int(path.MTU) < peer.MTU) {
 			peer.MTU = int(path.MTU)

@@ -16,7 +16,7 @@ import (
 )
 
 // localPodCache holds this node's pods that are not twins, and the namespaces of ingress controllers. Its watches start
-// with the first provider-only Peering.
+// with the first Peering that is provider-only or opens pods.
 type localPodCache struct {
 	pods              *boundedCache[*corev1.Pod]
 	ingressNamespaces *informer.Cache[*corev1.Namespace]
@@ -34,7 +34,7 @@ func newLocalPodCache(cfg Config) *localPodCache {
 			informer.ListWatch(cfg.Client, core.Pods(metav1.NamespaceAll), func(o *metav1.ListOptions) {
 				o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", cfg.Node).String()
 				o.LabelSelector = "!" + v1alpha1.LabelOrigin
-			}), trimPod),
+			}), trimLocalPod),
 		ingressNamespaces: newWatchCache(cfg, "namespaces of ingress controllers", informer.ListWatch(cfg.Client, core.Namespaces(),
 			func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.LabelIngressController }), trimNamespace),
 	}
@@ -42,7 +42,7 @@ func newLocalPodCache(cfg Config) *localPodCache {
 
 // startIfNeeded starts the watches if the Peering needs them.
 func (n *localPodCache) startIfNeeded(p *v1alpha1.Peering) {
-	if isProviderOnly(p) && hasTunnel(p) {
+	if (isProviderOnly(p) || len(p.Status.OpenPodNamespaces) > 0) && hasTunnel(p) {
 		n.once.Do(func() { n.started.Store(true); close(n.start) })
 	}
 }

@@ -34,9 +34,12 @@ type Snapshot struct {
 	// APIService is the address of the Service default/kubernetes, and APIEndpoints are its endpoints.
 	APIService   netip.AddrPort
 	APIEndpoints []netip.AddrPort
-	// DNS are the cluster's DNS servers in order of preference. They are needed only if the cluster shares capacity or
-	// exchanges Services.
+	// DNS are the cluster's DNS servers in order of preference. They are needed only if the cluster shares capacity,
+	// exchanges Services or resolves DNS zones for a peer.
 	DNS []netip.AddrPort
+	// NodeIPs are the sorted internal and external addresses of the real nodes. They are set only if a peer has Networks or
+	// TenantNetworks.
+	NodeIPs []netip.Addr
 	// Peers are the peers with mode Tunnel, sorted by name.
 	Peers []Peer
 }
@@ -93,6 +96,36 @@ type Peer struct {
 	// Services map the cluster IPs that the peer's pods know from home to those of the reflected Services, sorted by
 	// the former.
 	Services []ServiceAddress
+	// Networks and Zones are the networks and DNS zones outside this cluster that the peer's twins may use.
+	Networks Networks
+	Zones    []string
+	// TenantNetworks and TenantZones are those of the peer. OpenTwins are the Twins that may use them, and TenantDNS is
+	// the address that resolves the zones.
+	TenantNetworks []TenantNetwork
+	TenantZones    []string
+	OpenTwins      []netip.Addr
+	TenantDNS      netip.Addr
+}
+
+// Networks are networks outside this cluster that a peer may reach through it.
+type Networks struct {
+	Aliases  []address.Alias // the networks, and the CIDRs to which the peer sends
+	Allowed  []NetworkPorts
+	Excluded []netip.Prefix // this cluster's pod and Service CIDRs in them
+}
+
+// NetworkPorts is a range of ports in a CIDR.
+type NetworkPorts struct {
+	CIDR        netip.Prefix
+	Protocol    uint8 // IP protocol number
+	First, Last uint16
+}
+
+// TenantNetwork is a network that a tenant's twins reach through its cluster, and its alias. Except are this cluster's
+// own CIDRs in it.
+type TenantNetwork struct {
+	address.Alias
+	Except []netip.Prefix
 }
 
 // ServiceAddress is the cluster IP of a peer's Service at home and in this cluster.

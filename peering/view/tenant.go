@@ -22,10 +22,13 @@ const (
 func dnsUpstreams(peerings []*v1alpha1.Peering, services []*corev1.Service) []netip.AddrPort {
 	var out []netip.AddrPort
 	for _, p := range peerings {
-		if p.Status.Tenant == nil || p.Status.Tenant.DNS == nil {
-			continue
+		var upstream []string
+		if p.Status.Tenant != nil && p.Status.Tenant.DNS != nil {
+			upstream = p.Status.Tenant.DNS.Upstream
+		} else if p.Status.Tunnel != nil {
+			upstream = p.Status.Tunnel.DNSUpstream
 		}
-		for _, text := range p.Status.Tenant.DNS.Upstream {
+		for _, text := range upstream {
 			if addr, err := netip.ParseAddrPort(text); err == nil {
 				out = append(out, addr)
 			}

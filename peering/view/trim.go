@@ -52,7 +52,7 @@ func trimPeering(p *v1alpha1.Peering) {
 	p.ObjectMeta, p.Spec.API = trimMeta(&p.ObjectMeta), nil
 	p.Annotations, p.Status.Invitation, p.Status.Credential = annotations, nil, nil
 	if p.Spec.Borrow != nil {
-		p.Spec.Borrow = &v1alpha1.Borrow{}
+		p.Spec.Borrow = &v1alpha1.Borrow{Networks: p.Spec.Borrow.Networks}
 	}
 	if p.Spec.Share != nil {
 		p.Spec.Share = &v1alpha1.Share{IngressClassName: p.Spec.Share.IngressClassName, Revoked: p.Spec.Share.Revoked}
@@ -85,15 +85,15 @@ func trimPeering(p *v1alpha1.Peering) {
 }
 
 func trimNode(n *corev1.Node) {
-	var internal []corev1.NodeAddress
+	var ips []corev1.NodeAddress
 	for _, a := range n.Status.Addresses {
-		if a.Type == corev1.NodeInternalIP {
-			internal = append(internal, a)
+		if a.Type == corev1.NodeInternalIP || a.Type == corev1.NodeExternalIP {
+			ips = append(ips, a)
 		}
 	}
 	*n = corev1.Node{
 		ObjectMeta: trimMeta(&n.ObjectMeta, v1alpha1.LabelGateway, v1alpha1.LabelPeer),
-		Spec:       corev1.NodeSpec{PodCIDRs: n.Spec.PodCIDRs}, Status: corev1.NodeStatus{Addresses: internal},
+		Spec:       corev1.NodeSpec{PodCIDRs: n.Spec.PodCIDRs}, Status: corev1.NodeStatus{Addresses: ips},
 	}
 }
 
@@ -120,7 +120,7 @@ func trimPod(p *corev1.Pod) int {
 	if p.Spec.HostNetwork || podstatus.IsTerminal(p) {
 		ips = nil
 	}
-	*p = corev1.Pod{ObjectMeta: trimMeta(&p.ObjectMeta, v1alpha1.LabelOrigin), Status: corev1.PodStatus{PodIPs: ips}}
+	*p = corev1.Pod{ObjectMeta: trimMeta(&p.ObjectMeta, v1alpha1.LabelOrigin, v1alpha1.LabelClosed), Status: corev1.PodStatus{PodIPs: ips}}
 	if len(ips) == 0 {
 		return 0
 	}

@@ -82,13 +82,15 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 	elsewhere.Endpoints[0].NodeName = ptr.To("worker-2")
 	running := corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.1.1.5"}}, Message: unread}
 	service := corev1.ServiceSpec{ClusterIP: "10.96.0.9", Selector: map[string]string{unread: ""}}
+	local := meta("shop", "local")
+	local.Labels = nil // the rules for open pods may select any
 	client := informertest.NewClientset(
 		&corev1.Node{ObjectMeta: meta("", "worker-2"), Spec: corev1.NodeSpec{ProviderID: unread}},
 		&corev1.Namespace{ObjectMeta: meta("", "shop", v1alpha1.LabelOffload, v1alpha1.OffloadEnabled,
 			v1alpha1.LabelIngressController, "public")},
 		&corev1.Secret{ObjectMeta: meta(v1alpha1.SystemNamespace, v1alpha1.TunnelSecret)},
 		&corev1.Pod{ObjectMeta: meta("shop", "twin", v1alpha1.LabelOrigin, "id-west"), Status: running},
-		&corev1.Pod{ObjectMeta: meta("shop", "local"), Status: running},
+		&corev1.Pod{ObjectMeta: local, Status: running},
 		&corev1.Pod{ObjectMeta: meta("shop", unread, v1alpha1.LabelOrigin, "id-west"),
 			Status: corev1.PodStatus{PodIPs: running.PodIPs, Phase: corev1.PodSucceeded}},
 		&corev1.Service{ObjectMeta: meta(dnsNamespace, dnsService), Spec: service},

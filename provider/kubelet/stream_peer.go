@@ -14,6 +14,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/proxy"
 	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/internal/network/proxydial"
 )
 
 const (
@@ -39,7 +41,8 @@ type peerClient struct {
 	config  *rest.Config // the configuration that it was built from
 	base    url.URL      // the API server's URL, with a port; always http, because dial adds TLS
 	tls     *tls.Config  // nil for plain HTTP
-	connect func(ctx context.Context, network, address string) (net.Conn, error)
+	connect proxydial.DialFunc
+	proxy   *url.URL // nil for a direct connection
 
 	logs    http.RoundTripper
 	upgrade proxy.UpgradeRequestRoundTripper
@@ -55,6 +58,13 @@ func newPeerClient(config *rest.Config, responseTimeout time.Duration) (*peerCli
 	p := &peerClient{config: config, base: *base, connect: config.Dial}
 	if p.connect == nil {
 		p.connect = (&net.Dialer{KeepAlive: 10 * time.Second}).DialContext
+	}
+	proxyFor := config.Proxy
+	if proxyFor == nil {
+		proxyFor = http.ProxyFromEnvironment
+	}
+	if p.proxy, err = proxyFor(&http.Request{URL: base}); err != nil {
+		return nil, fmt.Errorf("find the proxy for the API server: %w", err)
 	}
 	if base.Scheme == "https" {
 		if p.tls, err = http1TLSConfig(config, base.Hostname()); err != nil {
@@ -107,10 +117,10 @@ func (p *peerClient) location(namespace, pod, subresource string, query url.Valu
 }
 
 // dial connects to the API server, including the TLS handshake.
-func (p *peerClient) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (p *peerClient) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, err := p.dialTCP(ctx, network, address)
+	conn, err := p.dialTCP(ctx, address)
 	if err != nil || p.tls == nil {
 		return conn, err
 	}
@@ -122,10 +132,10 @@ func (p *peerClient) dial(ctx context.Context, network, address string) (net.Con
 	return tlsConn, nil
 }
 
-func (p *peerClient) dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
+func (p *peerClient) dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := p.connect(ctx, network, address)
+	conn, err := proxydial.Dial(ctx, p.connect, p.proxy, address)
 	if err != nil {
 		return nil, annotateTimeout(err, dialTimeout)
 	}

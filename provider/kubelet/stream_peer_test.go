@@ -4,9 +4,12 @@ import (
 	"crypto/tls"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 
 	"k8s.io/client-go/rest"
+
+	"github.com/spillway-dev/spillway/internal/network/proxydial/proxytest"
 )
 
 // The TLS handshake is most of a connection's cost, so any later stream resumes the session.
@@ -61,5 +64,39 @@ func TestPeerClient_AlwaysVerifiesTLS(t *testing.T) {
 	}
 	if p.tls == nil || p.tls.InsecureSkipVerify || p.tls.ServerName != "west.example" {
 		t.Errorf("TLS config %v", p.tls)
+	}
+}
+
+func TestPeerClient_UsesTheProxy(t *testing.T) {
+	fake := newFakePeer(t)
+	fake.log = func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "a line") }
+	config := rest.CopyConfig(fake.config())
+	config.Proxy = http.ProxyURL(proxytest.Start(t, "peer.invalid:443", strings.TrimPrefix(config.Host, "https://")))
+	config.ServerName = "127.0.0.1"
+	for host, refused := range map[string]bool{"peer.invalid": false, "other.invalid": true} {
+		config.Host = "https://" + host
+		p, err := newPeerClient(config, streamResponseTimeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response, err := (&http.Client{Transport: p.logs}).Get(p.location("west-shop", "web", "log", nil).String())
+		if refused {
+			if err == nil || !strings.Contains(err.Error(), "403") || strings.Contains(err.Error(), "secret") {
+				t.Errorf("%s: %v, want the proxy's refusal without its password", host, err)
+			}
+			continue
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(response.Body)
+		if _ = response.Body.Close(); string(body) != "a line" {
+			t.Errorf("got the log %q", body)
+		}
+		conn, err := p.dialUpgrade(t.Context(), "tcp", p.base.Host)
+		if err != nil {
+			t.Fatalf("exec and port-forward: %v", err)
+		}
+		_ = conn.Close()
 	}
 }

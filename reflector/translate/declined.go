@@ -3,6 +3,7 @@ package translate
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -24,7 +25,7 @@ type declinedChanges struct {
 func Declined(local, stored *corev1.Pod, subresources ...string) ([]byte, error) {
 	changes, recorded := parseDeclined(stored), stored.Annotations[v1alpha1.AnnotationDeclined]
 	if slices.Contains(subresources, "") {
-		changes.Pod = declinablePodDrift(local, stored)
+		changes.Pod = declinablePodDrift(local, stored, slices.Contains(subresources, SubresourceResize))
 	}
 	if slices.Contains(subresources, SubresourceResize) {
 		changes.Resize = resizeDrift(&local.Spec, &stored.Spec)
@@ -44,10 +45,11 @@ func Declined(local, stored *corev1.Pod, subresources ...string) ([]byte, error)
 }
 
 // declinablePodDrift returns the part of podDrift that the provider may decline. It omits images, removals and
-// Spillway's own keys.
-func declinablePodDrift(local, twin *corev1.Pod) patchMap {
+// Spillway's own keys, and for a twin that was just created, the labels that it has yet to get.
+func declinablePodDrift(local, twin *corev1.Pod, created bool) patchMap {
 	var meta, patch patchMap
 	labels, annotations := metadataDrift(local, twin)
+	maps.DeleteFunc(labels, func(key string, _ any) bool { return created && isInjectionLabel(key) })
 	if len(labels) > 0 {
 		meta = setKey(meta, "labels", labels)
 	}

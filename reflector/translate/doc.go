@@ -91,6 +91,15 @@ type Env struct {
 	// Patch holds the overrides for twins in this peer. It applies only when a twin is created.
 	Patch TwinPatch
 
+	// Image returns the image that a twin uses for an image of its pod. If nil, images are unchanged.
+	Image func(local string) string
+
+	// Closed is true if the local object's namespace is no longer open to the peer.
+	Closed bool
+
+	// HostnameOverride is true if the peer supports spec.hostnameOverride.
+	HostnameOverride bool
+
 	// SandboxFailure is the last result of SandboxFailure for the pod's twin, if any.
 	SandboxFailure string
 
@@ -140,6 +149,9 @@ type Env struct {
 	// Views returns the CIDRs that home and the peer see under different addresses. They must not overlap on either
 	// side. If nil, both clusters see the same addresses.
 	Views func() []View
+
+	// Networks are the networks that twins reach through home, and the aliases to which their nodes rewrite them.
+	Networks []View
 
 	// HomePods returns the addresses, as home sees them, of the matching pods in a namespace that run on real nodes at
 	// home. It omits host-network and terminated pods. If nil, there are none.

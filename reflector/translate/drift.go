@@ -106,11 +106,16 @@ func podDrift(local, twin *corev1.Pod, env Env) patchMap {
 	} else if labeled {
 		labels = setKey(labels, v1alpha1.LabelIsolated, nil)
 	}
+	if _, labeled := twin.Labels[v1alpha1.LabelClosed]; env.Closed && !labeled {
+		labels = setKey(labels, v1alpha1.LabelClosed, "true")
+	} else if !env.Closed && labeled {
+		labels = setKey(labels, v1alpha1.LabelClosed, nil)
+	}
 	if ready := readyAtHome(local); hasReadyAtHomeGate(twin) && twin.Annotations[v1alpha1.AnnotationReadyAtHome] != ready {
 		annotations = setKey(annotations, v1alpha1.AnnotationReadyAtHome, ready)
 	}
 	spec := specDrift(&local.Spec, &twin.Spec)
-	if images := imageDrift(local, twin, &spec); images != "" {
+	if images := imageDrift(local, twin, env, &spec); images != "" {
 		annotations = setKey(annotations, v1alpha1.AnnotationImages, images)
 	}
 
@@ -160,7 +165,9 @@ func mapDrift(want, have map[string]string, isSynced func(string) bool) patchMap
 // removeStaleKeys adds removals to the patches for the keys that Spillway wrote on the twin and local no longer has. It
 // also removes tool annotations, which twins created by older versions may have.
 func removeStaleKeys(local, twin *corev1.Pod, labels, annotations patchMap) (patchMap, patchMap) {
-	staleLabel := func(key string) bool { return isStale(local.Labels, key, isReflectedLabel) }
+	staleLabel := func(key string) bool {
+		return isStale(local.Labels, key, isReflectedLabel) && !isOptOutLabel(key, twin.Labels[key])
+	}
 	staleAnnotation := func(key string) bool {
 		return isStale(local.Annotations, key, isSyncedAnnotation) ||
 			isToolAnnotation(key) && key != argoCompareOptions && key != argoSyncOptions
@@ -214,7 +221,7 @@ func specDrift(local, twin *corev1.PodSpec) patchMap {
 
 // imageDrift adds to the spec patch the images that changed at home since they were last written. It returns the new
 // value of v1alpha1.AnnotationImages, or "" if no image changed.
-func imageDrift(local, twin *corev1.Pod, spec *patchMap) string {
+func imageDrift(local, twin *corev1.Pod, env Env, spec *patchMap) string {
 	inits := differingImages(local.Spec.InitContainers, twin.Spec.InitContainers)
 	mains := differingImages(local.Spec.Containers, twin.Spec.Containers)
 	if inits == nil && mains == nil {
@@ -226,12 +233,12 @@ func imageDrift(local, twin *corev1.Pod, spec *patchMap) string {
 	var initPatch, mainPatch []patchMap
 	for _, i := range inits {
 		if changed(i) {
-			initPatch = append(initPatch, imagePatch(&local.Spec.InitContainers[i]))
+			initPatch = append(initPatch, imagePatch(&local.Spec.InitContainers[i], env))
 		}
 	}
 	for _, i := range mains {
 		if changed(len(local.Spec.InitContainers) + i) {
-			mainPatch = append(mainPatch, imagePatch(&local.Spec.Containers[i]))
+			mainPatch = append(mainPatch, imagePatch(&local.Spec.Containers[i], env))
 		}
 	}
 	if initPatch == nil && mainPatch == nil {
@@ -246,7 +253,9 @@ func imageDrift(local, twin *corev1.Pod, spec *patchMap) string {
 	return hashes
 }
 
-func imagePatch(c *corev1.Container) patchMap { return patchMap{"name": c.Name, "image": c.Image} }
+func imagePatch(c *corev1.Container, env Env) patchMap {
+	return patchMap{"name": c.Name, "image": env.image(c.Image)}
+}
 
 // differingImages returns the indexes in want of the containers that have a different image in have.
 func differingImages(want, have []corev1.Container) []int {
@@ -316,6 +325,8 @@ func ephemeralDrift(local, twin *corev1.Pod, env Env) []corev1.EphemeralContaine
 		if hasAPIServerAlias(&twin.Spec) && CanDeliverTokens(env) {
 			setAPIServerEnv(c, env)
 		}
+		c.Image = env.image(c.Image)
+		exemptAPIServerFromProxy(c, env)
 		translateDownwardAPIEnv(c.Env, local)
 		if env.OtherName != nil {
 			env.referenceRenamer().visitContainer(c)

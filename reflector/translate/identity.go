@@ -133,15 +133,17 @@ func translateDownwardAPIFiles(files []corev1.DownwardAPIVolumeFile) {
 // maxHostnameLength is the Linux kernel's limit.
 const maxHostnameLength = 64
 
-// fitHostname gives a twin the FQDN that its pod has at home, if the FQDN with the tenant namespace would be too long
-// for its containers to start. It modifies spec in place.
+// fitHostname gives a twin with setHostnameAsFQDN the FQDN that its pod has at home. A peer that may ignore
+// hostnameOverride gets it only if the FQDN with the tenant namespace is too long for the containers to start. It modifies
+// spec in place.
 func fitHostname(spec *corev1.PodSpec, local *corev1.Pod, env Env) {
 	if spec.SetHostnameAsFQDN == nil || !*spec.SetHostnameAsFQDN || spec.Subdomain == "" {
 		return
 	}
 	host, domain := cmp.Or(spec.Hostname, local.Name), env.DNS.domain()
 	fqdn := func(namespace string) string { return host + "." + spec.Subdomain + "." + namespace + ".svc." + domain }
-	if localFQDN := fqdn(local.Namespace); len(fqdn(env.RemoteNamespace)) > maxHostnameLength && len(localFQDN) <= maxHostnameLength {
+	override := env.HostnameOverride && env.RemoteNamespace != local.Namespace || len(fqdn(env.RemoteNamespace)) > maxHostnameLength
+	if localFQDN := fqdn(local.Namespace); override && len(localFQDN) <= maxHostnameLength && !spec.HostNetwork {
 		spec.SetHostnameAsFQDN, spec.HostnameOverride = nil, &localFQDN
 	}
 }

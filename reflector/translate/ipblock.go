@@ -111,3 +111,24 @@ func translateIPBlock(b ipBlock, views []View) []ipBlock {
 	}
 	return append([]ipBlock{rest}, translated...)
 }
+
+// translateNetworks extends blocks, the translation of b, so that they match the alias of a network where b matches the
+// network, and nowhere else. Depending on the CNI plugin, a policy sees a packet before or after its node rewrites it.
+func translateNetworks(b ipBlock, blocks []ipBlock, networks []View) []ipBlock {
+	var aliases []ipBlock
+	for _, v := range networks {
+		if b.covers(v.Home) && b.covers(v.Peer) {
+			continue
+		}
+		blocks = slices.DeleteFunc(blocks, func(other ipBlock) bool { return isSubnet(other.cidr, v.Peer) })
+		for i := range blocks {
+			if blocks[i].overlaps(v.Peer) {
+				blocks[i].except = append(slices.Clone(blocks[i].except), v.Peer)
+			}
+		}
+		if part, ok := b.translate(v); ok {
+			aliases = append(aliases, part)
+		}
+	}
+	return append(blocks, aliases...)
+}

@@ -28,6 +28,7 @@ func Twin(local *corev1.Pod, env Env) *corev1.Pod {
 		twin.Labels[v1alpha1.LabelIsolated] = v1alpha1.IsolatedIngress
 	}
 	twin.Annotations[v1alpha1.AnnotationImages] = imageHashes(&local.Spec)
+	skipInjectors(twin)
 	applyProtection(twin, local, env)
 	applyTerms(twin, env)
 	applyPool(twin, env.Pool)
@@ -92,7 +93,7 @@ func isReflectedAnnotation(key string) bool {
 		"kubernetes.io/config.seen": // the peer's kubelet would treat the twin as a mirror pod
 		return false
 	}
-	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !isAutoscalerAnnotation(key) && !isToolAnnotation(key)
+	return !strings.HasPrefix(key, v1alpha1.KeyPrefix) && !isAutoscalerAnnotation(key) && !isToolAnnotation(key) && !isInjectionAnnotation(key)
 }
 
 // twinSpec returns a copy of local's spec, translated for the peer. See fields.md.
@@ -125,6 +126,8 @@ func twinSpec(local *corev1.Pod, env Env) *corev1.PodSpec {
 	renameReferences(spec, env)
 	zeroContainerRequests(spec)
 	patchSpec(spec, env.Patch)
+	mirrorImages(spec, env)
+	eachContainer(spec, func(c *corev1.Container) { exemptAPIServerFromProxy(c, env) })
 	return spec
 }
 

@@ -33,6 +33,8 @@ func TestTwin_DropsToolAnnotations(t *testing.T) {
 		t.Errorf("a new twin drifts: %s, %v", patch, err)
 	}
 	delete(twin.Annotations, v1alpha1.AnnotationImages)
+	delete(twin.Annotations, "linkerd.io/inject")
+	delete(twin.Annotations, "consul.hashicorp.com/connect-inject")
 	delete(twin.Annotations, "cluster-autoscaler.kubernetes.io/safe-to-evict")
 	for kind, got := range map[string]metav1.ObjectMeta{
 		"Pod": twin.ObjectMeta, "ConfigMap": translate.ConfigMap(&corev1.ConfigMap{ObjectMeta: meta}, serviceEnv).ObjectMeta,

@@ -4,6 +4,7 @@ package endpoint
 
 import (
 	"net/netip"
+	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -47,6 +48,8 @@ type Options struct {
 	Port uint16
 	// Near allows loopback, link-local, multicast and unspecified addresses as peer endpoints. It is for tests.
 	Near bool
+	// Proxy, if set, returns the proxy for a TLS endpoint, or nil.
+	Proxy func(endpoint *url.URL) (*url.URL, error)
 	// Changed is called when the result of Current changes for a key, and again when the key's previous relay has
 	// stopped. In both cases the caller must configure WireGuard's endpoint. Calls are not concurrent, and may use the
 	// Chooser.

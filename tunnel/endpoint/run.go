@@ -129,7 +129,7 @@ func (r *runner) startRelay(ctx context.Context, e *entry) *activeRelay {
 		delete(r.relays, e)
 	}
 	o := relay.Options{
-		Server: e.state.relay, Log: r.chooser.opts.Log, Refuse: r.chooser.isForbidden,
+		Server: e.state.relay, Log: r.chooser.opts.Log, Refuse: r.chooser.isForbidden, Proxy: r.chooser.opts.Proxy,
 		WireGuard: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), r.chooser.opts.Port+uint16(e.key.Slot)),
 	}
 	client, err := relay.Dial(o)

@@ -24,12 +24,17 @@ func (s *Server) resolve(ctx context.Context, upstream []netip.AddrPort, r rewri
 	for range maxCNAMEChain {
 		forwarded := query.Copy()
 		forwarded.Id, forwarded.Question[0].Name = dns.Id(), r.upstreamName
-		resp, err := queryUpstream(ctx, upstream, forwarded, tcp)
+		servers, atHome := upstream, s.isResolvedAtHome(r.names, r.upstreamName)
+		if atHome {
+			servers = []netip.AddrPort{r.names.home}
+		}
+		resp, err := queryUpstream(ctx, servers, forwarded, tcp)
 		if err != nil {
 			return nil, err
 		}
-		cname := r.cnameToFollow(resp, query.Question[0].Qtype, s.set)
-		if cname == nil {
+		resp = s.withExternalName(ctx, upstream, r, resp, tcp)
+		cname := s.cnameToFollow(r, resp, query.Question[0].Qtype)
+		if cname == nil || atHome { // home has followed the chain
 			r.restoreResponse(resp)
 			resp.Answer = append(cnames, resp.Answer...)
 			return resp, nil
@@ -47,8 +52,8 @@ func (s *Server) resolve(ctx context.Context, upstream []netip.AddrPort, r rewri
 }
 
 // cnameToFollow returns the CNAME record whose target needs translation, or nil. That is the case if a rewritten query
-// leads to a home name, or if any query of a tenant leads to an exported Service.
-func (r rewrite) cnameToFollow(m *dns.Msg, qtype uint16, set ClusterSet) *dns.CNAME {
+// leads to a home name, or if any query of a tenant leads to an exported Service or into its own DNS zones.
+func (s *Server) cnameToFollow(r rewrite, m *dns.Msg, qtype uint16) *dns.CNAME {
 	if r.names == nil || qtype == dns.TypeCNAME || qtype == dns.TypeANY {
 		return nil
 	}
@@ -58,7 +63,7 @@ func (r rewrite) cnameToFollow(m *dns.Msg, qtype uint16, set ClusterSet) *dns.CN
 			continue
 		}
 		if _, isHomeName := r.zones.replaceNamespace(c.Target, r.names.toLocal); isHomeName &&
-			r.upstreamName != r.clientName || set.contains(c.Target) {
+			r.upstreamName != r.clientName || s.set.contains(c.Target) || s.isResolvedAtHome(r.names, c.Target) {
 			return c
 		}
 		return nil

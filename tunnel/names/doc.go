@@ -8,6 +8,8 @@
 // servers can forward such queries to SetPort. That port refuses other names, to prevent a loop. The forwarder has no
 // cache, because the cluster DNS has one.
 //
+// Names in a tenant's own DNS zones go to its home cluster instead, where another forwarder answers them on PeerPort.
+//
 // The package works on addresses, names and maps. It does not know about pods, tenants or the source of the Table.
 //
 //	server := names.New(names.Options{Log: log, Domain: "cluster.local"})
@@ -26,6 +28,8 @@ const (
 	Port = 53
 	// SetPort is the port to which the cluster's DNS servers forward queries for the cluster set domain.
 	SetPort = 5383
+	// PeerPort is the port on which a gateway resolves DNS zones for the forwarders of a peer.
+	PeerPort = 5384
 )
 
 // Address4 returns the IPv4 address that pods query. It is link-local and the same on every node, so each pod reaches
@@ -48,6 +52,8 @@ type Table struct {
 	// Pods are the cluster's pod CIDRs. A new pod may send a query before its address is known, so a query from these
 	// CIDRs waits for its source to appear in Askers.
 	Pods []netip.Prefix
+	// Peers are the clients of PeerPort.
+	Peers []PeerZones
 }
 
 // Names translates the namespaces and addresses of one tenant. The tenant's pods share it, so it must not be modified
@@ -57,6 +63,9 @@ type Names struct {
 	toHome  map[string]string // local namespace → home namespace
 	// reverse maps the reverse lookup name of a home address to that of the local address.
 	reverse map[string]string
+	// homeZones are the zones that home resolves.
+	homeZones []string
+	home      netip.AddrPort
 }
 
 // Of returns the Names for a map from home namespaces to local namespaces. Namespaces with equal names may be omitted.

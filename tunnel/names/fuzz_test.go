@@ -75,7 +75,7 @@ func deliver(t *testing.T, s *Server, message []byte, tcp, setPort bool) []byte 
 	if setPort {
 		pods, servers = servers, pods
 	}
-	_ = s.serve(t.Context(), pods, servers) // ends with the failure of the socket
+	_ = s.serve(t.Context(), pods, servers, sockets{}) // ends with the failure of the socket
 	if tcp && len(conn.out) > 0 {
 		return conn.out[2:]
 	}

@@ -92,8 +92,8 @@ func (s *Server) Stats() Stats {
 	return Stats{Asked: s.queries.Load(), Renamed: s.rewritten.Load(), Failed: s.failed.Load(), Refused: s.refused.Load()}
 }
 
-// Run serves DNS on addrs over UDP and TCP until ctx is cancelled: on Port for pods, and on SetPort for DNS servers.
-// The addresses need not be assigned yet. During a restart, the old and the new process may both listen.
+// Run serves DNS on addrs over UDP and TCP until ctx is cancelled: on Port for pods, on SetPort for DNS servers, and
+// on PeerPort for peers. The addresses need not be assigned yet. During a restart, the old and the new process may both listen.
 func (s *Server) Run(ctx context.Context, addrs []netip.Addr) error {
 	pods, err := listen(ctx, addrs, Port)
 	if err != nil {
@@ -104,11 +104,15 @@ func (s *Server) Run(ctx context.Context, addrs []netip.Addr) error {
 		// pods are still served
 		s.log.Warn("cannot serve cluster set queries from the cluster's DNS servers on this node", zap.Error(err))
 	}
-	return s.serve(ctx, pods, servers)
+	peers, err := listen(ctx, addrs, PeerPort)
+	if err != nil {
+		s.log.Warn("cannot serve DNS zones to peers on this node", zap.Error(err))
+	}
+	return s.serve(ctx, pods, servers, peers)
 }
 
-// serve serves pods and DNS servers on their sockets, and takes ownership of the sockets.
-func (s *Server) serve(ctx context.Context, pods, servers sockets) error {
+// serve serves pods, DNS servers and peers on their sockets, and takes ownership of the sockets.
+func (s *Server) serve(ctx context.Context, pods, servers, peers sockets) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	group, ctx := errgroup.WithContext(ctx)
@@ -138,7 +142,7 @@ func (s *Server) serve(ctx context.Context, pods, servers sockets) error {
 	for _, port := range []struct {
 		sockets
 		respond queryHandler
-	}{{pods, s.servePod}, {servers, s.serveClusterDNS}} {
+	}{{pods, s.servePod}, {servers, s.serveClusterDNS}, {peers, s.servePeer}} {
 		for _, p := range port.packets {
 			start(&dns.Server{PacketConn: p, UDPSize: maxUDPQuerySize}, port.respond, false)
 		}

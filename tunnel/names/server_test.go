@@ -116,7 +116,7 @@ func startServerWithSetPort(t testing.TB) (s *Server, pods, servers netip.AddrPo
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		done <- s.serve(ctx, sockets{[]net.PacketConn{p}, []net.Listener{l}}, sockets{[]net.PacketConn{ps}, []net.Listener{ls}})
+		done <- s.serve(ctx, sockets{[]net.PacketConn{p}, []net.Listener{l}}, sockets{[]net.PacketConn{ps}, []net.Listener{ls}}, sockets{})
 	}()
 	t.Cleanup(func() {
 		cancel()

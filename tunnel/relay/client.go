@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +18,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/spillway-dev/spillway/internal/network/proxydial"
 	"github.com/spillway-dev/spillway/internal/runtime/recovery"
 )
 
@@ -29,7 +31,10 @@ type Options struct {
 	WireGuard netip.AddrPort
 	// Refuse, if set, reports whether connecting to an address is forbidden. It is called after name resolution.
 	Refuse func(netip.Addr) bool
-	Log    *zap.Logger
+	// Proxy, if set, returns the proxy for a server, or nil. Many proxies allow only port 443, so after a failure every
+	// other attempt is direct.
+	Proxy func(server *url.URL) (*url.URL, error)
+	Log   *zap.Logger
 }
 
 // Client provides the local WireGuard device with a loopback endpoint that leads to the peer. It is safe for concurrent
@@ -44,6 +49,7 @@ type Client struct {
 	trial     atomic.Pointer[udpTrial] // nil unless UDP is being tried or used
 	closed    chan struct{}
 	once      sync.Once
+	direct    bool // the next attempt skips the proxy; only Run uses it
 }
 
 // Dial opens the loopback endpoint. Run connects to the server.
@@ -154,29 +160,59 @@ func (c *Client) checkAddress(_, address string, _ syscall.RawConn) error {
 	return err
 }
 
-// runConnection connects to the server and relays datagrams until the connection fails or ctx is cancelled.
-func (c *Client) runConnection(ctx context.Context) error {
+// dialTCP opens a TCP connection to the server.
+func (c *Client) dialTCP(ctx context.Context) (net.Conn, error) {
+	var via *url.URL
+	if c.options.Proxy != nil && !c.direct {
+		var err error
+		if via, err = c.options.Proxy(&url.URL{Scheme: "https", Host: c.options.Server}); err != nil {
+			return nil, err
+		}
+	}
+	if via == nil {
+		return (&net.Dialer{Control: c.checkAddress}).DialContext(ctx, "tcp", c.options.Server)
+	}
+	if err := c.checkAddress("", c.options.Server, nil); errors.Is(err, errForbiddenAddress) { // the proxy resolves names
+		return nil, err
+	}
+	return proxydial.Dial(ctx, (&net.Dialer{}).DialContext, via, c.options.Server)
+}
+
+// connect opens a TLS connection to the server.
+func (c *Client) connect(ctx context.Context) (*tls.Conn, error) {
 	host, _, err := net.SplitHostPort(c.options.Server)
 	if err != nil {
-		return fmt.Errorf("parse the relay's address: %w", err)
+		return nil, err
 	}
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Control: c.checkAddress}, Config: &tls.Config{
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := c.dialTCP(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stream := tls.Client(conn, &tls.Config{
 		// WireGuard authenticates the peer by its key. A verified certificate would only add something that can expire.
 		InsecureSkipVerify: true,
 		ServerName:         host,
 		MinVersion:         tls.VersionTLS13,
 		NextProtos:         []string{Protocol},
-	}}
-	dialCtx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	conn, err := dialer.DialContext(dialCtx, "tcp", c.options.Server)
-	if err != nil {
-		return fmt.Errorf("connect to the relay at %s: %w", c.options.Server, err)
+	})
+	if err = stream.HandshakeContext(ctx); err == nil && stream.ConnectionState().NegotiatedProtocol != Protocol {
+		err = errors.New("the server does not support the relay protocol")
 	}
-	stream := conn.(*tls.Conn)
-	if stream.ConnectionState().NegotiatedProtocol != Protocol {
-		return errors.Join(fmt.Errorf("connect to the relay at %s: the server does not support the relay protocol",
-			c.options.Server), stream.Close())
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return stream, nil
+}
+
+// runConnection connects to the server and relays datagrams until the connection fails or ctx is cancelled.
+func (c *Client) runConnection(ctx context.Context) error {
+	stream, err := c.connect(ctx)
+	if err != nil {
+		c.direct = !c.direct
+		return fmt.Errorf("connect to the relay at %s: %w", c.options.Server, err)
 	}
 	tuneTCP(stream.NetConn())
 	c.connected.Store(stream)

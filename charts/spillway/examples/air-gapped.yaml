@@ -10,6 +10,6 @@ node:
   createNamespace: false
 controller:
   extraEnv:
-    # Use the proxy for the peers' API servers, but not for this cluster's API server or pods.
+    # Use the proxy for the peers' API servers and the tunnel's TLS transport, but not for this cluster's API server or pods.
     - {name: HTTPS_PROXY, value: "http://proxy.example.internal:3128"}
     - {name: NO_PROXY, value: "10.0.0.0/8,.svc,.cluster.local"}

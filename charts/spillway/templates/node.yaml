@@ -94,6 +94,12 @@ spec:
           env:
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            {{- range .Values.controller.extraEnv }}
+            {{- /* The tunnel's TLS transport uses the controller's proxy. A Secret is not in the agents' namespace. */}}
+            {{- if and .value (has (upper .name) (list "HTTPS_PROXY" "NO_PROXY")) }}
+            - {name: TUNNEL_{{ .name }}, value: {{ .value | quote }}}
+            {{- end }}
+            {{- end }}
             {{- include "spillway.env" $n | trim | nindent 12 }}
           ports:
             - {name: http, containerPort: {{ $n.httpPort }}, hostPort: {{ $n.httpPort }}}

@@ -10,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/internal/rules/portability"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/policy"
@@ -52,6 +53,7 @@ type podFacts struct {
 	related        []Dependency           // objects copied for the pod that its spec does not reference
 	hiddenServices []translate.ServiceRef // referenced Services that pods in peers cannot resolve
 	hidden         *state.Hidden          // why those Services are hidden; nil if unknown
+	warnings       []portability.Finding  // what else the pod lacks in peers
 	events         []corev1.Event         // Events of the pod
 	volumes        volumes.Verdict        // zero also if the user may not read volumes
 	pvcWarnings    []corev1.Event         // Warning Events of the PVCs, if the pod has not started
@@ -62,14 +64,15 @@ type podFacts struct {
 // twinFacts holds what was read from the provider. It is zero if the provider was not inspected.
 type twinFacts struct {
 	inspected        bool
-	suggestedContext string                // context that appears to be the provider's, if the user specified none
-	context          string                // kubeconfig context; empty if the user specified none
-	flags            cluster.KubeconfigRef // for suggested commands
-	errMessage       string                // why reading from the provider failed
-	namespace        string                // tenant namespace; empty if the provider has not created it
-	pod              *corev1.Pod           // nil if there is no twin
-	foreign          bool                  // a pod of that name exists but is not the twin
-	events           []corev1.Event        // Events of the twin
+	suggestedContext string                        // context that appears to be the provider's, if the user specified none
+	context          string                        // kubeconfig context; empty if the user specified none
+	flags            cluster.KubeconfigRef         // for suggested commands
+	errMessage       string                        // why reading from the provider failed
+	namespace        string                        // tenant namespace; empty if the provider has not created it
+	pod              *corev1.Pod                   // nil if there is no twin
+	foreign          bool                          // a pod of that name exists but is not the twin
+	events           []corev1.Event                // Events of the twin
+	ownServices      map[translate.ServiceRef]bool // whether the provider has a Service with the name of a hidden one
 }
 
 // presence is the state of an object in one cluster.

@@ -241,6 +241,7 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 		return console.Problemf("Specify the context of the peer.", "%s is not the cluster that Peering %q refers to",
 			c.Title(), f.peering.Name)
 	}
+	f.gatherProviderServices(ctx, c)
 	list, err := c.Peerings.List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return cluster.WrapError(c, "list Peerings", err)

@@ -16,6 +16,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/rules/portability"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -36,8 +37,9 @@ type PodReport struct {
 	Twin         *Twin        `json:"twin,omitempty"`  // set for a pod on a virtual node
 	Dependencies []Dependency `json:"needs,omitempty"` // objects that the pod references
 	// for a pod on a virtual node: Services that select it, and its token Secret
-	Related        []Dependency    `json:"follows,omitempty"`
-	HiddenServices []hiddenService `json:"misses,omitempty"` // referenced Services that cannot be resolved in a peer
+	Related        []Dependency          `json:"follows,omitempty"`
+	HiddenServices []hiddenService       `json:"misses,omitempty"`   // referenced Services that cannot be resolved in a peer
+	Warnings       []portability.Finding `json:"warnings,omitempty"` // what else the pod lacks in a peer
 	// the Peering of the pod's node, or all that borrow if it is unscheduled
 	Peerings []peeringStatus `json:"peerings,omitempty"`
 	Timeline []timelineEntry `json:"said,omitempty"` // newest first
@@ -119,7 +121,7 @@ func newPodReport(f podFacts) PodReport {
 	v := diagnosePod(f)
 	s := PodReport{Command: "explain", OK: v.ok, Context: f.context, flags: f.flags, Namespace: f.pod.Namespace, Name: f.pod.Name,
 		Verdict: console.Sentence(fmt.Sprintf("Pod %s/%s %s", f.pod.Namespace, f.pod.Name, v.text)),
-		Where:   newLocation(f), Dependencies: f.dependencies, Related: f.related, Pools: f.otherPools()}
+		Where:   newLocation(f), Dependencies: f.dependencies, Related: f.related, Pools: f.otherPools(), Warnings: f.warnings}
 	s.Where.Pool, s.Where.PoolReason = f.poolName(), f.poolReason(s.Pools)
 	for _, next := range append(v.advice, f.pvcAdvice()...) {
 		s.Next = append(s.Next, strings.TrimSpace(next))
@@ -213,14 +215,14 @@ func newTwin(f podFacts) *Twin {
 func newPeeringStatus(p *v1alpha1.Peering) peeringStatus {
 	h := peeringStatus{Name: p.Name, Conditions: []peeringCondition{}}
 	for _, kind := range []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionTunnelUp,
-		v1alpha1.ConditionNodeReady, v1alpha1.ConditionPoolsOffered, v1alpha1.ConditionReady} {
+		v1alpha1.ConditionNodeReady, v1alpha1.ConditionPoolsOffered, v1alpha1.ConditionNetworksOpen, v1alpha1.ConditionReady} {
 		c := peerings.Condition(p, kind)
 		switch {
 		case c != nil && c.Status == metav1.ConditionTrue:
 			h.Conditions = append(h.Conditions, peeringCondition{Type: kind, Status: string(c.Status)})
 		case c != nil:
 			h.Conditions = append(h.Conditions, peeringCondition{kind, string(c.Status), c.Reason, c.Message})
-		case kind != v1alpha1.ConditionTunnelUp && kind != v1alpha1.ConditionPoolsOffered: // these are optional
+		case kind != v1alpha1.ConditionTunnelUp && kind != v1alpha1.ConditionPoolsOffered && kind != v1alpha1.ConditionNetworksOpen: // these are optional
 			h.Conditions = append(h.Conditions, peeringCondition{kind, string(metav1.ConditionUnknown), "NotSeen", "not reported yet"})
 		}
 	}
@@ -341,6 +343,7 @@ func (s PodReport) Details(style console.Style) string {
 	s.printDependencies(&text)
 	s.printRelated(&text)
 	s.printHiddenServices(&text)
+	s.printWarnings(&text)
 	s.Traffic.print(&text)
 	for _, p := range s.Peerings {
 		p.print(&text, style)

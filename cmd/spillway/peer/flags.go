@@ -34,6 +34,7 @@ type peerFlags struct {
 	terms                 termFlags
 	nodeName, nodeLabels  string
 	pools                 poolFlags
+	home                  homeFlags
 	dryRun                bool
 	tunnel, via           string
 	endpoints             []string
@@ -63,6 +64,7 @@ type peerOptions struct {
 	nodeName           string // empty means the existing name, or spillway-NAME
 	nodeLabels         map[string]string
 	pools              []poolOptions
+	home               homeOptions
 	dryRun             bool
 	tunnel             *v1alpha1.TunnelMode
 	via                *v1alpha1.APIRoute
@@ -103,6 +105,9 @@ const peerExample = `  # borrow everything that is free in the cluster of contex
 
   # Services of the namespace shop that one cluster exports can be used in the other
   spillway peer --remote-context cloud --services shop
+
+  # twins reach a database on this cluster's network, by its name and its address
+  spillway peer --remote-context cloud --home-network 192.168.77.10:5432 --home-dns-zone corp.internal
 
   # print the Peerings of both clusters, to keep them in Git
   spillway peer --remote-context cloud --dry-run -o yaml
@@ -199,6 +204,7 @@ func (f *peerFlags) registerShare(flags *pflag.FlagSet) {
 func (f *peerFlags) registerBorrow(flags *pflag.FlagSet) {
 	flags.StringVar(&f.nodeName, "node-name", "", "name of the virtual node (default: spillway- and the name of the Peering)")
 	flags.StringVar(&f.nodeLabels, "node-labels", "", "labels for the virtual node, for example tier=remote,cost=low")
+	f.home.register(flags)
 }
 
 // registerNetwork registers the network flags of invite and join. peer is the role of the other cluster.
@@ -243,6 +249,9 @@ func (f *peerFlags) parse() (peerOptions, error) {
 		options.services = services
 	}
 	var err error
+	if options.home, err = f.home.parse(); err != nil {
+		return options, err
+	}
 	options.pools, err = f.pools.parse()
 	return options, err
 }

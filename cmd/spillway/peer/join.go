@@ -236,6 +236,9 @@ func (r *joinRun) waitUntilReady(ctx context.Context) error {
 	if err := r.reportExchange(ctx); err != nil {
 		return err
 	}
+	if err := r.reportNetworks(ctx); err != nil {
+		return err
+	}
 	r.printSummary("Joined", "Already joined")
 	if r.tunnel.mode == "" && r.invitation.TunnelMode == v1alpha1.TunnelModeTunnel {
 		r.steps.Note("Pods do not reach pods of the other cluster, although the provider offers a tunnel. To get it, make a node a gateway and enable it:")

@@ -132,7 +132,7 @@ func (p *peerRun) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, waitFor := range append(p.waitSteps(), p.reportExchange) {
+	for _, waitFor := range append(p.waitSteps(), p.reportExchange, p.reportNetworks) {
 		if err := waitFor(ctx); err != nil {
 			return err
 		}

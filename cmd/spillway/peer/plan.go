@@ -96,6 +96,7 @@ func desiredBorrow(existing *v1alpha1.Peering, name string, options peerOptions)
 	if options.nodeLabels != nil {
 		borrow.Labels = options.nodeLabels
 	}
+	options.home.applyTo(borrow)
 	return borrow
 }
 

@@ -99,10 +99,10 @@ func (p *peerRun) applyBorrow(ctx context.Context, want *v1alpha1.Peering) (stri
 	result := console.WriteResult(p.consumerPeering != nil)
 	got, err := p.apply(ctx, p.consumer, peerings.ManagerBorrow, want)
 	if err != nil {
-		return "", err
+		return "", p.explainUnknownField(err)
 	}
 	p.consumerPeering = got
-	return result, nil
+	return result, p.removeHomeLists(ctx, want.Spec.Borrow)
 }
 
 // caBundleFor returns the CAs with which the consumer verifies the provider's API server at server. At an address other

@@ -35,7 +35,15 @@ func peeringNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 		}
 	}
 	return slices.Concat(out, volumesNotes(ref, p), ingressNotes(ref, p), tenantNotes(ref, p), portsNotes(ref, p), protectionNotes(ref, p),
-		gatewayNotes(p), resourceNotes(ref, p))
+		gatewayNotes(p), resourceNotes(ref, p), networkNotes(p))
+}
+
+// networkNotes reports declared networks and DNS zones that twins do not reach.
+func networkNotes(p *v1alpha1.Peering) []note {
+	if !meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionNetworksOpen) {
+		return nil
+	}
+	return []note{{Message: meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionNetworksOpen).Message}}
 }
 
 // mistakeNotes reports the first few misspelled or misplaced restrictions.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
@@ -130,4 +131,18 @@ func (r *Reader) Disabled(namespace string) (func(kind residency.Kind, name stri
 		_, found := r.residency.disabled[kind].Get(namespace, name)
 		return found
 	}, true
+}
+
+// DisabledDigests returns, by namespace, the sorted residency.Digest of each Secret and ConfigMap that must stay at home.
+func (r *Reader) DisabledDigests() map[string][]string {
+	out := map[string][]string{}
+	for kind, objects := range r.residency.disabled {
+		for _, o := range objects.List() {
+			out[o.Namespace] = append(out[o.Namespace], residency.Digest(kind, o.Namespace, o.Name))
+		}
+	}
+	for _, digests := range out {
+		slices.Sort(digests)
+	}
+	return out
 }

@@ -75,12 +75,13 @@ type Controller struct {
 	startOnce sync.Once
 
 	aliases    map[string][]address.Alias // the peer's aliases from the last reconcile, by Peering name
+	networks   map[string][]address.Alias // the same for the tenant's networks
 	knownCIDRs []netip.Prefix
 }
 
 // New returns a Controller. It starts no watches until a Peering needs them.
 func New(cfg Config) *Controller {
-	c := &Controller{cfg: cfg, aliases: map[string][]address.Alias{}}
+	c := &Controller{cfg: cfg, aliases: map[string][]address.Alias{}, networks: map[string][]address.Alias{}}
 	c.discovery = newNetworkDiscovery(&c.cfg)
 	return c
 }
@@ -96,7 +97,10 @@ func (c *Controller) PodChanged(uid types.UID, pod *corev1.Pod) {
 }
 
 // Forget drops the state of a deleted Peering.
-func (c *Controller) Forget(name string) { delete(c.aliases, name) }
+func (c *Controller) Forget(name string) {
+	delete(c.aliases, name)
+	delete(c.networks, name)
+}
 
 // KnownCIDRs returns the CIDRs that belong to this cluster alone and so cannot contain a peer's pods. It is nil until
 // a consumer's Peering with tunnel mode External has been reconciled with synced caches.
@@ -116,6 +120,7 @@ type Result struct {
 	KeysErr        error                    // why the tunnel keys are unavailable
 	annotateFailed bool                     // the gateways could not be published to the agents
 	rotating       bool                     // a rotation of this cluster's keys has yet to switch
+	NetworkErrs    []string                 // why entries of borrow.networks and borrow.dnsZones are ignored
 	Pending        bool                     // `spillway peer` has yet to write the peer's network
 }
 
@@ -197,7 +202,7 @@ func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, r
 // endpoint cannot force an alias to move.
 func (c *Controller) isPeerAddress(addr netip.Addr) bool {
 	return slices.ContainsFunc(c.cfg.Peerings(), func(p *v1alpha1.Peering) bool {
-		return p.Spec.Tunnel != nil && slices.ContainsFunc(network.ParseAliases(p.Spec.Tunnel.Aliases),
+		return p.Spec.Tunnel != nil && slices.ContainsFunc(append(network.ParseAliases(p.Spec.Tunnel.Aliases), c.networkAliasesOf(p)...),
 			func(alias address.Alias) bool { return alias.As.Contains(addr) })
 	})
 }
@@ -260,6 +265,7 @@ func (c *Controller) occupiedCIDRs(p *v1alpha1.Peering, result *Result) network.
 		GiveWay: network.YieldsTo(c.cfg.ClusterID, p.Spec.ClusterID), All: c.cfg.Peerings(),
 	}
 	for _, other := range o.All {
+		o.Besides = append(o.Besides, aliasCIDRs(c.networkAliasesOf(other))...)
 		if other.Name == p.Name || !network.HasTunnel(&other.Spec) {
 			continue
 		}
@@ -332,12 +338,14 @@ func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, resu
 	}
 	local.TakenRanges, local.TakesOthers = result.takenCIDRs, poolHasCapacity(c.cfg.Network.AliasPools)
 	local.Shortcuts, local.OpenShortcuts = network.ShortcutsToAPI(network.DesiredShortcuts(p, c.cfg.Peerings())), result.openShortcuts
-	open := openPorts(p.Spec.Borrow, status.Tunnel)
+	open, pods := openPorts(p.Spec.Borrow, status.Tunnel), openPods(p.Spec.Borrow, status.Tunnel)
 	if status.Tunnel == nil {
 		status.Tunnel = &v1alpha1.TunnelStatus{}
 	}
 	c.updateKeyStatus(ctx, p, result, status.Tunnel, local)
-	status.Tunnel.OpenPorts, status.Tunnel.PodSource = open, string(c.discovery.podCIDRs.source())
+	status.Tunnel.OpenPorts, status.Tunnel.OpenPods, status.Tunnel.PodSource = open, pods, string(c.discovery.podCIDRs.source())
+	c.announceNetworks(p, result, status.Tunnel, local)
+	c.answerNetworks(p, result, status, local)
 	if !apiequality.Semantic.DeepEqual(status.Tunnel.Local, local) {
 		status.Tunnel.Local = local
 	}
@@ -354,6 +362,17 @@ func openPorts(borrow *v1alpha1.Borrow, before *v1alpha1.TunnelStatus) v1alpha1.
 		return v1alpha1.OpenPortsService
 	}
 	return cmp.Or(before.OpenPorts, v1alpha1.OpenPortsAll)
+}
+
+// openPods returns the value of status.tunnel.openPods. Peerings that predate spec.borrow.openPods open no pods.
+func openPods(borrow *v1alpha1.Borrow, before *v1alpha1.TunnelStatus) v1alpha1.OpenPods {
+	switch {
+	case borrow != nil && borrow.OpenPods != "":
+		return borrow.OpenPods
+	case before == nil:
+		return v1alpha1.OpenPodsNamespace
+	}
+	return before.OpenPods
 }
 
 // isConflict reports whether the object was changed or deleted concurrently.

@@ -48,3 +48,14 @@ func TestIsNetworkPending(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenPods_OnlyForNewPeerings(t *testing.T) {
+	upgraded, borrow := &v1alpha1.TunnelStatus{}, &v1alpha1.Borrow{}
+	created := openPods(borrow, nil)
+	if created != v1alpha1.OpenPodsNamespace || openPods(borrow, &v1alpha1.TunnelStatus{OpenPods: created}) != created || openPods(borrow, upgraded) != "" {
+		t.Errorf("a new Peering gets %q, and an upgraded one %q", created, openPods(borrow, upgraded))
+	}
+	if got := openPods(&v1alpha1.Borrow{OpenPods: created}, upgraded); got != created {
+		t.Errorf("an upgraded Peering that asks for %s gets %q", created, got)
+	}
+}

@@ -38,6 +38,11 @@ type Input struct {
 	Services     []corev1.Service
 	Quotas       []corev1.ResourceQuota
 	ConfigMaps   map[string]map[string]string // data by name; nil if unknown
+	// Secret returns the data of a Secret, or nil if it is unknown. No message has its values. May be nil.
+	Secret          func(name string) map[string]string
+	ServiceAccounts []corev1.ServiceAccount
+	// Peering is the Peering of the destination. If nil, what pods would lack there is not checked.
+	Peering *v1alpha1.Peering
 	// Others are the Migrations of the namespace.
 	Others []*v1alpha1.Migration
 

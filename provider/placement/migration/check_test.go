@@ -109,7 +109,8 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 			in.Deployments[0].Spec.Template.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "VAULT_ADDR",
 				Value: "https://vault.vault.svc:8200"}}
 			in.Hidden = func(service, namespace string) bool { return service == "vault" && namespace == "vault" }
-		}, "", "references vault.vault.svc (variable VAULT_ADDR), which pods in west cannot resolve: to expose its Services, run kubectl label namespace vault spillway.dev/offload=services"},
+		}, "", "references vault.vault.svc (variable VAULT_ADDR), which pods in west cannot resolve, or resolve to the provider's Service of that name: " +
+			"to expose its Services, run kubectl label namespace vault spillway.dev/offload=services"},
 		"status.hostIP": {withPodSpec(func(s *corev1.PodSpec) {
 			s.Containers[0].Env = []corev1.EnvVar{{Name: "HOST_IP",
 				ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "status.hostIP"}}}}

@@ -36,6 +36,7 @@ func rules() []func(*checker) {
 		perWorkload((*checker).checkTopologySpread),
 		perWorkload((*checker).checkImages),
 		perWorkload((*checker).checkServiceReferences),
+		perWorkload((*checker).checkPortability),
 		perWorkload((*checker).checkHostIP),
 		perWorkload((*checker).checkLocalTraffic),
 		(*checker).checkReachability,

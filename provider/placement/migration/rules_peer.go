@@ -9,6 +9,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/portability"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
 	"github.com/spillway-dev/spillway/reflector/translate"
@@ -70,13 +71,37 @@ func (c *checker) checkServiceReferences(s *workloadInfo) {
 		return
 	}
 	for _, call := range translate.ServiceRefs(c.in.Namespace.Name, &s.samplePod().Spec, c.in.ConfigMaps, c.in.Hidden) {
+		const unresolved = "%s references %s (%s), which pods in %s cannot resolve, or resolve to the provider's Service of that name: "
 		if c.in.WhyHidden != nil && c.in.WhyHidden(call.Namespace) != "" {
-			c.warn("%s references %s (%s), which pods in %s cannot resolve: %s", s, call, call.Where, c.to, c.in.WhyHidden(call.Namespace))
+			c.warn(unresolved+"%s", s, call, call.Where, c.to, c.in.WhyHidden(call.Namespace))
 			continue
 		}
-		c.warn("%s references %s (%s), which pods in %s cannot resolve: to expose its Services, run kubectl label namespace %s %s=%s",
+		c.warn(unresolved+"to expose its Services, run kubectl label namespace %s %s=%s",
 			s, call, call.Where, c.to,
 			call.Namespace, v1alpha1.LabelOffload, v1alpha1.OffloadServices)
+	}
+}
+
+// checkPortability warns about the networks, DNS zones, cloud role and names that a workload would lack in the peer.
+func (c *checker) checkPortability(s *workloadInfo) {
+	if c.in.Peering == nil {
+		return
+	}
+	in := portability.Input{Pod: s.samplePod(), Peering: c.in.Peering, Services: c.in.Services, ConfigMaps: c.in.ConfigMaps,
+		Secrets: map[string]map[string]string{}}
+	if c.in.Policy != nil {
+		in.Policy = c.in.Policy(s.template.Labels)
+	}
+	if i := slices.IndexFunc(c.in.ServiceAccounts, func(a corev1.ServiceAccount) bool { return a.Name == portability.ServiceAccountName(in.Pod) }); i >= 0 {
+		in.ServiceAccount = &c.in.ServiceAccounts[i]
+	}
+	if _, secrets := translate.References(&in.Pod.Spec); c.in.Secret != nil {
+		for _, name := range secrets {
+			in.Secrets[name] = c.in.Secret(name)
+		}
+	}
+	for _, f := range portability.Check(in) {
+		c.warn("%s %s: %s", s, f.Message, f.Action)
 	}
 }
 

@@ -87,6 +87,8 @@ type PodRules struct {
 	Tolerations      []corev1.Toleration
 	RuntimeClassName *string
 	Env              map[string]string
+	// PolicyMirrors and PeeringMirrors rewrite the twin's images, in this order of precedence.
+	PolicyMirrors, PeeringMirrors []v1alpha1.ImageMirror
 	// RecreateAfter is how long the peer must be unreachable before the pod is removed, so that its controller creates
 	// a replacement elsewhere. Zero means never.
 	RecreateAfter time.Duration
@@ -106,6 +108,12 @@ type State struct {
 	Addresses, OwnAddresses *address.Table
 	// OwnPods are the CIDRs of home that contain only pod IPs, sorted. They stand for all pods in NetworkPolicies.
 	OwnPods []netip.Prefix
+	// Networks are the networks that twins reach through home, with the peer's aliases for them. HomeZones is true if home
+	// also resolves DNS zones for them.
+	Networks  []address.Alias
+	HomeZones bool
+	// HostnameOverride is true if the peer supports spec.hostnameOverride.
+	HostnameOverride bool
 	// HomeAPI is the address at which twins reach home's API server, or the zero value if they cannot.
 	HomeAPI netip.AddrPort
 	// Nameservers are the servers in the peer that resolve home's names for twins. Without them, twins use the peer's

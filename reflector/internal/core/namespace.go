@@ -65,12 +65,19 @@ func (ns *RemoteNamespace) Env() translate.Env {
 	state := ns.Pair.State()
 	env := translate.Env{
 		Origin: ns.Pair.Home.Config.Origin, NodeName: ns.Pair.Config.Node, NodeIPs: state.NodeIPs, RemoteNamespace: ns.Remote,
-		HomeAPI: state.HomeAPI, IngressClass: state.IngressClass,
-		DNS: translate.DNS{Nameservers: state.Nameservers, Domain: state.ClusterDomain},
+		HomeAPI: state.HomeAPI, IngressClass: state.IngressClass, HostnameOverride: state.HostnameOverride,
+		DNS: translate.DNS{Nameservers: state.Nameservers, Domain: state.ClusterDomain, HomeZones: state.HomeZones},
 	}
 	env.InPeer = ns.Pair.Pods.HasNode
 	env.Virtual = func(node string) bool { return ns.Pair.Home.Pair(node) != nil }
-	if ns.Pair.Grant(ns.Local).None[string(residency.Token)] {
+	for _, n := range state.Networks {
+		env.Networks = append(env.Networks, translate.View{Home: n.Range, Peer: n.As})
+	}
+	grant := ns.Pair.Grant(ns.Local)
+	if len(state.Networks) > 0 || state.HomeZones { // nothing else reads the label
+		env.Closed = residency.Decide(grant, residency.Object{Kind: residency.Pod, Wanted: true}) == residency.Remove
+	}
+	if grant.None[string(residency.Token)] {
 		env.HomeAPI = netip.AddrPort{} // the API server is useless without tokens
 	}
 	if own := state.OwnAddresses; own != nil {
@@ -104,6 +111,10 @@ func (ns *RemoteNamespace) Env() translate.Env {
 func (ns *RemoteNamespace) PodEnv(local *corev1.Pod) translate.Env {
 	env := ns.Env()
 	env.NodeName = local.Spec.NodeName
+	env.Image = func(image string) string {
+		rules := ns.Pair.PodRules(local)
+		return translate.MirrorImage(image, rules.PolicyMirrors, rules.PeeringMirrors)
+	}
 	if pool := ns.Pair.Pool(env.NodeName); pool.Name != "" {
 		env.Terms.PriorityClass, env.Terms.Nodes = pool.Terms.PriorityClass, pool.Terms.NodeSelector
 		env.Pool = translate.Pool{Name: pool.Name, Taints: pool.Terms.Taints, Grows: pool.StartsWithin > 0}

@@ -28,6 +28,7 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 		loop.Trigger(p.reconnected)
 	}
 	if !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) ||
+		len(before.Networks) != len(after.Networks) || before.HomeZones != after.HomeZones ||
 		before.Terms.Protection != after.Terms.Protection || !apiequality.Semantic.DeepEqual(before.Pools, after.Pools) {
 		for _, pod := range p.Pods.List() {
 			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
@@ -73,7 +74,7 @@ func affectedKinds(before, after *State) (out []Kind) {
 		out = append(out, KindEndpointSlice)
 	}
 	if ownChanged || !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.OwnPods, after.OwnPods) ||
-		!slices.Equal(before.Nameservers, after.Nameservers) { // policies that allow DNS must allow the nameservers
+		!slices.Equal(before.Networks, after.Networks) || !slices.Equal(before.Nameservers, after.Nameservers) { // policies that allow DNS must allow the nameservers
 		out = append(out, KindNetworkPolicy)
 	}
 	if before.IngressClass != after.IngressClass || before.NoIngressToNames != after.NoIngressToNames {

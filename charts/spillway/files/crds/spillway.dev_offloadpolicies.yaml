@@ -348,6 +348,41 @@ spec:
                             from a node-local agent at home to a Service in the peer.
                           maxProperties: 32
                           type: object
+                        imageMirrors:
+                          description: imageMirrors rewrites the twin's images. At
+                            most 16. They take precedence over those of the Peering.
+                          items:
+                            description: ImageMirror replaces the prefix of an image.
+                              If several match, the longest prefix applies.
+                            properties:
+                              prefix:
+                                description: |-
+                                  prefix is a registry with an optional path, such as registry.corp.internal or docker.io/library. It matches whole
+                                  path segments of the image's full name, so docker.io also matches the image nginx.
+                                maxLength: 255
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be a registry with an optional path,
+                                    without a scheme, a tag or a trailing slash, such
+                                    as registry.example.com/team
+                                  rule: self.matches('^[a-zA-Z0-9]([-.a-zA-Z0-9]*[a-zA-Z0-9])?(:[0-9]+)?(/[a-z0-9]([-._a-z0-9]*[a-z0-9])?)*$')
+                              replacement:
+                                description: replacement replaces prefix, for example
+                                  mirror.example.com/corp.
+                                maxLength: 255
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be a registry with an optional path,
+                                    without a scheme, a tag or a trailing slash, such
+                                    as registry.example.com/team
+                                  rule: self.matches('^[a-zA-Z0-9]([-.a-zA-Z0-9]*[a-zA-Z0-9])?(:[0-9]+)?(/[a-z0-9]([-._a-z0-9]*[a-z0-9])?)*$')
+                            required:
+                            - prefix
+                            - replacement
+                            type: object
+                          maxItems: 16
+                          type: array
+                          x-kubernetes-list-type: atomic
                         nodeSelector:
                           additionalProperties:
                             type: string
@@ -607,9 +642,9 @@ spec:
                 description: |-
                   conditions are Ready, Fits and, for when: Burst, Bursting and ComingHome. Bursting is True (Overflowed) while
                   pods are in peers, and otherwise False (AtHome). ComingHome is True (Returning) while pods return, and otherwise
-                  False (NothingToReturn, or Held with the cause). Two more are present only while they are False: Readable, if a
-                  field cannot be parsed, and, for when: Burst, Reachable, if a load balancer or a network policy would cut off the
-                  pods in a peer.
+                  False (NothingToReturn, or Held with the cause). Three more are present only while they are False: Readable, if a
+                  field cannot be parsed; IdentityKept, if pods in peers lack their cloud role; and, for when: Burst, Reachable, if a
+                  load balancer or a network policy would cut off the pods in a peer.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

@@ -152,6 +152,52 @@ spec:
                 description: 'borrow makes this cluster a consumer: the peer appears
                   in it as a virtual node.'
                 properties:
+                  dnsZones:
+                    description: |-
+                      dnsZones lists up to 32 DNS zones, such as corp.internal, that this cluster's DNS resolves for twins. The cluster
+                      domains are always excluded. It requires tunnel mode Tunnel. Defaults to none.
+                    items:
+                      maxLength: 253
+                      type: string
+                      x-kubernetes-validations:
+                      - message: a zone must be a DNS name in lower case, without
+                          a wildcard or a trailing dot, such as corp.internal
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  imageMirrors:
+                    description: imageMirrors rewrites the images of twins in this
+                      peer. At most 16. Those of an OffloadPolicy take precedence.
+                    items:
+                      description: ImageMirror replaces the prefix of an image. If
+                        several match, the longest prefix applies.
+                      properties:
+                        prefix:
+                          description: |-
+                            prefix is a registry with an optional path, such as registry.corp.internal or docker.io/library. It matches whole
+                            path segments of the image's full name, so docker.io also matches the image nginx.
+                          maxLength: 255
+                          type: string
+                          x-kubernetes-validations:
+                          - message: must be a registry with an optional path, without
+                              a scheme, a tag or a trailing slash, such as registry.example.com/team
+                            rule: self.matches('^[a-zA-Z0-9]([-.a-zA-Z0-9]*[a-zA-Z0-9])?(:[0-9]+)?(/[a-z0-9]([-._a-z0-9]*[a-z0-9])?)*$')
+                        replacement:
+                          description: replacement replaces prefix, for example mirror.example.com/corp.
+                          maxLength: 255
+                          type: string
+                          x-kubernetes-validations:
+                          - message: must be a registry with an optional path, without
+                              a scheme, a tag or a trailing slash, such as registry.example.com/team
+                            rule: self.matches('^[a-zA-Z0-9]([-.a-zA-Z0-9]*[a-zA-Z0-9])?(:[0-9]+)?(/[a-z0-9]([-._a-z0-9]*[a-z0-9])?)*$')
+                      required:
+                      - prefix
+                      - replacement
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
                   labels:
                     additionalProperties:
                       type: string
@@ -159,6 +205,70 @@ spec:
                       to those that Spillway sets.
                     maxProperties: 64
                     type: object
+                  networks:
+                    description: |-
+                      networks lists up to 32 networks outside this cluster that twins reach through its gateways, under their real
+                      addresses. This cluster's pod and Service CIDRs and the addresses of its nodes are always excluded. It requires
+                      tunnel mode Tunnel. Defaults to none.
+                    items:
+                      description: HomeNetwork is a network outside the cluster that
+                        twins reach through home.
+                      properties:
+                        cidr:
+                          description: |-
+                            cidr is the block of addresses, for example 192.168.77.0/24, or 192.168.77.10/32 for one host. At most a /8 (IPv6:
+                            /16).
+                          maxLength: 49
+                          type: string
+                          x-kubernetes-validations:
+                          - message: cidr must be a CIDR without host bits, such as
+                              192.168.77.0/24, or 192.168.77.10/32 for one host
+                            rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                        ports:
+                          description: ports lists the ports that twins may connect
+                            to. 1 to 16 entries.
+                          items:
+                            description: NetworkPort is a port or a range of ports.
+                            properties:
+                              endPort:
+                                description: endPort is the last port of the range.
+                                  Defaults to port.
+                                format: int32
+                                maximum: 65535
+                                minimum: 1
+                                type: integer
+                              port:
+                                description: port is the port, or the first one of
+                                  the range.
+                                format: int32
+                                maximum: 65535
+                                minimum: 1
+                                type: integer
+                              protocol:
+                                description: protocol is TCP, UDP or SCTP. Defaults
+                                  to TCP.
+                                enum:
+                                - TCP
+                                - UDP
+                                - SCTP
+                                type: string
+                            required:
+                            - port
+                            type: object
+                            x-kubernetes-validations:
+                            - message: endPort must not be less than port
+                              rule: '!has(self.endPort) || self.endPort >= self.port'
+                          maxItems: 16
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - cidr
+                      - ports
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
                   nodeName:
                     description: nodeName is the name of the virtual node. Defaults
                       to "spillway-" followed by the name of the Peering. Immutable.
@@ -168,6 +278,16 @@ spec:
                     - message: 'nodeName must be a valid node name: a-z, 0-9, - and
                         ., starting and ending with a letter or digit'
                       rule: size(self) == 0 || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                  openPods:
+                    description: |-
+                      openPods specifies which pods of this cluster the peer can reach by IP, on any port, although no Service selects
+                      them. Namespace: those of namespaces in which an OffloadPolicy or a Migration sends pods to this peer, except pods
+                      that must stay at home. None: no pod. It applies only to tunnel mode Tunnel. Defaults to Namespace, or to None for a
+                      Peering from chart 0.3 or earlier.
+                    enum:
+                    - Namespace
+                    - None
+                    type: string
                   openPorts:
                     description: |-
                       openPorts specifies on which ports pods in the peer can reach the endpoints of this cluster's Services. Service:
@@ -863,6 +983,15 @@ spec:
                         x-kubernetes-list-map-keys:
                         - range
                         x-kubernetes-list-type: map
+                      dnsZones:
+                        description: dnsZones lists the DNS zones that the advertiser
+                          resolves for its twins.
+                        items:
+                          maxLength: 253
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
                       gateways:
                         description: |-
                           gateways lists the advertiser's gateway slots. Slot k of one cluster connects to slot k of the other. Slots that
@@ -916,6 +1045,47 @@ spec:
                           announcements has the newer keys. Chart 0.2 does not set it.
                         format: int64
                         type: integer
+                      networkAliases:
+                        description: networkAliases answers the recipient's networks.
+                          Chart 0.3 does not set it.
+                        items:
+                          description: NetworkAlias is a provider's answer to one
+                            of a tenant's networks.
+                          properties:
+                            as:
+                              description: as is the CIDR that stands for range in
+                                the tunnel. Pods never see it. It is empty if range
+                                was refused.
+                              maxLength: 49
+                              type: string
+                            except:
+                              description: except lists the provider's own CIDRs that
+                                overlap range. Twins reach those in the provider.
+                              items:
+                                maxLength: 49
+                                type: string
+                              maxItems: 128
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            range:
+                              description: range is the CIDR that the tenant has announced.
+                              maxLength: 49
+                              type: string
+                          required:
+                          - range
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      networks:
+                        description: networks lists the CIDRs of the advertiser's
+                          borrow.networks, without those that another one contains.
+                        items:
+                          maxLength: 49
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
                       openShortcuts:
                         description: openShortcuts lists the recipient's shortcuts
                           that the advertiser has accepted, by their `as` CIDR.
@@ -993,6 +1163,16 @@ spec:
                           - node
                           type: object
                         maxItems: 8
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      seenDNSZones:
+                        description: seenDNSZones lists the recipient's DNS zones
+                          that the advertiser forwards to it. Chart 0.3 does not set
+                          it.
+                        items:
+                          maxLength: 253
+                          type: string
+                        maxItems: 32
                         type: array
                         x-kubernetes-list-type: atomic
                       seenKeys:
@@ -1209,7 +1389,7 @@ spec:
               conditions:
                 description: |-
                   conditions are Ready and, where they apply, TenantReady, Authenticated, NodeReady, TunnelUp and
-                  ServicesExchanged. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved, TenantRemoved and Readable are
+                  ServicesExchanged and NetworksOpen. NodeGuarded, PoolsOffered, CredentialRotated, VolumesRemoved, TenantRemoved and Readable are
                   present only while they are False.
                 items:
                   description: Condition contains details for one aspect of the current
@@ -1331,6 +1511,10 @@ spec:
                 required:
                 - state
                 type: object
+              namespaceNames:
+                description: namespaceNames is the provider's share.namespaceNames.
+                  Set only with borrow.
+                type: string
               nodeFeatures:
                 description: |-
                   nodeFeatures lists the features in status.declaredFeatures of all nodes that are offered or still run the
@@ -1389,6 +1573,46 @@ spec:
                   borrow.
                 items:
                   type: string
+                type: array
+                x-kubernetes-list-type: atomic
+              openPodNamespaces:
+                description: openPodNamespaces lists the namespaces whose pods the
+                  peer may reach because of spec.borrow.openPods.
+                items:
+                  description: OpenPodNamespace is a namespace whose pods the peer
+                    may reach by IP, with the exceptions.
+                  properties:
+                    closedBy:
+                      description: closedBy has a digest of each Secret and ConfigMap
+                        that must stay at home. Pods that reference one are closed.
+                      items:
+                        type: string
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    name:
+                      description: name is the name of the namespace.
+                      type: string
+                    rules:
+                      description: |-
+                        rules are derived from the OffloadPolicies. The first one that selects a pod applies, and a pod that none selects is
+                        open.
+                      items:
+                        description: OpenPodRule opens or closes the pods that it
+                          selects.
+                        properties:
+                          open:
+                            description: open is true if the peer may reach the pods.
+                            type: boolean
+                          selector:
+                            description: selector is a label selector in the syntax
+                              of kubectl. If empty, it selects all pods.
+                            type: string
+                        type: object
+                      type: array
+                      x-kubernetes-list-type: atomic
+                  required:
+                  - name
+                  type: object
                 type: array
                 x-kubernetes-list-type: atomic
               openServices:
@@ -1776,6 +2000,21 @@ spec:
                       apiAddress is the address at which this cluster's pods and nodes reach the peer's API server through the tunnel,
                       for example 100.127.3.9:443. The server's certificate is valid for kubernetes.default.svc.
                     type: string
+                  dnsUpstream:
+                    description: dnsUpstream lists the addresses of this cluster's
+                      DNS, which resolves spec.borrow.dnsZones.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  excludedCIDRs:
+                    description: |-
+                      excludedCIDRs lists this cluster's pod and Service CIDRs that overlap spec.borrow.networks. They stay closed, like
+                      the addresses of its nodes.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
                   keyRotation:
                     description: keyRotation is the progress of the latest rotation
                       of this cluster's keys.
@@ -1837,6 +2076,15 @@ spec:
                         x-kubernetes-list-map-keys:
                         - range
                         x-kubernetes-list-type: map
+                      dnsZones:
+                        description: dnsZones lists the DNS zones that the advertiser
+                          resolves for its twins.
+                        items:
+                          maxLength: 253
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
                       gateways:
                         description: |-
                           gateways lists the advertiser's gateway slots. Slot k of one cluster connects to slot k of the other. Slots that
@@ -1890,6 +2138,47 @@ spec:
                           announcements has the newer keys. Chart 0.2 does not set it.
                         format: int64
                         type: integer
+                      networkAliases:
+                        description: networkAliases answers the recipient's networks.
+                          Chart 0.3 does not set it.
+                        items:
+                          description: NetworkAlias is a provider's answer to one
+                            of a tenant's networks.
+                          properties:
+                            as:
+                              description: as is the CIDR that stands for range in
+                                the tunnel. Pods never see it. It is empty if range
+                                was refused.
+                              maxLength: 49
+                              type: string
+                            except:
+                              description: except lists the provider's own CIDRs that
+                                overlap range. Twins reach those in the provider.
+                              items:
+                                maxLength: 49
+                                type: string
+                              maxItems: 128
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            range:
+                              description: range is the CIDR that the tenant has announced.
+                              maxLength: 49
+                              type: string
+                          required:
+                          - range
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      networks:
+                        description: networks lists the CIDRs of the advertiser's
+                          borrow.networks, without those that another one contains.
+                        items:
+                          maxLength: 49
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
                       openShortcuts:
                         description: openShortcuts lists the recipient's shortcuts
                           that the advertiser has accepted, by their `as` CIDR.
@@ -1969,6 +2258,16 @@ spec:
                         maxItems: 8
                         type: array
                         x-kubernetes-list-type: atomic
+                      seenDNSZones:
+                        description: seenDNSZones lists the recipient's DNS zones
+                          that the advertiser forwards to it. Chart 0.3 does not set
+                          it.
+                        items:
+                          maxLength: 253
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
                       seenKeys:
                         description: |-
                           seenKeys lists the public keys of the recipient that the advertiser has accepted: for each slot the current key,
@@ -2046,6 +2345,10 @@ spec:
                           belong to third clusters in which the recipient's Services have pods. The first build of chart 0.2 does not set it.
                         type: boolean
                     type: object
+                  openPods:
+                    description: openPods is the effective value of spec.borrow.openPods.
+                      Empty means None.
+                    type: string
                   openPorts:
                     description: openPorts is the effective value of spec.borrow.openPorts.
                       Empty means All.

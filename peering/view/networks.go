@@ -1,0 +1,70 @@
+package view
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/spillway-dev/spillway/internal/network/address"
+	"github.com/spillway-dev/spillway/peering/network"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// homeNetworks returns the part of a consumer's borrow.networks that the peer has accepted.
+func homeNetworks(p *v1alpha1.Peering) Networks {
+	aliases := network.OwnNetworks(p)
+	if p.Spec.Borrow == nil || len(aliases) == 0 {
+		return Networks{}
+	}
+	out := Networks{Aliases: aliases, Excluded: network.Prefixes(p.Status.Tunnel.ExcludedCIDRs)}
+	for _, n := range p.Spec.Borrow.Networks {
+		cidr, err := netip.ParsePrefix(n.CIDR)
+		// An entry that the controller has refused or not seen yet may be wider than an accepted one.
+		if err != nil || !slices.ContainsFunc(aliases, func(a address.Alias) bool { return a.Range.Bits() <= cidr.Bits() && a.Range.Overlaps(cidr) }) {
+			continue
+		}
+		for _, port := range n.Ports {
+			out.Allowed = append(out.Allowed, NetworkPorts{CIDR: cidr.Masked(), Protocol: protocols()[cmp.Or(port.Protocol, corev1.ProtocolTCP)],
+				First: uint16(port.Port), Last: uint16(max(port.Port, port.EndPort))})
+		}
+	}
+	return out
+}
+
+// setTenantNetworks adds the networks and DNS zones that a provider has accepted from the tenant of p.
+func (peer *Peer) setTenantNetworks(p *v1alpha1.Peering, pods []*corev1.Pod) {
+	local := p.Status.Tunnel.Local
+	for _, alias := range network.TenantNetworks(p) {
+		i := slices.IndexFunc(local.NetworkAliases, func(a v1alpha1.NetworkAlias) bool { return a.As == alias.As.String() })
+		if i >= 0 {
+			peer.TenantNetworks = append(peer.TenantNetworks, TenantNetwork{alias, network.Prefixes(local.NetworkAliases[i].Except)})
+		}
+	}
+	if api, err := netip.ParseAddrPort(network.APIAddress(&p.Spec)); err == nil && len(local.SeenDNSZones) > 0 {
+		peer.TenantZones, peer.TenantDNS = local.SeenDNSZones, api.Addr()
+	}
+	if len(peer.TenantNetworks)+len(peer.TenantZones) == 0 {
+		return
+	}
+	byIP := podsByIP(pods)
+	for _, addr := range peer.Twins {
+		if byIP[addr].Labels[v1alpha1.LabelClosed] == "" {
+			peer.OpenTwins = append(peer.OpenTwins, addr)
+		}
+	}
+}
+
+// nodeIPs returns the sorted addresses of the real nodes.
+func nodeIPs(nodes []*corev1.Node) (out []netip.Addr) {
+	for _, n := range nodes {
+		for _, a := range n.Status.Addresses {
+			if addr, err := netip.ParseAddr(a.Address); err == nil && n.Labels[v1alpha1.LabelPeer] == "" {
+				out = append(out, addr.Unmap())
+			}
+		}
+	}
+	slices.SortFunc(out, netip.Addr.Compare)
+	return slices.Compact(out)
+}

@@ -1,0 +1,70 @@
+package view
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/spillway-dev/spillway/internal/rules/residency"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+// referencesKey is the annotation in which trimLocalPod keeps the digests of a pod's Secrets and ConfigMaps. It is not a
+// valid key, so no pod has it before.
+const referencesKey = " references"
+
+// trimLocalPod is trimPod for a pod that is no twin. It also keeps what openPodIPs reads.
+func trimLocalPod(p *corev1.Pod) int {
+	podLabels, digests := p.Labels, p.Annotations[referencesKey]
+	for _, r := range translate.ListReferences(&p.Spec) {
+		kind := residency.ConfigMap
+		if r.Secret {
+			kind = residency.Secret
+		}
+		digests += residency.Digest(kind, p.Namespace, r.Name) + " "
+	}
+	size := trimPod(p)
+	if size == 0 {
+		return 0
+	}
+	p.Labels, p.Annotations = podLabels, map[string]string{referencesKey: digests}
+	for key, value := range podLabels {
+		size += len(key) + len(value)
+	}
+	return size + len(digests)
+}
+
+// openPodIPs returns the addresses of this node's pods that the peer may reach because of borrow.openPods.
+func openPodIPs(p *v1alpha1.Peering, in input) (out []netip.Addr) {
+	if len(p.Status.OpenPodNamespaces) == 0 {
+		return nil
+	}
+	namespaces := map[string]*v1alpha1.OpenPodNamespace{}
+	for i := range p.Status.OpenPodNamespaces {
+		namespaces[p.Status.OpenPodNamespaces[i].Name] = &p.Status.OpenPodNamespaces[i]
+	}
+	for addr, pod := range podsByIP(slices.Concat(in.pods, in.localPods)) {
+		if ns := namespaces[pod.Namespace]; ns != nil && isOpenPod(pod, ns) {
+			out = append(out, addr)
+		}
+	}
+	return out
+}
+
+func isOpenPod(pod *corev1.Pod, ns *v1alpha1.OpenPodNamespace) bool {
+	digests, isLocal := pod.Annotations[referencesKey]
+	if _, kept := pod.Labels[v1alpha1.LabelKeptAtHome]; kept || !isLocal ||
+		slices.ContainsFunc(strings.Fields(digests), func(d string) bool { return slices.Contains(ns.ClosedBy, d) }) {
+		return false
+	}
+	for _, rule := range ns.Rules {
+		if selector, err := labels.Parse(rule.Selector); err != nil || selector.Matches(labels.Set(pod.Labels)) {
+			return err == nil && rule.Open
+		}
+	}
+	return true
+}

@@ -1,0 +1,49 @@
+package translate
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// A twin has been through admission at home, so the provider's injectors must skip it. They act only on new pods. Selectors
+// may use the labels that ask for an injection, so a twin is created without them and then gets them from Drift.
+
+// Keys that turn injectors on or off.
+const (
+	istioInject   = "sidecar.istio.io/inject"
+	kumaInject    = "kuma.io/sidecar-injection"
+	linkerdInject = "linkerd.io/inject"
+	consulInject  = "consul.hashicorp.com/connect-inject"
+)
+
+func isInjectionLabel(key string) bool {
+	return key == istioInject || key == "istio.io/rev" || key == kumaInject || key == "admission.datadoghq.com/enabled"
+}
+
+// isInjectionAnnotation reports whether an annotation asks for an injection. These are not reflected.
+func isInjectionAnnotation(key string) bool {
+	switch key {
+	case istioInject, kumaInject, linkerdInject, consulInject, "vault.hashicorp.com/agent-inject", "dapr.io/enabled", "sidecar.opentelemetry.io/inject":
+		return true
+	}
+	return strings.HasPrefix(key, "instrumentation.opentelemetry.io/inject-")
+}
+
+// isOptOutLabel reports whether skipInjectors adds a label.
+func isOptOutLabel(key, value string) bool {
+	return key == istioInject && value == "false" || key == kumaInject && value == "disabled"
+}
+
+// skipInjectors keeps the known injectors from a new twin, including those that inject into all pods of a namespace.
+func skipInjectors(twin *corev1.Pod) {
+	maps.DeleteFunc(twin.Labels, func(key, value string) bool { return isInjectionLabel(key) && value != "false" })
+	// Istio's CNI plugin honors the same label, and istio-validation fails unless the plugin has redirected the traffic.
+	if !slices.ContainsFunc(twin.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == "istio-validation" }) {
+		twin.Labels[istioInject] = "false"
+	}
+	twin.Labels[kumaInject] = "disabled"
+	twin.Annotations[linkerdInject], twin.Annotations[consulInject] = "disabled", "false"
+}
