@@ -175,6 +175,17 @@ func (d *ordinaryDay) replaceGateways(t *testing.T) {
 			d.awaitKeys(t, node, v1alpha1.MaxSlots)
 			d.mustKubectl(t, "--context", c.Name(), "cordon", node)
 			d.awaitKeys(t, node, 0)
+			// Otherwise the other cluster's handover would begin during this one, and a request would wait for both.
+			framework.Eventually(t, waitTimeout, "another gateway carries the traffic", func(ctx context.Context) error {
+				list, err := c.Peerings.List(ctx, metav1.ListOptions{})
+				if err != nil {
+					return err
+				}
+				if paths := list.Items[0].Status.Tunnel.Paths; !slices.ContainsFunc(paths, func(p v1alpha1.TunnelPath) bool { return p.Up && p.Node != node }) {
+					return fmt.Errorf("the paths are %+v", paths)
+				}
+				return nil
+			})
 			d.mustKubectl(t, "--context", c.Name(), "uncordon", node)
 			d.awaitKeys(t, node, v1alpha1.MaxSlots)
 		}
