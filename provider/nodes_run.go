@@ -7,9 +7,9 @@ import (
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/version"
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/portability"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector"
 )
@@ -140,7 +140,7 @@ func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
 	return reflector.State{
 		Namespaces: peer.Namespaces, NodeIPs: n.hostIPsLocked(), Addresses: peer.Addresses,
 		OwnAddresses: peer.OwnAddresses, OwnPods: peer.OwnPods, HomeAPI: peer.HomeAPI,
-		Networks: peer.Networks, HomeZones: peer.HomeZones, HostnameOverride: supportsHostnameOverride(peer.Version),
+		Networks: peer.Networks, HomeZones: peer.HomeZones, HostnameOverride: portability.SupportsHostnameOverride(peer.Version),
 		Nameservers: peer.Nameservers, ClusterDomain: peer.ClusterDomain, IngressClass: peer.IngressClass,
 		NoIngressToNames: peer.NoIngressToNames, Lost: peer.Lost, Since: peer.Since, Pools: pools, Offers: offers,
 		Terms: reflector.Terms{
@@ -149,13 +149,6 @@ func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
 			Readiness: peer.TwinReadiness, Namespaces: peer.NamespaceUIDs,
 		},
 	}
-}
-
-// supportsHostnameOverride reports whether a peer's kubelets honor spec.hostnameOverride. It is on by default since 1.35,
-// and nodes often run the release before that of the API server.
-func supportsHostnameOverride(serverVersion string) bool {
-	v, err := version.ParseGeneric(serverVersion)
-	return err == nil && v.AtLeast(version.MajorMinor(1, 36))
 }
 
 func reflectorPool(node nodepool.Node) reflector.Pool {

@@ -180,8 +180,8 @@ func components() []component {
 		{"peering/v1alpha1", nil, "the API types do not depend on their users"},
 		{"provider", []string{
 			"internal/network/address", "internal/network/proxydial", "internal/rules/nodepool", "internal/rules/podstatus",
-			"internal/rules/residency", "internal/runtime/exposition", "internal/runtime/httpserver", "internal/runtime/informer",
-			"internal/runtime/loop", "internal/runtime/metrics", "peering/v1alpha1", "reflector",
+			"internal/rules/portability", "internal/rules/residency", "internal/runtime/exposition", "internal/runtime/httpserver",
+			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "peering/v1alpha1", "reflector",
 		}, "provider manages virtual nodes and leaves twins to reflector"},
 		{"provider/logs", []string{
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "reflector",

@@ -137,6 +137,41 @@ func TestHomeNetworks(t *testing.T) {
 	expectReach(t, twins[0], database, false, "a twin of a closed namespace loses the database")
 }
 
+// TestHomeNetworks_OtherTenant makes far a second tenant of west. Its twin must not reach what east has declared.
+func TestHomeNetworks_OtherTenant(t *testing.T) {
+	env := sharedEnv(t)
+	env.startDatabase(t)
+	ns, database := env.createNamespace(t), netip.AddrPortFrom(netip.MustParseAddr(databaseIP), podPort)
+	own := env.createPods(t, ns, "own", west, 1)[0]
+	env.declare(t, "--home-network", database.String())
+	t.Cleanup(func() { env.declare(t, "--home-network", "none") })
+	if out, err := env.spillway(t.Context(), "peer", "--context", far, "--remote-context", west, "--timeout", waitTimeout.String()); err != nil {
+		t.Fatalf("peer: %v\n%s", err, out)
+	}
+	t.Cleanup(func() {
+		if out, err := env.spillway(context.Background(), "unpeer", "--context", far, "--remote-context", west, "--force"); err != nil {
+			t.Errorf("unpeer: %v\n%s", err, out)
+		}
+	})
+	kube, pod := env.clusters[far].Kube.CoreV1(), appPod(ns+"-other", "other")
+	pod.Spec.NodeSelector = framework.NodeSelector("spillway-" + west)
+	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
+	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
+	if _, err := kube.Namespaces().Create(t.Context(), namespace, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = kube.Namespaces().Delete(context.Background(), ns, metav1.DeleteOptions{}) })
+	framework.Eventually(t, waitTimeout, "the other tenant has a pod", func(ctx context.Context) error {
+		_, err := kube.Pods(ns).Create(ctx, pod, metav1.CreateOptions{}) // fails until the ServiceAccount exists
+		return err
+	})
+	other := enterPod(t, kube.Pods(ns), pod.Name)
+	expectReach(t, own, database, true, "a twin of east reaches the database")
+	for _, to := range env.databaseAddrs(t, database) {
+		expectClosed(t, other, to, "another tenant")
+	}
+}
+
 // declare runs peer for west with more flags, and expects no warning about them.
 func (env *testEnv) declare(t *testing.T, flags ...string) {
 	t.Helper()
@@ -146,8 +181,8 @@ func (env *testEnv) declare(t *testing.T, flags ...string) {
 	}
 }
 
-// expectOnlyTwinsReach checks that neither the provider's pods nor its nodes reach a declared address or its alias.
-func (env *testEnv) expectOnlyTwinsReach(t *testing.T, database netip.AddrPort) {
+// databaseAddrs returns a declared address, and its alias in west.
+func (env *testEnv) databaseAddrs(t *testing.T, database netip.AddrPort) []netip.AddrPort {
 	t.Helper()
 	p, err := env.clusters[east].Peerings.Get(t.Context(), west, metav1.GetOptions{})
 	if err != nil {
@@ -162,6 +197,13 @@ func (env *testEnv) expectOnlyTwinsReach(t *testing.T, database netip.AddrPort) 
 	if len(targets) != 2 {
 		t.Fatalf("the database has no alias: %+v", p.Spec.Tunnel.Remote.NetworkAliases)
 	}
+	return targets
+}
+
+// expectOnlyTwinsReach checks that neither the provider's pods nor its nodes reach a declared address or its alias.
+func (env *testEnv) expectOnlyTwinsReach(t *testing.T, database netip.AddrPort) {
+	t.Helper()
+	targets := env.databaseAddrs(t, database)
 	for _, node := range env.clusters[west].Nodes {
 		pod := env.createProviderPod(t, node)
 		for _, to := range targets {

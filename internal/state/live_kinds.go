@@ -95,6 +95,11 @@ func (l *Live) Services(namespace string) ([]*corev1.Service, bool) {
 	return List[corev1.Service](l, "the Services", namespace, l.clients.Kube.CoreV1().Services(namespace).List, metav1.ListOptions{})
 }
 
+// ServiceAccounts returns the ServiceAccounts of a namespace.
+func (l *Live) ServiceAccounts(namespace string) ([]*corev1.ServiceAccount, bool) {
+	return List[corev1.ServiceAccount](l, "the ServiceAccounts", namespace, l.clients.Kube.CoreV1().ServiceAccounts(namespace).List, metav1.ListOptions{})
+}
+
 // PVCs returns the PersistentVolumeClaims of a namespace.
 func (l *Live) PVCs(namespace string) ([]*corev1.PersistentVolumeClaim, bool) {
 	return List[corev1.PersistentVolumeClaim](l, "the PVCs", namespace, l.clients.Kube.CoreV1().PersistentVolumeClaims(namespace).List, metav1.ListOptions{})

@@ -9,6 +9,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
@@ -66,8 +67,8 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 	for _, o := range values[corev1.ConfigMap](l, "the ConfigMaps", ns, kube.CoreV1().ConfigMaps(ns).List) {
 		in.ConfigMaps[o.Name] = o.Data
 	}
-	in.ServiceAccounts = values[corev1.ServiceAccount](l, "the ServiceAccounts", ns, kube.CoreV1().ServiceAccounts(ns).List)
-	in.Secret = func(name string) map[string]string { return l.secretData(ns, name) }
+	accounts, _ := l.ServiceAccounts(ns)
+	in.ServiceAccounts, in.Secrets = Values(accounts), referencedSecrets(l, in)
 	peerings, _ := l.Peerings()
 	if i := slices.IndexFunc(peerings, func(p *v1alpha1.Peering) bool { return p.Name == m.Spec.To.Peer }); i >= 0 {
 		in.Peering = peerings[i]
@@ -82,17 +83,26 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 	return in
 }
 
-// secretData returns the data of a Secret, or nil if it cannot be read. Only warnings depend on it.
-func (l *Live) secretData(namespace, name string) map[string]string {
-	secret, err := l.clients.Kube.CoreV1().Secrets(namespace).Get(l.ctx, name, metav1.GetOptions{})
-	if err != nil {
+// referencedSecrets returns the data of the Secrets that a Migration's workloads reference and the user may get.
+func referencedSecrets(l *Live, in migration.Input) map[string]map[string]string {
+	if in.Namespace == nil {
 		return nil
 	}
-	data := map[string]string{}
-	for key, value := range secret.Data {
-		data[key] = string(value)
+	out := map[string]map[string]string{}
+	for _, name := range migration.ReferencedSecrets(in) {
+		secret, err := l.clients.Kube.CoreV1().Secrets(in.Namespace.Name).Get(l.ctx, name, metav1.GetOptions{})
+		if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) {
+			continue
+		}
+		if l.fail("get Secret "+name, err); err != nil {
+			break
+		}
+		out[name] = map[string]string{}
+		for key, value := range secret.Data {
+			out[name][key] = string(value)
+		}
 	}
-	return data
+	return out
 }
 
 // migrationStorage returns nil if the PVCs, the PersistentVolumes or the StorageClasses are unknown.

@@ -119,7 +119,7 @@ func TenantNetworks(p *v1alpha1.Peering) []address.Alias {
 	if p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return nil
 	}
-	return parseNetworkAliases(p.Status.Tunnel.Local.NetworkAliases)
+	return ParseNetworkAliases(p.Status.Tunnel.Local.NetworkAliases)
 }
 
 // OwnNetworks returns the peer's aliases for the networks that this cluster announces to it.
@@ -127,13 +127,13 @@ func OwnNetworks(p *v1alpha1.Peering) []address.Alias {
 	if !HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return nil
 	}
-	return slices.DeleteFunc(parseNetworkAliases(p.Spec.Tunnel.Remote.NetworkAliases), func(a address.Alias) bool {
+	return slices.DeleteFunc(ParseNetworkAliases(p.Spec.Tunnel.Remote.NetworkAliases), func(a address.Alias) bool {
 		return !slices.Contains(p.Status.Tunnel.Local.Networks, a.Range.String())
 	})
 }
 
-// parseNetworkAliases skips refused and invalid entries, and aliases that overlap an earlier one.
-func parseNetworkAliases(list []v1alpha1.NetworkAlias) (out []address.Alias) {
+// ParseNetworkAliases skips refused and invalid entries, and aliases that overlap an earlier one.
+func ParseNetworkAliases(list []v1alpha1.NetworkAlias) (out []address.Alias) {
 	var taken []netip.Prefix
 	for _, a := range list {
 		if alias, err := parseAlias(v1alpha1.Alias{Range: a.Range, As: a.As}); err == nil && address.Check(append(taken, alias.As)) == nil {

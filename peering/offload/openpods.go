@@ -21,14 +21,14 @@ func (p *Policies) OpenPods(peering *v1alpha1.Peering, namespaces []string, befo
 	if len(nodes) == 0 {
 		return slices.DeleteFunc(slices.Clone(before), func(o v1alpha1.OpenPodNamespace) bool { return !slices.Contains(namespaces, o.Name) })
 	}
-	closedBy := p.reader.DisabledDigests()
+	disabledDigests := p.reader.DisabledDigests()
 	for _, name := range namespaces {
 		ns, found := p.reader.Namespace(name)
 		if !found {
 			continue
 		}
 		if rules, open := p.Set(name).OpenPodRules(ns, peering.Name, nodes); open {
-			out = append(out, v1alpha1.OpenPodNamespace{Name: name, Rules: slices.Clip(rules), ClosedBy: closedBy[name]})
+			out = append(out, v1alpha1.OpenPodNamespace{Name: name, Rules: slices.Clip(rules), DisabledDigests: disabledDigests[name]})
 		}
 	}
 	return out

@@ -144,7 +144,7 @@ func (s Set) Empty() bool {
 // ClosedReason returns why no pod of the namespace may be offloaded, and what to do. It returns "" if the namespace's
 // label, a policy, a Migration to or from a peer, or a transferred volume allows offloading.
 func (s Set) ClosedReason(namespace *corev1.Namespace) string {
-	if !isClosedByLabel(namespace) {
+	if !isDisabledDigestsLabel(namespace) {
 		if s.HasTransfers() {
 			return ""
 		}
@@ -163,8 +163,8 @@ func (s Set) SharesServices(namespace *corev1.Namespace) bool {
 	return namespace.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices || s.ClosedReason(namespace) == ""
 }
 
-// isClosedByLabel reports whether the namespace's label forbids offloading, regardless of policies and Migrations.
-func isClosedByLabel(namespace *corev1.Namespace) bool {
+// isDisabledDigestsLabel reports whether the namespace's label forbids offloading, regardless of policies and Migrations.
+func isDisabledDigestsLabel(namespace *corev1.Namespace) bool {
 	switch namespace.Labels[v1alpha1.LabelOffload] {
 	case v1alpha1.OffloadDisabled, v1alpha1.OffloadServices:
 		return true
@@ -266,7 +266,7 @@ func (s Set) EvaluatePolicies(namespace *corev1.Namespace, pod metav1.Object, no
 	}
 	c, migrates := s.MigrationPlacement(pod)
 	migrates = migrates && c.allowsPeer(node.Peer) && !r.isNever()
-	if byVolume := s.isAllowedByVolume(pod, node.Peer); (migrates || byVolume) && !isClosedByLabel(namespace) {
+	if byVolume := s.isAllowedByVolume(pod, node.Peer); (migrates || byVolume) && !isDisabledDigestsLabel(namespace) {
 		if migrates {
 			v.Migration = c.Migration.Name
 		}

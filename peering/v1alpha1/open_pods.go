@@ -21,10 +21,10 @@ type OpenPodNamespace struct {
 	// +listType=atomic
 	Rules []OpenPodRule `json:"rules,omitempty"`
 
-	// closedBy has a digest of each Secret and ConfigMap that must stay at home. Pods that reference one are closed.
+	// disabledDigests has a digest of each Secret and ConfigMap that must stay at home. Pods that reference one are closed.
 	// +optional
 	// +listType=atomic
-	ClosedBy []string `json:"closedBy,omitempty"`
+	DisabledDigests []string `json:"disabledDigests,omitempty"`
 }
 
 // OpenPodRule opens or closes the pods that it selects.

@@ -118,9 +118,9 @@ const (
 	// IsolatedIngress is the value of LabelIsolated.
 	IsolatedIngress = "ingress"
 
-	// LabelClosed marks a twin pod that still runs although its namespace is no longer open to the peer. It gets no
+	// LabelNamespaceClosed marks a twin pod that still runs although its namespace is no longer open to the peer. It gets no
 	// access to borrow.networks and borrow.dnsZones.
-	LabelClosed = "spillway.dev/closed"
+	LabelNamespaceClosed = "spillway.dev/namespace-closed"
 
 	// LabelByAddress marks a twin Service whose ClusterIP differs from the original's, because the clusters have
 	// different Service CIDRs. The provider's nodes redirect AnnotationOriginAddress to it.

@@ -1012,8 +1012,8 @@ func (in *OpenPodNamespace) DeepCopyInto(out *OpenPodNamespace) {
 		*out = make([]OpenPodRule, len(*in))
 		copy(*out, *in)
 	}
-	if in.ClosedBy != nil {
-		in, out := &in.ClosedBy, &out.ClosedBy
+	if in.DisabledDigests != nil {
+		in, out := &in.DisabledDigests, &out.DisabledDigests
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}

@@ -50,7 +50,7 @@ func (peer *Peer) setTenantNetworks(p *v1alpha1.Peering, pods []*corev1.Pod) {
 	}
 	byIP := podsByIP(pods)
 	for _, addr := range peer.Twins {
-		if byIP[addr].Labels[v1alpha1.LabelClosed] == "" {
+		if byIP[addr].Labels[v1alpha1.LabelNamespaceClosed] == "" {
 			peer.OpenTwins = append(peer.OpenTwins, addr)
 		}
 	}

@@ -58,7 +58,7 @@ func openPodIPs(p *v1alpha1.Peering, in input) (out []netip.Addr) {
 func isOpenPod(pod *corev1.Pod, ns *v1alpha1.OpenPodNamespace) bool {
 	digests, isLocal := pod.Annotations[referencesKey]
 	if _, kept := pod.Labels[v1alpha1.LabelKeptAtHome]; kept || !isLocal ||
-		slices.ContainsFunc(strings.Fields(digests), func(d string) bool { return slices.Contains(ns.ClosedBy, d) }) {
+		slices.ContainsFunc(strings.Fields(digests), func(d string) bool { return slices.Contains(ns.DisabledDigests, d) }) {
 		return false
 	}
 	for _, rule := range ns.Rules {

@@ -120,7 +120,7 @@ func trimPod(p *corev1.Pod) int {
 	if p.Spec.HostNetwork || podstatus.IsTerminal(p) {
 		ips = nil
 	}
-	*p = corev1.Pod{ObjectMeta: trimMeta(&p.ObjectMeta, v1alpha1.LabelOrigin, v1alpha1.LabelClosed), Status: corev1.PodStatus{PodIPs: ips}}
+	*p = corev1.Pod{ObjectMeta: trimMeta(&p.ObjectMeta, v1alpha1.LabelOrigin, v1alpha1.LabelNamespaceClosed), Status: corev1.PodStatus{PodIPs: ips}}
 	if len(ips) == 0 {
 		return 0
 	}

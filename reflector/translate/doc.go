@@ -94,8 +94,8 @@ type Env struct {
 	// Image returns the image that a twin uses for an image of its pod. If nil, images are unchanged.
 	Image func(local string) string
 
-	// Closed is true if the local object's namespace is no longer open to the peer.
-	Closed bool
+	// NamespaceClosed is true if the local object's namespace is no longer open to the peer.
+	NamespaceClosed bool
 
 	// HostnameOverride is true if the peer supports spec.hostnameOverride.
 	HostnameOverride bool

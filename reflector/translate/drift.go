@@ -106,10 +106,10 @@ func podDrift(local, twin *corev1.Pod, env Env) patchMap {
 	} else if labeled {
 		labels = setKey(labels, v1alpha1.LabelIsolated, nil)
 	}
-	if _, labeled := twin.Labels[v1alpha1.LabelClosed]; env.Closed && !labeled {
-		labels = setKey(labels, v1alpha1.LabelClosed, "true")
-	} else if !env.Closed && labeled {
-		labels = setKey(labels, v1alpha1.LabelClosed, nil)
+	if _, labeled := twin.Labels[v1alpha1.LabelNamespaceClosed]; env.NamespaceClosed && !labeled {
+		labels = setKey(labels, v1alpha1.LabelNamespaceClosed, "true")
+	} else if !env.NamespaceClosed && labeled {
+		labels = setKey(labels, v1alpha1.LabelNamespaceClosed, nil)
 	}
 	if ready := readyAtHome(local); hasReadyAtHomeGate(twin) && twin.Annotations[v1alpha1.AnnotationReadyAtHome] != ready {
 		annotations = setKey(annotations, v1alpha1.AnnotationReadyAtHome, ready)

@@ -42,7 +42,7 @@ func (f *podFacts) gatherHiddenServices(ctx context.Context, c *cluster.Cluster,
 	if f.hidden = state.HiddenServices(live, targets); f.hidden != nil {
 		f.hiddenServices = translate.ServiceRefs(f.pod.Namespace, &f.pod.Spec, data, f.hidden.Has)
 	}
-	f.gatherPortability(ctx, c, live, targets, data)
+	f.gatherPortability(live, targets, data)
 	return live.Err()
 }
 

@@ -1,12 +1,9 @@
 package explain
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/internal/rules/portability"
@@ -14,16 +11,14 @@ import (
 )
 
 // gatherPortability finds what the pod lacks in the peers that it runs or may run in. It reads no Secret.
-func (f *podFacts) gatherPortability(ctx context.Context, c *cluster.Cluster, live *state.Live, targets []state.Target,
-	configMaps map[string]map[string]string) {
+func (f *podFacts) gatherPortability(live *state.Live, targets []state.Target, configMaps map[string]map[string]string) {
 	if len(targets) == 0 {
 		return
 	}
 	services, _ := live.Services(f.pod.Namespace)
-	in := portability.Input{Pod: f.pod, Policy: f.policies.For(f.pod.Labels), Services: state.Values(services), ConfigMaps: configMaps}
-	if account, err := c.Kube.CoreV1().ServiceAccounts(f.pod.Namespace).Get(ctx, portability.ServiceAccountName(f.pod), metav1.GetOptions{}); err == nil {
-		in.ServiceAccount = account
-	}
+	accounts, _ := live.ServiceAccounts(f.pod.Namespace)
+	in := portability.Input{Pod: f.pod, Namespace: f.pod.Namespace, Policy: f.policies.For(f.pod.Labels), Nodes: cluster.Pointers(f.virtualNodes),
+		ServiceAccounts: state.Values(accounts), Services: state.Values(services), ConfigMaps: configMaps}
 	for _, t := range targets {
 		in.Peering = t.Peering
 		for _, finding := range portability.Check(in) {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -45,5 +47,21 @@ func TestHomeFlags_Refused(t *testing.T) {
 		if _, err := flags.parse(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", flags, err, want)
 		}
+	}
+}
+
+func TestJoin_DeclaresNetworks(t *testing.T) {
+	f, flags := &peerFlags{}, pflag.NewFlagSet("join", pflag.ContinueOnError)
+	f.registerJoin(flags)
+	f.changed = flags.Changed
+	if err := flags.Parse([]string{"--home-network", "192.168.77.10:5432", "--home-dns-zone", "corp.internal"}); err != nil {
+		t.Fatal(err)
+	}
+	options, err := f.parseJoin(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if plan, err := joinBorrow(nil, nil, options); err != nil || len(plan.borrow.Networks) != 1 || len(plan.borrow.DNSZones) != 1 {
+		t.Errorf("got %+v, %v", plan, err)
 	}
 }

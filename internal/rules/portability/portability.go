@@ -16,12 +16,15 @@ import (
 
 // Input is the input of Check. What is unknown may be nil.
 type Input struct {
-	Pod *corev1.Pod
+	Pod       *corev1.Pod
+	Namespace string // of the pod, which may be a template
 	// Peering is the consumer's Peering for the peer. Policy is the one that governs the pod.
 	Peering *v1alpha1.Peering
 	Policy  *v1alpha1.OffloadPolicy
+	// Nodes include the virtual nodes of the peer.
+	Nodes []*corev1.Node
 	// The objects of the pod's namespace. ConfigMaps and Secrets have their data by name.
-	ServiceAccount      *corev1.ServiceAccount
+	ServiceAccounts     []corev1.ServiceAccount
 	Services            []corev1.Service
 	ConfigMaps, Secrets map[string]map[string]string
 }
@@ -45,26 +48,11 @@ const (
 
 // Check returns the findings for a pod in one peer.
 func Check(in Input) []Finding {
-	return slices.Concat(checkEndpoints(in), CheckIdentity(in.Pod, in.ServiceAccount), checkHostname(in), checkPodIP(in))
-}
-
-// checkHostname finds a pod whose FQDN has the tenant namespace. The kubelet writes that name to /etc/hosts, and
-// spec.hostnameOverride can replace it only together with the host name.
-func checkHostname(in Input) []Finding {
-	spec, names := &in.Pod.Spec, in.Peering.Status.NamespaceNames
-	if spec.Subdomain == "" || spec.HostNetwork || spec.HostnameOverride != nil || names == "" ||
-		spec.SetHostnameAsFQDN != nil && *spec.SetHostnameAsFQDN {
-		return nil
+	var account *corev1.ServiceAccount
+	if i := slices.IndexFunc(in.ServiceAccounts, func(a corev1.ServiceAccount) bool { return a.Name == ServiceAccountName(in.Pod) }); i >= 0 {
+		account = &in.ServiceAccounts[i]
 	}
-	action := "if it advertises that name, run spillway peer --same-namespaces before the namespace's first pod is offloaded, or set setHostnameAsFQDN"
-	if names == v1alpha1.NamespaceNamesSameIfFree {
-		if in.Policy == nil || in.Policy.Spec.Namespace == nil || in.Policy.Spec.Namespace.Naming == v1alpha1.RemoteNamingSameIfFree {
-			return nil
-		}
-		action = "if it advertises that name, remove spec.namespace from OffloadPolicy " + in.Policy.Name + ", or set setHostnameAsFQDN"
-	}
-	return []Finding{{ReasonHostname,
-		fmt.Sprintf("gets a name with the tenant namespace from hostname -f in %s, which does not resolve at home", in.Peering.Name), action}}
+	return slices.Concat(checkEndpoints(in), CheckIdentity(in.Pod, account), checkHostname(in), checkPodIP(in))
 }
 
 // checkPodIP finds a pod that probably tells others its IP, although the two clusters see it under different addresses.

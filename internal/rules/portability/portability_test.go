@@ -61,8 +61,15 @@ func TestCheck_NeverPrintsASecret(t *testing.T) {
 }
 
 func TestCheck_Others(t *testing.T) {
-	account := func(key string) *corev1.ServiceAccount {
-		return &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "reader", Annotations: map[string]string{key: "x"}}}
+	account := func(key string) []corev1.ServiceAccount {
+		return []corev1.ServiceAccount{{ObjectMeta: metav1.ObjectMeta{Name: "default", Annotations: map[string]string{key: "x"}}}}
+	}
+	withFQDN := func(peerVersion string) func(*Input) {
+		return func(in *Input) {
+			in.Pod.Spec.Subdomain, in.Pod.Spec.SetHostnameAsFQDN = "brokers", new(true)
+			in.Nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: "cloud"},
+				Annotations: map[string]string{v1alpha1.AnnotationPeerVersion: peerVersion}}}}
+		}
 	}
 	token := []corev1.Volume{{VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
 		Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Audience: "sts.amazonaws.com"}}},
@@ -71,11 +78,18 @@ func TestCheck_Others(t *testing.T) {
 		change func(*Input)
 		want   string
 	}{
-		"Google":           {func(in *Input) { in.ServiceAccount = account("iam.gke.io/gcp-service-account") }, "of ServiceAccount reader"},
-		"Azure":            {func(in *Input) { in.ServiceAccount = account("azure.workload.identity/client-id") }, ReasonCloudIdentity},
-		"AWS":              {func(in *Input) { in.ServiceAccount = account("eks.amazonaws.com/role-arn") }, ReasonCloudIdentity},
-		"AWS with a token": {func(in *Input) { in.ServiceAccount, in.Pod.Spec.Volumes = account("eks.amazonaws.com/role-arn"), token }, ""},
-		"subdomain":        {func(in *Input) { in.Pod.Spec.Subdomain = "brokers" }, "--same-namespaces"},
+		"Google": {func(in *Input) { in.ServiceAccounts = account("iam.gke.io/gcp-service-account") }, "of ServiceAccount default"},
+		"Azure":  {func(in *Input) { in.ServiceAccounts = account("azure.workload.identity/client-id") }, ReasonCloudIdentity},
+		"AWS":    {func(in *Input) { in.ServiceAccounts = account("eks.amazonaws.com/role-arn") }, ReasonCloudIdentity},
+		"AWS with a token": {func(in *Input) {
+			in.ServiceAccounts, in.Pod.Spec.Volumes = account("eks.amazonaws.com/role-arn"), token
+		}, ""},
+		"subdomain":                        {func(in *Input) { in.Pod.Spec.Subdomain = "brokers" }, "--same-namespaces"},
+		"setHostnameAsFQDN":                {withFQDN("v1.37.3"), ""},
+		"setHostnameAsFQDN in an old peer": {withFQDN("v1.33.1-eks-1"), "is offloaded}"},
+		"the namespace default": {func(in *Input) {
+			in.Namespace, in.Pod.Spec.Subdomain, in.Peering.Status.NamespaceNames = "default", "brokers", v1alpha1.NamespaceNamesSameIfFree
+		}, "another namespace"},
 		"same namespaces": {func(in *Input) {
 			in.Pod.Spec.Subdomain, in.Peering.Status.NamespaceNames = "brokers", v1alpha1.NamespaceNamesSameIfFree
 		}, ""},

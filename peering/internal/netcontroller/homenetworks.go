@@ -20,7 +20,10 @@ func (c *Controller) announceNetworks(p *v1alpha1.Peering, result *Result, statu
 	}
 	own := result.Cluster.PodAndServiceCIDRs(result.LocalCIDRs)
 	cidrs, networkErrs := network.HomeNetworks(borrow.Networks, own)
-	local.Networks, status.ExcludedCIDRs = network.OverlappingCIDRs(cidrs, cidrs...), network.OverlappingCIDRs(own, cidrs...)
+	for _, cidr := range cidrs {
+		local.Networks = append(local.Networks, cidr.String())
+	}
+	status.ExcludedCIDRs = network.OverlappingCIDRs(own, cidrs...)
 
 	zones, zoneErrs := network.HomeZones(borrow.DNSZones, c.cfg.Network.DNS.Domain, clusterset.Domain)
 	result.NetworkErrs = append(networkErrs, zoneErrs...)
@@ -68,7 +71,7 @@ func (c *Controller) answerNetworks(p *v1alpha1.Peering, result *Result, status 
 		}
 	}
 	local.NetworkAliases = network.NetworkAliases(p, own, used, c.cfg.Network.AliasPools)
-	c.networks[p.Name] = network.TenantNetworks(&v1alpha1.Peering{Status: v1alpha1.PeeringStatus{Tunnel: &v1alpha1.TunnelStatus{Local: local}}})
+	c.networks[p.Name] = network.ParseNetworkAliases(local.NetworkAliases)
 }
 
 // networkAliasesOf returns the aliases of a tenant's networks, including those that the cache does not show yet.

@@ -21,6 +21,7 @@ import (
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // Input is the input of Check, which neither modifies nor retains it. Lists may be in any order.
@@ -31,15 +32,14 @@ type Input struct {
 	Spec      v1alpha1.MigrationSpec
 
 	// The objects in the namespace.
-	Deployments  []appsv1.Deployment
-	StatefulSets []appsv1.StatefulSet
-	CronJobs     []batchv1.CronJob
-	Budgets      []policyv1.PodDisruptionBudget
-	Services     []corev1.Service
-	Quotas       []corev1.ResourceQuota
-	ConfigMaps   map[string]map[string]string // data by name; nil if unknown
-	// Secret returns the data of a Secret, or nil if it is unknown. No message has its values. May be nil.
-	Secret          func(name string) map[string]string
+	Deployments     []appsv1.Deployment
+	StatefulSets    []appsv1.StatefulSet
+	CronJobs        []batchv1.CronJob
+	Budgets         []policyv1.PodDisruptionBudget
+	Services        []corev1.Service
+	Quotas          []corev1.ResourceQuota
+	ConfigMaps      map[string]map[string]string // data by name; nil if unknown
+	Secrets         map[string]map[string]string // data of those that ReferencedSecrets names; no message has their values
 	ServiceAccounts []corev1.ServiceAccount
 	// Peering is the Peering of the destination. If nil, what pods would lack there is not checked.
 	Peering *v1alpha1.Peering
@@ -96,11 +96,7 @@ type Plan struct {
 
 // Check reports what a Migration would move, what those workloads depend on, and what would break.
 func Check(in Input) Verdict {
-	c := &checker{in: in, to: placeOf(in.Spec.To)}
-	c.verdict.To = c.to
-	c.peers, c.nodes = nodesOf(in.Nodes, c.to)
-	c.all = c.allWorkloads()
-	c.selectWorkloads()
+	c := newChecker(in)
 	for _, rule := range rules() {
 		rule(c)
 	}
@@ -108,6 +104,18 @@ func Check(in Input) Verdict {
 		c.verdict.Workloads = append(c.verdict.Workloads, c.plan(&c.workloads[i]))
 	}
 	return c.verdict
+}
+
+// ReferencedSecrets returns the sorted names of the Secrets that the selected workloads reference.
+func ReferencedSecrets(in Input) []string {
+	c := newChecker(in)
+	var names []string
+	for i := range c.workloads {
+		_, secrets := translate.References(&c.workloads[i].samplePod().Spec)
+		names = append(names, secrets...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // checker is the state of one call of Check.
@@ -119,6 +127,16 @@ type checker struct {
 	all       []workloadInfo    // of the namespace
 	workloads []workloadInfo    // the selected ones
 	verdict   Verdict
+}
+
+// newChecker returns a checker with the workloads selected.
+func newChecker(in Input) *checker {
+	c := &checker{in: in, to: placeOf(in.Spec.To)}
+	c.verdict.To = c.to
+	c.peers, c.nodes = nodesOf(in.Nodes, c.to)
+	c.all = c.allWorkloads()
+	c.selectWorkloads()
+	return c
 }
 
 // peerOf returns the peer of a virtual node, or Home.

@@ -111,6 +111,15 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 			in.Hidden = func(service, namespace string) bool { return service == "vault" && namespace == "vault" }
 		}, "", "references vault.vault.svc (variable VAULT_ADDR), which pods in west cannot resolve, or resolve to the provider's Service of that name: " +
 			"to expose its Services, run kubectl label namespace vault spillway.dev/offload=services"},
+		"a private address in a Secret": {func(in *Input) {
+			in.Deployments[0].Spec.Template.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{
+				{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "db"}}}}
+			in.Peering = &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "west"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
+			in.Secrets = map[string]map[string]string{}
+			for _, name := range ReferencedSecrets(*in) {
+				in.Secrets[name] = map[string]string{"url": "postgres://192.168.77.10:5432"}
+			}
+		}, "", "references a private address (Secret db, key url), which pods in west do not reach"},
 		"status.hostIP": {withPodSpec(func(s *corev1.PodSpec) {
 			s.Containers[0].Env = []corev1.EnvVar{{Name: "HOST_IP",
 				ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "status.hostIP"}}}}

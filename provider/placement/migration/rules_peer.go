@@ -87,18 +87,10 @@ func (c *checker) checkPortability(s *workloadInfo) {
 	if c.in.Peering == nil {
 		return
 	}
-	in := portability.Input{Pod: s.samplePod(), Peering: c.in.Peering, Services: c.in.Services, ConfigMaps: c.in.ConfigMaps,
-		Secrets: map[string]map[string]string{}}
+	in := portability.Input{Pod: s.samplePod(), Namespace: c.in.Namespace.Name, Peering: c.in.Peering, Nodes: c.nodes,
+		ServiceAccounts: c.in.ServiceAccounts, Services: c.in.Services, ConfigMaps: c.in.ConfigMaps, Secrets: c.in.Secrets}
 	if c.in.Policy != nil {
 		in.Policy = c.in.Policy(s.template.Labels)
-	}
-	if i := slices.IndexFunc(c.in.ServiceAccounts, func(a corev1.ServiceAccount) bool { return a.Name == portability.ServiceAccountName(in.Pod) }); i >= 0 {
-		in.ServiceAccount = &c.in.ServiceAccounts[i]
-	}
-	if _, secrets := translate.References(&in.Pod.Spec); c.in.Secret != nil {
-		for _, name := range secrets {
-			in.Secrets[name] = c.in.Secret(name)
-		}
 	}
 	for _, f := range portability.Check(in) {
 		c.warn("%s %s: %s", s, f.Message, f.Action)

@@ -75,7 +75,7 @@ func (ns *RemoteNamespace) Env() translate.Env {
 	}
 	grant := ns.Pair.Grant(ns.Local)
 	if len(state.Networks) > 0 || state.HomeZones { // nothing else reads the label
-		env.Closed = residency.Decide(grant, residency.Object{Kind: residency.Pod, Wanted: true}) == residency.Remove
+		env.NamespaceClosed = residency.Decide(grant, residency.Object{Kind: residency.Pod, Wanted: true}) == residency.Remove
 	}
 	if grant.None[string(residency.Token)] {
 		env.HomeAPI = netip.AddrPort{} // the API server is useless without tokens

@@ -1582,9 +1582,10 @@ spec:
                   description: OpenPodNamespace is a namespace whose pods the peer
                     may reach by IP, with the exceptions.
                   properties:
-                    closedBy:
-                      description: closedBy has a digest of each Secret and ConfigMap
-                        that must stay at home. Pods that reference one are closed.
+                    disabledDigests:
+                      description: disabledDigests has a digest of each Secret and
+                        ConfigMap that must stay at home. Pods that reference one
+                        are closed.
                       items:
                         type: string
                       type: array
