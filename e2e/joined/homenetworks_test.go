@@ -137,8 +137,8 @@ func TestHomeNetworks(t *testing.T) {
 	expectReach(t, twins[0], database, false, "a twin of a closed namespace loses the database")
 }
 
-// TestHomeNetworks_OtherTenant makes far a second tenant of west. Its twin must not reach what east has declared.
-func TestHomeNetworks_OtherTenant(t *testing.T) {
+// TestHomeNetworksOfOtherTenant makes far a second tenant of west. Its twin must not reach what east has declared.
+func TestHomeNetworksOfOtherTenant(t *testing.T) {
 	env := sharedEnv(t)
 	env.startDatabase(t)
 	ns, database := env.createNamespace(t), netip.AddrPortFrom(netip.MustParseAddr(databaseIP), podPort)

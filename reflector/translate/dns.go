@@ -22,8 +22,6 @@ type DNS struct {
 	Nameservers []netip.Addr
 	// Domain is the peer's cluster domain, for example cluster.local.
 	Domain string
-	// HomeZones is true if the nameservers also forward DNS zones to home.
-	HomeZones bool
 	// AtHome reports whether an address belongs to home's cluster DNS. It is nil if that is unknown.
 	AtHome func(netip.Addr) bool
 }
@@ -31,14 +29,14 @@ type DNS struct {
 // domain returns the peer's cluster domain, which defaults to cluster.local.
 func (d DNS) domain() string { return cmp.Or(d.Domain, "cluster.local") }
 
-// configureDNS gives a twin the resolver configuration it would have at home, if its namespace has a different name in
-// the peer or home resolves DNS zones for it. Host-network pods are skipped because the nameserver cannot identify them
-// by source address. It modifies spec in place.
+// configureDNS gives a twin the resolver configuration it would have at home. That is needed even if its namespace has the
+// same name in the peer, because other namespaces, such as default, do not. Host-network pods are skipped because the
+// nameserver cannot identify them by source address. It modifies spec in place.
 func configureDNS(spec *corev1.PodSpec, namespace string, env Env) {
 	replaceNameservers(spec.DNSConfig, env.DNS)
 	usesClusterDNS := spec.DNSPolicy == corev1.DNSClusterFirst || spec.DNSPolicy == corev1.DNSClusterFirstWithHostNet ||
 		spec.DNSPolicy == ""
-	if !usesClusterDNS || spec.HostNetwork || namespace == env.RemoteNamespace && !env.DNS.HomeZones || len(env.DNS.Nameservers) == 0 {
+	if !usesClusterDNS || spec.HostNetwork || len(env.DNS.Nameservers) == 0 {
 		return
 	}
 	podConfig := spec.DNSConfig

@@ -54,7 +54,7 @@ func TestTwin_DNS(t *testing.T) {
 		},
 		"same namespace name in the peer": {
 			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, env: func(e *Env) { e.RemoteNamespace = "shop" },
-			policy: corev1.DNSClusterFirst,
+			policy: corev1.DNSNone, want: defaults(),
 		},
 		"peer without nameservers": {
 			spec: corev1.PodSpec{DNSPolicy: corev1.DNSClusterFirst}, env: func(e *Env) { e.DNS = DNS{} }, policy: corev1.DNSClusterFirst,

@@ -66,7 +66,7 @@ func (ns *RemoteNamespace) Env() translate.Env {
 	env := translate.Env{
 		Origin: ns.Pair.Home.Config.Origin, NodeName: ns.Pair.Config.Node, NodeIPs: state.NodeIPs, RemoteNamespace: ns.Remote,
 		HomeAPI: state.HomeAPI, IngressClass: state.IngressClass, HostnameOverride: state.HostnameOverride,
-		DNS: translate.DNS{Nameservers: state.Nameservers, Domain: state.ClusterDomain, HomeZones: state.HomeZones},
+		DNS: translate.DNS{Nameservers: state.Nameservers, Domain: state.ClusterDomain},
 	}
 	env.InPeer = ns.Pair.Pods.HasNode
 	env.Virtual = func(node string) bool { return ns.Pair.Home.Pair(node) != nil }
