@@ -200,8 +200,12 @@ type flowFilter func(*netlink.ConntrackFlow) bool
 
 func (f flowFilter) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool { return f(flow) }
 
-// isRerouted reports whether conntrack may have missed segments of a TCP flow.
+// isRerouted reports whether conntrack may have missed segments of a TCP flow. Closed flows, which are most of a
+// gateway's entries, have none.
 func (s staleFlows) isRerouted(flow *netlink.ConntrackFlow) bool {
+	if tcp, ok := flow.ProtoInfo.(*netlink.ProtoInfoTCP); ok && (tcp.State == nl.TCP_CONNTRACK_TIME_WAIT || tcp.State == nl.TCP_CONNTRACK_CLOSE) {
+		return false
+	}
 	ends := flowAddrs(flow)
 	return flow.Forward.Protocol == unix.IPPROTO_TCP &&
 		slices.ContainsFunc(s.rerouted, func(p netip.Prefix) bool { return slices.ContainsFunc(ends[:], p.Contains) })

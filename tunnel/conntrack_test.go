@@ -108,6 +108,7 @@ func TestRerouted(t *testing.T) {
 		"the node loses a slot":      {packets(1, "a"), packets(1), established, false, false},
 		"fewer slots, on a gateway":  {packets(2, "a"), packets(1, "a"), established, true, false},
 		"fewer slots, on a worker":   {packets(2), packets(1), established, false, false},
+		"a closed connection":        {packets(1), packets(1, "a"), tcp("10.2.0.7", "10.2.0.7", nl.TCP_CONNTRACK_TIME_WAIT), false, false},
 		"a handshake":                {packets(1), packets(1, "a"), tcp("10.2.0.7", "10.2.0.7", nl.TCP_CONNTRACK_SYN_SENT), true, true},
 		"a handshake with a Service": {packets(1), packets(1, "a"), tcp("10.96.0.9", "10.2.0.7", nl.TCP_CONNTRACK_SYN_SENT), true, false},
 		"a handshake in the cluster": {packets(1), packets(1, "a"), tcp("10.1.0.6", "10.1.0.6", nl.TCP_CONNTRACK_SYN_SENT), false, false},

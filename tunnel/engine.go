@@ -50,7 +50,8 @@ type Engine struct {
 	nft       tableSyncer
 	lastPlan  cachedPlan // owned by Run
 
-	legacyRemoved bool // owned by Run; removeLegacyLinks has succeeded
+	legacyRemoved  bool // owned by Run; removeLegacyLinks has succeeded
+	flushPostponed bool // owned by Run; the last reconcile left the conntrack flush to the next
 
 	mu       sync.Mutex
 	topo     *Topology                 // guarded by mu; nil before Set
@@ -315,7 +316,10 @@ func (e *Engine) applyAll(want Config) (have Config, repaired []string, err erro
 	for _, c := range changes[added:] {
 		record(c.String(), true, apply(c))
 	}
-	record("", false, e.nft.flushConntrack())
+	// The scan takes seconds on a busy gateway. A pending Topology goes first: it may have the endpoint of a new slot.
+	if e.flushPostponed = !e.flushPostponed && len(e.wake) > 0; !e.flushPostponed {
+		record("", false, e.nft.flushConntrack())
+	}
 	if len(repaired) > 0 { // reports must show the state after the changes
 		if current, err := observe(); err == nil {
 			have = current

@@ -175,10 +175,14 @@ func (c *Chooser) Postpone(key Key) {
 func (c *Chooser) Current(key Key) Selection {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e := c.entries[key]; e != nil {
-		return e.selection
+	e := c.entries[key]
+	switch {
+	case e == nil:
+		return Selection{}
+	case e.selection == Selection{}:
+		return e.state.udpSelection() // a new path need not wait for Run
 	}
-	return Selection{}
+	return e.selection
 }
 
 // InUse returns the endpoint that a path really uses, given the one that its WireGuard device has. The two differ after

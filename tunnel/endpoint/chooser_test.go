@@ -385,3 +385,13 @@ func TestChooser_FallsBackToTLSAndRecovers(t *testing.T) {
 		t.Error("the path went down when it returned to UDP")
 	}
 }
+
+// TestCurrent_BeforeRun: a gateway that takes a slot configures its device with the endpoint at once, so that its
+// handshake does not wait for the rest of the takeover.
+func TestCurrent_BeforeRun(t *testing.T) {
+	c, key := New(Options{}), Key{Peer: "west"}
+	c.Set(map[Key]Candidates{key: {UDP: []string{"192.0.2.1:51820", "192.0.2.2:51820"}}})
+	if got := c.Current(key); got.Addr.String() != "192.0.2.1:51820" || got.Transport != UDP {
+		t.Errorf("got %+v, want the first candidate", got)
+	}
+}

@@ -104,10 +104,8 @@ func (r *runner) syncSelection(ctx context.Context, now time.Time, e *entry) Sel
 	state := &e.state
 	active := r.relays[e]
 	switch {
-	case !state.onTLS && state.udpTarget.addr.IsValid():
-		return Selection{Addr: state.udpTarget.addr, Transport: UDP, Name: state.udpTarget.name}
 	case !state.onTLS:
-		return Selection{}
+		return state.udpSelection()
 	case active != nil && active.name == state.relay:
 		if !state.up && active.attemptStart != state.attemptStart {
 			active.client.Renew()

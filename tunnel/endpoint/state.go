@@ -85,6 +85,14 @@ func (s *pathState) setUp(now time.Time, up bool) {
 	}
 }
 
+// udpSelection returns the UDP candidate in use, or the zero value.
+func (s *pathState) udpSelection() Selection {
+	if s.onTLS || !s.udpTarget.addr.IsValid() {
+		return Selection{}
+	}
+	return Selection{Addr: s.udpTarget.addr, Transport: UDP, Name: s.udpTarget.name}
+}
+
 // restartAttempt gives the current candidate its full time again, unless the path is up.
 func (s *pathState) restartAttempt(now time.Time) {
 	if !s.up {
