@@ -106,10 +106,12 @@ func TestChooser_NotifiesAndRemovesPaths(t *testing.T) {
 	want := Selection{Addr: netip.MustParseAddrPort("192.0.2.1:51820"), Transport: UDP, Name: "192.0.2.1:51820"}
 	paths := map[Key]Candidates{key: {UDP: []string{"nonsense", "192.0.2.1:51820", "[2001:db8::1]:51820", "192.0.2.1:0"}}, other: {}}
 	w.chooser.Set(paths)
+	w.waitForChanged(key, 1)
 	w.waitForSelection(key, "first candidate", func(sel Selection) bool { return sel == want })
 	w.chooser.Report(Key{Peer: "unknown"}, true)
 	w.chooser.Report(key, false)
 	w.advance(key, udpAttemptTimeout)
+	w.waitForChanged(key, 2)
 	w.waitForSelection(key, "second candidate", func(sel Selection) bool { return sel.Name == "[2001:db8::1]:51820" })
 	if sel := w.chooser.Current(other); sel != (Selection{}) {
 		t.Errorf("a path without candidates has selection %+v", sel)
@@ -348,6 +350,7 @@ func TestChooser_FallsBackToTLSAndRecovers(t *testing.T) {
 	w := newFixture(t, a.listenAddr().Port()-1)
 	blocked := Candidates{UDP: []string{blackhole.LocalAddr().String()}, TLS: []string{server}}
 	w.chooser.Set(map[Key]Candidates{key: blocked})
+	w.waitForChanged(key, 1)
 	w.waitForSelection(key, "at first", func(sel Selection) bool { return sel.Transport == UDP })
 	w.advance(key, tlsFallbackDelay)
 	sel := w.waitForSelection(key, "UDP is blocked", func(sel Selection) bool { return sel.Transport == TLS })
