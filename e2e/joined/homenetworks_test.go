@@ -153,7 +153,8 @@ func TestHomeNetworksOfOtherTenant(t *testing.T) {
 			t.Errorf("unpeer: %v\n%s", err, out)
 		}
 	})
-	kube, pod := env.clusters[far].Kube.CoreV1(), appPod(ns+"-other", "other")
+	ns += "-other"
+	kube, pod := env.clusters[far].Kube.CoreV1(), appPod(ns, "other")
 	pod.Spec.NodeSelector = framework.NodeSelector("spillway-" + west)
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
