@@ -1,6 +1,7 @@
 package peering
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -28,6 +29,10 @@ var (
 		Name: "spillway_tenant_inactive",
 		Help: "1 if the peer has not redeemed its invitation yet or its access is revoked, 0 otherwise. Such a Peering is not Ready.",
 		In:   metrics.Controller, Labels: []string{"peer"},
+	})
+	tenantSilent = scrape.Gauge(metrics.Spec{
+		Name: "spillway_tenant_silent", Help: "1 if the peer has pods in this cluster and has sent no heartbeat for five minutes, 0 otherwise.",
+		In: metrics.Controller, Labels: []string{"peer"},
 	})
 	credentialAge = scrape.Gauge(metrics.Spec{
 		Name: "spillway_credential_age_seconds",
@@ -63,6 +68,8 @@ func (c *Controller) collectMetrics(s *metrics.Sink) {
 		s.Set(peeringInactive, metrics.FromBool(p.Spec.ClusterID == "" || p.Spec.IsRevoked()), p.Name)
 		if p.Status.Tenant != nil {
 			s.Set(peeringNamespaces, float64(len(p.Status.Tenant.Namespaces)), p.Name)
+			s.Set(tenantSilent, metrics.FromBool(slices.ContainsFunc(p.Status.Tenant.Warnings,
+				func(w v1alpha1.TenantWarning) bool { return w.Reason == v1alpha1.ReasonConsumerSilent })), p.Name)
 		}
 		for name, amount := range totalOffer(&p.Status) {
 			s.Set(peeringOffer, amount, p.Name, string(name), unitOf(name))

@@ -46,7 +46,10 @@ func poolNode(p *v1alpha1.Peering, b v1alpha1.BorrowedPool, offered *v1alpha1.Po
 	n := nodepool.Node{
 		Name: v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow), Pool: b.Name, Offer: offered.Offer,
 		Labels: map[string]string{}, OwnLabels: userLabels(p.Spec.Borrow, b.Name), LabelsKnown: len(offered.NodeLabels) > 0,
-		Terms: nodepool.Terms{PriorityClass: offered.PriorityClassName, NodeSelector: offered.NodeSelector, Taints: offered.Taints},
+		Terms: nodepool.Terms{
+			PriorityClass: offered.PriorityClassName, NodeSelector: offered.NodeSelector, Taints: offered.Taints,
+			LabelDigests: offered.NodeLabelDigests,
+		},
 	}
 	maps.Copy(n.Labels, offered.NodeLabels)
 	for key, topologyKey := range map[string]string{v1alpha1.LabelZone: corev1.LabelTopologyZone,
@@ -91,10 +94,13 @@ func poolTaints(b v1alpha1.BorrowedPool, offered *v1alpha1.PoolStatus, several b
 			taints = append(taints, taint)
 		}
 	}
+	if offered.Capacity.ExhaustedUntil != nil { // for the pods whose node the scheduler chooses
+		taints = append(taints, corev1.Taint{Key: v1alpha1.TaintExhausted, Effect: corev1.TaintEffectPreferNoSchedule})
+	}
 	return taints
 }
 
-// hasExtendedResource also reads upTo, because the offer of an exhausted pool without nodes has no devices.
+// hasExtendedResource also reads upTo, because a provider before 0.4 offers no devices in an exhausted pool without nodes.
 func hasExtendedResource(pool *v1alpha1.PoolStatus, name string) bool {
 	_, has := pool.Offer[corev1.ResourceName(name)]
 	if grows := pool.Capacity.Grows; grows != nil && !has {

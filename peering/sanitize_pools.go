@@ -41,6 +41,8 @@ func sanitizePools(pools []v1alpha1.PoolStatus) (out []v1alpha1.PoolStatus) {
 		}
 		pool.Offer, pool.NodeLabels = sanitizeResources(pool.Offer, maxResources), sanitizeNodeLabels(pool.NodeLabels)
 		pool.NodeSelector, pool.Taints = sanitizeSelector(pool.NodeSelector), sanitizeTaints(pool.Taints)
+		pool.NodeLabelDigests = slices.DeleteFunc(slices.Clone(pool.NodeLabelDigests[:min(len(pool.NodeLabelDigests), nodepool.MaxLabelDigests)]),
+			func(digest string) bool { return len(digest) != nodepool.LabelDigestLength })
 		pool.Capacity = sanitizeCapacity(pool.Capacity)
 		out = append(out, pool)
 	}
@@ -62,6 +64,9 @@ func limitCapacity(c v1alpha1.PoolCapacity, limit int) v1alpha1.PoolCapacity {
 	out := v1alpha1.PoolCapacity{
 		Nodes: min(max(c.Nodes, 0), maxNodeCount), LargestNode: sanitizeResources(c.LargestNode, limit),
 		ScheduledPods: max(c.ScheduledPods, 0), ExhaustedUntil: c.ExhaustedUntil,
+	}
+	if namespace, name, _ := strings.Cut(c.ExhaustedBy, "/"); len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Subdomain(name)) == 0 {
+		out.ExhaustedBy = c.ExhaustedBy
 	}
 	for _, free := range c.FreeNodes {
 		if free.Count > 0 && len(out.FreeNodes) < v1alpha1.MaxFreeNodes {

@@ -2,7 +2,9 @@ package peering
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -60,6 +62,11 @@ func (w *statusWriter) write(ctx context.Context, p *v1alpha1.Peering, status *v
 	if err != nil || string(patch) == "{}" {
 		return err
 	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) { // a slow reconcile still publishes what it has achieved
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lateWriteTimeout)
+		defer cancel()
+	}
 	stored, err := statuspatch.Apply(ctx, w.client, p.Name, patch)
 	w.recordResponse(p.Name, "write", stored, err)
 	return w.errs[p.Name]
@@ -75,3 +82,6 @@ func (w *statusWriter) recordResponse(name, verb string, stored *v1alpha1.Peerin
 		w.errs[name] = fmt.Errorf("%s status of Peering %s: %w", verb, name, err)
 	}
 }
+
+// lateWriteTimeout limits a status write after the reconcile has timed out.
+const lateWriteTimeout = 10 * time.Second

@@ -134,7 +134,7 @@ func desiredNodeState(peer Peer, pool nodepool.Node) nodeState {
 func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
 	pools, offers := map[string]reflector.Pool{}, map[string]corev1.ResourceList{}
 	for _, node := range v.nodes {
-		pools[node.pool.Name], offers[node.pool.Name] = reflectorPool(node.pool), node.pool.Offer
+		pools[node.pool.Name], offers[node.pool.Name] = reflectorPool(v.peer, node.pool), node.pool.Offer
 	}
 	peer := &v.peer
 	return reflector.State{
@@ -151,8 +151,9 @@ func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
 	}
 }
 
-func reflectorPool(node nodepool.Node) reflector.Pool {
-	pool := reflector.Pool{Name: node.Pool, Terms: node.Terms, Removed: node.Removed}
+func reflectorPool(peer Peer, node nodepool.Node) reflector.Pool {
+	pool := reflector.Pool{Name: node.Pool, Terms: node.Terms, Removed: node.Removed,
+		NodeLabels: nodepool.WithoutSizeLabels(desiredNodeState(peer, node).labels)}
 	if node.Info != nil { // also while it is exhausted, or the twins created then could never trigger Karpenter
 		pool.StartsWithin = node.Info.Grows.Timeout()
 	}

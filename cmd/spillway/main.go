@@ -37,6 +37,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/dashboard"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/offload"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/repatriate"
 	"github.com/spillway-dev/spillway/cmd/spillway/peer"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
@@ -127,6 +128,9 @@ const rootExample = `  # install Spillway in both clusters
   spillway invite home --context cloud > invitation.txt
   spillway join invitation.txt --context home
 
+  # let the pods of a namespace overflow to the peer
+  spillway offload shop --when Burst
+
   # move a Deployment to the peer and back
   spillway migrate deployment/web -n shop --to cloud
   spillway migrate deployment/web -n shop --to home
@@ -200,7 +204,7 @@ func subcommands(term console.Terminal) []*cobra.Command {
 		peer.Command(term), unpeer.Command(term), statusCmd, status.CheckCommand(term), explain.Command(term),
 		doctor.Command(term), bench.Command(term),
 		install.Command(term), install.UpgradeCommand(term), install.RollbackCommand(term), uninstall.Command(term),
-		migrate.Command(term), migrate.SwitchCommand(term), repatriate.Command(term),
+		offload.Command(term), migrate.Command(term), migrate.SwitchCommand(term), repatriate.Command(term),
 		drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term),
 		access.RotateCommand(term), access.RevokeCommand(term),
 		services.ExportCommand(term), services.UnexportCommand(term),

@@ -75,6 +75,13 @@ func TestPeer_ProposesPools(t *testing.T) {
 		[3]string{gke + "a-very-long-pool-name"})
 	aksPair := provider("NodeGroups:\n  Name: aks-user-123-vmss\n  Health: Healthy (ready=1 (minSize=1, maxSize=5))\n",
 		[3]string{aks + "user"}, [3]string{aks + "system", "{key: CriticalAddonsOnly, effect: NoSchedule}"})
+	elsewhere := provider("", [3]string{gke + "web"})
+	elsewhere.Cloud.PutYAML(t, "/api/v1/namespaces/scaling/configmaps/cluster-autoscaler-status",
+		`{metadata: {name: cluster-autoscaler-status, namespace: scaling}, data: {status: "nodeGroups: [{health: {maxSize: 4}, name: c-web-grp}]"}}`)
+	for name, selector := range map[string]string{"agent": "kubernetes.io/os: linux", "driver": "gpu: a100"} {
+		elsewhere.Cloud.PutYAML(t, "/apis/apps/v1/namespaces/ops/daemonsets/"+name, `{metadata: {name: `+name+`, namespace: ops},
+  spec: {template: {spec: {nodeSelector: {`+selector+`}, containers: [{name: a, resources: {requests: {cpu: 2}}}]}}}}`)
+	}
 	mixed := provider("", [3]string{arch + "amd64"},
 		[3]string{arch + "amd64", "{key: node.kubernetes.io/unschedulable, effect: NoSchedule}"}, [3]string{arch + "arm64"},
 		[3]string{arch + "amd64, nvidia.com/gpu.product: Tesla-T4", gpuTaint, gpu},
@@ -89,8 +96,13 @@ func TestPeer_ProposesPools(t *testing.T) {
 		"Karpenter": {newKarpenterPair(t), ""},
 		"Karpenter, pools chosen": {newKarpenterPair(t),
 			"--dry-run --pool spot --pool-up-to spot:cpu=4,memory=64Gi --pool graviton --pool system"},
-		"Karpenter, no pool grows":  {newKarpenterPair(t), "--dry-run --pool system"},
-		"Karpenter, GPUs left out":  {newKarpenterPair(t), "--dry-run --pool a100 --pool-up-to a100:cpu=96,memory=1Ti"},
+		"Karpenter, no pool grows":                        {newKarpenterPair(t), "--dry-run --pool system"},
+		"Karpenter, GPUs left out":                        {newKarpenterPair(t), "--dry-run --pool a100 --pool-up-to a100:cpu=96,memory=1Ti"},
+		"Karpenter, only a limit":                         {newKarpenterPair(t), "--dry-run --up-to cpu=128"},
+		"Karpenter, a limit and a pool":                   {newKarpenterPair(t), "--dry-run --up-to memory=64Gi --pool spot"},
+		"GKE, only a limit":                               {gkePair, "--dry-run --up-to cpu=64"},
+		"a limit without an autoscaler":                   {provider("", [3]string{arch + "amd64"}), "--dry-run --up-to cpu=4"},
+		"DaemonSets, and the status in another namespace": {elsewhere, "--dry-run"},
 		"GKE":                       {gkePair, "--dry-run"},
 		"GKE, a pool does not grow": {gkePair, "--dry-run --pool web --pool web-spot --pool-up-to web-spot:cpu=64,memory=256Gi"},
 		"AKS":                       {aksPair, "--dry-run"},
@@ -159,6 +171,25 @@ func TestPeer_ProposedCommandSharesTheProposal(t *testing.T) {
 		t.Errorf("shared pools are proposed again:\n%s", out)
 	}
 	expectNoWrites(t, p)
+}
+
+func TestPeer_UpTo(t *testing.T) {
+	p := newKarpenterPair(t)
+	for _, cpu := range []int64{4, 64, 32} {
+		p.mustRun(t, peerArgs(fmt.Sprint("--up-to cpu=", cpu))...)
+		shared, borrowed := p.poolNames(t)
+		share := p.Peering(t, "cloud", "home").Spec.Share
+		spot := share.Pools[0].Grows
+		if want := []string{"spot", "on-demand", "system"}; !slices.Equal(shared, want) || !slices.Equal(borrowed, want) ||
+			share.Resources.Cpu().Value() != cpu || spot.UpTo.Cpu().Value() != cpu || spot.NodeSize.Cpu().Value() != min(cpu, 7) {
+			t.Errorf("with %d CPUs: pools %v and %v, limit %v, spot %+v", cpu, shared, borrowed, share.Resources, spot)
+		}
+	}
+	for _, flags := range []string{"--up-to pods=3", "--up-to cpu=1 --share-resources cpu=2", "--up-to many"} {
+		if code, _, errs := p.run(t, peerArgs(flags)...); code != exitUsage || !strings.Contains(errs, "--up-to") {
+			t.Errorf("%s: exit code %d: %s", flags, code, errs)
+		}
+	}
 }
 
 func TestPeer_AddsPoolsAndKeepsTheRest(t *testing.T) {

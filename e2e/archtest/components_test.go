@@ -23,12 +23,12 @@ func components() []component {
 		{"charts", nil, "charts embeds and renders the chart"},
 		{"cmd/spillway", []string{
 			"charts", "cmd/spillway/cluster", "cmd/spillway/console", "cmd/spillway/exchanged", "cmd/spillway/nodegroups",
-			"cmd/spillway/peerings", "internal/cost", "internal/network/address", "internal/network/netbench", "internal/rules/fit",
-			"internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podaffinity", "internal/rules/podstatus",
-			"internal/rules/portability", "internal/rules/reachability", "internal/rules/residency", "internal/rules/volumes",
-			"internal/runtime/clidoc", "internal/runtime/eviction", "internal/runtime/httpserver", "internal/state", "internal/version",
-			"peering/clusterset", "peering/podnet", "peering/policy", "peering/v1alpha1", "provider/placement",
-			"provider/placement/migration", "reflector/translate", "tunnel/report",
+			"cmd/spillway/peerings", "internal/cost", "internal/network/address", "internal/network/netbench", "internal/rules/autoscaler",
+			"internal/rules/fit", "internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podaffinity",
+			"internal/rules/podstatus", "internal/rules/portability", "internal/rules/reachability", "internal/rules/residency",
+			"internal/rules/volumes", "internal/runtime/clidoc", "internal/runtime/eviction", "internal/runtime/httpserver",
+			"internal/state", "internal/version", "peering/clusterset", "peering/podnet", "peering/policy", "peering/v1alpha1",
+			"provider/placement", "provider/placement/migration", "reflector/translate", "tunnel/report",
 		}, "the CLI only reads and writes API objects, so that everything works without it"},
 		{"cmd/spillway/cluster", []string{
 			"cmd/spillway/console", "internal/rules/podstatus", "internal/state", "internal/version", "peering/v1alpha1",
@@ -37,7 +37,9 @@ func components() []component {
 		{"cmd/spillway/exchanged", []string{
 			"cmd/spillway/cluster", "cmd/spillway/console", "peering/clusterset", "peering/v1alpha1",
 		}, "exchanged names exported Services for all commands and imports no command"},
-		{"cmd/spillway/nodegroups", []string{"cmd/spillway/cluster", "cmd/spillway/console", "internal/rules/autoscaler", "peering/v1alpha1"},
+		{"cmd/spillway/nodegroups", []string{
+			"cmd/spillway/cluster", "cmd/spillway/console", "internal/rules/autoscaler", "internal/rules/fit", "peering/v1alpha1",
+		},
 			"nodegroups proposes and checks pools for all commands and imports no command"},
 		{"cmd/spillway/peerings", []string{
 			"cmd/spillway/cluster", "cmd/spillway/console", "internal/rules/residency", "internal/rules/volumes", "internal/state",
@@ -173,9 +175,9 @@ func components() []component {
 		{"peering/ready", []string{"internal/runtime/informer", "peering/clusterset", "peering/v1alpha1"},
 			"ready reports which Services have ready endpoints; the caller serves the result"},
 		{"peering/tenant", []string{
-			"internal/rules/autoscaler", "internal/rules/invitation", "internal/rules/podstatus", "internal/runtime/fairqueue",
-			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "peering/internal/handover",
-			"peering/network", "peering/podnet", "peering/v1alpha1",
+			"internal/rules/autoscaler", "internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podstatus",
+			"internal/runtime/fairqueue", "internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics",
+			"peering/internal/handover", "peering/network", "peering/podnet", "peering/v1alpha1",
 		}, "tenant creates the objects of a tenant and never connects to the consumer"},
 		{"peering/v1alpha1", nil, "the API types do not depend on their users"},
 		{"provider", []string{
@@ -188,18 +190,19 @@ func components() []component {
 		},
 			"logs reads pod logs through home's API server and does not access peers"},
 		{"provider/placement", []string{
-			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podaffinity", "internal/rules/podstatus",
-			"internal/rules/volumes", "peering/v1alpha1",
+			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/nodepool", "internal/rules/podaffinity",
+			"internal/rules/podstatus", "internal/rules/volumes", "peering/v1alpha1",
 		}, "placement is pure: it decides where pods run"},
 		{"provider/placement/migration", []string{
 			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability",
 			"internal/rules/reachability", "internal/rules/volumes", "peering/v1alpha1", "provider/placement", "reflector/translate",
 		}, "migration is pure: it validates and advances Migrations"},
 		{"provider/placer", []string{
-			"internal/rules/fit", "internal/rules/podaffinity", "internal/rules/podstatus", "internal/rules/reachability",
-			"internal/rules/volumes", "internal/runtime/eviction", "internal/runtime/informer", "internal/runtime/loop",
-			"internal/runtime/metrics", "internal/runtime/statuspatch", "internal/state", "peering/policy", "peering/v1alpha1",
-			"provider/placement", "provider/placement/migration", "reflector/translate",
+			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/nodepool", "internal/rules/podaffinity",
+			"internal/rules/podstatus", "internal/rules/reachability", "internal/rules/volumes", "internal/runtime/eviction",
+			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/statuspatch",
+			"internal/state", "peering/policy", "peering/v1alpha1", "provider/placement", "provider/placement/migration",
+			"reflector/translate",
 		}, "placer applies placement decisions and does not access peers"},
 		{"reflector", []string{
 			"internal/rules/residency", "peering/v1alpha1", "reflector/internal/core", "reflector/internal/events",
@@ -216,7 +219,8 @@ func components() []component {
 			"peering/v1alpha1", "reflector/translate",
 		}, "core has the state that the loops share, and imports no loop"},
 		{"reflector/internal/events", []string{
-			"internal/runtime/informer", "internal/runtime/loop", "reflector/internal/core", "reflector/translate",
+			"internal/rules/autoscaler", "internal/runtime/informer", "internal/runtime/loop", "reflector/internal/core",
+			"reflector/translate",
 		},
 			"a reflector loop imports the core, and never another loop"},
 		{"reflector/internal/inventory", []string{"internal/rules/residency", "reflector/internal/core"},

@@ -112,17 +112,20 @@ func (c *Cluster) startKarpenterProcess() error {
 	return c.start(Karpenter, args, "KUBECONFIG="+c.layout.kubeconfig(Karpenter))
 }
 
-// writeInstanceTypes writes on-demand instance types in one zone, priced by their CPUs.
+// writeInstanceTypes writes instance types in one zone, priced by their CPUs. Spot nodes cost half.
 func writeInstanceTypes(path string, capacities map[string]corev1.ResourceList) error {
-	requirements := []corev1.NodeSelectorRequirement{
-		{Key: "karpenter.sh/capacity-type", Operator: corev1.NodeSelectorOpIn, Values: []string{"on-demand"}},
-		{Key: corev1.LabelTopologyZone, Operator: corev1.NodeSelectorOpIn, Values: []string{"test-zone-a"}},
+	offering := func(capacityType string, price float64) map[string]any {
+		return map[string]any{"Price": price, "Requirements": []corev1.NodeSelectorRequirement{
+			{Key: "karpenter.sh/capacity-type", Operator: corev1.NodeSelectorOpIn, Values: []string{capacityType}},
+			{Key: corev1.LabelTopologyZone, Operator: corev1.NodeSelectorOpIn, Values: []string{"test-zone-a"}},
+		}}
 	}
 	var types []map[string]any
 	for name, capacity := range capacities {
+		price := capacity.Cpu().AsApproximateFloat64()
 		types = append(types, map[string]any{
 			"name": name, "architecture": runtime.GOARCH, "operatingSystems": []string{"linux"}, "resources": capacity,
-			"offerings": []map[string]any{{"Price": capacity.Cpu().AsApproximateFloat64(), "Requirements": requirements}},
+			"offerings": []map[string]any{offering("on-demand", price), offering("spot", price/2)},
 		})
 	}
 	data, err := json.Marshal(types)

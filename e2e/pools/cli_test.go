@@ -28,9 +28,9 @@ func TestCommands(t *testing.T) {
 	}
 	s.readJSON(&dryRun, "peer", "--remote-context", "cloud", "--tunnel", "Off", "--dry-run")
 	if !slices.ContainsFunc(dryRun.Proposal.Pools, func(p v1alpha1.SharedPool) bool {
-		return p.Name == name && p.Grows != nil && p.Grows.UpTo.Cpu().Value() == 8
+		return p.Name == name && p.Grows != nil && p.Grows.UpTo.Cpu().Value() == 7
 	}) || len(dryRun.Autoscalers) != 1 {
-		t.Fatalf("peer does not find Karpenter, or does not propose the NodePool %s up to its limit: %+v", name, dryRun)
+		t.Fatalf("peer does not find Karpenter, or does not propose the NodePool %s up to its limit, less DaemonSets: %+v", name, dryRun)
 	}
 	if err := s.consumer.peer(s.ctx, s.cloud, "--pool", "absent"); !containsAll(fmt.Sprint(err), "absent", name) {
 		t.Errorf("peer with an unknown pool does not name it and the known ones: %v", err)

@@ -15,7 +15,6 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/spillway-dev/spillway/e2e/lab"
-	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 )
 
 const (
@@ -34,6 +33,12 @@ func newKarpenterScenario(t *testing.T) *scenario {
 // the NodePool.
 func (s *scenario) addNodePool(pool, instanceType string, cpu int) string {
 	s.Helper()
+	return s.addNodePoolOf(pool, instanceType, "on-demand", cpu)
+}
+
+// addNodePoolOf is addNodePool for lists of instance types and capacity types.
+func (s *scenario) addNodePoolOf(pool, instanceType, capacityType string, cpu int) string {
+	s.Helper()
 	name, taints := s.ns+"-"+pool, ""
 	if instanceType == "gpu" {
 		taints = "{key: " + gpu + ", value: present, effect: NoSchedule}"
@@ -42,8 +47,9 @@ func (s *scenario) addNodePool(pool, instanceType string, cpu int) string {
 		disruption: {consolidationPolicy: WhenEmpty, consolidateAfter: 1s, budgets: [{nodes: 100%%}]},
 		template: {metadata: {labels: {lab.spillway.dev/simulated: "true", case: %[1]s, pool: %[3]s}}, spec: {taints: [%[4]s],
 			nodeClassRef: {group: karpenter.kwok.sh, kind: KWOKNodeClass, name: default},
-			requirements: [{key: node.kubernetes.io/instance-type, operator: In, values: [%[5]s]}]}}}}`,
-		s.ns, cpu, pool, taints, instanceType, name)
+			requirements: [{key: node.kubernetes.io/instance-type, operator: In, values: [%[5]s]},
+				{key: karpenter.sh/capacity-type, operator: In, values: [%[7]s]}]}}}}`,
+		s.ns, cpu, pool, taints, instanceType, name, capacityType)
 	s.Cleanup(func() { s.must(s.nodePools().Delete(s.ctx, name, metav1.DeleteOptions{})) })
 	return name
 }
@@ -134,21 +140,11 @@ func TestKarpenterLimit(t *testing.T) {
 	s := newKarpenterScenario(t)
 	nodePool := s.addNodePool("web", "small", 8)
 	first := s.addPool(s.cloud, pool{name: "web",
-		grows: "upTo: {cpu: 64, memory: 256Gi}, nodeSize: {cpu: 3900m, memory: 15Gi}, startsWithin: 20s"})
+		grows: "upTo: {cpu: 64, memory: 256Gi}, nodeSize: {cpu: 3900m, memory: 15Gi}"})
 	second := s.addPool(s.mixed, pool{name: "spare", nodes: nodes{count: 1, cpu: 32}})
 	s.policy("when: Burst, burst: {after: 1s}, peers: [{name: cloud}, {name: mixed}]")
 
 	s.runJob(workload{name: "batch", pods: 24, cpu: 1})
-	s.eventually("the pool is exhausted", func(ctx context.Context) error {
-		node, err := s.home.Kube.CoreV1().Nodes().Get(ctx, first.node, metav1.GetOptions{})
-		if err != nil {
-			return err
-		}
-		if info := nodepool.InfoOf(node); info == nil || info.ExhaustedUntil == nil {
-			return fmt.Errorf("its capacity is %+v", info)
-		}
-		return nil
-	})
 	s.eventually("the pods that got no node run in the second peer", func(ctx context.Context) error {
 		fit := 3 * s.bought(nodePool)
 		if fit == 0 {
@@ -156,11 +152,7 @@ func TestKarpenterLimit(t *testing.T) {
 		}
 		return s.placed("batch", counts{first.node: fit, second.node: 24 - fit})(ctx)
 	})
-
-	history := s.record()
-	s.deploy(workload{name: "late", pods: 2, cpu: 1})
-	s.await("late", counts{second.node: 2})
-	s.expectNoneReplaced(history, "late", 2)
+	s.awaitEvent("batch", "TakenBack", "cannot add a node")
 }
 
 // TestKarpenterBuysNothingForFixedPools has three pods that fit the sum and the largest node, but not the two nodes.

@@ -128,6 +128,7 @@ func DialWithCredentials(ctx context.Context, p *v1alpha1.Peering, credentials [
 	l.wg.Go(func() { l.watchPeering(ctx) })
 	l.wg.Go(func() { l.publishLoop(ctx) })
 	l.wg.Go(func() { l.requestLoop(ctx) })
+	l.wg.Go(func() { l.heartbeatLoop(ctx) })
 	return l, nil
 }
 

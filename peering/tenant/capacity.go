@@ -12,11 +12,11 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// capacity describes how the pool's offer is divided among nodes. It leaves ExhaustedUntil unset.
+// capacity describes how the pool's offer is divided among nodes. It leaves the fields about exhaustion unset.
 func (p poolOffer) capacity() v1alpha1.PoolCapacity {
 	canGrow := p.Grows != nil && !p.exhausted
 	var newNode amounts
-	if canGrow {
+	if p.Grows != nil {
 		newNode = amountsOf(p.Grows.NodeSize)
 	}
 	names, largest := slices.Sorted(maps.Keys(p.total)), amounts{}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -70,6 +71,7 @@ type State struct {
 	revoked           bool                  // likewise
 	credentials       credentialState
 	terms             termsState
+	heartbeat         heartbeat
 	pools             map[string]*poolState // by pool name
 
 	namespaces map[string]appliedNamespace // by home name
@@ -180,6 +182,7 @@ func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alp
 	applied, namespacesErr := t.ensureNamespaces(ctx, want, state, slices.Concat(wanted, kept), now)
 
 	o := t.updateOffer(want, state, p, status, now)
+	state.requeueAfter = Soonest(state.requeueAfter, state.heartbeat.update(p, requests, o.totalUsed()[corev1.ResourcePods]/1000, now))
 	drainsErr := t.limitDrains(ctx, want, state, now)
 	quotasErr := t.ensureQuotas(ctx, want, state, o, applied)
 	budgetsErr := t.deleteBudgets(ctx, want, state)

@@ -7,13 +7,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// exhaustionPeriod is how long a pool offers only its existing nodes after no new one was added in time.
+// exhaustionPeriod is how long a pool is the last choice after no new node was added in time.
 const exhaustionPeriod = 5 * time.Minute
 
 // exhaustion detects that a pool does not grow, whatever the autoscaler and the cause. The zero value is ready to use.
 type exhaustion struct {
-	until time.Time          // zero unless the pool is exhausted
-	spent map[types.UID]bool // the waiting pods that have already timed out
+	until time.Time            // zero unless the pool is exhausted
+	by    types.NamespacedName // the twin that exhausted it; zero if an earlier process saw that
+	spent map[types.UID]bool   // the waiting pods that have already timed out
 }
 
 // update exhausts the pool if a pod that a new node would fit has waited for startsWithin, during which no node joined.
@@ -35,6 +36,7 @@ func (e *exhaustion) update(p poolSurvey, now time.Time) (requeueAfter time.Dura
 		default:
 			spent[pod.uid] = true
 			if e.until.IsZero() {
+				e.by = pod.name
 				e.until = now.Add(exhaustionPeriod).Truncate(time.Second) // as in the status
 			}
 		}

@@ -87,8 +87,8 @@ type podOwner struct {
 
 type ledgerPod struct {
 	podOwner
-	node     string
-	requests amounts
+	name, node string
+	requests   amounts
 }
 
 func newLedger() *ledger {
@@ -138,7 +138,7 @@ func (l *ledger) setPod(uid types.UID, pod *corev1.Pod) {
 		}
 		return
 	}
-	current := ledgerPod{podOwner: ownerOf(pod), node: pod.Spec.NodeName, requests: podRequests(pod)}
+	current := ledgerPod{podOwner: ownerOf(pod), name: pod.Name, node: pod.Spec.NodeName, requests: podRequests(pod)}
 	l.reservations.observePod(pod, inPool(current.pool, current.requests))
 	if c, ok := unschedulableCondition(pod); !ok {
 		delete(l.unschedulable, uid)

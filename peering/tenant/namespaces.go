@@ -44,8 +44,7 @@ func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *Stat
 		}
 	}
 	var errs []error
-	for _, homeName := range slices.Concat(state.cursors.update.next(outdated, namespaceBatch),
-		state.cursors.create.next(missing, namespaceBatch)) {
+	for homeName := range state.cursors.update.newFirst(state.cursors.create.next(missing, namespaceBatch), outdated, namespaceBatch, updateBudget) {
 		err := t.chooseName(ctx, want, homeName)
 		if err == nil {
 			err = t.ensureNamespace(ctx, want, homeName)

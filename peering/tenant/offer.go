@@ -28,10 +28,16 @@ type poolOffer struct {
 // newOffer computes the offer from a survey. exhausted has the names of the pools that are exhausted.
 func newOffer(share *v1alpha1.Share, s survey, exhausted map[string]bool) offer {
 	o := offer{used: s.used, withheld: amounts{}, features: s.features}
+	scheduled := amounts{}
+	for _, p := range s.pools {
+		scheduled.add(p.scheduled, 1)
+	}
 	for _, p := range s.pools {
 		p.labels = poolLabels(share, p, s.labels)
+		// share.resources limits the sum, so a pool offers only what the others leave of it.
+		limits := amountsOf(share.Resources).minus(scheduled.minus(p.scheduled))
 		o.pools = append(o.pools, poolOffer{
-			poolSurvey: p, total: poolTotal(share, p, exhausted[p.Name]), exhausted: exhausted[p.Name],
+			poolSurvey: p, total: applyLimits(poolTotal(share, p), p.scheduled, limits), exhausted: exhausted[p.Name],
 		})
 	}
 	o.total = sumOfPools(share, o.pools)
@@ -52,25 +58,19 @@ func (o offer) totalUsed() amounts {
 	return all
 }
 
-// poolTotal returns the offer of a pool.
+// poolTotal returns the offer of a pool, before share.resources applies.
 //
 // It is upTo, or else share.percent of what the pool's nodes have left after the requests of other pods. The tenant's own
 // usage does not enter the percentage. Offering a percentage of the currently free capacity on top of that usage would
 // let the tenant grow its share with each pod, until it had the whole cluster.
-func poolTotal(share *v1alpha1.Share, p poolSurvey, exhausted bool) amounts {
+func poolTotal(share *v1alpha1.Share, p poolSurvey) amounts {
 	total := amounts{}
 	for _, node := range p.nodes {
 		total.add(node.available, 1)
 	}
 	switch {
 	case p.Grows != nil:
-		existing := total
 		total = amountsOf(p.Grows.UpTo)
-		if exhausted {
-			for name, n := range total {
-				total[name] = min(n, existing[name])
-			}
-		}
 	case len(total) == 0: // without nodes, set zero limits: an empty quota would limit nothing
 		total = amounts{corev1.ResourceCPU: 0, corev1.ResourceMemory: 0, corev1.ResourcePods: 0}
 	default:
@@ -85,7 +85,7 @@ func poolTotal(share *v1alpha1.Share, p poolSurvey, exhausted bool) amounts {
 			}
 		}
 	}
-	return applyLimits(total, p.scheduled, share.Resources)
+	return total
 }
 
 // sumOfPools returns the limit for all the tenant's requests.
@@ -98,16 +98,16 @@ func sumOfPools(share *v1alpha1.Share, pools []poolOffer) amounts {
 		total.add(p.total, 1)
 		scheduled.add(p.scheduled, 1)
 	}
-	return applyLimits(total, scheduled, share.Resources)
+	return applyLimits(total, scheduled, amountsOf(share.Resources))
 }
 
 // applyLimits caps total, rounding down to whole units (millicores for CPU). The result is at least the requests of the
 // tenant's scheduled pods.
-func applyLimits(total, scheduled amounts, limits corev1.ResourceList) amounts {
+func applyLimits(total, scheduled, limits amounts) amounts {
 	out := make(amounts, len(total))
 	for name, n := range total {
-		if q, limited := limits[name]; limited {
-			n = min(n, q.MilliValue())
+		if limit, limited := limits[name]; limited {
+			n = min(n, limit)
 		}
 		if name != corev1.ResourceCPU {
 			n -= n % 1000

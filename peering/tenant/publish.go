@@ -1,21 +1,25 @@
 package tenant
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // poolState is what a tenant's State remembers about one pool.
 type poolState struct {
-	offer      offerFilter
-	capacity   capacityFilter
-	exhaustion exhaustion
+	offer        offerFilter
+	capacity     capacityFilter
+	exhaustion   exhaustion
+	labelDigests []string // of the last nodes that the pool had
 }
 
 // updateOffer passes the exact offer to the webhook, and writes the filtered one to status. It returns the latter, on
@@ -37,7 +41,12 @@ func (t *Tenants) updateOffer(want Tenant, state *State, p *v1alpha1.Peering, st
 		if len(o.pools) == 1 {
 			used = o.totalUsed()
 		}
-		pools = append(pools, want.poolStatus(*pool, filters.publish(pool, published, used, now)))
+		next := want.poolStatus(*pool, filters.publish(pool, published, used, now))
+		if pool.exhausted {
+			next.Capacity.ExhaustedBy = cmp.Or(want.homePodName(filters.exhaustion.by), publishedPool(&p.Status, pool.Name).Capacity.ExhaustedBy)
+		}
+		next.NodeLabelDigests = filters.updateLabelDigests(pool.poolSurvey)
+		pools = append(pools, next)
 		state.requeueAfter = Soonest(state.requeueAfter, filters.offer.requeueAfter(now), filters.capacity.requeueAfter(now))
 	}
 	status.Offer, status.NodeLabels, status.NodeFeatures = pools[0].Offer, pools[0].NodeLabels, o.features
@@ -54,7 +63,7 @@ func (s *State) updateExhaustion(pools []poolSurvey, status *v1alpha1.PeeringSta
 	for _, p := range pools {
 		state := s.pools[p.Name]
 		if state == nil {
-			state = &poolState{}
+			state = &poolState{labelDigests: publishedPool(status, p.Name).NodeLabelDigests}
 			if until := publishedPool(status, p.Name).Capacity.ExhaustedUntil; until != nil {
 				state.exhaustion.until = until.Time
 			}
@@ -82,7 +91,7 @@ func publishedPool(status *v1alpha1.PeeringStatus, name string) v1alpha1.PoolSta
 func (s *poolState) publish(p *poolOffer, published v1alpha1.PoolStatus, used amounts, now time.Time) v1alpha1.PoolStatus {
 	exact := p.capacity()
 	if p.exhausted {
-		exact.ExhaustedUntil = &metav1.Time{Time: s.exhaustion.until}
+		exact.ExhaustedUntil, exact.ExhaustedBy = &metav1.Time{Time: s.exhaustion.until}, published.Capacity.ExhaustedBy
 	}
 	offered, capacity := amountsOf(published.Offer), &published.Capacity
 	p.total = s.offer.filter(offered, p.total, used, now)
@@ -100,4 +109,26 @@ func (t Tenant) poolStatus(p poolOffer, status v1alpha1.PoolStatus) v1alpha1.Poo
 		status.Taints = p.Taints
 	}
 	return status
+}
+
+// updateLabelDigests returns the digests to publish for a pool.
+func (s *poolState) updateLabelDigests(p poolSurvey) []string {
+	if len(p.nodes) > 0 && p.Name != "" {
+		labels := make([]map[string]string, len(p.nodes))
+		for i, node := range p.nodes {
+			labels[i] = node.labels
+		}
+		s.labelDigests = nodepool.LabelDigests(labels)
+	}
+	return s.labelDigests
+}
+
+// homePodName returns NAMESPACE/NAME of a twin's pod in the consumer, or "" if the namespace is not the tenant's.
+func (t Tenant) homePodName(twin types.NamespacedName) string {
+	for homeName, name := range t.names {
+		if name == twin.Namespace {
+			return homeName + "/" + twin.Name
+		}
+	}
+	return ""
 }

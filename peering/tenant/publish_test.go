@@ -171,14 +171,14 @@ func TestEnsure_Exhaustion(t *testing.T) {
 		web.Grows.StartsWithin = &metav1.Duration{Duration: time.Minute}
 		p := newPoolProvider(t, fixedPool("other"), web)
 		start := p.now
-		expect := func(what string, at time.Duration, cpu string, requeueAfter time.Duration) {
+		expect := func(what string, at time.Duration, by string, requeueAfter time.Duration) {
 			t.Helper()
 			p.reconcileAt(start.Add(at))
 			pool, state := p.peering.Status.Pools[1], p.tenants.Made["home"]
-			if got := pool.Offer.Cpu().String(); got != cpu || pool.Capacity.CanGrow() != (cpu == "64") ||
+			if got := pool.Capacity.ExhaustedBy; got != by || pool.Capacity.CanGrow() != (by == "") || pool.Offer.Cpu().Value() != 64 ||
 				requeueAfter > 0 && state.RequeueAfter() != requeueAfter {
-				t.Errorf("%s: %s CPUs, exhausted until %v, requeue after %s; want %s and %s", what, got, pool.Capacity.ExhaustedUntil,
-					state.RequeueAfter(), cpu, requeueAfter)
+				t.Errorf("%s: exhausted by %q until %v, requeue after %s; want %q and %s", what, got, pool.Capacity.ExhaustedUntil,
+					state.RequeueAfter(), by, requeueAfter)
 			}
 		}
 		gated := unschedulable(poolPod("gated", "web", "", "1"), start.Add(-time.Minute))
@@ -186,20 +186,20 @@ func TestEnsure_Exhaustion(t *testing.T) {
 		p.add(gated, unschedulable(poolPod("too-large", "web", "", "11"), start.Add(-time.Minute)),
 			unschedulable(poolPod("elsewhere", "other", "", "1"), start.Add(-time.Minute)),
 			unschedulable(poolPod("p", "web", "", "10"), start))
-		expect("a pod waits", 10*time.Second, "64", 50*time.Second)
+		expect("a pod waits", 10*time.Second, "", 50*time.Second)
 		p.add(poolNode("new", "web", func(n *corev1.Node) { n.CreationTimestamp = metav1.NewTime(start.Add(30 * time.Second)) }))
-		expect("a node joins", 30*time.Second, "64", 0)
-		expect("the wait begins again", time.Minute, "64", 30*time.Second)
-		expect("no further node joins", 90*time.Second, "10", exhaustionPeriod)
+		expect("a node joins", 30*time.Second, "", 0)
+		expect("the wait begins again", time.Minute, "", 30*time.Second)
+		expect("no further node joins", 90*time.Second, "n0/p", exhaustionPeriod)
 		clear(p.tenants.Made)
 		p.add(unschedulable(poolPod("q", "web", "", "10"), start.Add(time.Minute)))
-		expect("a restart, and another pod that times out", 150*time.Second, "10", 4*time.Minute)
-		expect("five minutes have passed", 390*time.Second, "64", 0)
-		expect("each pod counts once", 391*time.Second, "64", 0)
+		expect("a restart, and another pod that times out", 150*time.Second, "n0/p", 4*time.Minute)
+		expect("five minutes have passed", 390*time.Second, "", 0)
+		expect("each pod counts once", 391*time.Second, "", 0)
 		clear(p.tenants.Made)
-		expect("also after a restart", 8*time.Minute, "64", 0)
+		expect("also after a restart", 8*time.Minute, "", 0)
 		p.add(unschedulable(poolPod("r", "web", "", "10"), start.Add(8*time.Minute)))
-		expect("a new pod times out", 9*time.Minute, "10", 0)
+		expect("a new pod times out", 9*time.Minute, "n0/r", 0)
 	})
 }
 

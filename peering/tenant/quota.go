@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -109,8 +108,7 @@ func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o
 	}
 	var errs []error
 	opts := metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
-	for _, namespace := range slices.Concat(state.cursors.newQuotas.next(missing, quotaBatch),
-		state.cursors.quotas.next(outdated, quotaBatch)) {
+	for namespace := range state.cursors.quotas.newFirst(state.cursors.newQuotas.next(missing, quotaBatch), outdated, quotaBatch, updateBudget) {
 		if _, err := t.Client.CoreV1().ResourceQuotas(namespace).Apply(ctx, want.quota(namespace, limits[namespace]), opts); err != nil {
 			errs = append(errs, fmt.Errorf("apply ResourceQuota %s/%s: %w", namespace, objectName, err))
 			continue

@@ -35,10 +35,12 @@ type poolSurvey struct {
 type offeredNode struct {
 	available amounts // allocatable minus the requests of all other pods
 	used      amounts
+	labels    map[string]string
 }
 
 type waitingPod struct {
 	uid      types.UID
+	name     types.NamespacedName
 	requests amounts
 	since    time.Time
 }
@@ -100,7 +102,8 @@ func (l *ledger) surveyPodsLocked(s *survey, pools []pool, namespaces map[string
 	for uid, since := range l.unschedulable {
 		if pod := l.pods[uid]; namespaces[pod.namespace] {
 			p := &s.pools[poolIndex(pools, pod.pool)]
-			p.waiting = append(p.waiting, waitingPod{uid: uid, requests: pod.requests, since: since})
+			p.waiting = append(p.waiting, waitingPod{uid: uid, name: types.NamespacedName{Namespace: pod.namespace, Name: pod.name},
+				requests: pod.requests, since: since})
 		}
 	}
 	return nodes
@@ -116,7 +119,7 @@ func offerNode(node ledgerNode, byOwner map[podOwner]amounts, isOwn func(podOwne
 			others.add(requests, 1)
 		}
 	}
-	return offeredNode{available: node.allocatable.minus(others), used: own}
+	return offeredNode{available: node.allocatable.minus(others), used: own, labels: node.labels}
 }
 
 // commonFeaturesLocked returns the features that all named nodes declare. It ignores nodes that no longer exist.

@@ -64,7 +64,7 @@ func trimRequests(cm *corev1.ConfigMap) {
 		out.Data = onlyKeys(cm.Data, v1alpha1.NetworkKey)
 	case cm.Name == v1alpha1.RequestsConfigMap:
 		out.Data, out.Annotations = cm.Data, onlyKeys(cm.Annotations, v1alpha1.AnnotationReleased, v1alpha1.AnnotationTokenRenewal,
-			v1alpha1.AnnotationUnpeered)
+			v1alpha1.AnnotationUnpeered, v1alpha1.AnnotationHeartbeat)
 		maps.DeleteFunc(out.Data, func(name, request string) bool { return !isValidNamespace(name) || len(request) > maxRequestLength })
 	}
 	*cm = out

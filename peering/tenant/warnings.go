@@ -10,6 +10,9 @@ import (
 // warnings returns status.tenant.warnings. maxNamespaces is the effective limit.
 func (s *State) warnings(maxNamespaces int32) []v1alpha1.TenantWarning {
 	warnings := s.credentials.warnings()
+	if message := s.heartbeat.warning; message != "" {
+		warnings = append(warnings, v1alpha1.TenantWarning{Reason: v1alpha1.ReasonConsumerSilent, Message: message})
+	}
 	if message := retainedMessage(s.Kept); message != "" {
 		warnings = append(warnings, v1alpha1.TenantWarning{Reason: v1alpha1.ReasonNamespacesRetained, Message: message})
 	}

@@ -74,6 +74,8 @@ const (
 	ReasonCredentialInvalid = "CredentialInvalid"
 	// ReasonConsumerUnpeered is a reason of a TenantWarning: the consumer has removed its Peering, and still has access.
 	ReasonConsumerUnpeered = "ConsumerUnpeered"
+	// ReasonConsumerSilent is a reason of a TenantWarning: the consumer has pods here, and its heartbeats have stopped.
+	ReasonConsumerSilent = "ConsumerSilent"
 )
 
 // Annotations of a Peering.
@@ -96,6 +98,8 @@ const (
 	// AnnotationPeering on a Secret in SystemNamespace names the Peering with which the controller deletes it. An owner
 	// reference would make the garbage collector delete a Secret that is restored from a backup.
 	AnnotationPeering = "spillway.dev/peering"
+	// AnnotationHeartbeat on RequestsConfigMap is a time that the consumer updates while it has namespaces in the provider.
+	AnnotationHeartbeat = "spillway.dev/heartbeat"
 	// AnnotationUnpeered on RequestsConfigMap tells the provider that the consumer has removed its Peering.
 	AnnotationUnpeered = "spillway.dev/unpeered"
 	// AnnotationFinalStatus on a Migration or VolumeTransfer that has ended repeats the essentials of its status, which a

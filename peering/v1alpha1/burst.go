@@ -14,6 +14,13 @@ type Burst struct {
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) >= duration('0s')",message="after must be a duration such as 30s, 10m or 1h30m, and not negative"
 	After *metav1.Duration `json:"after,omitempty"`
 
+	// wait specifies when a pod waits for after before it first overflows. Always: every pod does. IfCapacityExpected:
+	// only if it could get a node at home, because pods there are terminating or being preempted, or a new node is not
+	// Ready yet. Other pods overflow at once, unless clusterAutoscaler is First. Defaults to Always.
+	// +optional
+	// +kubebuilder:validation:Enum=Always;IfCapacityExpected
+	Wait BurstWait `json:"wait,omitempty"`
+
 	// threshold limits this policy's pods at home. Pods beyond it overflow immediately, even if home has free capacity.
 	// With a threshold, new pods wait at a scheduling gate until Spillway places them, and stay there if it goes down. A
 	// pod that it sends to a peer can be bound only there. Pods that cannot run in any peer ignore the threshold.
@@ -66,6 +73,15 @@ type Burst struct {
 	// +optional
 	ComeHome ComeHome `json:"comeHome,omitempty"`
 }
+
+// BurstWait specifies when an unschedulable pod waits before it overflows.
+type BurstWait string
+
+// Values of BurstWait.
+const (
+	BurstWaitAlways             BurstWait = "Always"
+	BurstWaitIfCapacityExpected BurstWait = "IfCapacityExpected"
+)
 
 // BurstTogether specifies which pods form a group.
 type BurstTogether struct {
@@ -130,7 +146,8 @@ type ComeHome struct {
 	MaxConcurrent *int32 `json:"maxConcurrent,omitempty"`
 
 	// headroomPercent is the percentage of home's capacity that must remain free after pods return, so that they do not
-	// overflow again soon. `spillway repatriate` ignores it. 0 to 90. Defaults to 10.
+	// overflow again soon. `spillway repatriate` ignores it. 0 to 90. If unset, it is 10 until a pod has fit at home for six
+	// times stabilization, and then 0.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=90

@@ -79,8 +79,8 @@ type PoolGrowth struct {
 	NodeSize corev1.ResourceList `json:"nodeSize"`
 
 	// startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and
-	// offers only its existing nodes. The cause is not examined, so a pod that is unschedulable for its volume or
-	// affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
+	// gets a pod that needs a new node only if no other place has capacity. The cause is not examined, so a pod that is
+	// unschedulable for its volume or affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
 	// +optional
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
@@ -133,6 +133,12 @@ type PoolStatus struct {
 	// +optional
 	NodeLabels map[string]string `json:"nodeLabels,omitempty"`
 
+	// nodeLabelDigests are hashes of the labels of the pool's nodes, so that the consumer can tell which requirements of
+	// a pod are about them. A pool without nodes keeps its last ones. At most 256.
+	// +optional
+	// +listType=atomic
+	NodeLabelDigests []string `json:"nodeLabelDigests,omitempty"`
+
 	// priorityClassName is the PriorityClass that the pool's pods must have. If empty, they have none.
 	// +optional
 	PriorityClassName string `json:"priorityClassName,omitempty"`
@@ -158,7 +164,7 @@ type PoolCapacity struct {
 	Nodes int32 `json:"nodes,omitempty"`
 
 	// largestNode is, for each resource, the most that one node can give to a pod of the tenant: its allocatable amount
-	// minus the requests of other pods, or the size of a new node while the pool can grow.
+	// minus the requests of other pods, or the size of a new node if the pool grows.
 	// +optional
 	LargestNode corev1.ResourceList `json:"largestNode,omitempty"`
 
@@ -178,9 +184,14 @@ type PoolCapacity struct {
 	// +optional
 	Grows *PoolGrowth `json:"grows,omitempty"`
 
-	// exhaustedUntil is set while the pool offers only its existing nodes, because no new node was added in time.
+	// exhaustedUntil is set while the pool is the last choice for pods that need a new node, because none was added in
+	// time.
 	// +optional
 	ExhaustedUntil *metav1.Time `json:"exhaustedUntil,omitempty"`
+
+	// exhaustedBy is the pod that got no node, as NAMESPACE/NAME in the consumer. It is set only with exhaustedUntil.
+	// +optional
+	ExhaustedBy string `json:"exhaustedBy,omitempty"`
 }
 
 // FreeNodes is a group of nodes with about the same free resources.
@@ -207,7 +218,7 @@ func (p *SharedPool) Selects(labels map[string]string, taints []string) bool {
 	})
 }
 
-// CanGrow reports whether the pool offers nodes that do not exist yet.
+// CanGrow reports whether new nodes are expected in the pool: it grows, and is not exhausted.
 func (c *PoolCapacity) CanGrow() bool { return c != nil && c.Grows != nil && c.ExhaustedUntil == nil }
 
 // Timeout returns the effective value of startsWithin, or 0 if g is nil.

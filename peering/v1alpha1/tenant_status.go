@@ -74,6 +74,7 @@ type TenantWarning struct {
 	// InvalidPool: a pool in share.pools is invalid and offers nothing. NoScaleUpPriorityClass: the PriorityClass for
 	// pools that grow is missing or has a wrong value. CredentialDenied: admission control denies the next credential.
 	// CredentialInvalid: the API server rejects the current one. ConsumerUnpeered: the consumer has removed its Peering.
+	// ConsumerSilent: the consumer has pods here, and has sent no heartbeat for five minutes.
 	// +required
 	Reason string `json:"reason"`
 

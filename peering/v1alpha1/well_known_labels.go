@@ -1,5 +1,7 @@
 package v1alpha1
 
+import "strings"
+
 // Prefixes of keys.
 const (
 	// KeyPrefix is the prefix of Spillway's labels and annotations. They are never copied to a twin, because the
@@ -78,6 +80,8 @@ const (
 	// TaintPool is the NoSchedule taint of the virtual nodes of a peer with several pools. Its value is the name of the
 	// pool, so that a pending pod, which can only gain tolerations, can be sent to a single one.
 	TaintPool = "spillway.dev/pool"
+	// TaintExhausted is the PreferNoSchedule taint of the virtual node of an exhausted pool.
+	TaintExhausted = "spillway.dev/exhausted"
 )
 
 // Labels of pods in the consumer.
@@ -189,3 +193,6 @@ const (
 	// ServiceImport.
 	ManagedByExchange = "exchange.spillway.dev"
 )
+
+// IsSpillwayKey reports whether a label's key is in Spillway's domain or one of its subdomains.
+func IsSpillwayKey(key string) bool { return strings.Contains("."+key, "."+KeyPrefix) }

@@ -1446,6 +1446,11 @@ func (in *PoolStatus) DeepCopyInto(out *PoolStatus) {
 			(*out)[key] = val
 		}
 	}
+	if in.NodeLabelDigests != nil {
+		in, out := &in.NodeLabelDigests, &out.NodeLabelDigests
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.NodeSelector != nil {
 		in, out := &in.NodeSelector, &out.NodeSelector
 		*out = make(map[string]string, len(*in))

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/internal/rules/podaffinity"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -26,12 +27,14 @@ func Decide(in Input) Outcome {
 	p.collectGroups()
 	p.recordFailingPlaces()
 	p.loadTakeBacks()
+	p.loadPreemptions()
 	for _, c := range p.pods {
 		p.place(c)
 	}
 	p.takeBack(p.reserveForPending())
+	p.preempt()
 	p.comeHome()
-	p.out.History.Failing, p.out.History.TakenBack = p.failing, p.takeBackHistory()
+	p.out.History.Failing, p.out.History.TakenBack, p.out.History.Preempted = p.failing, p.takeBackHistory(), p.preempted
 	for _, r := range p.policies {
 		p.out.Policies = append(p.out.Policies, r.finalState())
 	}
@@ -44,13 +47,17 @@ type pass struct {
 	snapshot  *nodeSnapshot
 	capacity  *freeCapacity
 	projected *freeCapacity // cache of projectedCapacity
+	expected  *freeCapacity // cache of expectsCapacity
 	policies  []*policyState
 	pods      []*candidatePod // all non-terminal pods, sorted by compareCandidates
 	failing   map[string]time.Time
 	out       Outcome
 
 	takenBack, takenNow map[string]Return // History.TakenBack, and what this pass adds to it
+	takeBackPaused      bool              // pods that are due wait for takeBackInterval
 	overdue             map[string]bool   // by takeBackKey: a twin has been pending for too long
+
+	preempted map[types.UID]time.Time // History.Preempted
 
 	matches    map[string][]*candidatePod // cache of affinityMatches
 	namespaces map[string]labels.Set      // cache of namespaceLabels
@@ -81,6 +88,7 @@ type candidatePod struct {
 
 	node         *node             // the node that the pod is bound to, or that this pass binds it to
 	reserved     *node             // the node on which a pod that was sent to a peer has capacity reserved
+	leaving      bool              // this pass takes it back or preempts it
 	antiAffinity podaffinity.Terms // cache of the required anti-affinity terms
 }
 
@@ -97,6 +105,10 @@ func (p *pass) accountPods() {
 	for _, c := range p.pods {
 		if i, known := p.snapshot.byName[c.Spec.NodeName]; known {
 			p.capacity.reserve(i, c.shape.requests)
+		}
+		if c.location == atPeer {
+			c.node.pods = append(c.node.pods, c)
+			c.node.scalingUp = c.node.scalingUp || c.scaleUp() == autoscaler.ScaleUpTriggered
 		}
 	}
 	p.reserveUnreported()

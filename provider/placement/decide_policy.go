@@ -18,6 +18,8 @@ const (
 	defaultStabilization   = 5 * time.Minute
 	defaultMaxConcurrent   = 5
 	defaultHeadroomPercent = 10
+	// headroomWindows is after how many stabilization windows the default headroom no longer holds a pod in a peer.
+	headroomWindows = 6
 )
 
 // policyState is a policy with its defaults applied and the usage of its pods.
@@ -36,9 +38,9 @@ type policyState struct {
 	// requests by peer; an unbound pod counts in every peer that it was sent to
 	peerUsage  map[string]vector
 	pods       []*candidatePod
-	refused    map[*podShape]string // shapes that no peer accepts, with the reason
-	waitCount  int                  // pods that no peer accepts
-	waitReason string               // why the first of those pods waits
+	refused    map[refusalKey]string // shapes that no peer accepts, with the reason
+	waitCount  int                   // pods that no peer accepts
+	waitReason string                // why the first of those pods waits
 }
 
 // place is a virtual node that a policy allows. The places of one peer share limits and usage.
@@ -58,7 +60,7 @@ func newPolicyStates(p *pass) []*policyState {
 			stabilization:  durationOrDefault(b.ComeHome.Stabilization, defaultStabilization), maxConcurrent: defaultMaxConcurrent,
 			headroom: defaultHeadroomPercent, state: State{Peers: map[string]int{}},
 			homeUsage: p.snapshot.resources.toVector(nil), peerUsage: map[string]vector{},
-			byNode: map[*node]*place{}, refused: map[*podShape]string{},
+			byNode: map[*node]*place{}, refused: map[refusalKey]string{},
 		}
 		if b.ComeHome.MaxConcurrent != nil {
 			r.maxConcurrent = int(*b.ComeHome.MaxConcurrent)

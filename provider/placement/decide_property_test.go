@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -212,7 +214,9 @@ func TestDecide_RespectsLimitsAndSelectors(t *testing.T) {
 				peer = d.Peer
 			}
 			if peer != "" {
-				nodes.add(peer, p)
+				if !strings.Contains(decided[p.Pod].Message, "can preempt") { // that takes the capacity of its victims
+					nodes.add(peer, p)
+				}
 				counts[peer] = true
 			}
 			for at, here := range counts {
@@ -228,7 +232,11 @@ func TestDecide_RespectsLimitsAndSelectors(t *testing.T) {
 			}
 			overflowed++
 			node := byPeer[d.Peer]
-			if why := nodes.exceeded(d.Peer, node.Status.Allocatable, p); why != "" {
+			if strings.Contains(d.Message, "can preempt") {
+				if !slices.ContainsFunc(in.Pods, func(o Pod) bool { return o.Spec.NodeName == node.Name && priority(o.Pod) < priority(p.Pod) }) {
+					t.Errorf("seed %d: %s has no pod to preempt", seed+round, p.Name)
+				}
+			} else if why := nodes.exceeded(d.Peer, node.Status.Allocatable, p); why != "" {
 				t.Errorf("seed %d: %s", seed+round, why)
 			}
 			for _, peer := range in.Policies[p.Policy].Peers {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -103,6 +104,8 @@ const (
 	Follow Action = "Follow"
 	// Replace evicts a pending pod that cannot reach its volumes since they have moved.
 	Replace Action = "Replace"
+	// Preempt evicts a running pod from a peer, in which the twin of a pod with a higher priority gets no node.
+	Preempt Action = "Preempt"
 	// Wait leaves a pod pending and reports the reason to the user.
 	Wait Action = "Wait"
 )
@@ -111,7 +114,7 @@ const (
 type Decision struct {
 	Pod    *corev1.Pod
 	Action Action
-	Peer   string // the destination (Overflow, Bind, Admit, Follow) or the source (ComeHome, TakeBack)
+	Peer   string // the destination (Overflow, Bind, Admit, Follow) or the source (ComeHome, TakeBack, Preempt)
 	// Pool is the pool of that place, if its virtual node has v1alpha1.TaintPool.
 	Pool string
 	// Restrict is true if an Overflow must also select its destination, which is possible only for a gated pod.
@@ -127,7 +130,7 @@ type Decision struct {
 // input. A zero History restarts the stabilization window.
 type History struct {
 	// Room records how many pods could have come home, oldest sample first, for each policy (namespace/name) that has
-	// pods in peers.
+	// pods in peers. A second key has the same without the default headroom.
 	Room map[string][]Sample
 	// Returned records, by policy, the result of the last attempt to bring pods home.
 	Returned map[string]Return
@@ -136,6 +139,8 @@ type History struct {
 	// TakenBack records, by controller and virtual node, when pods were last taken back (Last), and how often in a row their
 	// replacements have ended up there again (Failed).
 	TakenBack map[string]Return
+	// Preempted records, by pod UID, when a pod last preempted another or was chosen as a victim.
+	Preempted map[types.UID]time.Time
 }
 
 // Return records when pods of a policy came home, and whether they stayed.
@@ -168,6 +173,8 @@ type State struct {
 	Peers   map[string]int // pods by peer, including those that are not bound yet
 	Pending int            // pods that are neither bound nor sent to a peer
 	Waiting string         // why some pods stay pending, if any do
+	// Stalled counts the pods that no place accepts, and those whose twins are overdue.
+	Stalled int
 	// Returning counts the pods that are moving home, Returnable those that could now. Held explains why pods in peers
 	// are not moving home, if that is the case.
 	Returning, Returnable int

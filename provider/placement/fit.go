@@ -24,6 +24,7 @@ type nodeSnapshot struct {
 	exclusive    []exclusiveResource // the last entries of resources
 	nodes        []node              // sorted by name
 	home         []int               // local nodes that accept pods
+	joining      bool                // a local node is about to accept pods
 	virtual      []*node             // sorted by peer, then in the order of borrow.pools
 	peers        map[string][]*node  // virtual, by peer
 	byName       map[string]int
@@ -48,6 +49,10 @@ type node struct {
 	info    *nodepool.Info // nil if the provider publishes only the sum; so is hosts
 	hosts   *hosts
 	largest vector // the most that one pod can request
+
+	pods      []*candidatePod // the bound pods, by descending priority
+	scalingUp bool            // the provider's autoscaler is adding a node for one of them
+	preemptor *candidatePod   // the first pod for which others were preempted here, and whose twin still has no node
 }
 
 // order returns the index of a virtual node's pool in borrow.pools.
@@ -58,13 +63,16 @@ func (n *node) order() int {
 	return n.info.Order
 }
 
-// startsWithin returns how long a twin may wait for a new node, or zero if the pool cannot grow.
+// startsWithin returns how long a twin may wait for a new node, or zero if none is expected.
 func (n *node) startsWithin() time.Duration {
-	if n.info == nil || !n.info.CanGrow() {
+	if n.info == nil || !n.info.CanGrow() && !n.scalingUp {
 		return 0
 	}
 	return n.info.Grows.Timeout()
 }
+
+// isExhausted reports whether the pool has an autoscaler that has recently failed to add a node.
+func (n *node) isExhausted() bool { return n.info != nil && n.info.Grows != nil && !n.info.CanGrow() }
 
 // podClass is the node requirements of a pod, other than resources.
 type podClass struct {
@@ -96,9 +104,12 @@ func newNodeSnapshot(in Input) *nodeSnapshot {
 		b.byName[n.Name] = i
 		if b.nodes[i].peer != Home {
 			b.addVirtual(&b.nodes[i])
-		} else if b.nodes[i].unavailable == "" {
+			continue
+		}
+		if b.nodes[i].unavailable == "" {
 			b.home = append(b.home, i)
 		}
+		b.joining = b.joining || isJoining(n, in.Now)
 	}
 	slices.SortStableFunc(b.virtual, func(a, c *node) int { return cmp.Or(cmp.Compare(a.peer, c.peer), cmp.Compare(a.order(), c.order())) })
 	for i, n := range b.virtual {

@@ -84,6 +84,9 @@ func (h *hosts) fits(s *podShape) bool {
 	return h == nil || h.newNode != nil && h.newNode.firstInsufficient(s.requests) < 0 || h.find(s) >= 0
 }
 
+// hasExistingNode reports whether a shape is known to need no new node behind a virtual node that has capacity for it.
+func (n *node) hasExistingNode(s *podShape) bool { return n.hosts == nil || n.hosts.find(s) >= 0 }
+
 // reserve takes a shape from an existing node, if one fits. New nodes are not tracked: only the sum limits them.
 func (h *hosts) reserve(s *podShape) {
 	if h == nil {
@@ -180,12 +183,15 @@ func (b *nodeSnapshot) sizeGap(n *node, requests vector) string {
 func (p *pass) insufficientReason(n *node, b *batch) string {
 	resources, free := p.snapshot.resources, p.capacity.free[n.index]
 	name := n.place
+	if n.isHeldFrom(b.pods[0]) {
+		return name + " keeps its capacity for a pod with a higher priority"
+	}
 	if n.info != nil {
-		if n.info.ExhaustedUntil != nil {
+		if n.isExhausted() {
 			name += " is exhausted and"
 		}
 		for _, c := range b.pods {
-			if gap := p.snapshot.sizeGap(n, c.shape.requests); gap != "" && n.info.ExhaustedUntil == nil {
+			if gap := p.snapshot.sizeGap(n, c.shape.requests); gap != "" && !n.isExhausted() {
 				return gap
 			}
 		}

@@ -147,15 +147,8 @@ func (p *pass) bringHome(r *policyState, inProgress *returnsInProgress, observed
 	if len(candidates) == 0 {
 		return
 	}
-	fitting, why := 0, ""
-	if rejected != nil {
-		p.requeueAt(until)
-		why = rejected.Name + " was recently unschedulable at home"
-	} else {
-		fitting, why = p.countFitting(r, candidates, observed)
-	}
-	stable := p.recordFitting(r, fitting)
-	r.state.Returnable = min(stable, fitting)
+	p.requeueAt(until)
+	fitting, why := p.countReturnable(r, candidates, rejected, observed)
 	h := &returnPlanner{
 		pass: p, policy: r, slots: r.maxConcurrent - inProgress.inFlight, stable: r.state.Returnable, used: slices.Clone(r.homeUsage),
 	}
@@ -178,6 +171,37 @@ func (p *pass) bringHome(r *policyState, inProgress *returnsInProgress, observed
 	if r.state.Returning == 0 {
 		r.state.Held = p.heldReason(r, h, fitting, why)
 	}
+}
+
+// countReturnable sets how many pods of a policy may come home now. It returns how many fit, and why the first that does
+// not fit fails. rejected is a pod that was recently unschedulable, or nil.
+func (p *pass) countReturnable(r *policyState, candidates []*candidatePod, rejected *candidatePod, observed *freeCapacity) (fitting int, why string) {
+	if rejected != nil {
+		why = rejected.Name + " was recently unschedulable at home"
+	} else {
+		fitting, why = p.countFitting(r, candidates, observed, r.headroom)
+	}
+	stable, next := p.recordFitting(r.key(), r.stabilization, fitting)
+	r.state.Returnable = min(fitting, stable)
+	p.requeueAt(next)
+	if r.Burst.ComeHome.HeadroomPercent != nil {
+		return fitting, why
+	}
+	// The default headroom only delays a return. Otherwise one pod could keep a node in the peer for ever.
+	tight, window := fitting, headroomWindows*r.stabilization
+	if rejected == nil && fitting < len(candidates) {
+		tight, _ = p.countFitting(r, candidates, observed, 0)
+	}
+	stable, next = p.recordFitting(r.key()+" without headroom", window, tight)
+	if stable = min(tight, stable); stable > r.state.Returnable {
+		r.state.Returnable, r.headroom = stable, 0
+		return tight, why
+	}
+	if tight > fitting {
+		p.requeueAt(next)
+		why += fmt.Sprintf(" until pods have fit for %s", window)
+	}
+	return fitting, why
 }
 
 // returnPlanner chooses the pods of one policy that come home in one pass.
@@ -303,10 +327,10 @@ func (r *policyState) placeRanks() func(*node) int {
 }
 
 // countFitting returns how many of the pods fit at home together, and why the first that does not fit fails.
-func (p *pass) countFitting(r *policyState, candidates []*candidatePod, observed *freeCapacity) (n int, why string) {
+func (p *pass) countFitting(r *policyState, candidates []*candidatePod, observed *freeCapacity, headroom int64) (n int, why string) {
 	sim, used := observed.clone(), slices.Clone(r.homeUsage)
 	for _, c := range candidates {
-		nodeIndex, reason := p.fitReplacement(sim, used, c, r.headroom)
+		nodeIndex, reason := p.fitReplacement(sim, used, c, headroom)
 		if nodeIndex < 0 {
 			why = cmp.Or(why, reason)
 			continue

@@ -5,23 +5,22 @@ import (
 	"time"
 )
 
-// recordFitting records how many pods of a policy fit at home now, and returns how many did for the whole stabilization
-// window.
-func (p *pass) recordFitting(r *policyState, fitting int) (stable int) {
-	samples := addSample(p.in.History.Room[r.key()], Sample{p.in.Now, fitting})
-	windowStart := p.in.Now.Add(-r.stabilization)
+// recordFitting records in History.Room how many pods fit at home now, and returns how many did for a whole window,
+// and when that number grows without a change, if it does.
+func (p *pass) recordFitting(key string, window time.Duration, fitting int) (stable int, next time.Time) {
+	samples := addSample(p.in.History.Room[key], Sample{p.in.Now, fitting})
+	windowStart := p.in.Now.Add(-window)
 	for len(samples) > 1 && !samples[1].At.After(windowStart) {
 		samples = samples[1:]
 	}
-	p.out.History.Room[r.key()] = samples
+	p.out.History.Room[key] = samples
 	for _, s := range samples {
 		if s.At.After(windowStart) && s.Count > stable {
-			p.requeueAt(s.At.Add(r.stabilization))
-			break
+			return stable, s.At.Add(window)
 		}
 		stable = s.Count
 	}
-	return stable
+	return stable, time.Time{}
 }
 
 // updateReturnBackoff evaluates the last time that pods of a policy came home. If a pod became unschedulable soon

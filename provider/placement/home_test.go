@@ -55,7 +55,8 @@ func TestDecide_ComeHome(t *testing.T) {
 		"headroom": {
 			history: stable, pods: []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", on("own-a")),
 				newPod("db-1", on("own-a"), requesting("cpu", "6"))},
-			state: State{Held: "there is no capacity at home: 10% of home's cpu must stay free"},
+			state: State{Held: "there is no capacity at home: 10% of home's cpu must stay free until pods have fit for 30m0s"},
+			next:  30 * time.Minute,
 		},
 		"less headroom": {
 			burst:   v1alpha1.Burst{ComeHome: v1alpha1.ComeHome{HeadroomPercent: new(int32(0))}},

@@ -28,6 +28,7 @@ const (
 	ReasonWithGroup       = "WithGroup"       // Overflow, Admit: the pod follows the other pods of its group
 	ReasonWaitingForGroup = "WaitingForGroup" // Wait: the pod's group is incomplete, or has no capacity where it is
 	ReasonNoNodeInPeer    = "NoNodeInPeer"    // TakeBack: the pod's twin is unschedulable, was refused or cannot start
+	ReasonPreempted       = "Preempted"       // Preempt: a pod with a higher priority gets no node in the same pool
 	ReasonRepatriated     = "Repatriated"     // ComeHome: a user requested it
 
 	ReasonWaitingForTransfer = "WaitingForTransfer" // Wait: a VolumeTransfer is switching the volume of a PVC
@@ -110,7 +111,9 @@ func (p *pass) decideGated(c *candidatePod) {
 		p.admit(c, ReasonNoPeerHasRoom, why+", but no peer can run it: "+conflicts)
 		return
 	}
-	p.send(newBatch(c), ReasonOverThreshold, why)
+	b := newBatch(c)
+	b.stranded = true
+	p.send(b, ReasonOverThreshold, why)
 }
 
 func (p *pass) admit(c *candidatePod, reason, message string) {
@@ -130,21 +133,7 @@ func (p *pass) overflow(c *candidatePod) {
 	if cond == nil || c.Volumes.Constraint == volumes.Unknown {
 		return
 	}
-	since := cond.LastTransitionTime.Time
-	due := since.Add(c.policy.after)
-	if n := len(c.attempts); n > 0 {
-		if last := c.attempts[n-1].At; last.After(since) {
-			since = last
-		}
-		// Back off after each round in which every place was tried.
-		due = since.Add(c.policy.after << min(n/max(1, len(c.policy.places)), maxBackoffDoublings))
-		if c.reserved != nil { // with a short after, the pod would tolerate all places before the scheduler has tried one
-			due = later(due, c.attempts[n-1].At.Add(schedulerBackoff))
-		}
-	} else if c.policy.Burst.ClusterAutoscaler == v1alpha1.AutoscalerFirst && !c.ScaleUpRefused {
-		due = later(due, since.Add(c.policy.autoscalerWait))
-	}
-	if p.in.Now.Before(due) {
+	if due := p.overflowDue(c, cond); p.in.Now.Before(due) {
 		p.requeueAt(due)
 		return
 	}
@@ -159,6 +148,7 @@ func (p *pass) overflow(c *candidatePod) {
 		return
 	}
 	b, detail := newBatch(c), trimSchedulerMessage(cond.Message)
+	b.stranded = true
 	n, message := p.choose(b)
 	if n == nil && c.reserved != nil && len(c.attempts) > 0 {
 		if due := c.attempts[len(c.attempts)-1].At.Add(schedulerTimeout); p.in.Now.Before(due) {
@@ -172,6 +162,30 @@ func (p *pass) overflow(c *candidatePod) {
 	}
 	p.sendTo(b, n, ReasonNoRoomAtHome, fmt.Sprintf("unschedulable at home for %s: %s. %s",
 		p.in.Now.Sub(cond.LastTransitionTime.Time).Round(time.Second), detail, message))
+}
+
+// overflowDue returns when an unschedulable pod is sent to its next place.
+func (p *pass) overflowDue(c *candidatePod, cond *corev1.PodCondition) time.Time {
+	since := cond.LastTransitionTime.Time
+	due := since.Add(c.policy.after)
+	if n := len(c.attempts); n > 0 {
+		if last := c.attempts[n-1].At; last.After(since) {
+			since = last
+		}
+		// Back off after each round in which every place was tried.
+		due = since.Add(c.policy.after << min(n/max(1, len(c.policy.places)), maxBackoffDoublings))
+		if c.Status.NominatedNodeName != "" { // its victims are terminating
+			due = later(due, c.attempts[n-1].At.Add(preemptionTimeout))
+		}
+		if c.reserved != nil { // with a short after, the pod would tolerate all places before the scheduler has tried one
+			due = later(due, c.attempts[n-1].At.Add(schedulerBackoff))
+		}
+	} else if c.policy.Burst.ClusterAutoscaler == v1alpha1.AutoscalerFirst && !c.ScaleUpRefused {
+		due = later(due, since.Add(c.policy.autoscalerWait))
+	} else if p.in.Now.Before(due) && p.skipsWait(c) {
+		return time.Time{}
+	}
+	return due
 }
 
 func later(a, b time.Time) time.Time {
@@ -207,6 +221,7 @@ func (p *pass) send(b *batch, reason, why string) {
 func (p *pass) refuse(b *batch, why, refusals string) {
 	for _, c := range b.pods {
 		c.policy.recordWait(refusals)
+		c.policy.state.Stalled++
 		p.decide(c, Wait, nil, ReasonNoPeerHasRoom, why+". "+refusals)
 	}
 }

@@ -28,26 +28,39 @@ func priceOf(n *corev1.Node) price {
 	return price{value: math.Inf(1)}
 }
 
+// refusalKey identifies the pods for which a refusal holds.
+type refusalKey struct {
+	shape                *podShape
+	stranded, mayPreempt bool
+}
+
 // choose returns the virtual node for a batch, and a message that explains the choice. If no place accepts the batch,
 // the node is nil and the message has the reasons.
 func (p *pass) choose(b *batch) (*node, string) {
 	c := b.pods[0]
 	r := c.policy
+	key := refusalKey{c.shape, b.stranded, c.mayPreempt()}
 	cacheable := len(b.pods) == 1 && len(c.attempts) == 0 && !c.constrained && b.only == nil
-	if why, refused := r.refused[c.shape]; refused && cacheable {
+	if why, refused := r.refused[key]; refused && cacheable {
 		return nil, why
 	}
-	options := p.options(b)
+	options, lastChoice := p.options(b), ""
+	if len(options) == 0 && b.stranded {
+		options, lastChoice = p.lastChoices(b)
+	}
 	if len(options) == 0 {
 		message := p.explainRefusals(b)
 		if cacheable {
-			r.refused[c.shape] = message // capacity only shrinks, so it applies to all pods of this shape
+			r.refused[key] = message // capacity and priority only fall, so it applies to all later pods of this shape
 		}
 		return nil, message
 	}
 	options = withoutUnlessAll(options, func(o *place) bool { return p.wasTakenBack(c, o.node) })
 	options = withoutUnlessAll(options, func(o *place) bool { return p.isFailing(r, o.node) })
 	best, how := r.best(c, options)
+	if lastChoice != "" {
+		return best.node, fmt.Sprintf("No peer has capacity. Sent to %s, %s", best.node.place, lastChoice)
+	}
 	kind := "peer"
 	if slices.ContainsFunc(options, func(o *place) bool { return o.node.place != o.node.peer }) {
 		kind = "pool"

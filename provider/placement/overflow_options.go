@@ -14,6 +14,8 @@ type batch struct {
 	total  vector
 	shares []share // the parts of total that count against each policy's limits
 	only   *node   // if set, no other place is considered
+	// stranded is true for a single pod that would otherwise stay pending, so that it may take a last choice.
+	stranded bool
 }
 
 type share struct {
@@ -69,15 +71,37 @@ func (p *pass) exclusion(b *batch, n *node) string {
 
 // options returns the places that accept a batch now, in the policy's order.
 func (p *pass) options(b *batch) []*place {
+	return p.optionsWhere(b, func(n *node) bool {
+		return p.capacity.free[n.index].firstInsufficient(b.total) < 0 && n.hosts.fitsAll(b.pods)
+	})
+}
+
+// optionsWhere is options with another test for capacity.
+func (p *pass) optionsWhere(b *batch, hasCapacity func(*node) bool) []*place {
 	allowed := p.allowed(b)
 	tried := b.pods[0].triedAmong(allowed)
 	return slices.DeleteFunc(allowed, func(o *place) bool {
-		if p.capacity.free[o.node.index].firstInsufficient(b.total) >= 0 || tried(o.node) {
+		if !hasCapacity(o.node) || tried(o.node) || o.node.isHeldFrom(b.pods[0]) {
 			return true
 		}
 		unit, _ := b.overLimit(o.node)
-		return unit >= 0 || !o.node.hosts.fitsAll(b.pods)
+		return unit >= 0
 	})
+}
+
+// lastChoices returns the places for a stranded pod that has no options, and what they have in common: an exhausted pool
+// may get a node after all, and otherwise the pod can preempt others.
+func (p *pass) lastChoices(b *batch) (_ []*place, why string) {
+	c := b.pods[0]
+	fitsOneNode := func(n *node) bool { return n.largest.firstInsufficient(c.shape.requests) < 0 }
+	exhausted := p.optionsWhere(b, func(n *node) bool {
+		return n.isExhausted() && fitsOneNode(n) && p.capacity.free[n.index].firstInsufficient(b.total) < 0
+	})
+	if len(exhausted) > 0 {
+		return exhausted, "which is exhausted, but may still add a node"
+	}
+	return p.optionsWhere(b, func(n *node) bool { return fitsOneNode(n) && p.fitsByPreemption(c, n) }),
+		"where it can preempt pods with a lower priority"
 }
 
 // overLimit returns the first resource of which a batch would exceed a policy's limit for a node's peer, or -1.

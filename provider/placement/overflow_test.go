@@ -369,7 +369,7 @@ func TestDecide_States(t *testing.T) {
 		},
 	})
 	want := []State{{
-		Home: 1, Peers: map[string]int{"west": 3}, Pending: 3,
+		Home: 1, Peers: map[string]int{"west": 3}, Pending: 3, Stalled: 2,
 		Waiting: "2 pods wait. No peer accepts it: west has no capacity for cpu 1 (cpu 0 free)",
 		Held:    "there is no capacity at home: web-4 was recently unschedulable at home",
 	}}

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -27,6 +29,7 @@ type simulatedPool struct {
 	upTo       int64         // 0 if the pool does not grow
 	stock      int           // how many nodes can exist
 	boot       time.Duration // how long new nodes take
+	silent     bool          // its autoscaler writes no Events
 	lag        int           // the capacity is published every lag seconds
 
 	node           *corev1.Node
@@ -36,7 +39,6 @@ type simulatedPool struct {
 	triggered      map[*Pod]bool
 	ready, joined  time.Time // when the ordered nodes join, and when the last ones did
 	exhaustedUntil time.Time
-	exhaustions    int
 }
 
 func (s *simulation) addPool(pool *simulatedPool) {
@@ -51,7 +53,7 @@ func (s *simulation) provide(pool *simulatedPool) {
 		if p.Annotations[v1alpha1.AnnotationTakeBack] == "" && p.Labels[v1alpha1.LabelMoving] == "" {
 			continue
 		}
-		if pool.upTo > 0 && pool.exhaustions == 0 && s.now.Sub(since) < simulatedStartsWithin {
+		if !pool.silent && !pool.ready.IsZero() && !refused(p) {
 			s.t.Errorf("%s left pool %s after %s, while its node was starting", p.Name, pool.name, s.now.Sub(since))
 		}
 		s.remove(p)
@@ -65,10 +67,32 @@ func (s *simulation) provide(pool *simulatedPool) {
 	}
 	if pool.upTo > 0 {
 		pool.autoscale(s.now)
+		s.reportScaleUp(pool)
 	}
 	if s.now.Unix()%int64(pool.lag) == 0 {
 		if n := pool.publish(s.now); n.Annotations[v1alpha1.AnnotationCapacity] != pool.node.Annotations[v1alpha1.AnnotationCapacity] {
 			*pool.node, s.changed = *n, true
+		}
+	}
+}
+
+func refused(p *Pod) bool { return pendingTwin(p.Pod).Message == string(autoscaler.ScaleUpRefused) }
+
+// reportScaleUp tells all waiting pods if the stock is used up. Like Karpenter, it tells only some about a new node.
+func (s *simulation) reportScaleUp(pool *simulatedPool) {
+	for _, p := range s.pods {
+		if _, waiting := pool.waiting[p]; !waiting || pool.silent || pool.ready.IsZero() && pool.hosts < pool.stock {
+			continue
+		}
+		message := string(autoscaler.ScaleUpRefused)
+		if !pool.ready.IsZero() {
+			message = string(autoscaler.ScaleUpTriggered)
+		}
+		if pendingTwin(p.Pod).Message != message {
+			s.updatePod(p, func(p *corev1.Pod) { pendingTwin(p).Message = message })
+		}
+		if !pool.ready.IsZero() {
+			return
 		}
 	}
 }
@@ -111,7 +135,6 @@ func (pool *simulatedPool) autoscale(now time.Time) {
 	for p, since := range pool.waiting {
 		if !pool.triggered[p] && now.Sub(later(since, pool.joined)) >= simulatedStartsWithin {
 			pool.triggered[p], pool.exhaustedUntil = true, now.Add(simulatedExhaustion)
-			pool.exhaustions++
 		}
 	}
 }
@@ -128,7 +151,7 @@ func (pool *simulatedPool) publish(now time.Time) *corev1.Node {
 	if c.CanGrow() {
 		return poolNode(pool.peer, pool.name, fmt.Sprint(pool.upTo), pool.order, c)
 	}
-	c.ScheduledPods = int32(len(pool.twins))
+	c.ScheduledPods, offer = int32(len(pool.twins)), cmp.Or(pool.upTo, offer)
 	for _, free := range slices.Backward(slices.Sorted(slices.Values(pool.free()))) {
 		c.FreeNodes = append(c.FreeNodes, v1alpha1.FreeNodes{Count: 1, Free: resourceList("cpu", fmt.Sprint(free))})
 	}
@@ -139,7 +162,7 @@ func (pool *simulatedPool) publish(now time.Time) *corev1.Node {
 // circles, and afterwards all come home and the pools are empty.
 func TestSimulation_Pools(t *testing.T) {
 	start := uint64(time.Now().UnixNano())
-	var exhaustions, takenBack int
+	var takenBack int
 	for seed := start; seed < start+24; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 3))
@@ -148,19 +171,24 @@ func TestSimulation_Pools(t *testing.T) {
 			s := newSimulation(t, "40", other)
 			burst := v1alpha1.Burst{After: durationOf(time.Duration(rng.IntN(2)) * defaultAfter)}
 			s.nodes, s.policies = s.nodes[:2], []Policy{newPolicy(burst, "cloud", "west")}
+			silent, within := rng.IntN(3) == 0, 6*time.Minute
+			if silent {
+				within = 20 * time.Minute
+			}
 			for i, name := range []string{"spot", "demand"} {
-				s.addPool(&simulatedPool{peer: "cloud", name: name, order: i, upTo: 8 + rng.Int64N(30), stock: rng.IntN(8),
+				s.addPool(&simulatedPool{peer: "cloud", name: name, order: i, upTo: 8 + rng.Int64N(30), stock: rng.IntN(8), silent: silent,
 					boot: time.Duration(10+rng.IntN(70)) * time.Second, lag: 1 + rng.IntN(3)})
 			}
 			s.addPool(&simulatedPool{peer: "west", name: "fixed", hosts: 24, lag: 1 + rng.IntN(3)})
 			s.run(10*time.Second, nil)
 			s.sets = append(append(s.sets, huge), sets...)
-			s.run(20*time.Minute, nil)
+			s.run(within, nil)
 			for _, set := range sets {
 				if s.ready(set) != set.replicas {
 					t.Errorf("%d of %d pods of %s are Ready", s.ready(set), set.replicas, set.name)
 				}
 			}
+			s.run(20*time.Minute, nil)
 			if limit := 2 * (sets[0].replicas + sets[1].replicas); s.takenBack > limit || len(s.cameHome) > 0 {
 				t.Errorf("%d pods were taken back and %d moved, want at most %d and 0", s.takenBack, len(s.cameHome), limit)
 			}
@@ -174,11 +202,11 @@ func TestSimulation_Pools(t *testing.T) {
 			if n := s.pools[0].hosts + s.pools[1].hosts; n > 0 {
 				t.Errorf("the growing pools still have %d nodes", n)
 			}
-			exhaustions, takenBack = exhaustions+s.pools[0].exhaustions, takenBack+s.takenBack
+			takenBack += s.takenBack
 		})
 	}
-	if exhaustions == 0 || takenBack == 0 {
-		t.Errorf("%d exhaustions and %d take-backs: nothing is tested", exhaustions, takenBack)
+	if takenBack == 0 {
+		t.Error("no pod was taken back: nothing is tested")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -43,7 +44,7 @@ func growing(cpu string) v1alpha1.PoolCapacity {
 }
 
 func exhausted(cpu string) v1alpha1.PoolCapacity {
-	return v1alpha1.PoolCapacity{Grows: growing(cpu).Grows, ExhaustedUntil: &metav1.Time{Time: noon().Add(time.Minute)}}
+	return v1alpha1.PoolCapacity{LargestNode: resourceList("cpu", cpu), Grows: growing(cpu).Grows, ExhaustedUntil: &metav1.Time{Time: noon().Add(time.Minute)}}
 }
 
 // cloud returns the pools a, b and so on of the peer cloud, which each offer 40 CPUs.
@@ -75,6 +76,10 @@ func hanging(peer, pool string, ago time.Duration) podOption {
 		p.Spec.NodeName, p.Status.Conditions = "spillway-"+peer+"."+pool, []corev1.PodCondition{twinUnschedulable(noon().Add(-ago))}
 	}
 }
+
+// nodeStarting and noNewNode add what the provider's autoscaler says to a hanging pod.
+func nodeStarting(p *Pod) { p.Status.Conditions[0].Message = string(autoscaler.ScaleUpTriggered) }
+func noNewNode(p *Pod)    { p.Status.Conditions[0].Message = string(autoscaler.ScaleUpRefused) }
 
 func inGroup(name string, size int) podOption {
 	return func(p *Pod) { p.Group, p.GroupSize = name, size }
@@ -215,7 +220,7 @@ func TestDecide_SendsOnlyWhatFits(t *testing.T) {
 			want: "1 Wait", says: gap},
 		"a provider that publishes only the sum": {nodes: []*corev1.Node{virtualNode("cloud", "40")},
 			pods: replicas("web", 2, pending, cpu("20")), want: "2 Overflow cloud"},
-		"exhausted": {nodes: cloud(exhausted("8")), pods: replicas("web", 1, pending), want: "1 Wait",
+		"exhausted": {nodes: cloud(exhausted("8")), pods: replicas("web", 1, pending, cpu("9")), want: "1 Wait",
 			says: "pool a of cloud is exhausted"},
 		"oversized pods do not block others": {nodes: cloud(withFree(10, "4")),
 			pods: append(replicas("large", 5, pending, cpu("8")), replicas("small", 10, pending, cpu("2"))...),
@@ -302,7 +307,7 @@ func TestDecide_RestrictedPodsLeaveTheirPool(t *testing.T) {
 }
 
 func TestDecide_WaitMessageIsStable(t *testing.T) {
-	in := Input{Now: noon(), Nodes: cloud(exhausted("4")), Pods: replicas("web", 1, unschedulableFor(time.Minute)),
+	in := Input{Now: noon(), Nodes: cloud(exhausted("4")), Pods: replicas("web", 1, unschedulableFor(time.Minute), requesting("cpu", "5")),
 		Policies: []Policy{newPolicy(v1alpha1.Burst{}, "cloud")}}
 	first := formatDecisions(Decide(in).Decisions)
 	in.Now = in.Now.Add(5 * time.Second)

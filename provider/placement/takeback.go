@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -50,6 +51,14 @@ func HasPendingTwin(pod *corev1.Pod) bool { return pendingTwin(pod) != nil }
 
 func (c *candidatePod) pendingTwin() *corev1.PodCondition { return pendingTwin(c.Pod.Pod) }
 
+// scaleUp returns what the provider's autoscaler has said about the pod's unschedulable twin.
+func (c *candidatePod) scaleUp() autoscaler.ScaleUp {
+	if cond := c.pendingTwin(); cond != nil && cond.Reason == v1alpha1.ReasonTwinUnschedulable {
+		return autoscaler.ParseScaleUp(cond.Message)
+	}
+	return ""
+}
+
 // isTakenBack reports whether the pod is about to be deleted because of an earlier TakeBack.
 func (c *candidatePod) isTakenBack() bool {
 	_, found := c.Annotations[v1alpha1.AnnotationTakeBack]
@@ -88,13 +97,15 @@ func toleratesVirtualNodes(pod *corev1.Pod) bool {
 // takeBackKey returns the key of History.TakenBack for a pod's controller and a virtual node.
 func takeBackKey(c *candidatePod, n *node) string { return string(c.owner()) + " " + n.Name }
 
-// wasTakenBack reports whether pods of the same controller were recently taken back from a virtual node.
+// wasTakenBack reports whether pods of the same controller were recently taken back from a virtual node, or are due
+// to be.
 func (p *pass) wasTakenBack(c *candidatePod, n *node) bool {
-	if len(p.takenBack) == 0 {
+	if len(p.takenBack)+len(p.overdue) == 0 {
 		return false
 	}
-	last, found := p.takenBack[takeBackKey(c, n)]
-	return found && p.in.Now.Sub(last.Last) < failingPeerBackoff
+	key := takeBackKey(c, n)
+	last, found := p.takenBack[key]
+	return found && p.in.Now.Sub(last.Last) < failingPeerBackoff || p.overdue[key]
 }
 
 // loadTakeBacks expires the records of earlier take-backs, and restores those of pods that are still being deleted.
@@ -110,8 +121,13 @@ func (p *pass) loadTakeBacks() {
 		} else if c.isTakenBack() {
 			p.takenBack[key] = Return{Last: p.in.Now}
 		}
-		if c.pendingTwin() != nil && !p.in.Now.Before(takeBackDue(c, 0)) {
-			p.overdue[key] = true
+		if c.pendingTwin() == nil {
+			continue
+		}
+		if due := takeBackDue(c, 0, false); p.in.Now.Before(due) {
+			p.requeueAt(due)
+		} else if p.overdue[key] = true; c.policy != nil {
+			c.policy.state.Stalled++
 		}
 	}
 	for key, last := range p.in.History.TakenBack {
@@ -121,15 +137,21 @@ func (p *pass) loadTakeBacks() {
 	}
 }
 
-// takeBackDue returns when a pod with a pending twin has waited long enough. Only an unschedulable twin waits for
-// a new node.
-func takeBackDue(c *candidatePod, doublings int) time.Time {
+// takeBackDue returns when a pod with a pending twin has waited long enough. toExisting is true if its replacement
+// would need no new node.
+//
+// Karpenter rate-limits its Events about new nodes, and the cluster autoscaler writes none for pods that fit a node which
+// is starting. So such an Event counts for all twins of the pool.
+func takeBackDue(c *candidatePod, doublings int, toExisting bool) time.Time {
 	cond := c.pendingTwin()
 	due := later(cond.LastTransitionTime.Time, boundSince(c.Pod.Pod)).Add(takeBackTimeout << doublings)
-	if cond.Reason == v1alpha1.ReasonTwinUnschedulable {
-		due = due.Add(c.node.startsWithin())
+	switch {
+	case c.scaleUp() == autoscaler.ScaleUpRefused:
+		return due.Add(-takeBackTimeout)
+	case cond.Reason != v1alpha1.ReasonTwinUnschedulable, toExisting && !c.node.scalingUp:
+		return due
 	}
-	return due
+	return due.Add(c.node.startsWithin())
 }
 
 // repeats returns how often in a row the replacements of pods that were taken back have ended up on c's node again.
@@ -152,20 +174,20 @@ func (p *pass) takeBack(homeless []*candidatePod) {
 	for _, last := range p.takenBack {
 		resume = later(resume, last.Last.Add(takeBackInterval))
 	}
-	if p.in.Now.Before(resume) {
+	if p.takeBackPaused = p.in.Now.Before(resume); p.takeBackPaused {
 		p.requeueAt(resume)
 		return
 	}
 	for _, c := range homeless {
 		if c.location == unscheduled && c.group == nil && (c.policy != nil || c.Steered) {
-			p.reserveInPeer([]*candidatePod{c}, nil)
+			p.reserveInPeer([]*candidatePod{c}, nil, false)
 		}
 	}
 	for _, pods := range marked {
-		p.reserveReplacements(pods)
+		p.reserveReplacements(pods, false)
 	}
 	for _, pods := range due {
-		if to := p.reserveReplacements(pods); to != "" {
+		if to := p.reserveReplacements(pods, !p.isDue(pods, false)); to != "" {
 			p.decideTakeBack(pods, to+" has capacity")
 		}
 	}
@@ -190,7 +212,7 @@ func (p *pass) takeBackCandidates() (marked, due [][]*candidatePod) {
 		if slices.ContainsFunc(pods, (*candidatePod).isTakenBack) {
 			marked = append(marked, pods)
 			p.decideTakeBack(pods, "its group is being taken back")
-		} else if p.isDue(pods) {
+		} else if p.isDue(pods, true) {
 			due = append(due, pods)
 		}
 	}
@@ -199,7 +221,7 @@ func (p *pass) takeBackCandidates() (marked, due [][]*candidatePod) {
 
 // isDue reports whether some of the pods are bound, and all of those have waited long enough. The state of a twin is
 // unknown while its virtual node is not Ready.
-func (p *pass) isDue(pods []*candidatePod) bool {
+func (p *pass) isDue(pods []*candidatePod, toExisting bool) bool {
 	var due time.Time
 	for _, c := range pods {
 		if c.location == gated {
@@ -209,7 +231,7 @@ func (p *pass) isDue(pods []*candidatePod) bool {
 		if ready == nil {
 			return false
 		}
-		due = later(due, later(takeBackDue(c, p.repeats(c)), ready.LastTransitionTime.Add(takeBackTimeout)))
+		due = later(due, later(takeBackDue(c, p.repeats(c), toExisting), ready.LastTransitionTime.Add(takeBackTimeout)))
 	}
 	p.requeueAt(due)
 	return !due.IsZero() && !p.in.Now.Before(due)
@@ -221,6 +243,9 @@ func (p *pass) decideTakeBack(pods []*candidatePod, why string) {
 			continue
 		}
 		problem := pendingProblem(c.pendingTwin().Reason)
+		if c.leaving = true; c.scaleUp() == autoscaler.ScaleUpRefused {
+			problem = "cannot add a node for it"
+		}
 		key, repeats := takeBackKey(c, c.node), p.repeats(c)
 		p.takenNow[key] = Return{Last: p.in.Now, Failed: max(repeats, p.takenNow[key].Failed)}
 		p.decide(c, TakeBack, c.node, ReasonNoNodeInPeer, fmt.Sprintf("taken back: %s %s, and %s", c.node.place, problem, why))
@@ -228,8 +253,8 @@ func (p *pass) decideTakeBack(pods []*candidatePod, why string) {
 }
 
 // reserveReplacements reserves capacity for the replacements of pods, all at home or all in one other place. It returns
-// the name of that place, or "" if there is none.
-func (p *pass) reserveReplacements(pods []*candidatePod) string {
+// the name of that place, or "" if there is none. With onlyExisting, it skips places that would have to add a node.
+func (p *pass) reserveReplacements(pods []*candidatePod, onlyExisting bool) string {
 	var from *candidatePod
 	replacements := make([]*candidatePod, 0, len(pods))
 	for _, c := range pods {
@@ -251,7 +276,7 @@ func (p *pass) reserveReplacements(pods []*candidatePod) string {
 		p.reserveAllAtHome(replacements) {
 		return "home"
 	}
-	if n := p.reserveInPeer(replacements, from); n != nil {
+	if n := p.reserveInPeer(replacements, from, onlyExisting); n != nil {
 		return n.place
 	}
 	chargeSource(1)
@@ -283,12 +308,14 @@ func (p *pass) reserveAllAtHome(pods []*candidatePod) bool {
 
 // reserveInPeer reserves capacity for all pods or none on a virtual node, and returns it. If they replace the pod from, it
 // skips the nodes on which the twins of that pod's controller get no node either.
-func (p *pass) reserveInPeer(pods []*candidatePod, from *candidatePod) *node {
+func (p *pass) reserveInPeer(pods []*candidatePod, from *candidatePod, onlyExisting bool) *node {
 	c := pods[0]
 	if slices.ContainsFunc(pods, func(o *candidatePod) bool { return o.KeptAtHome != "" }) {
 		return nil
 	}
-	skip := func(n *node) bool { return from != nil && (n == from.node || p.hasFailed(from, n)) }
+	skip := func(n *node) bool {
+		return from != nil && (n == from.node || p.hasFailed(from, n)) || onlyExisting && !n.hasExistingNode(c.shape)
+	}
 	if c.policy == nil {
 		return p.virtualNodeFor(c, func(n *node) bool { return !skip(n) })
 	}

@@ -3,6 +3,7 @@ package placer
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -51,6 +52,7 @@ type burstController struct {
 	autoscaler   scaleUpRefusals
 	obstacles    *checkedMover // may be nil
 	statuses     *statusWriter
+	stalled      atomic.Pointer[map[string]int] // by policy; also read by scrapes
 }
 
 // pendingWrite is the resourceVersion that a pod had before a write, and the time of the write.
@@ -83,6 +85,7 @@ func newBurstController(cfg Config, policies func(namespace string) client.Polic
 // run reconciles after every change until ctx is done.
 func (b *burstController) run(ctx context.Context) {
 	defer b.cfg.Policies.Notify(func(string) { b.changed.notify() })()
+	defer scraped.Add(b.collectMetrics)()
 	b.changed.notify()
 	var next time.Time
 	for b.waitForChange(ctx, next) && b.sleep(ctx, b.pause) {
@@ -228,10 +231,13 @@ func (b *burstController) sweepReleased(ctx context.Context, w *requeue) {
 func (b *burstController) updateStatuses(ctx context.Context, g *burstInput, states []placement.State, w *requeue) {
 	now := b.cfg.Clock.Now()
 	b.statuses.retain(g.policies, g.others)
+	stalled := make(map[string]int, len(states))
+	defer b.stalled.Store(&stalled)
 	for i, p := range g.policies {
 		if i >= len(states) {
 			break
 		}
+		stalled[p.Namespace+"/"+p.Name] = states[i].Stalled
 		requeueAt, err := b.statuses.write(ctx, p, burstConditions(states[i], g.closed[i]), now)
 		b.handleStatusError(p.Namespace, p.Name, err, w)
 		w.at(requeueAt)

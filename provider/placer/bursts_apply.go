@@ -63,7 +63,7 @@ func (b *burstController) sortDecisions(decisions []placement.Decision, w *reque
 		}
 		d.Message = capitalize(d.Message)
 		switch d.Action {
-		case placement.Overflow, placement.Admit, placement.Bind, placement.Follow, placement.Replace:
+		case placement.Overflow, placement.Admit, placement.Bind, placement.Follow, placement.Replace, placement.Preempt:
 			writes = append(writes, d)
 		case placement.TakeBack:
 			if _, requested := d.Pod.Annotations[v1alpha1.AnnotationTakeBack]; !requested {
@@ -189,6 +189,8 @@ func (b *burstController) write(ctx context.Context, d placement.Decision, now t
 		return b.bind(ctx, d)
 	case placement.Replace:
 		return d.Pod, eviction.Evict(ctx, b.cfg.Client, d.Pod, &metav1.Preconditions{UID: &d.Pod.UID, ResourceVersion: &d.Pod.ResourceVersion})
+	case placement.Preempt:
+		return d.Pod, eviction.Evict(ctx, b.cfg.Client, d.Pod, &metav1.Preconditions{UID: &d.Pod.UID})
 	case placement.Admit:
 		change = admitPatch(d)
 	case placement.Follow:
@@ -231,6 +233,9 @@ func (b *burstController) report(d placement.Decision) {
 		decisionsTotal.WithLabelValues("admit", d.Peer).Inc()
 		b.cfg.Events.Event(d.Pod, corev1.EventTypeNormal, d.Reason, d.Message)
 	case placement.Replace:
+		b.cfg.Events.Event(d.Pod, corev1.EventTypeNormal, d.Reason, d.Message)
+	case placement.Preempt:
+		decisionsTotal.WithLabelValues("preempt", d.Peer).Inc()
 		b.cfg.Events.Event(d.Pod, corev1.EventTypeNormal, d.Reason, d.Message)
 	case placement.TakeBack:
 		decisionsTotal.WithLabelValues("take_back", d.Peer).Inc()

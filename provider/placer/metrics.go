@@ -5,6 +5,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/internal/runtime/metrics"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -14,8 +15,8 @@ var (
 	decisionsTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_placement_decisions_total",
 		Help: "Applied decisions for pending pods: overflow allows a pod in a peer, admit removes its scheduling gate, bind binds it " +
-			"to a virtual node for its pod affinity, take_back requests the replacement of a pod whose twin is unschedulable, refused or cannot start, wait records why " +
-			"it is pending. The peer is empty unless the pod goes to one or leaves one.",
+			"to a virtual node for its pod affinity, take_back requests the replacement of a pod whose twin is unschedulable, refused or cannot start, " +
+			"preempt evicts a pod for one with a higher priority, wait records why it is pending. The peer is empty unless the pod goes to one or leaves one.",
 		In: metrics.Controller, Labels: []string{"action", "peer"},
 	})
 	movesTotal = metrics.NewCounter(metrics.Spec{
@@ -43,6 +44,16 @@ var (
 
 	migrationCount = scrape.Gauge(metrics.Spec{
 		Name: "spillway_migrations", Help: "Migrations in the cluster, by phase.", In: metrics.Controller, Labels: []string{"phase"},
+	})
+
+	stalledPods = scrape.Gauge(metrics.Spec{
+		Name: "spillway_burst_stalled_pods",
+		Help: "Pods of a policy with when: Burst, given as NAMESPACE/NAME, that no place accepts, or whose twins have not started in time.",
+		In:   metrics.Controller, Labels: []string{"policy"},
+	})
+	poolExhausted = scrape.Gauge(metrics.Spec{
+		Name: "spillway_pool_exhausted", Help: "1 if a borrowed pool that grows has recently failed to add a node, 0 otherwise.",
+		In: metrics.Controller, Labels: []string{"peer", "pool"},
 	})
 
 	scraped = scrape.Register() // after all of the above are declared
@@ -95,5 +106,25 @@ func (m *migrationController) collectMetrics(s *metrics.Sink) {
 	}
 	for phase, n := range phases {
 		s.Set(migrationCount, float64(n), string(phase))
+	}
+}
+
+// collectMetrics reports the stalled pods of the last pass, and the exhausted pools.
+func (b *burstController) collectMetrics(s *metrics.Sink) {
+	stalled := b.stalled.Load()
+	if stalled == nil {
+		return
+	}
+	for policy, n := range *stalled {
+		s.Set(stalledPods, float64(n), policy)
+	}
+	pools := map[[2]string]bool{} // a pool has two nodes for a moment after borrow.pools is reordered
+	for _, node := range b.caches.Nodes() {
+		if info := nodepool.InfoOf(node); info != nil && info.Grows != nil {
+			pools[[2]string{node.Labels[v1alpha1.LabelPeer], node.Labels[v1alpha1.LabelPool]}] = !info.CanGrow()
+		}
+	}
+	for pool, exhausted := range pools {
+		s.Set(poolExhausted, metrics.FromBool(exhausted), pool[0], pool[1])
 	}
 }

@@ -166,7 +166,7 @@ func pendingCondition(local, twin *corev1.Pod, env Env) *corev1.PodCondition {
 	if now.IsZero() {
 		now = remote.LastTransitionTime.Time
 	}
-	message := LocalizeMessage(remote.Message, twin.Namespace, local.Namespace)
+	message := env.ScaleUp + LocalizeMessage(remote.Message, twin.Namespace, local.Namespace)
 	return new(notOffloadedCondition(local, v1alpha1.ReasonTwinUnschedulable, message, metav1.NewTime(now)))
 }
 

@@ -103,6 +103,16 @@ type Env struct {
 	// SandboxFailure is the last result of SandboxFailure for the pod's twin, if any.
 	SandboxFailure string
 
+	// ScaleUp begins the message about an unschedulable twin with what the peer's autoscaler has said about it, if anything.
+	ScaleUp string
+
+	// NodeLabels are the known labels of the virtual node.
+	NodeLabels map[string]string
+
+	// PoolHasLabel reports whether nodes of the pool have a label with one of the values, or with any if there are none. It
+	// may be nil.
+	PoolHasLabel func(key string, values []string) bool
+
 	// Terms are the provider's requirements for twins.
 	Terms Terms
 

@@ -109,7 +109,7 @@ func twinSpec(local *corev1.Pod, env Env) *corev1.PodSpec {
 	spec.PreemptionPolicy = nil
 	spec.Overhead = nil
 	spec.ReadinessGates = nil
-	spec.NodeSelector = platformSelector(spec.NodeSelector)
+	translateNodeRequirements(spec, env)
 	spec.Tolerations = reflectedTolerations(spec.Tolerations)
 	spec.Affinity = twinAffinity(local, spec)
 	spec.TopologySpreadConstraints = softSpreadConstraints(local, spec.TopologySpreadConstraints)

@@ -1,7 +1,6 @@
 package translate
 
 import (
-	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,32 +10,12 @@ import (
 )
 
 // The scheduler at home has already applied a pod's scheduling constraints, to home's nodes and labels, when it chose
-// the virtual node. A twin keeps only the constraints that mean the same in the peer: the platform (architecture and
-// operating system), and which twins share a node. Zone and region constraints become preferences, so that they cannot
-// block a twin. All others are dropped. applyTerms then adds the provider's constraints.
+// the virtual node. A twin keeps only the constraints that mean the same in the peer: requirements on the labels of
+// the peer's nodes (see nodeaffinity.go), and which twins share a node. Pod affinities over zones and regions become
+// preferences, so that they cannot block a twin. All others are dropped. applyTerms then adds the provider's constraints.
 
 // defaultTolerationSeconds is the value that the DefaultTolerationSeconds admission plugin sets.
 const defaultTolerationSeconds = 300
-
-// isPlatformLabel reports whether a node label describes the architecture or operating system that an image needs. Such
-// labels mean the same in every cluster.
-func isPlatformLabel(key string) bool {
-	switch key {
-	case corev1.LabelArchStable, corev1.LabelOSStable, corev1.LabelWindowsBuild,
-		"beta.kubernetes.io/arch", "beta.kubernetes.io/os":
-		return true
-	}
-	return false
-}
-
-// platformSelector reduces a node selector to its platform labels. It modifies selector in place.
-func platformSelector(selector map[string]string) map[string]string {
-	maps.DeleteFunc(selector, func(key, _ string) bool { return !isPlatformLabel(key) })
-	if len(selector) == 0 {
-		return nil
-	}
-	return selector
-}
 
 // reflectedTolerations keeps only the user's not-ready and unreachable tolerations, with their original
 // tolerationSeconds. Other tolerations are for taints at home, and could admit the twin to unrelated nodes in the peer,
@@ -95,14 +74,13 @@ func toleratesAll(list []corev1.Toleration) bool {
 	})
 }
 
-// twinAffinity returns the twin's affinity. spec is the twin's spec, which still has a copy of local's affinity; that
+// twinAffinity returns the twin's affinity. spec is the twin's spec, which still has a copy of local's pod affinity; that
 // copy is modified in place.
 func twinAffinity(local *corev1.Pod, spec *corev1.PodSpec) *corev1.Affinity {
 	affinity := spec.Affinity
 	if affinity == nil {
 		affinity = &corev1.Affinity{}
 	}
-	affinity.NodeAffinity = platformAffinity(affinity.NodeAffinity)
 	if a := affinity.PodAffinity; a != nil {
 		hard, soft := translateAffinityTerms(local, a.RequiredDuringSchedulingIgnoredDuringExecution,
 			a.PreferredDuringSchedulingIgnoredDuringExecution)
@@ -131,56 +109,10 @@ func twinAffinity(local *corev1.Pod, spec *corev1.PodSpec) *corev1.Affinity {
 	return affinity
 }
 
-// platformAffinity reduces a node affinity to its platform labels. Required terms are ORed, so a term without platform
-// labels matches every node and removes the whole requirement.
-func platformAffinity(node *corev1.NodeAffinity) *corev1.NodeAffinity {
-	if node == nil {
-		return nil
-	}
-	if required := node.RequiredDuringSchedulingIgnoredDuringExecution; required != nil {
-		for i := range required.NodeSelectorTerms {
-			if !keepPlatformLabels(&required.NodeSelectorTerms[i]) {
-				node.RequiredDuringSchedulingIgnoredDuringExecution = nil
-				break
-			}
-		}
-	}
-	node.PreferredDuringSchedulingIgnoredDuringExecution = slices.DeleteFunc(
-		node.PreferredDuringSchedulingIgnoredDuringExecution,
-		func(p corev1.PreferredSchedulingTerm) bool { return !hasPlatformLabel(&p.Preference) })
-	for i := range node.PreferredDuringSchedulingIgnoredDuringExecution {
-		keepPlatformLabels(&node.PreferredDuringSchedulingIgnoredDuringExecution[i].Preference)
-	}
-	if len(node.PreferredDuringSchedulingIgnoredDuringExecution) == 0 {
-		node.PreferredDuringSchedulingIgnoredDuringExecution = nil
-		if node.RequiredDuringSchedulingIgnoredDuringExecution == nil {
-			return nil
-		}
-	}
-	return node
-}
-
-func hasPlatformLabel(term *corev1.NodeSelectorTerm) bool {
-	return slices.ContainsFunc(term.MatchExpressions,
-		func(r corev1.NodeSelectorRequirement) bool { return isPlatformLabel(r.Key) })
-}
-
-// keepPlatformLabels reduces a term to its platform labels and reports whether any remain.
-func keepPlatformLabels(term *corev1.NodeSelectorTerm) bool {
-	term.MatchFields = nil
-	term.MatchExpressions = slices.DeleteFunc(term.MatchExpressions,
-		func(r corev1.NodeSelectorRequirement) bool { return !isPlatformLabel(r.Key) })
-	return len(term.MatchExpressions) > 0
-}
-
 // keepOffVirtualNodes restricts a twin that tolerates every taint to real nodes. Otherwise two clusters that peer in
 // both directions could offload it to each other endlessly.
 func keepOffVirtualNodes(spec *corev1.PodSpec) {
-	terms := requiredNodeTerms(spec)
-	for i := range terms {
-		terms[i].MatchExpressions = append(terms[i].MatchExpressions,
-			corev1.NodeSelectorRequirement{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist})
-	}
+	requireInAllTerms(spec, corev1.NodeSelectorRequirement{Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpDoesNotExist})
 }
 
 // requiredNodeTerms returns the terms of spec's required node affinity, after adding an empty one if there is none. The

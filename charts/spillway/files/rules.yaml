@@ -70,6 +70,24 @@ groups:
       summary: Peer {{ $labels.peer }} is nearly full.
       description: Pods request {{ $value | humanizePercentage }} of the {{ $labels.resource }} that peer {{ $labels.peer }} offers. Pods that do not fit stay Pending or go to another peer.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operate/alerts.md#capacityexhausted
+  - alert: SpillwayBurstStalled
+    expr: spillway_burst_stalled_pods > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Pods of OffloadPolicy {{ $labels.policy }} run neither at home nor in a peer.
+      description: "{{ $value }} pods have found no capacity, or do not start in their peer. Run spillway explain for one of the Pending pods."
+      runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operate/alerts.md#burststalled
+  - alert: SpillwayTenantSilent
+    expr: spillway_tenant_silent == 1
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: Consumer {{ $labels.peer }} is silent, and its pods still run.
+      description: The pods keep their nodes until it returns. If it is gone for good, run spillway revoke {{ $labels.peer }} --terminate-pods.
+      runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operate/alerts.md#tenantsilent
   - alert: SpillwayAgentDown
     expr: (up{job=~".*spillway-node.*"} == 0) or (spillway_agent_offline == 1)
     for: 5m

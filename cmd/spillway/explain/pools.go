@@ -3,6 +3,7 @@ package explain
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -68,6 +70,30 @@ func (f podFacts) poolMismatch(node *corev1.Node) string {
 	default:
 		return o.Describe("node " + node.Name)
 	}
+}
+
+// capacityAdvice gives the commands that let peers add capacity for a pod that none has accepted.
+func (f podFacts) capacityAdvice() (advice []string) {
+	if f.decisionMessage(placement.ReasonNoPeerHasRoom) == "" {
+		return nil
+	}
+	grows := map[string]bool{} // for the peers that lack only capacity
+	for i := range f.virtualNodes {
+		node := &f.virtualNodes[i]
+		info := nodepool.InfoOf(node)
+		growing := info != nil && info.Grows != nil
+		if cause := f.policies.Check(f.namespace, f.pod, node).Cause; cause == fit.None || cause == fit.Size && !growing {
+			grows[node.Labels[v1alpha1.LabelPeer]] = grows[node.Labels[v1alpha1.LabelPeer]] || growing
+		}
+	}
+	for _, peer := range slices.Sorted(maps.Keys(grows)) {
+		text := "%s offers only the free capacity of its nodes. To let its autoscaler add nodes: %s"
+		if grows[peer] {
+			text = "%s is at its limit. To raise that: %s"
+		}
+		advice = append(advice, fmt.Sprintf(text, peer, f.ref().Spillway("peer --name", peer, "--remote-context CONTEXT --up-to cpu=N")))
+	}
+	return advice
 }
 
 // refusals says which peers would refuse the pod, and whether those are all.
@@ -129,9 +155,15 @@ func diagnosePoolGrowth(f podFacts) *verdict {
 		return nil
 	}
 	place, timeout, waited := nodepool.PlaceName(f.node), info.Grows.Timeout(), f.now.Sub(c.LastTransitionTime.Time)
-	if !info.CanGrow() {
-		return &verdict{text: fmt.Sprintf("has a twin without a node in %s, which is exhausted until %s: no node was added within %s",
-			place, formatClock(info.ExhaustedUntil.Time), formatDuration(timeout)),
+	scaleUp := autoscaler.ParseScaleUp(c.Message)
+	if scaleUp == autoscaler.ScaleUpRefused {
+		return &verdict{text: "has a twin without a node in " + place + ", whose autoscaler cannot add one",
+			advice: []string{takeBack, "The autoscaler's Event says why. To share further pools of the provider: " +
+				f.ref().Spillway("peer --name", f.peerName(), "--remote-context CONTEXT --up-to cpu=N")}}
+	}
+	if !info.CanGrow() && scaleUp == "" {
+		return &verdict{text: fmt.Sprintf("has a twin without a node in %s, which is exhausted until %s: no node was added within %s%s",
+			place, formatClock(info.ExhaustedUntil.Time), formatDuration(timeout), strings.TrimSuffix(" for pod "+info.ExhaustedBy, " for pod ")),
 			advice: []string{takeBack, "If this recurs, ask the provider to check the limits of its autoscaler and its cloud quota."}}
 	}
 	return &verdict{text: fmt.Sprintf("has been waiting %s for a new node in %s", duration.HumanDuration(waited), place),
@@ -152,7 +184,7 @@ func (s PodReport) printPools(text *strings.Builder) {
 	for _, p := range s.Pools {
 		line := cmp.Or(p.Mismatch, "suits the pod")
 		if p.ExhaustedUntil != nil {
-			line += "; it is exhausted, and adds no nodes until " + formatClock(*p.ExhaustedUntil)
+			line += "; it is exhausted, and so the last choice until " + formatClock(*p.ExhaustedUntil)
 		}
 		writeField(text, p.Peer+"/"+p.Pool, "%s", line)
 	}

@@ -151,6 +151,7 @@ func (f podFacts) schedulingAdvice() []string {
 		next = append(next, "It is placed with its group: "+console.Sentence(why))
 	} else if why := f.burstMessage(); why != "" {
 		next = append(next, console.Sentence(why)+" Its Events say what it waits for.")
+		next = append(next, f.capacityAdvice()...)
 	} else if !f.toleratesVirtualNode() {
 		next = append(next, fmt.Sprintf("To let this pod be bound to a virtual node, give it (in its Deployment, Job, …) the toleration "+
 			"{key: %s, operator: Exists, effect: NoSchedule}", v1alpha1.TaintVirtualNode))

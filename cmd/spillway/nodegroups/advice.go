@@ -22,7 +22,7 @@ func (inv Inventory) Check(provider string, share *v1alpha1.Share) []console.Fin
 func (inv Inventory) checkAutoscalers(provider string, share *v1alpha1.Share) []console.Finding {
 	const (
 		check   = "autoscaler"
-		grow    = "To let a pool grow, run spillway peer with --pool NAME --pool-up-to NAME:cpu=N,memory=N"
+		grow    = "To let it add nodes, run spillway peer with --up-to cpu=N, or for one pool with --pool NAME --pool-up-to NAME:cpu=N,memory=N"
 		ignores = "it adds no node for them, and deletes the nodes on which only they run, without eviction"
 	)
 	var fixed []string

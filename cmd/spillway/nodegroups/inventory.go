@@ -7,17 +7,15 @@ package nodegroups
 import (
 	"context"
 	"encoding/json"
-	"regexp"
 	"slices"
-	"strconv"
 	"sync"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
-	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -33,6 +31,7 @@ type Inventory struct {
 	Autoscalers []string
 
 	nodePools  []nodePool
+	daemonSets []appsv1.DaemonSet
 	maxSizes   map[string]int64 // of the cluster autoscaler's node groups, by name
 	priorities map[string]int32 // by PriorityClass
 }
@@ -50,10 +49,7 @@ func Read(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) Inventor
 		}
 	})
 	group.Go(func() {
-		// GKE and AKS run the autoscaler outside the cluster, so its status is the only trace of it.
-		status, err := c.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).
-			Get(ctx, autoscaler.StatusConfigMap, metav1.GetOptions{})
-		if err == nil {
+		if status := readStatus(ctx, c); status != nil {
 			inv.maxSizes = parseMaxSizes(status.Data["status"])
 		}
 	})
@@ -64,6 +60,11 @@ func Read(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) Inventor
 			}
 		}
 	})
+	group.Go(func() {
+		if list, err := c.Kube.AppsV1().DaemonSets(metav1.NamespaceAll).List(ctx, metav1.ListOptions{}); err == nil {
+			inv.daemonSets = list.Items
+		}
+	})
 	group.Wait()
 	if len(inv.nodePools) > 0 || slices.ContainsFunc(nodes, func(n corev1.Node) bool { return n.Labels[labelNodePool] != "" }) {
 		inv.Autoscalers = append(inv.Autoscalers, Karpenter)
@@ -72,15 +73,6 @@ func Read(ctx context.Context, c *cluster.Cluster, nodes []corev1.Node) Inventor
 		inv.Autoscalers = append(inv.Autoscalers, ClusterAutoscaler)
 	}
 	return inv
-}
-
-// parseMaxSizes reads the cluster autoscaler's status, which is YAML since version 1.30 and plain text before.
-func parseMaxSizes(status string) map[string]int64 {
-	sizes := map[string]int64{}
-	for _, match := range regexp.MustCompile(`(?is)\bname:\s+(\S+).*?maxSize[=:]\s*(\d{1,5})`).FindAllStringSubmatch(status, -1) {
-		sizes[match[1]], _ = strconv.ParseInt(match[2], 10, 64) // at most five digits
-	}
-	return sizes
 }
 
 // NodesOf returns the nodes that have the labels of all selectors.

@@ -64,12 +64,13 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 			domain == "eks.amazonaws.com"
 	})
 	nodes := inv.NodesOf(g.NodeSelector)
-	size, sizeKnown := p.nodeSize(nodes)
+	machine, sizeKnown := p.machineSize(nodes)
+	size := afterOverhead(machine, inv.daemonRequests(p.sampleNode(g.NodeSelector, nodes)))
 	g.Nodes, g.accelerated = len(nodes), hasExtended(size)
 	if p.Spec.Replicas != nil {
 		return g, true
 	}
-	upTo, limited := p.upTo(size)
+	upTo, limited := p.upTo(machine, size)
 	if upTo == nil {
 		return g, true
 	}
@@ -128,9 +129,20 @@ func (p *nodePool) upperBound(suffixes ...string) (bound int64) {
 	return bound
 }
 
-// nodeSize estimates the largest new node from the requirements, or else from the NodePool's nodes. known is false if
+// sampleNode returns one of the NodePool's nodes, or else what is known about a new one.
+func (p *nodePool) sampleNode(selector map[string]string, nodes []corev1.Node) *corev1.Node {
+	if len(nodes) > 0 {
+		return &nodes[0]
+	}
+	labels := p.labels()
+	maps.Copy(labels, selector)
+	labels[corev1.LabelOSStable] = "linux"
+	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: corev1.NodeSpec{Taints: p.Spec.Template.Spec.Taints}}
+}
+
+// machineSize estimates the largest new node from the requirements, or else from the NodePool's nodes. known is false if
 // a part of it is guessed.
-func (p *nodePool) nodeSize(nodes []corev1.Node) (size corev1.ResourceList, known bool) {
+func (p *nodePool) machineSize(nodes []corev1.Node) (size corev1.ResourceList, known bool) {
 	size, known = largestNode(nodes), true
 	if n := p.upperBound("/instance-cpu", "/sku-cpu"); n > 0 {
 		if perCPU := size.Memory().Value() / max(size.Cpu().Value(), 1); perCPU > 0 {
@@ -159,19 +171,19 @@ func (p *nodePool) nodeSize(nodes []corev1.Node) (size corev1.ResourceList, know
 	if slices.ContainsFunc(p.Spec.Template.Spec.Taints, func(t corev1.Taint) bool { return t.Key == string(resourceGPU) }) {
 		guess(resourceGPU, 1)
 	}
-	return afterOverhead(size), known
+	return size, known
 }
 
-// upTo returns the NodePool's limits, and for the other resources of size what the nodes within these limits have. It
-// returns nil if the limits allow no node.
-func (p *nodePool) upTo(size corev1.ResourceList) (upTo corev1.ResourceList, limited bool) {
+// upTo returns what pods can request on the whole machines that the NodePool's limits allow, of which each has size free.
+// The limits count machines, so pods that request as much would get no node. It returns nil if they allow none.
+func (p *nodePool) upTo(machine, size corev1.ResourceList) (upTo corev1.ResourceList, limited bool) {
 	count := math.Inf(1)
 	if nodes, listed := p.Spec.Limits["nodes"]; listed {
 		count = nodes.AsApproximateFloat64()
 	}
-	for name, q := range size {
+	for name, q := range machine {
 		if limit, listed := p.Spec.Limits[name]; listed && !q.IsZero() {
-			count = min(count, limit.AsApproximateFloat64()/q.AsApproximateFloat64())
+			count = min(count, limit.AsApproximateFloat64()/float64(q.Value())) // Value rounds allocatable CPU up to whole cores
 		}
 	}
 	if count <= 0 {
@@ -180,10 +192,13 @@ func (p *nodePool) upTo(size corev1.ResourceList) (upTo corev1.ResourceList, lim
 	if limited = !math.IsInf(count, 1); !limited {
 		count = guessedNodes
 	}
-	upTo = scale(size, int64(math.Ceil(count)))
-	for name := range upTo {
-		if limit, listed := p.Spec.Limits[name]; listed {
-			upTo[name] = limit
+	upTo = scale(size, max(1, int64(count)))
+	if count < 1 { // only a smaller machine is within the limits
+		usable := afterOverhead(p.Spec.Limits, nil)
+		for name, q := range upTo {
+			if _, listed := p.Spec.Limits[name]; listed && q.Cmp(usable[name]) > 0 {
+				upTo[name] = usable[name]
+			}
 		}
 	}
 	return upTo, limited

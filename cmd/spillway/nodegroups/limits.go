@@ -12,7 +12,6 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
-	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 )
 
 // Limits are the flags of a consumer's cluster autoscaler that count virtual nodes.
@@ -27,10 +26,11 @@ type Limits struct {
 func ReadLimits(ctx context.Context, c *cluster.Cluster) *Limits {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
-	if _, err := c.Kube.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, autoscaler.StatusConfigMap, metav1.GetOptions{}); err != nil {
+	status := readStatus(ctx, c)
+	if status == nil {
 		return nil
 	}
-	list, err := c.Kube.AppsV1().Deployments(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{})
+	list, err := c.Kube.AppsV1().Deployments(status.Namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return parseLimits(nil)
 	}

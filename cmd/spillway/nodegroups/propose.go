@@ -132,7 +132,7 @@ func (inv Inventory) groupNodes(nodes []corev1.Node) []Group {
 	var groups []Group
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
 		members := byKey[key]
-		size := NodeSize(members)
+		size := inv.NodeSize(members)
 		g := Group{SharedPool: poolOf(&members[0]), Labels: commonLabels(members), Nodes: len(members),
 			accelerated: hasExtended(size)}
 		if count := inv.maxSizeOf(g.Name); count > 0 && size != nil {
@@ -217,4 +217,11 @@ func shortName(text, salt string) string {
 	}
 	suffix := fmt.Sprintf("-%03x", crc32.ChecksumIEEE([]byte(text+salt))&0xfff)
 	return strings.TrimRight(name[:min(len(name), maxNameLength-len(suffix))], "-") + suffix
+}
+
+// IsOrdinary reports whether any pod of a consumer with these architectures may use the group: it has no taints and no
+// accelerators.
+func (g Group) IsOrdinary(homeArchs []string) bool {
+	arch := g.NodeSelector[corev1.LabelArchStable]
+	return len(g.Taints) == 0 && !g.accelerated && (arch == "" || slices.Contains(homeArchs, arch))
 }

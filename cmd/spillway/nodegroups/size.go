@@ -1,21 +1,46 @@
 package nodegroups
 
 import (
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+	podresource "k8s.io/component-helpers/resource"
+
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 )
 
 const mebibyte, gibibyte = 1 << 20, 1 << 30
 
 // NodeSize estimates what a new node like the largest of nodes has free for a pod. It returns nil if none reports its
 // CPU and memory.
-func NodeSize(nodes []corev1.Node) corev1.ResourceList {
+func NodeSize(nodes []corev1.Node) corev1.ResourceList { return Inventory{}.NodeSize(nodes) }
+
+// NodeSize is like the function NodeSize, but also leaves room for the provider's DaemonSets.
+func (inv Inventory) NodeSize(nodes []corev1.Node) corev1.ResourceList {
 	if largest := largestNode(nodes); !largest.Cpu().IsZero() && !largest.Memory().IsZero() {
-		return afterOverhead(largest)
+		return afterOverhead(largest, inv.daemonRequests(&nodes[0]))
 	}
 	return nil
+}
+
+// daemonRequests returns the sum of the requests of the DaemonSets that run on a node.
+func (inv Inventory) daemonRequests(node *corev1.Node) corev1.ResourceList {
+	node = &corev1.Node{ObjectMeta: node.ObjectMeta, Spec: corev1.NodeSpec{Taints: slices.DeleteFunc(slices.Clone(node.Spec.Taints),
+		func(t corev1.Taint) bool { return len(lastingTaints([]corev1.Taint{t})) == 0 })}}
+	sum := corev1.ResourceList{}
+	for i := range inv.daemonSets {
+		pod := &corev1.Pod{Spec: inv.daemonSets[i].Spec.Template.Spec}
+		if fit.RequirementsOf(pod).Check(node).Cause != fit.None {
+			continue
+		}
+		for name, q := range podresource.PodRequests(pod, podresource.PodResourcesOptions{}) {
+			q.Add(sum[name])
+			sum[name] = q
+		}
+	}
+	return sum
 }
 
 // largestNode returns the CPU, memory and extended resources of the node with the most CPU.
@@ -35,9 +60,9 @@ func largestNode(nodes []corev1.Node) corev1.ResourceList {
 	return size
 }
 
-// afterOverhead subtracts a tenth of CPU and memory for DaemonSets, and rounds down. An estimate that is too high would
-// exhaust the pool with pods that fit no node.
-func afterOverhead(size corev1.ResourceList) corev1.ResourceList {
+// afterOverhead subtracts the CPU and memory of DaemonSets, but at least a tenth, and rounds down. An estimate that is too
+// high would exhaust the pool with pods that fit no node.
+func afterOverhead(size, daemons corev1.ResourceList) corev1.ResourceList {
 	roundDown := func(n, coarse, fine int64) int64 {
 		if n >= 4*coarse {
 			return n - n%coarse
@@ -45,7 +70,8 @@ func afterOverhead(size corev1.ResourceList) corev1.ResourceList {
 		return n - n%fine
 	}
 	out := size.DeepCopy()
-	cpu, memory := size.Cpu().MilliValue()*9/10, size.Memory().Value()/10*9
+	cpu := max(0, min(size.Cpu().MilliValue()*9/10, size.Cpu().MilliValue()-daemons.Cpu().MilliValue()))
+	memory := max(0, min(size.Memory().Value()/10*9, size.Memory().Value()-daemons.Memory().Value()))
 	out[corev1.ResourceCPU] = *resource.NewMilliQuantity(roundDown(cpu, 1000, 100), resource.DecimalSI)
 	out[corev1.ResourceMemory] = *resource.NewQuantity(roundDown(memory, gibibyte, mebibyte), resource.BinarySI)
 	return out

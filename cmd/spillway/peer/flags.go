@@ -25,6 +25,7 @@ type peerFlags struct {
 	remoteServer          string
 	name, consumerName    string
 	share, shareResources string
+	upTo                  string
 	nodeSelector          string
 	podSecurity           string
 	sameNamespaces        bool
@@ -54,6 +55,7 @@ type peerOptions struct {
 	name, consumerName string // empty means derived from the context names
 	percent            *int32
 	resources          *corev1.ResourceList
+	upTo               corev1.ResourceList
 	nodeSelector       map[string]string
 	podSecurity        *v1alpha1.PodSecurityLevel
 	namespaceNames     *v1alpha1.NamespaceNames
@@ -81,6 +83,9 @@ func (o peerOptions) printsManifests() bool { return o.dryRun && o.format == con
 
 const peerExample = `  # borrow everything that is free in the cluster of context cloud
   spillway peer --context home --remote-context cloud
+
+  # burst: its autoscaler may add nodes for pods that request up to 32 CPUs in all
+  spillway peer --remote-context cloud --up-to cpu=32
 
   # at most 80 % of what its pool "lend" has free, and never more than 32 CPUs
   spillway peer --remote-context cloud --share 80% --share-resources cpu=32 --share-node-selector pool=lend
@@ -183,6 +188,8 @@ func (f *peerFlags) register(cmd *cobra.Command) {
 
 // registerShare registers the flags for spec.share, except those for pools.
 func (f *peerFlags) registerShare(flags *pflag.FlagSet) {
+	flags.StringVar(&f.upTo, "up-to", "", "let the provider's autoscaler add nodes for requests up to this sum, for example cpu=32; "+
+		"shares the proposed pools without taints or accelerators, unless --pool names some (default: no node is added)")
 	flags.StringVar(&f.share, "share", "", "percentage of its free capacity that the provider shares, for example 80 (default 100)")
 	flags.StringVar(&f.shareResources, "share-resources", "",
 		"maximum resources that the provider shares, for example cpu=32,memory=64Gi (default: no limit)")
@@ -229,7 +236,7 @@ func (f *peerFlags) parse() (peerOptions, error) {
 		return options, err
 	}
 	for _, err := range []error{console.CheckFormat(f.format, console.FormatJSON, console.FormatYAML), f.checkNames(),
-		f.parseShare(&options), f.parseTunnel(&options)} {
+		f.parseShare(&options), f.parseUpTo(&options), f.parseTunnel(&options)} {
 		if err != nil {
 			return options, err
 		}

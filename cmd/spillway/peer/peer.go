@@ -468,10 +468,10 @@ func (p *peerRun) printSummary(changed, unchanged string) {
 	if !p.steps.Changed {
 		summary = unchanged + ", nothing was changed"
 	}
-	p.steps.Headline("%s. Pods can run on node %s now. To move those of a Deployment there:\n  %s\nAn OffloadPolicy sends new pods there: %s",
+	p.steps.Headline("%s. Pods can run on node %s now. To move those of a Deployment there:\n  %s\nTo let a namespace burst there:\n  %s",
 		summary, v1alpha1.VirtualNodeOf(p.name, p.consumerPeering.Spec.Borrow),
 		p.consumer.Ref().Spillway("migrate deployment/NAME -n NAMESPACE --to", p.name),
-		p.consumer.Ref().Kubectl("explain offloadpolicies.spec"))
+		p.consumer.Ref().Spillway("offload NAMESPACE --when Burst"))
 	p.printTunnelHint()
 	for _, conditionType := range []string{v1alpha1.ConditionNodeGuarded, v1alpha1.ConditionPoolsOffered} {
 		if c := peerings.Condition(p.consumerPeering, conditionType); c != nil {

@@ -59,6 +59,9 @@ func desiredShare(existing *v1alpha1.Peering, options peerOptions) *v1alpha1.Sha
 	if options.resources != nil {
 		share.Resources = *options.resources
 	}
+	if options.upTo != nil {
+		share.Resources = merged(share.Resources, options.upTo)
+	}
 	if options.nodeSelector != nil {
 		share.NodeSelector = options.nodeSelector
 	}

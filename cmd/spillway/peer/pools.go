@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -26,6 +27,9 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 		plan.homeArchs = []string{"amd64"} // what most images are built for
 	}
 	plan.groups = plan.inventory.Groups(plan.share.NodeSelector, plan.homeArchs)
+	if p.options.upTo != nil {
+		p.options.pools = plan.withLimit(p.options.pools, p.options.upTo)
+	}
 	if len(p.options.pools) > 0 {
 		if err := plan.apply(p.options.pools); err != nil {
 			return "", err
@@ -46,10 +50,24 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 		}
 		p.steps.DeferNote("%s", pool)
 	}
+	findings := slices.Concat(p.reportLimit(), plan.inventory.Check(p.provider.Context, plan.share), p.checkHomeAutoscaler(ctx))
 	if err := p.reportTerms(ctx); err != nil {
 		return "", err
 	}
-	findings := append(plan.inventory.Check(p.provider.Context, plan.share), p.checkHomeAutoscaler(ctx)...)
+	findings = append(findings, p.checkRestPool()...)
+	for _, finding := range findings {
+		p.steps.DeferNote("%s", finding)
+	}
+	p.findings = append(p.findings, findings...)
+	if len(plan.share.Pools) == 0 {
+		return "none", nil
+	}
+	return console.Plural(len(plan.share.Pools), "pool"), nil
+}
+
+// checkRestPool warns if restPool was added.
+func (p *peerRun) checkRestPool() (findings []console.Finding) {
+	plan := p.plan
 	if plan.addedRest {
 		findings = append(findings, console.Warn("pools", "If that is not wanted, remove the pool from both Peerings.",
 			"pool %s is added for the nodes that %s has offered so far, and that no other pool selects",
@@ -59,14 +77,7 @@ func (p *peerRun) planPools(ctx context.Context) (string, error) {
 		findings = append(findings, console.Warn("pools", "Ask the consumer to put pool "+plan.borrow.Pools[0].Name+" first in spec.borrow.pools.",
 			"the consumer's existing virtual node will represent pool %s", first[0].Name))
 	}
-	for _, finding := range findings {
-		p.steps.DeferNote("%s", finding)
-	}
-	p.findings = append(p.findings, findings...)
-	if len(plan.share.Pools) == 0 {
-		return "none", nil
-	}
-	return console.Plural(len(plan.share.Pools), "pool"), nil
+	return findings
 }
 
 // checkHomeAutoscaler warns if the virtual nodes, including the planned ones, can keep the consumer from adding nodes.

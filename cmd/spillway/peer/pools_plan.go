@@ -130,7 +130,7 @@ func (p *poolPlan) applyGrowth(pool *v1alpha1.SharedPool, o poolOptions) error {
 	g.UpTo, g.NodeSize = merged(g.UpTo, o.upTo), merged(g.NodeSize, o.nodeSize)
 	g.StartsWithin = cmp.Or(o.startsWithin, g.StartsWithin)
 	if pool.Grows == nil {
-		size := nodegroups.NodeSize(p.nodesOf(*pool))
+		size := p.inventory.NodeSize(p.nodesOf(*pool))
 		if groups := p.groupsOf(*pool); len(groups) == 1 && groups[0].Grows != nil {
 			size = groups[0].Grows.NodeSize
 		}

@@ -42,7 +42,7 @@ type PoolRow struct {
 	Capacity v1alpha1.PoolCapacity `json:"-"` // as the provider publishes it
 }
 
-// exhaustion describes why a pool offers only its existing nodes.
+// exhaustion describes why a pool is the last choice for pods that need a new node.
 type exhaustion struct {
 	Until  time.Time `json:"until"` // on the provider's clock
 	Reason string    `json:"why"`
@@ -118,8 +118,12 @@ func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) PoolRow {
 	}
 	if c.ExhaustedUntil != nil {
 		row.State = poolExhausted
+		pod := "a pod that needed one"
+		if c.ExhaustedBy != "" {
+			pod = "pod " + c.ExhaustedBy
+		}
 		row.Exhausted = &exhaustion{c.ExhaustedUntil.UTC(),
-			fmt.Sprintf("no node was added within %s (startsWithin) for a pod that needed one", duration.HumanDuration(c.Grows.Timeout()))}
+			fmt.Sprintf("no node was added within %s (startsWithin) for %s", duration.HumanDuration(c.Grows.Timeout()), pod)}
 	}
 	return row
 }
@@ -203,7 +207,7 @@ func poolNotes(pools []PoolRow, owner string) (notes []note) {
 		switch p.State {
 		case poolExhausted:
 			notes = append(notes, note{
-				Message: fmt.Sprintf("pool %s is exhausted, and offers only its existing nodes until %s: %s", p.Name,
+				Message: fmt.Sprintf("pool %s is exhausted, and so the last choice until %s: %s", p.Name,
 					p.Exhausted.Until.Format(time.TimeOnly+" MST"), p.Exhausted.Reason),
 				Action: "If this recurs, check the limits of the autoscaler and the cloud quota of " + owner +
 					"; if nodes only start slowly, raise grows.startsWithin in its share.pools",

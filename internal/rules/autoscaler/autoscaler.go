@@ -23,7 +23,7 @@ const (
 	// TaintToBeDeleted is on the nodes that the cluster autoscaler drains. Its value is the Unix time when it was added.
 	TaintToBeDeleted = "ToBeDeletedByClusterAutoscaler"
 
-	// StatusConfigMap exists in kube-system while the cluster autoscaler runs with its default flags.
+	// StatusConfigMap exists in the cluster autoscaler's namespace, usually kube-system, while it runs with its default flags.
 	StatusConfigMap = "cluster-autoscaler-status"
 )
 

@@ -61,7 +61,9 @@ func OwnedTaints(node *corev1.Node) (taints []corev1.Taint) {
 // MergeTaints replaces the owned taints of a Node with the desired ones, and also returns its AnnotationOwnedTaints.
 // Taints of others stay as they are, also where one has the key and effect of a desired taint.
 func MergeTaints(existing, owned, desired []corev1.Taint) (taints []corev1.Taint, annotation string) {
-	isOwned := func(t corev1.Taint) bool { return t.Key == v1alpha1.TaintPool || slices.Contains(owned, t) }
+	isOwned := func(t corev1.Taint) bool {
+		return t.Key == v1alpha1.TaintPool || t.Key == v1alpha1.TaintExhausted || slices.Contains(owned, t)
+	}
 	taints = slices.DeleteFunc(slices.Clone(existing), func(t corev1.Taint) bool {
 		return isOwned(t) && !slices.Contains(desired, t)
 	})
@@ -73,7 +75,9 @@ func MergeTaints(existing, owned, desired []corev1.Taint) (taints []corev1.Taint
 		case !isOwned(taints[i]):
 			continue
 		}
-		entries = append(entries, strings.TrimSuffix(want.Key+"="+want.Value, "="))
+		if want.Effect == corev1.TaintEffectNoSchedule { // the annotation has no effects
+			entries = append(entries, strings.TrimSuffix(want.Key+"="+want.Value, "="))
+		}
 	}
 	return taints, strings.Join(entries, ",")
 }

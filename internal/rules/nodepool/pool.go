@@ -34,6 +34,7 @@ type Terms struct {
 	PriorityClass string
 	NodeSelector  map[string]string
 	Taints        []string // the taints that twins must tolerate, as KEY or KEY=VALUE
+	LabelDigests  []string // of the pool's nodes
 }
 
 // Info is the value of v1alpha1.AnnotationCapacity.

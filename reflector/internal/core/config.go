@@ -143,6 +143,8 @@ type Pool struct {
 	Name string
 	// Terms replace the PriorityClass and node selector of State.Terms.
 	Terms nodepool.Terms
+	// NodeLabels are the labels that Spillway sets on the virtual node, without those for sizes.
+	NodeLabels map[string]string
 	// StartsWithin is how long a twin may wait for a new node. It is zero if the pool does not grow.
 	StartsWithin time.Duration
 	// Removed is true if the pool is no longer offered or borrowed. Its twins keep running, and none is created.

@@ -115,7 +115,9 @@ func (ns *RemoteNamespace) PodEnv(local *corev1.Pod) translate.Env {
 		rules := ns.Pair.PodRules(local)
 		return translate.MirrorImage(image, rules.PolicyMirrors, rules.PeeringMirrors)
 	}
-	if pool := ns.Pair.Pool(env.NodeName); pool.Name != "" {
+	pool := ns.Pair.Pool(env.NodeName)
+	if env.NodeLabels = pool.NodeLabels; pool.Name != "" {
+		env.PoolHasLabel = func(key string, values []string) bool { return pool.Terms.HasLabel(key, values, pool.StartsWithin > 0) }
 		env.Terms.PriorityClass, env.Terms.Nodes = pool.Terms.PriorityClass, pool.Terms.NodeSelector
 		env.Pool = translate.Pool{Name: pool.Name, Taints: pool.Terms.Taints, Grows: pool.StartsWithin > 0}
 	}

@@ -42,8 +42,9 @@ type Pair struct {
 	Changes         *ChangeTracker
 	Expectations    *Expectations
 	StatusLimiter   StatusLimiter
-	SandboxFailures SandboxFailures
-	Budget          *ByteBudget // limits what the watches of the peer cache
+	SandboxFailures EventFindings // results of translate.SandboxFailure
+	ScaleUps        EventFindings // results of autoscaler.ScaleUpOf
+	Budget          *ByteBudget   // limits what the watches of the peer cache
 
 	state          atomic.Pointer[State]
 	suspended      atomic.Bool   // the budget was exceeded, and the watches are stopped

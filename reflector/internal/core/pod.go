@@ -2,7 +2,6 @@ package core
 
 import (
 	"slices"
-	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -172,27 +171,3 @@ func stubIndex(obj any) ([]string, error) {
 	}
 	return nil, nil
 }
-
-// SandboxFailures passes translate.SandboxFailure from the Events of twins to their pods. The zero value is ready to use.
-type SandboxFailures struct{ byLocalUID sync.Map }
-
-type sandboxFailure struct {
-	twin    types.UID
-	message string
-}
-
-// Set records a failure of a twin.
-func (f *SandboxFailures) Set(twin *corev1.Pod, message string) {
-	f.byLocalUID.Store(OriginUID(twin), sandboxFailure{twin.UID, message})
-}
-
-// Get returns the last failure of a twin, or "".
-func (f *SandboxFailures) Get(twin *corev1.Pod) string {
-	if last, found := f.byLocalUID.Load(OriginUID(twin)); found && last.(sandboxFailure).twin == twin.UID {
-		return last.(sandboxFailure).message
-	}
-	return ""
-}
-
-// Forget drops the failure of a local pod's twin.
-func (f *SandboxFailures) Forget(local types.UID) { f.byLocalUID.Delete(local) }

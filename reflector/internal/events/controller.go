@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -141,14 +142,9 @@ func (c *Controller) reconcile(ctx context.Context, k core.Key, event pendingEve
 		wait := !ns.HasSynced() || !p.Pods.HasSynced() || now.Sub(event.receivedAt) < TwinWaitTimeout
 		return time.Second, !wait, nil
 	}
+	c.recordFindings(ns, event.event)
 	if want == nil {
 		return 0, true, nil
-	}
-	if twin, ok := ns.Twins.Get(ns.Remote, want.InvolvedObject.Name); ok && twin.UID == event.event.InvolvedObject.UID {
-		if failure := translate.SandboxFailure(event.event, twin); failure != "" && failure != p.SandboxFailures.Get(twin) {
-			p.SandboxFailures.Set(twin, failure)
-			c.home.Queue.Add(p.PodKey(ns.Local, twin.Name))
-		}
 	}
 	next, requeueAfter := c.plan(want, now)
 	if done = next == eventNone && requeueAfter == 0; next != eventNone {
@@ -158,9 +154,25 @@ func (c *Controller) reconcile(ctx context.Context, k core.Key, event pendingEve
 	}
 	if !c.exists(p, want.InvolvedObject) {
 		c.Forget(want.InvolvedObject.UID) // the object was deleted during this step
-		p.SandboxFailures.Forget(want.InvolvedObject.UID)
 	}
 	return requeueAfter, done, err
+}
+
+// recordFindings passes on what an Event says about a twin, and the twin's status does not.
+func (c *Controller) recordFindings(ns *core.RemoteNamespace, e *corev1.Event) {
+	p := ns.Pair
+	twin, ok := ns.Twins.Get(ns.Remote, e.InvolvedObject.Name)
+	if !ok || twin.UID != e.InvolvedObject.UID {
+		return
+	}
+	_, at := translate.EventSeen(e)
+	changed := p.SandboxFailures.Set(twin, translate.SandboxFailure(e, twin), at.Time)
+	if twin.Spec.NodeName == "" && p.ScaleUps.Set(twin, string(autoscaler.ScaleUpOf(e)), at.Time) || changed {
+		c.home.Queue.Add(p.PodKey(ns.Local, twin.Name))
+	}
+	if localPodOf(ns, e) == nil { // the pod was deleted meanwhile
+		p.ForgetFindings(core.OriginUID(twin))
+	}
 }
 
 // translateEvent returns the Event to create at home. known is false if e is about no cached twin. want is nil if such

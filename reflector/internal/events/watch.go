@@ -6,7 +6,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
@@ -32,11 +31,11 @@ func (c *Controller) OnWatchStart(ctx context.Context, ns *core.RemoteNamespace,
 	case core.KindPVC:
 		// Normal Events are included, because Kubernetes reports a missing provisioner or default StorageClass with
 		// that type.
-		wg.Go(func() { c.watch(ctx, ns, "PVC events", fields.Set{"involvedObject.kind": core.PVCKind}) })
+		wg.Go(func() { c.watch(ctx, ns, "PVC events", "involvedObject.kind="+core.PVCKind) })
 	}
 }
 
-// watchPodEvents watches Warnings, and Normal Events on demand, until ctx is canceled.
+// watchPodEvents watches unusual Events, and all Normal ones on demand, until ctx is canceled.
 func (c *Controller) watchPodEvents(ctx context.Context, ns *core.RemoteNamespace) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -50,7 +49,7 @@ func (c *Controller) watchPodEvents(ctx context.Context, ns *core.RemoteNamespac
 	for _, pod := range ns.Pair.Pods.Index(cache.NamespaceIndex, ns.Local) {
 		c.requestNormalEvents(ns, nil, pod)
 	}
-	c.watch(ctx, ns, "events", podEvents(corev1.EventTypeWarning))
+	c.watch(ctx, ns, "events", unusualPodEvents)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.watchers[ns] == w {
@@ -58,13 +57,17 @@ func (c *Controller) watchPodEvents(ctx context.Context, ns *core.RemoteNamespac
 	}
 }
 
-func podEvents(eventType string) fields.Set {
-	return fields.Set{"type": eventType, "involvedObject.kind": "Pod"}
-}
+// Field selectors for the Events about pods.
+const (
+	normalPodEvents = "involvedObject.kind=Pod,type=" + corev1.EventTypeNormal
+	// unusualPodEvents selects Warnings and the Normal Events of autoscalers with one watch. A field selector has no OR, so
+	// it excludes the Normal Events that every pod has.
+	unusualPodEvents = "involvedObject.kind=Pod,reason!=Scheduled,reason!=Pulling,reason!=Pulled,reason!=Created,reason!=Started,reason!=Killing"
+)
 
 // watch enqueues the matching Events of a tenant namespace until ctx is canceled.
-func (c *Controller) watch(ctx context.Context, ns *core.RemoteNamespace, name string, match fields.Set) {
-	client, selector := ns.Pair.Config.Remote, match.String()
+func (c *Controller) watch(ctx context.Context, ns *core.RemoteNamespace, name, selector string) {
+	client := ns.Pair.Config.Remote
 	lw := informer.ListWatch(client, client.CoreV1().Events(ns.Remote), func(o *metav1.ListOptions) { o.FieldSelector = selector })
 	informer.Stream(ctx, name+" in "+ns.Remote, lw, func(e *corev1.Event) { c.enqueue(ns, e) })
 }
@@ -78,7 +81,7 @@ func (c *Controller) watchNormalEvents(ctx context.Context, ns *core.RemoteNames
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			c.watch(watchCtx, ns, "normal events", podEvents(corev1.EventTypeNormal))
+			c.watch(watchCtx, ns, "normal events", normalPodEvents)
 		}()
 		stop = func() { cancel(); <-done }
 	}
@@ -89,7 +92,7 @@ func (c *Controller) watchNormalEvents(ctx context.Context, ns *core.RemoteNames
 func (c *Controller) OnPodChange(p *core.Pair, before, after *corev1.Pod) {
 	if before != nil && (after == nil || before.UID != after.UID) {
 		c.Forget(before.UID)
-		p.SandboxFailures.Forget(before.UID)
+		p.ForgetFindings(before.UID)
 	}
 	if after != nil {
 		c.requestNormalEvents(p.Namespace(after.Namespace), before, after)

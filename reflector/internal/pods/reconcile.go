@@ -152,7 +152,7 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 	}
 	env.Env = ns.PodEnv(local)
 	if twin != nil {
-		env.SandboxFailure = c.pair.SandboxFailures.Get(twin)
+		env.SandboxFailure, env.ScaleUp = c.pair.SandboxFailures.Get(twin), c.pair.ScaleUps.Get(twin)
 	}
 	deletion := c.twinDeletion(local.UID)
 	env.sawTwinDeleted, env.deletionCause = deletion.message != "", deletion.cause

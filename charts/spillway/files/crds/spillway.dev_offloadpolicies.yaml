@@ -132,7 +132,8 @@ spec:
                       headroomPercent:
                         description: |-
                           headroomPercent is the percentage of home's capacity that must remain free after pods return, so that they do not
-                          overflow again soon. `spillway repatriate` ignores it. 0 to 90. Defaults to 10.
+                          overflow again soon. `spillway repatriate` ignores it. 0 to 90. If unset, it is 10 until a pod has fit at home for six
+                          times stabilization, and then 0.
                         format: int32
                         maximum: 90
                         minimum: 0
@@ -218,6 +219,15 @@ spec:
                     required:
                     - label
                     type: object
+                  wait:
+                    description: |-
+                      wait specifies when a pod waits for after before it first overflows. Always: every pod does. IfCapacityExpected:
+                      only if it could get a node at home, because pods there are terminating or being preempted, or a new node is not
+                      Ready yet. Other pods overflow at once, unless clusterAutoscaler is First. Defaults to Always.
+                    enum:
+                    - Always
+                    - IfCapacityExpected
+                    type: string
                   zoneSpread:
                     description: |-
                       zoneSpread specifies what happens to topology spread constraints over zones and regions with whenUnsatisfiable:

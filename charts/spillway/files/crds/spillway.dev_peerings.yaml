@@ -696,8 +696,8 @@ spec:
                             startsWithin:
                               description: |-
                                 startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and
-                                offers only its existing nodes. The cause is not examined, so a pod that is unschedulable for its volume or
-                                affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
+                                gets a pod that needs a new node only if no other place has capacity. The cause is not examined, so a pod that is
+                                unschedulable for its volume or affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
                               maxLength: 32
                               type: string
                               x-kubernetes-validations:
@@ -1281,9 +1281,14 @@ spec:
                 description: capacity describes how the offer is divided among nodes.
                   Set only with share, and without share.pools.
                 properties:
+                  exhaustedBy:
+                    description: exhaustedBy is the pod that got no node, as NAMESPACE/NAME
+                      in the consumer. It is set only with exhaustedUntil.
+                    type: string
                   exhaustedUntil:
-                    description: exhaustedUntil is set while the pool offers only
-                      its existing nodes, because no new node was added in time.
+                    description: |-
+                      exhaustedUntil is set while the pool is the last choice for pods that need a new node, because none was added in
+                      time.
                     format: date-time
                     type: string
                   freeNodes:
@@ -1333,8 +1338,8 @@ spec:
                       startsWithin:
                         description: |-
                           startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and
-                          offers only its existing nodes. The cause is not examined, so a pod that is unschedulable for its volume or
-                          affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
+                          gets a pod that needs a new node only if no other place has capacity. The cause is not examined, so a pod that is
+                          unschedulable for its volume or affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
@@ -1369,7 +1374,7 @@ spec:
                       x-kubernetes-int-or-string: true
                     description: |-
                       largestNode is, for each resource, the most that one node can give to a pod of the tenant: its allocatable amount
-                      minus the requests of other pods, or the size of a new node while the pool can grow.
+                      minus the requests of other pods, or the size of a new node if the pool grows.
                     type: object
                   nodes:
                     description: nodes is the number of offered nodes that exist.
@@ -1643,10 +1648,14 @@ spec:
                       description: capacity describes how the offer is divided among
                         nodes.
                       properties:
+                        exhaustedBy:
+                          description: exhaustedBy is the pod that got no node, as
+                            NAMESPACE/NAME in the consumer. It is set only with exhaustedUntil.
+                          type: string
                         exhaustedUntil:
-                          description: exhaustedUntil is set while the pool offers
-                            only its existing nodes, because no new node was added
-                            in time.
+                          description: |-
+                            exhaustedUntil is set while the pool is the last choice for pods that need a new node, because none was added in
+                            time.
                           format: date-time
                           type: string
                         freeNodes:
@@ -1698,8 +1707,8 @@ spec:
                             startsWithin:
                               description: |-
                                 startsWithin is how long a pod waits for a new node. After that, the pool is exhausted for five minutes, and
-                                offers only its existing nodes. The cause is not examined, so a pod that is unschedulable for its volume or
-                                affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
+                                gets a pod that needs a new node only if no other place has capacity. The cause is not examined, so a pod that is
+                                unschedulable for its volume or affinity also exhausts the pool, once. 1s to 1h. Defaults to 10m.
                               maxLength: 32
                               type: string
                               x-kubernetes-validations:
@@ -1734,7 +1743,7 @@ spec:
                             x-kubernetes-int-or-string: true
                           description: |-
                             largestNode is, for each resource, the most that one node can give to a pod of the tenant: its allocatable amount
-                            minus the requests of other pods, or the size of a new node while the pool can grow.
+                            minus the requests of other pods, or the size of a new node if the pool grows.
                           type: object
                         nodes:
                           description: nodes is the number of offered nodes that exist.
@@ -1750,6 +1759,14 @@ spec:
                     name:
                       description: name is the name of the pool in share.pools.
                       type: string
+                    nodeLabelDigests:
+                      description: |-
+                        nodeLabelDigests are hashes of the labels of the pool's nodes, so that the consumer can tell which requirements of
+                        a pod are about them. A pool without nodes keeps its last ones. At most 256.
+                      items:
+                        type: string
+                      type: array
+                      x-kubernetes-list-type: atomic
                     nodeLabels:
                       additionalProperties:
                         type: string
@@ -1979,6 +1996,7 @@ spec:
                             InvalidPool: a pool in share.pools is invalid and offers nothing. NoScaleUpPriorityClass: the PriorityClass for
                             pools that grow is missing or has a wrong value. CredentialDenied: admission control denies the next credential.
                             CredentialInvalid: the API server rejects the current one. ConsumerUnpeered: the consumer has removed its Peering.
+                            ConsumerSilent: the consumer has pods here, and has sent no heartbeat for five minutes.
                           type: string
                       required:
                       - message

@@ -136,7 +136,7 @@ func buildPools(overview status.Overview, partial bool) (all []pool) {
 		borrowed, shared := r.Pools()
 		for i, row := range slices.Concat(borrowed, shared) {
 			p := pool{Peer: r.Name, Name: row.Name, Role: peerings.RoleBorrow, State: row.State, Cordoned: row.Cordoned, Pods: row.Pods,
-				FreeAtMost: partial || canGrow(row.Capacity) && row.Nodes > 0}
+				FreeAtMost: partial || row.Capacity.CanGrow() && row.Nodes > 0}
 			if i >= len(borrowed) {
 				p.Role = peerings.RoleShare
 			}
@@ -145,8 +145,10 @@ func buildPools(overview status.Overview, partial bool) (all []pool) {
 			}
 			for _, name := range row.Resources() {
 				c := capacity{Name: string(name), Used: amount(row.Used, name), Free: amount(row.Free, name), CanGrowTo: amount(row.CanGrowTo, name)}
-				if canGrow(row.Capacity) {
+				if row.Capacity.CanGrow() {
 					c.Free = min(c.Free, max(existingCapacity(row.Capacity, name)-c.Used, 0))
+				} else if row.Capacity.Grows != nil { // exhausted
+					c.Free = min(c.Free, freeOnNodes(row.Capacity, name))
 				}
 				p.Resources = append(p.Resources, c)
 			}
@@ -156,21 +158,26 @@ func buildPools(overview status.Overview, partial bool) (all []pool) {
 	return all
 }
 
-// canGrow reports whether the pool's offer includes nodes that do not exist yet.
-func canGrow(c v1alpha1.PoolCapacity) bool { return c.Grows != nil && c.ExhaustedUntil == nil }
+// freeOnNodes returns the sum of FreeNodes.
+func freeOnNodes(c v1alpha1.PoolCapacity, name corev1.ResourceName) (total float64) {
+	for _, group := range c.FreeNodes {
+		total += float64(group.Count) * amount(group.Free, name)
+	}
+	return total
+}
 
 // existingCapacity returns an upper bound for what the existing nodes of a pool that can grow have for the tenant's
 // pods, including those that they run. FreeNodes lists only the nodes that have more than a new one.
-func existingCapacity(c v1alpha1.PoolCapacity, name corev1.ResourceName) (total float64) {
+func existingCapacity(c v1alpha1.PoolCapacity, name corev1.ResourceName) float64 {
 	others := c.Nodes
 	for _, group := range c.FreeNodes {
-		total, others = total+float64(group.Count)*amount(group.Free, name), others-group.Count
+		others -= group.Count
 	}
 	size := c.Grows.NodeSize
 	if _, found := size[name]; !found {
 		size = c.Grows.UpTo
 	}
-	return total + float64(max(others, 0))*amount(size, name)
+	return freeOnNodes(c, name) + float64(max(others, 0))*amount(size, name)
 }
 
 func amount(list corev1.ResourceList, name corev1.ResourceName) float64 {
