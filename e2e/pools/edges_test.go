@@ -108,7 +108,8 @@ func TestKarpenterRoomAtHome(t *testing.T) {
 		e.deployIn(e.owner, workload{name: "web", pods: 5, cpu: 1})
 		e.awaitRunning("web", 0, 5)
 		if e.bursts() {
-			e.expectOutput([]string{"explain", "pod/" + e.podOf("web"), "-n", e.ns}, "whose autoscaler cannot add one", "--up-to")
+			e.awaitTwin("web", "is unschedulable", isUnschedulable)
+			e.expectOutput([]string{"explain", "pod/" + e.twins("web")[0].Name, "-n", e.ns}, "whose autoscaler cannot add one", "--up-to")
 		}
 		e.addNodes(e.owner, nodes{count: 1, cpu: 6})
 		e.awaitRunning("web", 5, 0)
@@ -167,6 +168,11 @@ func TestKarpenterPriority(t *testing.T) {
 					}
 					return err
 				})
+				if e.bursts() && name == "offer" {
+					e.deploy(workload{name: "late", pods: 1, cpu: 1})
+					e.awaitEvent("late", "NoPeerHasRoom")
+					e.expectOutput([]string{"explain", "pod/" + e.podOf("late"), "-n", e.ns}, "cloud is at its limit", "--up-to")
+				}
 			})
 		})
 	}
@@ -206,6 +212,13 @@ func TestKarpenterLastNode(t *testing.T) {
 	s.scale("filler", 4)
 	s.await("web", counts{atHome: 1})
 	s.awaitShrunk(nodePool, 0)
+	s.eventually("home has sent a heartbeat", func(ctx context.Context) error {
+		requests, err := s.cloud.Kube.CoreV1().ConfigMaps("spillway-tenant-home").Get(ctx, v1alpha1.RequestsConfigMap, metav1.GetOptions{})
+		if err == nil && requests.Annotations[v1alpha1.AnnotationHeartbeat] == "" {
+			err = fmt.Errorf("the requests have the annotations %v", requests.Annotations)
+		}
+		return err
+	})
 }
 
 // TestKarpenterNoIdleWait lets the policy of `spillway offload` burst, with an after that outlasts the test. It logs how
