@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -329,7 +330,12 @@ func TestReflectorState_Pools(t *testing.T) {
 		gpuNode: {Name: "gpu", Terms: exhausted.Terms, StartsWithin: v1alpha1.DefaultStartsWithin},
 	}
 	wantOffers := map[string]corev1.ResourceList{ownNode: exhausted.Offer, gpuNode: exhausted.Offer, removed.Name: removed.Offer}
-	if diff := cmp.Diff([]any{want, wantOffers}, []any{got.Pools, got.Offers}); diff != "" {
+	for name, pool := range got.Pools {
+		if pool.NodeLabels[v1alpha1.LabelPool] != pool.Name {
+			t.Errorf("node %s has the labels %v", name, pool.NodeLabels)
+		}
+	}
+	if diff := cmp.Diff([]any{want, wantOffers}, []any{got.Pools, got.Offers}, cmpopts.IgnoreFields(reflector.Pool{}, "NodeLabels")); diff != "" {
 		t.Errorf("pools and offers (-want +got):\n%s", diff)
 	}
 }
