@@ -10,5 +10,5 @@
 //suite:needs cores=1.7 memory=6GiB takes=3m
 //suite:needs presubmit name=core cores=1.7 memory=6GiB takes=2m30s only=TestKarpenterPeak,TestWithPools,TestWrongPools,TestCommands
 //suite:needs name=disruptions cores=1.2 memory=6GiB takes=3m only=TestKarpenterSlowStop,TestKarpenterDriftWithBudget,TestKarpenterDoNotDisrupt,TestKarpenterNodeVanishes,TestKarpenterHoldLimit
-//suite:needs name=edges cores=1.5 memory=6GiB takes=3m only=TestKarpenterSpotLimit,TestKarpenterRoomAtHome,TestKarpenterOneMisfit,TestKarpenterPriority,TestKarpenterNodeRequirements,TestKarpenterLastNode,TestKarpenterNoIdleWait
+//suite:needs name=edges cores=1.5 memory=6GiB takes=2m30s only=TestKarpenterSpotLimit,TestKarpenterRoomAtHome,TestKarpenterOneMisfit,TestKarpenterPriority,TestKarpenterNodeRequirements,TestKarpenterLastNode,TestKarpenterNoIdleWait
 package pools
