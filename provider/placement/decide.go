@@ -57,7 +57,7 @@ type pass struct {
 	takeBackPaused      bool              // pods that are due wait for takeBackInterval
 	overdue             map[string]bool   // by takeBackKey: a twin has been pending for too long
 
-	preempted map[types.UID]time.Time // History.Preempted
+	preempted map[types.UID]Return // History.Preempted
 
 	matches    map[string][]*candidatePod // cache of affinityMatches
 	namespaces map[string]labels.Set      // cache of namespaceLabels

@@ -139,8 +139,9 @@ type History struct {
 	// TakenBack records, by controller and virtual node, when pods were last taken back (Last), and how often in a row their
 	// replacements have ended up there again (Failed).
 	TakenBack map[string]Return
-	// Preempted records, by pod UID, when a pod last preempted another or was chosen as a victim.
-	Preempted map[types.UID]time.Time
+	// Preempted records, by pod UID, when a pod last preempted another or was chosen as a victim (Last), and how many
+	// victims it has had (Failed).
+	Preempted map[types.UID]Return
 }
 
 // Return records when pods of a policy came home, and whether they stayed.

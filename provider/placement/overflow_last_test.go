@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -29,11 +30,17 @@ func TestDecide_Preempts(t *testing.T) {
 		return slices.Concat(replicas("batch", batch, runningIn("a")), pods)
 	}
 	pay := func(options ...podOption) Pod { return newPod("pay-0", append(options, withPriority(10))...) }
-	pending, refused := unschedulableFor(time.Minute), func(p *Pod) { hanging("cloud", "a", time.Minute)(p); noNewNode(p) }
-	preempted := func(ago time.Duration, uids ...types.UID) History {
-		h := History{Preempted: map[types.UID]time.Time{}}
+	pending, refused := unschedulableFor(time.Minute), func(p *Pod) {
+		hanging("cloud", "a", time.Minute)(p)
+		p.Status.Conditions[0].Message = string(autoscaler.ScaleUpRefused) + "0/2 nodes are available: 2 Insufficient cpu."
+	}
+	pvc := func(p *Pod) {
+		p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}}}
+	}
+	preempted := func(ago time.Duration, victims int, uids ...types.UID) History {
+		h := History{Preempted: map[types.UID]Return{}}
 		for _, uid := range uids {
-			h.Preempted[uid] = noon().Add(-ago)
+			h.Preempted[uid] = Return{Last: noon().Add(-ago), Failed: victims}
 		}
 		return h
 	}
@@ -48,15 +55,20 @@ func TestDecide_Preempts(t *testing.T) {
 		"only as many as have victims": {nodes: one, want: "1 Overflow cloud/a, 1 Wait",
 			pods: slices.Concat(with(1), replicas("pay", 39, runningIn("a"), withPriority(10)), replicas("more", 2, pending, withPriority(10)))},
 
-		"the autoscaler's limit":    {nodes: one, pods: with(3, pay(refused)), want: "1 Preempt cloud/a", next: time.Minute},
-		"a take-back comes first":   {nodes: one, home: "1", pods: with(3, pay(refused)), want: "1 TakeBack cloud/a"},
-		"a node is starting":        {nodes: one, pods: with(3, pay(hanging("cloud", "a", time.Minute), nodeStarting))},
-		"no victim is large enough": {nodes: one, pods: with(3, pay(refused, requesting("cpu", "2")))},
-		"it needs other nodes":      {nodes: one, pods: with(3, pay(refused, selecting("disk", "nvme")))},
-		"a victim is terminating":   {nodes: one, pods: with(3, pay(refused), newPod("batch-9", runningIn("a"), terminating))},
-		"the capacity is held for it": {nodes: one, history: preempted(time.Second, "uid-pay-0"),
+		"the autoscaler's limit":      {nodes: one, pods: with(3, pay(refused)), want: "1 Preempt cloud/a", next: time.Minute},
+		"a take-back comes first":     {nodes: one, home: "1", pods: with(3, pay(refused)), want: "1 TakeBack cloud/a"},
+		"a node is starting":          {nodes: one, pods: with(3, pay(hanging("cloud", "a", time.Minute), nodeStarting))},
+		"no victim is large enough":   {nodes: one, pods: with(3, pay(refused, requesting("cpu", "2")))},
+		"it needs other nodes":        {nodes: one, pods: with(3, pay(refused, selecting("disk", "nvme")))},
+		"no node matches it":          {nodes: one, pods: with(3, pay(hanging("cloud", "a", time.Minute), noNewNode))},
+		"its volume decides the node": {nodes: one, pods: with(3, pay(refused, pvc))},
+		"a second victim":             {nodes: one, history: preempted(time.Minute, 1, "uid-pay-0"), pods: with(3, pay(refused)), want: "1 Preempt cloud/a"},
+		"victims have not helped": {nodes: one, history: preempted(time.Hour, maxVictims, "uid-pay-0"),
+			pods: with(3, pay(refused), newPod("batch-9", pending)), want: "1 Overflow cloud/a"},
+		"a victim is terminating": {nodes: one, pods: with(3, pay(refused), newPod("batch-9", runningIn("a"), terminating))},
+		"the capacity is held for it": {nodes: one, history: preempted(time.Second, 1, "uid-pay-0"),
 			pods: with(3, pay(refused), newPod("batch-9", pending)), want: "1 Wait", says: "for a pod with a higher priority"},
-		"a victim that stayed is not tried again": {nodes: one, history: preempted(time.Minute, "uid-pay-0", "uid-batch-0"), pods: with(1, pay(refused))},
+		"a victim that stayed is not tried again": {nodes: one, history: preempted(time.Minute, 1, "uid-pay-0", "uid-batch-0"), pods: with(1, pay(refused))},
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,8 +17,12 @@ import (
 // full, the scheduler does it for a pod that tolerates the node. If the virtual node has capacity that the provider cannot
 // deliver, the scheduler sees no reason to, and preempt does it.
 
-// preemptionTimeout is how long a pod waits for the capacity of its victims before it tries something else.
-const preemptionTimeout = time.Minute
+const (
+	// preemptionTimeout is how long a pod waits for the capacity of its victims before it tries something else.
+	preemptionTimeout = time.Minute
+	// maxVictims limits the evictions for one pod. A pod that still has no node lacks something other than capacity.
+	maxVictims = 3
+)
 
 func (c *candidatePod) mayPreempt() bool {
 	return c.Spec.PreemptionPolicy == nil || *c.Spec.PreemptionPolicy != corev1.PreemptNever
@@ -57,7 +62,8 @@ func (p *pass) fitsByPreemption(c *candidatePod, n *node) bool {
 // victimFor returns the running pod with the lowest priority whose place c could take, or nil. The twins' nodes are not
 // known, so one victim must be enough, and c must not require more of a node than it does.
 func (p *pass) victimFor(c *candidatePod, n *node) *candidatePod {
-	if c.constrained || c.hasClaims() {
+	if c.constrained || c.hasPVC() || c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil &&
+		len(c.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) > 0 {
 		return nil
 	}
 	for _, o := range slices.Backward(n.lowerPods(c)) {
@@ -88,20 +94,26 @@ func nodeRequirementsKey(pod *corev1.Pod) string {
 	return key
 }
 
-// needsNode reports whether the pod's twin is unschedulable, and the pod is not about to go.
+// needsNode reports whether the provider's scheduler lacks the resources for the pod's twin, and the pod is not about to go.
 func (c *candidatePod) needsNode() bool {
 	cond := c.pendingTwin()
-	return cond != nil && cond.Reason == v1alpha1.ReasonTwinUnschedulable && !c.leaving && !c.isTerminating() && !c.isTakenBack()
+	return cond != nil && cond.Reason == v1alpha1.ReasonTwinUnschedulable && !c.leaving && !c.isTerminating() && !c.isTakenBack() &&
+		(strings.Contains(cond.Message, "Insufficient ") || strings.Contains(cond.Message, "Too many pods"))
 }
 
-// loadPreemptions expires old records, and finds the pods that still wait for the capacity of their victims.
+// loadPreemptions drops the records of deleted pods and old ones of running pods, and finds the pods that still wait for the
+// capacity of their victims.
 func (p *pass) loadPreemptions() {
-	p.preempted = maps.Clone(p.in.History.Preempted)
-	maps.DeleteFunc(p.preempted, func(_ types.UID, at time.Time) bool { return p.in.Now.Sub(at) >= failingPeerBackoff })
+	p.preempted = map[types.UID]Return{}
 	for _, c := range p.pods {
-		if at, found := p.preempted[c.UID]; found && c.location == atPeer && c.needsNode() && c.node.preemptor == nil {
+		last, found := p.in.History.Preempted[c.UID]
+		if !found || c.location != atPeer || c.pendingTwin() == nil && p.in.Now.Sub(last.Last) >= failingPeerBackoff {
+			continue
+		}
+		p.preempted[c.UID] = last
+		if until := last.Last.Add(2 * preemptionTimeout); c.needsNode() && c.node.preemptor == nil && p.in.Now.Before(until) {
 			c.node.preemptor = c
-			p.requeueAt(at.Add(failingPeerBackoff))
+			p.requeueAt(until)
 		}
 	}
 }
@@ -119,13 +131,13 @@ func (p *pass) preempt() {
 	for _, n := range p.snapshot.virtual {
 		freeing := -1 // how many victims are terminating, and not yet counted for a pod
 		for _, c := range n.pods {
-			if !c.needsNode() || len(n.lowerPods(c)) == 0 || !p.isDue([]*candidatePod{c}, false) {
+			if !c.needsNode() || p.preempted[c.UID].Failed >= maxVictims || len(n.lowerPods(c)) == 0 || !p.isDue([]*candidatePod{c}, false) {
 				continue
 			}
 			if freeing < 0 {
 				freeing = countFunc(n.lowerPods(c), (*candidatePod).isTerminating)
 			}
-			retry := p.preempted[c.UID].Add(preemptionTimeout)
+			retry := p.preempted[c.UID].Last.Add(preemptionTimeout)
 			if freeing > 0 || p.in.Now.Before(retry) {
 				freeing = max(0, freeing-1)
 				p.requeueAt(retry)
@@ -137,10 +149,8 @@ func (p *pass) preempt() {
 }
 
 func (p *pass) decidePreempt(c, victim *candidatePod) {
-	if p.preempted == nil {
-		p.preempted = map[types.UID]time.Time{}
-	}
-	p.preempted[c.UID], p.preempted[victim.UID], victim.leaving = p.in.Now, p.in.Now, true
+	p.preempted[c.UID] = Return{Last: p.in.Now, Failed: p.preempted[c.UID].Failed + 1}
+	p.preempted[victim.UID], victim.leaving = Return{Last: p.in.Now}, true
 	p.requeueAt(p.in.Now.Add(preemptionTimeout))
 	p.decide(victim, Preempt, c.node, ReasonPreempted, fmt.Sprintf("preempted by pod %s, for which %s has no node", c.UID, c.node.place))
 }

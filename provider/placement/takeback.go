@@ -72,10 +72,11 @@ func (c *candidatePod) canTakeBack() bool {
 	}
 	// A pod that was not sent and does not tolerate its node has a template with nodeName.
 	placed := c.policy != nil && len(c.attempts) > 0 || c.Steered && toleratesVirtualNodes(c.Pod.Pod)
-	hasPVC := slices.ContainsFunc(c.Spec.Volumes, func(v corev1.Volume) bool {
-		return v.PersistentVolumeClaim != nil || v.Ephemeral != nil
-	})
-	return placed && !hasPVC && isRecreated(c.Pod.Pod) && !pinnedToNode(c.Pod.Pod)
+	return placed && !c.hasPVC() && isRecreated(c.Pod.Pod) && !pinnedToNode(c.Pod.Pod)
+}
+
+func (c *candidatePod) hasPVC() bool {
+	return slices.ContainsFunc(c.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil })
 }
 
 // isRecreated reports whether the pod's controller is known to replace a deleted pod. Others, such as workflow engines,
