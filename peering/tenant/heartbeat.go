@@ -38,6 +38,6 @@ func (h *heartbeat) update(p *v1alpha1.Peering, requests *corev1.ConfigMap, pods
 		return left
 	}
 	h.warning = fmt.Sprintf("the consumer has sent no heartbeat for more than %.0f minutes, and its pods still run here (%d): "+
-		"if it is gone for good, end them with spillway revoke %s --terminate-pods", heartbeatTimeout.Minutes(), pods, p.Name)
+		"if the consumer is permanently lost, delete them with spillway revoke %s --terminate-pods", heartbeatTimeout.Minutes(), pods, p.Name)
 	return 0
 }

@@ -86,7 +86,7 @@ groups:
       severity: warning
     annotations:
       summary: Consumer {{ $labels.peer }} is silent, and its pods still run.
-      description: The pods keep their nodes until it returns. If it is gone for good, run spillway revoke {{ $labels.peer }} --terminate-pods.
+      description: The pods keep running until the consumer reconnects. If it is permanently lost, run spillway revoke {{ $labels.peer }} --terminate-pods.
       runbook_url: https://github.com/spillway-dev/spillway/blob/main/docs/operate/alerts.md#tenantsilent
   - alert: SpillwayAgentDown
     expr: (up{job=~".*spillway-node.*"} == 0) or (spillway_agent_offline == 1)
