@@ -1,6 +1,7 @@
 package reflector
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -233,6 +234,39 @@ func TestPair_NoTwinBehindTheFence(t *testing.T) {
 				env.expectPeerWrites("only a live read shows the change")
 				env.advance(time.Hour)
 				env.expectTwinMounts("target")
+			})
+		})
+	}
+}
+
+func TestPair_MarksAVolumeAsUsedBeforeItsTwin(t *testing.T) {
+	for name, refuses := range map[string]func(*testEnv) *clienttesting.Fake{
+		"the peer refuses the twin":  func(env *testEnv) *clienttesting.Fake { return &env.peer.Fake },
+		"the volume was just fenced": func(env *testEnv) *clienttesting.Fake { return &env.home.Fake },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withTransferredVolume(t, func(env *testEnv) {
+				pv, until := env.pv("disk"), time.Now().Add(time.Minute)
+				pv.Annotations[v1alpha1.AnnotationUnused] = "true"
+				env.update(env.home, pvResource, pv)
+				env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+					create := a.(clienttesting.CreateActionImpl)
+					if len(create.CreateOptions.DryRun) == 0 && time.Now().Before(until) {
+						t.Error("a twin is created for a volume that counts as unused")
+					}
+					return len(create.CreateOptions.DryRun) > 0, create.Object, nil
+				})
+				refuses(env).PrependReactor("*", "*", func(a clienttesting.Action) (bool, runtime.Object, error) {
+					return time.Now().Before(until) && (a.Matches("create", "pods") || a.Matches("patch", pvResource)), nil, errors.New("no")
+				})
+				env.add(podWithPVC("data"))
+				if env.advance(time.Second); env.pv("disk").Annotations[v1alpha1.AnnotationUnused] == "" {
+					t.Error("the volume counts as used")
+				}
+				env.advance(time.Hour)
+				if env.expectTwinMounts("target"); env.pv("disk").Annotations[v1alpha1.AnnotationUnused] != "" {
+					t.Error("the volume still counts as unused")
+				}
 			})
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -138,6 +139,11 @@ func TestMigrate_BadVolumeFlags(t *testing.T) {
 		db + "--volumes --storage-class a --storage-class b":             "both a and b",
 		db + "--volumes --storage-class a=b --storage-class a=c":         "maps a twice",
 		"migrate rollback m --discard-writes --overwrite-retained-disks": "mutually exclusive",
+		db + "--read-limit 1Mi":                                          "--read-limit requires --volumes",
+		db + "--volumes --final-copy some":                               "Use one of All, Changed",
+		db + "--volumes --skip-checks fsgroup,all":                       `"all" is not valid`,
+		db + "--volumes --target-size 20":                                "--target-size",
+		"migrate release m --skip-checks FSGroup":                        "Use one of Audit",
 		"migrate resume m --max-downtime -1s":                            "must be positive",
 		"migrate release volumetransfer/":                                "is not a valid",
 	} {
@@ -167,6 +173,36 @@ func TestMigrateRollback_SaysWhatIsLost(t *testing.T) {
 		expectOutput(t, p.mustRun(t, strings.Fields("migrate rollback db-to-cloud -n shop --no-wait --yes "+row.flag)...), row.loss)
 		p.expectVolumesSpec(t, `{"rollbackMethod":"`+row.method+`"}`)
 	}
+}
+
+func TestMigrateRollback_ChangesTransferOptions(t *testing.T) {
+	p := withShop(t)
+	p.putVolumeMigration(t, v1alpha1.MigrationCompleted, clustertest.Transferred())
+	p.mustRun(t, strings.Fields("migrate rollback db-to-cloud -n shop --offline-copy --read-limit 1Mi --final-copy changed --no-wait")...)
+	p.expectVolumesSpec(t, `{"readLimit":"1Mi","finalCopy":"Changed","offlineCopy":true,"rollbackMethod":"Copy"}`)
+}
+
+func TestMigrateRollback_DiscardsWritesOrFails(t *testing.T) {
+	const command = "migrate rollback db-to-cloud -n shop --discard-writes --yes"
+	p := withShop(t)
+	p.putVolumeMigration(t, v1alpha1.MigrationMoving,
+		clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Status.Phase = v1alpha1.TransferSwitching }))
+	expectOutput(t, p.mustRun(t, strings.Fields(command+" --no-wait")...), "all writes since")
+
+	p = withShop(t)
+	p.putVolumeMigration(t, v1alpha1.MigrationRollingBack, clustertest.Transferred())
+	p.Home.PutTransfer(t, clustertest.Transferred(clustertest.Homeward, func(t *v1alpha1.VolumeTransfer) {
+		t.Name, t.Status.CommitTime = "back", new(clustertest.Ago(time.Minute))
+	}))
+	p.expectRefusal(t, command, "no write was discarded: data-db-0 was already copied back")
+}
+
+func TestMigrateRollback_RefusesIfNothingWasMoved(t *testing.T) {
+	p := withShop(t)
+	p.Home.Put(migrationsPath+"db-to-cloud", clustertest.Stored("shop", "db-to-cloud", map[string]any{"preexisting": "yes"}, map[string]any{
+		"spec":   v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "cloud"}},
+		"status": v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationCompleted, Workloads: []v1alpha1.MigratedWorkload{{From: "cloud"}}}}))
+	p.expectRefusal(t, "migrate rollback db-to-cloud -n shop", "has moved nothing that a rollback could undo")
 }
 
 func TestMigrateRelease(t *testing.T) {

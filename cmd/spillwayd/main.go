@@ -41,7 +41,7 @@ func run() int {
 		SilenceErrors: true,
 	}
 	root.AddCommand(controllerCommand(), nodeCommand(), logsCommand(), moverCommand(), netbenchCommand(),
-		preDeleteCommand(), rehearseCommand(), versionCommand(), clidoc.Command())
+		copySelfCommand(), preDeleteCommand(), rehearseCommand(), versionCommand(), clidoc.Command())
 	if err := root.ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "spillwayd: "+err.Error())
 		return 1

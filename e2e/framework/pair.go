@@ -65,6 +65,8 @@ type Options struct {
 	// InCluster runs Spillway in pods, as in a real installation, instead of as host processes. ArgsFor does not apply
 	// then.
 	InCluster bool
+	// Release, with InCluster, is installed instead of the checkout, until ClusterPair.Upgrade.
+	Release *lab.Release
 	// Values are the chart values for InCluster.
 	Values map[string]any
 	// Debug makes both spillwayd processes serve profiles at the addresses in ClusterPair.Debug. It does not work with
@@ -126,7 +128,12 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 			return nil, err
 		}
 	}
-	if d.binDir, err = lab.BuildSpillway(ctx, o.Progress); err != nil {
+	if o.Release != nil {
+		d.binDir, err = o.Release.Build(ctx)
+	} else {
+		d.binDir, err = lab.BuildSpillway(ctx, o.Progress)
+	}
+	if err != nil {
 		return nil, err
 	}
 	var clusters []lab.ClusterOptions
@@ -180,7 +187,29 @@ func freeAddresses(ctx context.Context, names ...string) (map[string]string, err
 	return out, nil
 }
 
+// Upgrade upgrades both clusters from Options.Release to the checkout. Nothing else may use the pair meanwhile.
+func (d *ClusterPair) Upgrade(ctx context.Context) (err error) {
+	if d.binDir, err = lab.BuildSpillway(ctx, nil); err != nil {
+		return err
+	}
+	programs := lab.SpillwayOptions{Binary: filepath.Join(d.binDir, "spillwayd"), CLI: filepath.Join(d.binDir, "spillway"), InCluster: true}
+	if err := d.Lab.LoadSpillway(ctx, programs); err != nil {
+		return err
+	}
+	for _, cluster := range []string{East, West} {
+		if out, err := d.Spillway(ctx, "upgrade", "--context", cluster); err != nil {
+			return fmt.Errorf("upgrade %s: %w\n%s", cluster, err, out)
+		}
+	}
+	return nil
+}
+
 func (d *ClusterPair) start(ctx context.Context, o Options) error {
+	if o.Release != nil {
+		if err := d.Lab.LoadSpillwayd(ctx, filepath.Join(d.binDir, "spillwayd"), o.Release.Version); err != nil {
+			return err
+		}
+	}
 	err := d.Lab.StartSpillway(ctx, lab.SpillwayOptions{
 		Binary: filepath.Join(d.binDir, "spillwayd"), CLI: filepath.Join(d.binDir, "spillway"), ArgsFor: d.extraArgs(o), Agents: o.Tunnel,
 		InCluster: o.InCluster, Values: o.Values,

@@ -65,12 +65,22 @@ type fixture struct {
 // newFixture creates a namespace, which only a Migration opens for offloading. A test that fails leaves it behind.
 func newFixture(t *testing.T, labels map[string]string) *fixture {
 	t.Helper()
+	skipUnlessStorage(t)
+	return newFixtureOn(t, clusters.Get(t), labels)
+}
+
+func skipUnlessStorage(t *testing.T) {
+	t.Helper()
 	framework.SkipUnlessRealNodes(t)
 	if missing := testbed.MissingPrerequisites(); len(missing) > 0 {
 		t.Skip(strings.Join(missing, "; "))
 	}
+}
+
+func newFixtureOn(t *testing.T, b *testbed.Testbed, labels map[string]string) *fixture {
+	t.Helper()
 	name := strings.ToLower(strings.NewReplacer("Test", "", "/", "-", "_", "-").Replace(t.Name()))
-	f := &fixture{T: t, Testbed: clusters.Get(t), namespace: fmt.Sprintf("%.36s-%s", name, rand.String(4))}
+	f := &fixture{T: t, Testbed: b, namespace: fmt.Sprintf("%.36s-%s", name, rand.String(4))}
 	t.Log("namespace", f.namespace)
 	f.check(f.CreatePlainNamespace(t.Context(), f.namespace, labels))
 	t.Cleanup(func() {

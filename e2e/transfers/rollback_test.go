@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
@@ -35,12 +37,13 @@ metadata: {name: %[1]s}
 spec: {policyName: %[1]s, validationActions: [Deny]}
 `
 
-// TestRollback_PodCannotStart brings a volume home from a peer in which its pod has never run.
+// TestRollback_PodCannotStart returns to the retained disk, without a copy, from a peer in which the pod has never run.
 func TestRollback_PodCannotStart(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, nil)
 	f.check(f.Lab.Cluster(peer).Apply(t.Context(), fmt.Appendf(nil, refuseWorkload, f.namespace)))
 	w, _ := f.startDefaultWriter()
+	retained := f.disks(home)
 	f.migrate(statefulSet, peer, "--no-wait")
 	f.eventually("the pod is bound to the virtual node", func(ctx context.Context) error {
 		pod, err := f.Home.CoreV1().Pods(f.namespace).Get(ctx, w.name, metav1.GetOptions{})
@@ -49,9 +52,60 @@ func TestRollback_PodCannotStart(t *testing.T) {
 		}
 		return err
 	})
+	f.control("rollback", "--max-downtime", "1us")
+	if unused := f.disks(peer); len(unused) != 1 {
+		t.Errorf("the peer has the disks %v, want the unused one until the release", unused)
+	}
+	f.finishRun(w, home)
+	f.expectDisks(home, retained)
+}
+
+// TestRollback_MigrationAppliedAgain rolls back and releases with a Migration that was deleted and created again.
+func TestRollback_MigrationAppliedAgain(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nil)
+	w, _ := f.startDefaultWriter()
+	f.migrate(statefulSet, peer)
+	old, err := f.Migrations(f.namespace).Get(t.Context(), migration, metav1.GetOptions{})
+	f.check(err)
+	f.deleteMigration()
+	_, err = f.Migrations(f.namespace).Create(t.Context(),
+		&v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: migration}, Spec: old.Spec}, metav1.CreateOptions{})
+	f.check(err)
+	f.awaitEnd(v1alpha1.MigrationCompleted)
+	f.expectText(f.control("release", "--dry-run"), statefulPVC)
 	f.control("rollback")
 	f.finishRun(w, home)
 }
+
+// TestRollback_PodNotReady fetches a pod that writes but is not Ready, despite maxDowntime and a PodDisruptionBudget.
+func TestRollback_PodNotReady(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, nil)
+	w, _ := f.startDefaultWriter()
+	f.migrate(statefulSet, peer)
+	f.release()
+	f.deleteMigration()
+	f.expectNoTransfers()
+	before := f.expectServing(peer, w)
+	_, err := f.Home.AppsV1().StatefulSets(f.namespace).Patch(t.Context(), "db", types.MergePatchType,
+		[]byte(`{"spec":{"template":{"spec":{"readinessGates":[{"conditionType":"example.com/never"}]}}}}`), metav1.PatchOptions{})
+	f.check(err)
+	f.check(f.Lab.Cluster(home).Apply(t.Context(), fmt.Appendf(nil, `{apiVersion: policy/v1, kind: PodDisruptionBudget,
+  metadata: {name: db, namespace: %s}, spec: {maxUnavailable: 1, selector: {matchLabels: {app: db}}}}`, f.namespace)))
+	f.eventually("the pod is replaced, and status says that it is down", func(ctx context.Context) error {
+		out, _ := f.RunCLI(ctx, timeout, home, "status")
+		if pod, err := f.ReadyPod(peer, f.namespace, w.name); err != nil || pod.UID == before.UID || !strings.Contains(out, f.namespace+"/db-0") {
+			return errors.Join(errors.New(out), err)
+		}
+		return nil
+	})
+	f.migrate(statefulSet, home, "--max-downtime", "1us", "--no-wait")
+	f.awaitTransfer("completes", isCompleted)
+	f.expectServing(home, w)
+}
+
+func isCompleted(t v1alpha1.VolumeTransfer) bool { return t.Status.Phase == v1alpha1.TransferCompleted }
 
 // TestRollback_DeadPeer follows the manual's way back to the retained disk. It then peers the clusters again.
 func TestRollback_DeadPeer(t *testing.T) {

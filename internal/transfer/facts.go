@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
-	"github.com/spillway-dev/spillway/internal/transfer/mover"
+	"github.com/spillway-dev/spillway/internal/transfer/movers"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -45,9 +45,12 @@ type Facts struct {
 
 	// The remaining facts are expensive or can hang, so Plan asks for each with a step of the same name.
 
-	SyncMovers    Result[Movers]
-	StopMovers    Result[bool] // whether their pods are gone
-	ListTransfers Result[[]*v1alpha1.VolumeTransfer]
+	SyncMovers Result[movers.State]
+	StopMovers Result[bool] // whether their pods are gone
+	RunAudit   Result[movers.AuditState]
+	// ListAttachments has at least the VolumeAttachments of Volumes.
+	ListAttachments Result[[]*storagev1.VolumeAttachment]
+	ListTransfers   Result[[]*v1alpha1.VolumeTransfer]
 	// ListVolumes has at least the PersistentVolumes that name the same disk as one of Volumes.
 	ListVolumes Result[[]*corev1.PersistentVolume]
 	// ListTwinPods has at least those pods in the tenant namespace of spec.from that mount a sourceTwin.
@@ -66,13 +69,6 @@ type Result[T any] struct {
 // ResultOf returns the Result of a request that has been made.
 func ResultOf[T any](value T, err error) Result[T] {
 	return Result[T]{Done: true, Value: value, Err: err}
-}
-
-// Movers is the state of the movers, as in movers.State.
-type Movers struct {
-	Status           *mover.Status
-	Started          bool
-	Waiting, Refused string
 }
 
 // Peer describes the peer of spec.from or spec.to.

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
+	"github.com/spillway-dev/spillway/internal/transfer/movers"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -28,17 +30,19 @@ const (
 
 // Steps that ask for the field of Facts with the same name. The caller sets it, and calls Plan again.
 const (
-	SyncMovers    Kind = "sync the movers"
-	StopMovers    Kind = "stop the movers"
-	ListTransfers Kind = "list VolumeTransfers"
-	ListVolumes   Kind = "list PersistentVolumes"
-	ListTwinPods  Kind = "list twin pods"
-	ListTwinPVCs  Kind = "list twin PVCs"
+	SyncMovers      Kind = "sync the movers"
+	StopMovers      Kind = "stop the movers"
+	RunAudit        Kind = "run the audit"
+	ListAttachments Kind = "list VolumeAttachments"
+	ListTransfers   Kind = "list VolumeTransfers"
+	ListVolumes     Kind = "list PersistentVolumes"
+	ListTwinPods    Kind = "list twin pods"
+	ListTwinPVCs    Kind = "list twin PVCs"
 )
 
 // IsQuery reports whether a step asks for a fact.
 func (k Kind) IsQuery() bool {
-	return k == SyncMovers || k == StopMovers || k == ListTransfers || k == ListVolumes || k == ListTwinPods || k == ListTwinPVCs
+	return slices.Contains([]Kind{SyncMovers, StopMovers, RunAudit, ListAttachments, ListTransfers, ListVolumes, ListTwinPods, ListTwinPVCs}, k)
 }
 
 // Object is a VolumeTransfer, PersistentVolume, PVC or pod.
@@ -53,10 +57,10 @@ type Step struct {
 	Object, Old Object
 	// Optional is true for a PatchStatus that only reports progress. The caller may skip it to limit its write rate.
 	Optional bool
-	// Pod is the pod beside which SyncMovers runs the sender; it may be nil.
-	Pod *corev1.Pod
-	// Connect is true if SyncMovers may connect the movers, which starts the copy.
-	Connect bool
+	// Movers is the argument of SyncMovers and RunAudit.
+	Movers movers.Spec
+	// Keep lists the movers that StopMovers leaves running.
+	Keep []mover.Role
 	// Peer is the peer of ListTwinPods and ListTwinPVCs.
 	Peer string
 
@@ -84,6 +88,7 @@ func Plan(t *v1alpha1.VolumeTransfer, f *Facts) Step {
 	old := &t.Status
 	// What the transfer has learned is recorded before it is acted on.
 	required := step.Kind == PatchStatus || !p.status.StopTime.Equal(old.StopTime) ||
+		p.status.PodDown != old.PodDown || p.status.Unreserved != old.Unreserved || p.status.Audit != old.Audit ||
 		!reflect.DeepEqual(p.status.Volumes, old.Volumes) || !reflect.DeepEqual(p.status.Pods, old.Pods)
 	p.status.ObservedGeneration = t.Generation
 	if !required && (step.Kind != Wait || reflect.DeepEqual(p.status, old)) {
@@ -188,6 +193,21 @@ func (p *planner) abort(reason, format string, args ...any) *Step {
 }
 
 func (p *planner) now() *metav1.Time { return new(metav1.NewTime(p.facts.Now).Rfc3339Copy()) }
+
+// since returns the age of a timestamp, or 0 for nil.
+func (p *planner) since(t *metav1.Time) time.Duration {
+	if t == nil {
+		return 0
+	}
+	return p.facts.Now.Sub(t.Time)
+}
+
+// countAsProgress keeps a wait that ends by itself from counting towards the stepTimeout of a Migration.
+func (p *planner) countAsProgress() {
+	if p.since(p.status.ProgressTime) > 10*time.Second {
+		p.status.ProgressTime = p.now()
+	}
+}
 
 func wait(reason, format string, args ...any) *Step {
 	return &Step{Kind: Wait, reason: reason, message: fmt.Sprintf(format, args...)}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -282,8 +283,17 @@ func TestPlan_SaysThatItWaitsForTheDetach(t *testing.T) {
 	name := w.begin(copyMethod)
 	w.runTo(name, v1alpha1.TransferSwitching)
 	w.changePV(func(pv *simPV) { pv.Finalizers = append(pv.Finalizers, slowAttacher) })
-	w.run(30)
+	w.run(20)
 	w.expect(name, v1alpha1.TransferSwitching, "", "to be detached")
+	w.attachments = []*storagev1.VolumeAttachment{{
+		Spec:   storagev1.VolumeAttachmentSpec{NodeName: homeNode, Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &w.volumes[0].pv}},
+		Status: storagev1.VolumeAttachmentStatus{DetachError: &storagev1.VolumeError{Message: "the array is offline"}},
+	}}
+	w.run(20)
+	w.expect(name, v1alpha1.TransferSwitching, v1alpha1.ReasonTransferNotDetached, "from node home: the array is offline")
+	if w.containerOf(w.pods.get(name+"-receiver")) == nil {
+		w.fail("the pod's place was given up")
+	}
 }
 
 func TestPlan_HoldsThePodUntilTheTargetIsDetached(t *testing.T) {
@@ -327,6 +337,12 @@ func TestPlan_TargetPVC(t *testing.T) {
 		t.Errorf("towards the peer: %v, want 3Gi of the remote class fast", there)
 	}
 	w.classes[0].Parameters = map[string]string{v1alpha1.KeyLocalClass: "standard"}
+	defer func() {
+		larger := target(func(s *transferSpec) { s.PVCs[0].Size = new(resource.MustParse("5Gi")) })
+		if size := larger.Spec.Resources.Requests.Storage().String(); size != "5Gi" {
+			t.Errorf("the target has %s, want 5Gi", size)
+		}
+	}()
 	if back := target(func(s *transferSpec) { s.PVCs[0].StorageClassName = "spillway" }); volumes.ClassOf(back) != "standard" {
 		t.Errorf("towards home: class %s, want the local class of spillway", volumes.ClassOf(back))
 	}
@@ -379,7 +395,10 @@ func TestPredict(t *testing.T) {
 		"a short first round is enough":    {[]mover.Round{round(0.5, 100)}, 1, true},
 		"rounds are still getting shorter": {[]mover.Round{round(100, 100), round(40, 30)}, 40, false},
 		"a round is hardly shorter":        {[]mover.Round{round(40, 30), round(35, 25)}, 35, true},
-		"a round only reads":               {[]mover.Round{round(100, 100), round(20, 1)}, 20, true},
+		"no file is settled yet":           {[]mover.Round{{Duration: time.Minute, Skips: mover.Skips{Settling: true}}}, 0, false},
+		"a file that changed earlier is read again": {[]mover.Round{{Duration: 2 * time.Second,
+			Skips: mover.Skips{Bytes: 900 << 20, ChangedBytes: 300 << 20, BytesPerSecond: 10 << 20}}}, 32, true},
+		"a round only reads": {[]mover.Round{round(100, 100), round(20, 1)}, 20, true},
 	} {
 		if predicted, converged := predict(row.rounds); seconds(predicted) != row.seconds || converged != row.converged {
 			t.Errorf("%s: %s, %t, want %d s, %t", name, predicted, converged, row.seconds, row.converged)

@@ -30,6 +30,9 @@ func isReady(pod *corev1.Pod) bool {
 	})
 }
 
+// hasStarted reports whether a kubelet has accepted a pod that is not being deleted.
+func hasStarted(pod *corev1.Pod) bool { return isLive(pod) && pod.Status.StartTime != nil }
+
 func (p *planner) specPVCs() (names []string) {
 	for _, pvc := range p.spec.PVCs {
 		names = append(names, pvc.Name)
@@ -102,9 +105,8 @@ func (p *planner) trackPods() {
 			tracked = append(tracked, t)
 		}
 	}
-	beforeStop := p.status.Phase == v1alpha1.TransferPreparing || p.status.Phase == v1alpha1.TransferCopying
 	for _, pod := range p.users() {
-		if beforeStop || pod.Spec.NodeName != "" || p.isTracked(pod.UID) {
+		if p.isBeforeStop() || pod.Spec.NodeName != "" || p.isTracked(pod.UID) {
 			tracked = append(tracked, v1alpha1.TransferPod{
 				Name: pod.Name, UID: pod.UID, Node: pod.Spec.NodeName,
 				GracePeriodSeconds: ptr.Deref(pod.Spec.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds),
@@ -114,20 +116,69 @@ func (p *planner) trackPods() {
 	p.status.Pods = tracked
 }
 
+func (p *planner) isBeforeStop() bool {
+	return p.status.Phase == v1alpha1.TransferPreparing || p.status.Phase == v1alpha1.TransferCopying
+}
+
+// holdPods keeps the finalizer on the pods at home until they have stopped, so that an ordinary restart during the copy is
+// not taken for a forced deletion. It lets a force-deleted pod go, which status.pods then records.
+func (p *planner) holdPods() *Step {
+	if p.spec.From != "" || !p.isBeforeStop() {
+		return nil
+	}
+	for _, pod := range p.facts.Pods {
+		ended := hasStopped(pod) || ptr.Deref(pod.DeletionGracePeriodSeconds, 1) == 0
+		switch {
+		case !Mounts(&pod.Spec, p.specPVCs()...):
+		case hasFinalizer(pod) && ended:
+			return patch(pod, removeFinalizer)
+		case !hasFinalizer(pod) && !ended && isLive(pod) && pod.Spec.NodeName != "" && p.facts.Workload.selects(pod):
+			return patch(pod, addFinalizer)
+		}
+	}
+	return nil
+}
+
+// trackReadiness updates status.podDown until the transfer itself stops the pod. A pod that was Ready counts as down only
+// after maxDowntime, so that a restart does not lift that limit.
+func (p *planner) trackReadiness() {
+	pod := p.victim()
+	if !p.spec.IsWayBack() || !p.isBeforeStop() && (p.status.StopTime != nil || pod == nil) {
+		return
+	}
+	since := p.status.ProgressTime
+	if pod != nil {
+		since = &pod.CreationTimestamp
+		for i := range pod.Status.Conditions {
+			if c := &pod.Status.Conditions[i]; c.Type == corev1.PodReady {
+				since = &c.LastTransitionTime
+			}
+		}
+	}
+	p.status.PodDown = !slices.ContainsFunc(p.users(), isReady) && (p.status.PodDown || p.since(since) > p.maxDowntime())
+}
+
 // mustHaveStopped reports whether the kubelet of a deleted pod has been alive for long enough to kill its containers.
 // Whoever deletes a Node declares that it runs nothing.
 func (p *planner) mustHaveStopped(t v1alpha1.TransferPod) bool {
 	deadline := p.facts.Now.Add(-time.Duration(t.GracePeriodSeconds)*time.Second - nodeTimeout)
-	node := p.facts.Nodes[t.Node]
-	return t.GoneTime.Time.Before(deadline) &&
-		(node == nil || slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && c.LastTransitionTime.Time.Before(deadline)
-		}))
+	return t.GoneTime.Time.Before(deadline) && p.wasNodeReady(t.Node, deadline)
+}
+
+// wasNodeReady reports whether a node is gone, or has been Ready since before a time.
+func (p *planner) wasNodeReady(name string, since time.Time) bool {
+	node := p.facts.Nodes[name]
+	return node == nil || slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && c.LastTransitionTime.Time.Before(since)
+	})
 }
 
 func (p *planner) awaitGonePods() *Step {
 	for _, t := range p.status.Pods {
 		if t.GoneTime != nil {
+			if p.wasNodeReady(t.Node, p.facts.Now) {
+				p.countAsProgress()
+			}
 			return wait(v1alpha1.ReasonTransferPodNotStopped, "an earlier pod %s may have been force-deleted, and may still run: "+
 				"waiting until node %s has been Ready for %s, or is deleted",
 				t.Name, t.Node, time.Duration(t.GracePeriodSeconds)*time.Second+nodeTimeout)
@@ -156,6 +207,8 @@ func (p *planner) evict() *Step {
 		return nil
 	case p.spec.From == "" && pod.Spec.NodeName != "" && !hasFinalizer(pod):
 		return patch(pod, addFinalizer)
+	case p.status.PodDown && !isReady(pod): // a PodDisruptionBudget can refuse to evict a pod that is not Ready
+		return &Step{Kind: Delete, Object: pod}
 	default:
 		return &Step{Kind: Evict, Object: pod}
 	}
@@ -226,7 +279,7 @@ func (p *planner) deadPeerAdvice() string {
 // unpeerAdvice returns "" until the transfer has been stuck for a while: the command loses data, and most waits end in
 // seconds.
 func (p *planner) unpeerAdvice(peer, then string) string {
-	if at := p.status.ProgressTime; at != nil && p.facts.Now.Sub(at.Time) < nodeTimeout {
+	if p.since(p.status.ProgressTime) < nodeTimeout {
 		return ""
 	}
 	return fmt.Sprintf(" (only if peer %s is permanently gone: make sure that it runs nothing, and run spillway unpeer %[1]s "+

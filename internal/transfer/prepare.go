@@ -23,7 +23,8 @@ func (p *planner) advance() *Step {
 		}
 	}
 	p.trackPods()
-	step := first(p.each(p.checkTarget), p.each(p.retainSource), p.each(p.provideTarget), func() *Step {
+	p.trackReadiness()
+	step := first(p.holdPods, p.each(p.checkTarget), p.each(p.retainSource), p.each(p.provideTarget), func() *Step {
 		switch phase {
 		case v1alpha1.TransferPreparing:
 			return p.prepare()
@@ -45,6 +46,8 @@ func (p *planner) advance() *Step {
 // checkSource aborts if the source is no longer what the transfer began with. DiscardWrites does not need it.
 func (p *planner) checkSource(v *volume) *Step {
 	switch {
+	case p.spec.RequireUnused && !p.isUnused(v):
+		return p.abort(v1alpha1.ReasonTransferNotRevertible, "a pod may have used the disk of PVC %s: use the method Copy", v.PVC)
 	case v.pv == nil && !p.copies():
 		return nil
 	case !v.hasSource() || !leadsTo(v.pv, v.spec.UID) && !p.isFenced(v.pv):
@@ -54,6 +57,12 @@ func (p *planner) checkSource(v *volume) *Step {
 			v.Volume, v.RetainedVolume, v.SourcePVC)
 	}
 	return nil
+}
+
+// isUnused reports whether no pod has been able to use the source. The reflector removes the annotation only from a volume
+// that is bound, so the answer is final once the volume is fenced. The pods give away a controller that predates it.
+func (p *planner) isUnused(v *volume) bool {
+	return v.hasSource() && v.pv.Annotations[v1alpha1.AnnotationUnused] != "" && !slices.ContainsFunc(p.users(), hasStarted)
 }
 
 // observeTarget records the target volume once it exists.
@@ -148,8 +157,10 @@ func (p *planner) provideTarget(v *volume) *Step {
 	switch {
 	case p.spec.Reverts == "" && v.targetPVC == nil:
 		size := v.Capacity
-		if requested := v.pvc.Spec.Resources.Requests[corev1.ResourceStorage]; requested.Cmp(size) > 0 {
-			size = requested
+		for _, least := range []*resource.Quantity{v.pvc.Spec.Resources.Requests.Storage(), v.spec.Size} {
+			if least != nil && least.Cmp(size) > 0 {
+				size = *least
+			}
 		}
 		pvc := p.newPVC(v.TargetPVC, v.TargetClass, v.pvc.Spec.AccessModes, size)
 		if p.spec.To != "" && v.spec.StorageClassName != "" {
@@ -185,10 +196,13 @@ func (p *planner) awaitCheck() *Step {
 	if step := p.awaitMovers(); step != nil {
 		return step
 	}
-	if p.recordProgress(true); !p.facts.SyncMovers.Value.Status.Checked {
-		return wait("", "checking that the target can hold the data")
+	switch p.recordProgress(true); {
+	case p.facts.SyncMovers.Value.Status.Checked:
+		return nil
+	case p.spec.Paused:
+		return waitPaused()
 	}
-	return nil
+	return wait("", "checking that the target can hold the data")
 }
 
 // recordTwin waits for the target, and records which PVC of the peer holds it.

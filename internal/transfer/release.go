@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -16,13 +17,16 @@ func (p *planner) awaitRelease() *Step {
 		}
 	}
 	if !p.spec.Release {
-		if step := p.recordFinalStatus(); step != nil {
+		if step := first(p.cancelAudit, p.recordFinalStatus); step != nil {
 			return step
 		}
 		reason, message := p.describeCompleted()
 		return wait(reason, "%s", message)
 	}
-	if step := p.verifyRelease(); step != nil {
+	if step := p.awaitOtherTransfers(true); step != nil && step.Kind == Wait {
+		return cmp.Or(p.cancelAudit(), step) // the other transfer may need the retained disks
+	}
+	if step := first(p.verifyRelease, p.audit); step != nil {
 		return step
 	}
 	return p.enter(v1alpha1.TransferReleasing, "releasing the retained disks")
@@ -37,6 +41,9 @@ func (p *planner) describeCompleted() (reason, message string) {
 				"later writes, run spillway migrate rollback --discard-writes"
 		}
 		retains = retains || v.RetainedVolume != ""
+	}
+	if p.status.Audit == v1alpha1.AuditFailed && retains {
+		return v1alpha1.ReasonTransferAuditFailed, auditFailedMessage
 	}
 	if !retains {
 		return "", "no disk is retained: to remove this record, run spillway migrate release"

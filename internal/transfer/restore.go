@@ -17,11 +17,18 @@ type finalStatus struct {
 	Name       string                    `json:"name"`
 	CommitTime *metav1.Time              `json:"commitTime"`
 	Volumes    []v1alpha1.TransferVolume `json:"volumes"`
+	// Digest is set only if the release needs an audit.
+	Digest     string `json:"digest,omitempty"`
+	Restricted bool   `json:"restricted,omitempty"`
 }
 
 // recordFinalStatus copies what only the status of a completed transfer knows to an annotation.
 func (p *planner) recordFinalStatus() *Step {
-	text, err := json.Marshal(finalStatus{p.transfer.Name, p.status.CommitTime, p.status.Volumes})
+	final := finalStatus{Name: p.transfer.Name, CommitTime: p.status.CommitTime, Volumes: p.status.Volumes}
+	if p.status.Audit != "" {
+		final.Digest, final.Restricted = p.status.Digest, p.status.Restricted
+	}
+	text, err := json.Marshal(final)
 	if err != nil || p.transfer.Annotations[v1alpha1.AnnotationFinalStatus] == string(text) {
 		return nil
 	}
@@ -63,5 +70,8 @@ func (p *planner) restore() *Step {
 		return &Step{Kind: Patch, Object: want, Old: p.transfer}
 	}
 	p.status.CommitTime, p.status.Volumes = final.CommitTime, final.Volumes
+	if final.Digest != "" {
+		p.status.Digest, p.status.Restricted, p.status.Audit = final.Digest, final.Restricted, v1alpha1.AuditRequired
+	}
 	return p.enter(v1alpha1.TransferCompleted, "restored from a backup")
 }

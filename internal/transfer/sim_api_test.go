@@ -130,10 +130,10 @@ func (w *world) write(step Step) error {
 		}
 		return w.pvcs.apply(step.Kind, o, finalizerPVCProtection)
 	case *corev1.Pod:
-		if step.Kind != Evict {
+		if step.Kind == Patch {
 			return w.pods.apply(step.Kind, o)
 		}
-		if pod := w.pods.get(o.Name); pod == nil || pod.UID != o.UID || w.isActive(budgetExhausted) && isReady(pod) {
+		if pod := w.pods.get(o.Name); pod == nil || pod.UID != o.UID || step.Kind == Evict && w.isActive(budgetExhausted) && w.containerOf(pod) != nil {
 			return errRejected
 		}
 		w.deletePod(w.pods.get(o.Name))
@@ -194,9 +194,13 @@ func (w *world) answer(t *simTransfer, query Step, f *Facts) {
 	}
 	switch query.Kind {
 	case SyncMovers:
-		f.SyncMovers = ResultOf(w.syncMovers(t, query.Connect), nil)
+		f.SyncMovers = ResultOf(w.syncMovers(t, query.Movers), nil)
 	case StopMovers:
-		f.StopMovers = ResultOf(w.stopMovers(t), nil)
+		f.StopMovers = ResultOf(w.stopMovers(t, query.Keep), nil)
+	case RunAudit:
+		f.RunAudit = ResultOf(w.audit(t, query.Movers), nil)
+	case ListAttachments:
+		f.ListAttachments = ResultOf(w.attachments, nil)
 	case ListTransfers:
 		f.ListTransfers = ResultOf(w.transfers.list(), nil)
 	case ListVolumes:

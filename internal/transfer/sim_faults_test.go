@@ -23,6 +23,9 @@ const (
 	finalRoundHangs faultKind = "the final round hangs"
 	copyCorrupted   faultKind = "the digests differ"
 	targetFull      faultKind = "the target is full"
+	destinationFull faultKind = "the pod does not fit at the destination"
+	twinRefused     faultKind = "the peer refuses the pod's twin"
+	auditHangs      faultKind = "the audit hangs"
 )
 
 // Faults that happen once, as soon as they can.
@@ -48,6 +51,7 @@ const (
 func allFaults() []faultKind {
 	return []faultKind{
 		webhookDown, nodeSilent, peerSilent, budgetExhausted, moversRestart, finalRoundHangs, copyCorrupted, targetFull,
+		destinationFull, twinRefused,
 		podForceDeleted, podLostWithNode, podDeleted, pvcDeleted, namespaceDeleted, pvcResized, volumeDeleted, volumeUnfenced,
 		foreignVolume, sidePVCDeleted, twinReplaced, abortRequested, transferDeleted, secondTransfer, earlyRelease,
 	}

@@ -3,6 +3,7 @@ package transfer
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/transfer/mover"
+	"github.com/spillway-dev/spillway/internal/transfer/movers"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -160,7 +162,16 @@ func (w *world) startPod(pod *corev1.Pod) {
 		}
 		c.disks, pvs = append(c.disks, w.diskOf(pv)), append(pvs, pv)
 	}
+	if !isMoverPod(pod) && pod.Spec.NodeName == peerNode && w.isActive(twinRefused) {
+		return
+	}
 	for i, d := range c.disks {
+		if w.offline && strings.HasSuffix(pod.Name, "-sender") && w.isMounted(d) && w.transfers.get(w.latest).Status.StopTime == nil {
+			w.fail("the sender mounts disk %s beside the pod", d.name)
+		}
+		if pvs[i].Annotations[v1alpha1.AnnotationUnused] != "" {
+			w.pvs.update(pvs[i].Name, func(pv *simPV) { delete(pv.Annotations, v1alpha1.AnnotationUnused) })
+		}
 		if !d.inPeer && d.attachedAs == "" && isLive(pvs[i]) {
 			d.attachedAs = pvs[i].Name
 			w.pvs.update(d.attachedAs, func(pv *simPV) { pv.Finalizers = append(pv.Finalizers, finalizerAttacher) })
@@ -170,6 +181,7 @@ func (w *world) startPod(pod *corev1.Pod) {
 	w.pods.update(pod.Name, func(pod *corev1.Pod) {
 		pod.Status = corev1.PodStatus{
 			Phase: corev1.PodRunning, Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}},
+			StartTime: new(metav1.NewTime(w.now)),
 		}
 	})
 }
@@ -212,30 +224,55 @@ type session struct {
 	read    []int // what the current round has read; nil between rounds
 }
 
-func (w *world) syncMovers(t *simTransfer, connect bool) Movers {
-	var source, target []string
-	for _, v := range t.Status.Volumes {
-		source, target = append(source, v.SourcePVC), append(target, v.TargetPVC)
+func moverName(t *simTransfer, role mover.Role) string { return t.Name + "-" + string(role) }
+
+// ensureMover creates or deletes the pod of a mover, and returns its container, if any.
+func (w *world) ensureMover(t *simTransfer, role mover.Role, pvcs []string, wanted bool) *container {
+	switch pod := w.pods.get(moverName(t, role)); {
+	case wanted && pod == nil:
+		_ = w.pods.create(newSimPod(moverName(t, role), map[string]string{v1alpha1.LabelVolumeTransfer: t.Name}, pvcs))
+	case wanted && isLive(pod):
+		return w.containerOf(pod)
+	case pod != nil:
+		w.deletePod(pod)
 	}
-	labels := map[string]string{v1alpha1.LabelVolumeTransfer: t.Name}
-	_ = w.pods.create(newSimPod(t.Name+"-sender", labels, source))
-	_ = w.pods.create(newSimPod(t.Name+"-receiver", labels, target))
-	if s := w.sessions[t.UID]; s != nil {
-		s.connect = connect
-		return Movers{Status: new(s.status), Started: !connect}
-	}
-	return Movers{Waiting: "starting"}
+	return nil
 }
 
-func (w *world) stopMovers(t *simTransfer) (gone bool) {
-	gone = true
-	for _, pod := range w.pods.list() {
-		if pod.Labels[v1alpha1.LabelVolumeTransfer] == t.Name {
+func (w *world) syncMovers(t *simTransfer, spec movers.Spec) movers.State {
+	w.ensureMover(t, mover.Sender, spec.SourcePVCs, !spec.NoSender)
+	ready := w.ensureMover(t, mover.Receiver, spec.TargetPVCs, !spec.Reserve || !w.isActive(destinationFull)) != nil
+	w.ensureMover(t, mover.Holder, spec.TargetPVCs, ready && spec.Hold && t.Spec.To != "")
+	if s := w.sessions[t.UID]; s != nil {
+		s.connect = spec.Connect
+		return movers.State{Status: new(s.status), Started: !spec.Connect, ReceiverReady: ready}
+	}
+	return movers.State{Waiting: "starting", ReceiverReady: ready}
+}
+
+func (w *world) stopMovers(t *simTransfer, keep []mover.Role) (gone bool) {
+	gone = !slices.Contains(keep, mover.Receiver)
+	for _, role := range []mover.Role{mover.Sender, mover.Receiver, mover.Holder, mover.Auditor} {
+		pod := w.pods.get(moverName(t, role))
+		if pod != nil && (!slices.Contains(keep, role) || !slices.Contains(keep, mover.Receiver) && w.containerOf(pod) == nil) {
 			w.deletePod(pod)
 			gone = false
 		}
 	}
 	return gone
+}
+
+func (w *world) audit(t *simTransfer, spec movers.Spec) movers.AuditState {
+	c := w.ensureMover(t, mover.Auditor, spec.SourcePVCs, true)
+	if c == nil || w.isActive(auditHangs) || w.chance(70) {
+		return movers.AuditState{}
+	}
+	var read []int
+	for _, d := range c.disks {
+		read = append(read, d.writes)
+	}
+	w.audited[t.Name] = true
+	return movers.AuditState{Digest: fmt.Sprint(read)}
 }
 
 func (w *world) startFinalRound(t *simTransfer) error {
@@ -262,6 +299,9 @@ func (w *world) runMovers() {
 			w.sessions[t.UID] = &session{}
 		}
 		s := w.sessions[t.UID]
+		if t.Spec.FinalCopy == v1alpha1.FinalCopyChanged {
+			s.status.Current.Skips.Bytes = 1
+		}
 		s.status.Connected, s.status.Checked = s.connect && !w.isSilent(peerNode), s.connect
 		if s.status.Fatal = w.isActive(targetFull); s.status.Connected && s.status.Current.SourceDigest == "" {
 			w.runRound(s, sender.disks, receiver.disks)

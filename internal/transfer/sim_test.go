@@ -16,6 +16,7 @@ const (
 	copyMethod = v1alpha1.TransferCopy
 	overwrite  = v1alpha1.TransferOverwriteRetained
 	discard    = v1alpha1.TransferDiscardWrites
+	ifUnused   = v1alpha1.TransferMethod("DiscardWrites with requireUnused")
 )
 
 // chain is a series of transfers. They alternate between the peer and home.
@@ -25,11 +26,15 @@ func chains() []chain {
 	return []chain{
 		{copyMethod}, {copyMethod, copyMethod}, {copyMethod, overwrite}, {copyMethod, discard},
 		{copyMethod, copyMethod, copyMethod}, {copyMethod, copyMethod, overwrite}, {copyMethod, discard, discard},
+		{copyMethod, ifUnused, copyMethod},
 	}
 }
 
 func shapes() []shape {
-	return []shape{{}, {twoPVCs: true}, {deployment: true}, {deployment: true, twoPVCs: true}, {exclusive: true}, {scaledDown: true}}
+	return []shape{
+		{}, {twoPVCs: true}, {deployment: true}, {deployment: true, twoPVCs: true}, {exclusive: true}, {scaledDown: true},
+		{offline: true}, {skips: true, twoPVCs: true},
+	}
 }
 
 // TestSimulation_Crashes ends the controller at each write of each method and direction, and of the releases.
@@ -49,7 +54,7 @@ func TestSimulation_Crashes(t *testing.T) {
 					}
 				}
 				w.cleanUp()
-				reached = w.writes >= w.crash.at || !w.twoPVCs // that shape needs the most writes
+				reached = w.writes >= w.crash.at || !w.skips // that shape needs the most writes
 			}
 		})
 	}
@@ -90,6 +95,31 @@ func TestSimulation_EarlyRelease(t *testing.T) {
 				w.cleanUp()
 			}
 		})
+	}
+}
+
+// TestSimulation_Unused returns from a peer that refuses the pod, and lets the peer accept it after each write of the way
+// back. The retained disk must be taken only if it has every write.
+func TestSimulation_Unused(t *testing.T) {
+	outcomes := map[v1alpha1.TransferPhase]int{}
+	for n := range 120 {
+		w := newWorld(t, uint64(n), shapes()[n%4])
+		w.faults[twinRefused] = &fault{end: w.now.Add(time.Hour)}
+		w.runTo(w.begin(copyMethod), v1alpha1.TransferCompleted)
+		accept, name := w.writes+n/6, w.begin(ifUnused)
+		w.crash = crash{at: w.writes + w.rng.IntN(25), applied: w.chance(50)}
+		w.runUntil("the way back ends", func() bool {
+			if w.writes >= accept {
+				delete(w.faults, twinRefused)
+			}
+			return !w.status(name).Phase.IsInProgress()
+		})
+		outcomes[w.status(name).Phase]++
+		delete(w.faults, twinRefused)
+		w.cleanUp()
+	}
+	if outcomes[v1alpha1.TransferCompleted] == 0 || outcomes[v1alpha1.TransferAborted] == 0 {
+		t.Errorf("the outcomes are %v, want both", outcomes)
 	}
 }
 

@@ -26,7 +26,7 @@ const (
 )
 
 // shape describes the workload of a world. The zero value is a StatefulSet whose pod has one ReadWriteOnce PVC.
-type shape struct{ deployment, twoPVCs, exclusive, scaledDown bool }
+type shape struct{ deployment, twoPVCs, exclusive, scaledDown, offline, skips bool }
 
 // userVolume is the truth about one PVC of the user.
 type userVolume struct {
@@ -56,18 +56,20 @@ type world struct {
 	peer             Peer
 	namespaceDeleted bool
 
-	synced     map[types.UID]string // the version of each PVC that the PersistentVolume controller has seen
-	resyncs    bool                 // it also looks at PVCs that have not changed
-	assumed    map[types.UID]string // the scheduler's choices
-	disks      map[string]*disk
-	containers []*container
-	sessions   map[types.UID]*session
+	synced      map[types.UID]string // the version of each PVC that the PersistentVolume controller has seen
+	resyncs     bool                 // it also looks at PVCs that have not changed
+	assumed     map[types.UID]string // the scheduler's choices
+	disks       map[string]*disk
+	containers  []*container
+	attachments []*storagev1.VolumeAttachment
+	sessions    map[types.UID]*session
 
 	pvcNames   []string
 	volumes    []*userVolume
 	lineage    map[*disk]bool   // disks that are or were current
 	retainedBy map[*disk]string // the transfer that has retained a disk
 	released   map[string]bool  // transfers whose release was requested
+	audited    map[string]bool  // transfers whose audit has read the retained disks
 	latest     string           // the name of the latest transfer
 	cleaningUp bool
 
@@ -90,6 +92,7 @@ func newWorld(t *testing.T, seed uint64, s shape) *world {
 		shape: s, t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1e9, 0), pvcNames: []string{"data-db-0"},
 		synced: map[types.UID]string{}, assumed: map[types.UID]string{}, disks: map[string]*disk{}, sessions: map[types.UID]*session{},
 		lineage: map[*disk]bool{}, retainedBy: map[*disk]string{}, released: map[string]bool{}, faults: map[faultKind]*fault{},
+		audited: map[string]bool{},
 		classes: []*storagev1.StorageClass{
 			{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner},
 			{ObjectMeta: metav1.ObjectMeta{Name: "standard"}},
@@ -279,6 +282,11 @@ func (w *world) checkTransition(before, after *simTransfer) {
 	if was && !is {
 		w.fail("%s has left the commit", after.Name)
 	}
+	if before.Status.Phase == v1alpha1.TransferCompleted && after.Status.Phase == v1alpha1.TransferReleasing &&
+		after.Status.Audit != "" && !w.audited[after.Name] &&
+		!after.Spec.Skips(v1alpha1.TransferCheckAudit) && !w.volumes[0].deleted && w.retainsIntactDisk(after) {
+		w.fail("%s is released without its audit", after.Name)
+	}
 	if was || !is {
 		return
 	}
@@ -291,10 +299,15 @@ func (w *world) checkTransition(before, after *simTransfer) {
 			w.fail("%s commits to a disk that is gone", after.Name)
 		}
 		w.retainedBy[v.current], w.retainedBy[target] = after.Name, ""
-		if v.current, w.lineage[target] = target, true; after.Spec.Method == v1alpha1.TransferDiscardWrites {
+		if v.current, w.lineage[target] = target, true; after.Spec.Method == discard && !after.Spec.RequireUnused {
 			v.acknowledged = target.writes
 		}
 	}
+}
+
+func (w *world) retainsIntactDisk(t *simTransfer) bool {
+	pv := w.pvs.get(t.Status.Volumes[0].RetainedVolume)
+	return isLive(pv) && pv.Annotations[v1alpha1.AnnotationOverwrittenBy] == ""
 }
 
 func (w *world) createTransfer(name string, spec v1alpha1.VolumeTransferSpec) {
@@ -306,6 +319,12 @@ func (w *world) createTransfer(name string, spec v1alpha1.VolumeTransferSpec) {
 // there.
 func (w *world) begin(method v1alpha1.TransferMethod, changes ...func(*v1alpha1.VolumeTransferSpec)) string {
 	spec := v1alpha1.VolumeTransferSpec{Namespace: simNamespace, Method: method, To: simPeer}
+	if spec.OfflineCopy = w.offline; w.skips {
+		spec.FinalCopy = v1alpha1.FinalCopyChanged
+	}
+	if method == ifUnused {
+		spec.Method, spec.RequireUnused = discard, true
+	}
 	if w.volumes[0].current.inPeer {
 		spec.From, spec.To = simPeer, ""
 	}

@@ -28,12 +28,16 @@ func (p *planner) start() *Step {
 		if step := p.recordTarget(&record, spec, pv); step != nil {
 			return step
 		}
+		if step := p.recordDriver(&record, pv); step != nil {
+			return step
+		}
 		records = append(records, record)
 	}
 	if cause := p.sharing(); cause != "" {
 		return p.abort(v1alpha1.ReasonTransferPVCShared, "%s", cause)
 	}
 	p.status.Volumes = records
+	p.status.PodDown = p.spec.IsWayBack() && !slices.ContainsFunc(p.users(), isReady)
 	return p.enter(v1alpha1.TransferPreparing, "preparing the volumes")
 }
 
@@ -97,7 +101,8 @@ func (p *planner) checkOtherTransfers() *Step {
 		ending := phase == v1alpha1.TransferSwitching || phase == v1alpha1.TransferAborting
 		older := cmp.Or(other.CreationTimestamp.Compare(p.transfer.CreationTimestamp.Time), cmp.Compare(other.Name, p.transfer.Name)) < 0
 		switch {
-		case ending || p.status.Phase == "" && (phase == "" && older || phase == v1alpha1.TransferReleasing && p.isRetaining(other)):
+		case ending || other.Status.Audit == v1alpha1.AuditRunning ||
+			p.status.Phase == "" && (phase == "" && older || phase == v1alpha1.TransferReleasing && p.isRetaining(other)):
 			return wait(v1alpha1.ReasonTransferConflict, "waiting for VolumeTransfer %s, which has the same PVC", other.Name)
 		case phase != "" && phase.IsInProgress():
 			return p.abort(v1alpha1.ReasonTransferConflict, "VolumeTransfer %s is in progress on the same PVC: wait for it, or abort it",
@@ -179,6 +184,23 @@ func (p *planner) newRecord(index int, pvc *corev1.PersistentVolumeClaim, pv *co
 		record.SourcePVC, record.RetainedVolume = p.objectName(index, "source"), p.objectName(index, "retained")
 	}
 	return record
+}
+
+// recordDriver records whether the source's driver needs an offline copy.
+func (p *planner) recordDriver(record *v1alpha1.TransferVolume, pv *corev1.PersistentVolume) *Step {
+	if !p.copies() {
+		return nil
+	}
+	driver := volumes.DriverOf(pv)
+	if p.spec.From != "" {
+		twin, step := p.twinOf(pv)
+		if twin == nil {
+			return step
+		}
+		driver = twin.Annotations[volumes.AnnotationProvisioner]
+	}
+	record.Offline = volumes.MountsOnce(driver)
+	return nil
 }
 
 // recordTarget records where the target of a PVC comes from. pv may be nil.

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -38,7 +39,7 @@ func (p *planner) fenceVolumes() *Step {
 		return step
 	}
 	if !p.copies() {
-		return p.commit("")
+		return p.commit(&mover.Status{})
 	}
 	p.status.Nonce = p.facts.Nonce
 	return p.enter(v1alpha1.TransferFinalizing, "copying the last changes")
@@ -66,7 +67,7 @@ func (p *planner) finalize() *Step {
 	p.recordProgress(true)
 	switch {
 	case m.Current.IsVerified(p.status.Nonce):
-		return p.commit(m.Current.SourceDigest)
+		return p.commit(m)
 	case m.Current.SourceDigest != "" && m.Current.TargetDigest != "":
 		return p.enter(v1alpha1.TransferFencing, "the copy differs from the source: repeating the final round")
 	}
@@ -74,11 +75,14 @@ func (p *planner) finalize() *Step {
 }
 
 // commit makes the target the current copy.
-func (p *planner) commit(digest string) *Step {
+func (p *planner) commit(m *mover.Status) *Step {
 	if step := p.each(p.checkTwin)(); step != nil {
 		return step
 	}
-	p.status.Digest, p.status.CommitTime, p.status.Pods = digest, p.now(), nil
+	p.status.Digest, p.status.Restricted, p.status.CommitTime, p.status.Pods = m.Current.SourceDigest, m.Restricted, p.now(), nil
+	if m.Current.Skips.Bytes > 0 {
+		p.status.Audit = v1alpha1.AuditRequired
+	}
 	return p.enter(v1alpha1.TransferSwitching, "replacing the volumes")
 }
 
@@ -95,11 +99,11 @@ func (p *planner) checkTwin(v *volume) *Step {
 }
 
 // isOverdue reports whether the pod has been down for too long. DiscardWrites has no limit, because its source is what
-// the user wants to get away from.
+// the user wants to get away from. Neither has a pod that was down anyway.
 func (p *planner) isOverdue() bool {
 	recorded := &p.transfer.Status
 	switch {
-	case !p.copies() || recorded.StopTime == nil:
+	case !p.copies() || recorded.PodDown || recorded.StopTime == nil:
 		return false
 	case recorded.FenceTime != nil:
 		return p.facts.Now.Sub(recorded.FenceTime.Time) > p.maxDowntime()

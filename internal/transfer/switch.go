@@ -6,19 +6,28 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// detachTimeout is how long after the commit the pod waits for the target to be detached from the receiver's node.
-const detachTimeout = time.Minute
+const (
+	// detachTimeout is how long after the commit the pod waits for the target to be detached from the receiver's node.
+	detachTimeout = time.Minute
+	// slowDetach is how long a detach may take before the status names the storage as the cause of the wait.
+	slowDetach = 30 * time.Second
+	// holdTimeout is how long the holder waits for the pod, once the PVC has its new volume.
+	holdTimeout = 30 * time.Second
+)
 
 // switchVolumes puts the target disks under the PVCs. After the commit there is no way back, so it only waits.
 func (p *planner) switchVolumes() *Step {
 	step := first(
 		p.stopMovers, p.releasePods, p.evictStranded, p.each(p.removeSource),
 		p.awaitMoversGone, // the receiver would undo the writes of the pod
-		p.each(p.installTarget), p.each(awaitBinding), p.each(p.detachTarget), p.each(p.removeHold),
+		p.each(p.installTarget), p.each(awaitBinding), p.each(p.detachTarget), p.each(p.removeHold), p.awaitPodStart,
 		// Removing the target's first name now, and not at the release, leaves the retained disk as a way back in case a
 		// driver reacts to that deletion.
 		p.each(func(v *volume) *Step { return p.removeAlias(v.target, v.targetPVC) }),
@@ -34,9 +43,32 @@ func (p *planner) switchVolumes() *Step {
 // stopMovers begins to stop the movers, and does not wait for them.
 func (p *planner) stopMovers() *Step {
 	if p.copies() && !p.facts.StopMovers.Done {
-		return &Step{Kind: StopMovers}
+		return &Step{Kind: StopMovers, Keep: p.keptMovers()}
 	}
 	return nil
+}
+
+// keptMovers returns the movers that still hold the pod's place after the commit. The receiver gives up the pod's requests
+// as late as possible. The holder keeps the node and the mount until a kubelet has accepted the pod.
+func (p *planner) keptMovers() []mover.Role {
+	switch {
+	case p.status.Phase != v1alpha1.TransferSwitching || !p.copies() || !p.needsPod():
+		return nil
+	case slices.ContainsFunc(p.volumes(), (*volume).hasSource):
+		return []mover.Role{mover.Receiver, mover.Holder}
+	case !slices.ContainsFunc(p.users(), hasStarted) && slices.ContainsFunc(p.volumes(), func(v *volume) bool {
+		return v.pv == nil && v.target != nil || p.isSwitched(v) && p.since(&v.pv.CreationTimestamp) < holdTimeout
+	}):
+		return []mover.Role{mover.Holder}
+	}
+	return nil
+}
+
+func (p *planner) awaitPodStart() *Step {
+	if len(p.keptMovers()) == 0 {
+		return nil
+	}
+	return wait("", "waiting for the pod to start %s", place(p.spec.To))
 }
 
 func (p *planner) awaitMoversGone() *Step {
@@ -76,8 +108,29 @@ func (p *planner) removeSource(v *volume) *Step {
 		if isLive(v.pv) {
 			return &Step{Kind: Delete, Object: v.pv}
 		}
-		return awaitDeletion(v.pv)
+		return p.awaitDetach(v.pv)
 	})
+}
+
+// awaitDetach waits for the deletion of the PVC's old volume, and says why that takes long.
+func (p *planner) awaitDetach(pv *corev1.PersistentVolume) *Step {
+	if !mayBeAttached(pv) || p.since(p.status.CommitTime) < slowDetach {
+		return awaitDeletion(pv)
+	}
+	if !p.facts.ListAttachments.Done {
+		return &Step{Kind: ListAttachments}
+	}
+	node, cause := "its node", "check that the driver's controller and the node's kubelet run"
+	for _, a := range p.facts.ListAttachments.Value {
+		if ptr.Deref(a.Spec.Source.PersistentVolumeName, "") != pv.Name {
+			continue
+		}
+		if node = "node " + a.Spec.NodeName; a.Status.DetachError != nil {
+			cause = a.Status.DetachError.Message
+		}
+	}
+	return wait(v1alpha1.ReasonTransferNotDetached, "the data is safe %s, but the pod is down until the driver %s has detached "+
+		"PersistentVolume %s from %s: %s", place(p.spec.To), volumes.DriverOf(pv), pv.Name, node, cause)
 }
 
 // installTarget creates the PVC's new volume. The PVC has to be Lost first: Kubernetes updates its capacity only when
@@ -90,7 +143,11 @@ func (p *planner) installTarget(v *volume) *Step {
 		if v.pvc != nil && v.pvc.Status.Phase == corev1.ClaimBound {
 			return wait("", "waiting for PVC %s to be unbound", v.PVC)
 		}
-		return p.install(v, v.target, p.transfer.Name)
+		step := p.install(v, v.target, p.transfer.Name)
+		if p.spec.To != "" && p.copies() {
+			step.Object.GetAnnotations()[v1alpha1.AnnotationUnused] = "true"
+		}
+		return step
 	})
 }
 

@@ -185,6 +185,7 @@ func (p *planner) alias(v *volume, pv *corev1.PersistentVolume, name string, ref
 	delete(out.Annotations, annotationBoundByController)
 	delete(out.Annotations, corev1.LastAppliedConfigAnnotation)
 	delete(out.Annotations, v1alpha1.AnnotationTransferredBy)
+	delete(out.Annotations, v1alpha1.AnnotationUnused)
 	if peerOf(pv) != "" {
 		out.Finalizers = []string{v1alpha1.FinalizerVolume}
 	}

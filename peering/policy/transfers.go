@@ -1,10 +1,13 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
@@ -18,7 +21,7 @@ import (
 func (s Set) WithTransfers(transfers []*v1alpha1.VolumeTransfer, peers []string) Set {
 	s.transfers, s.volumePeers = nil, slices.Clone(peers)
 	for _, t := range transfers {
-		if t.Status.Phase.IsInProgress() {
+		if t.Status.HasPods() {
 			s.transfers, s.volumePeers = append(s.transfers, t), append(s.volumePeers, t.Spec.From, t.Spec.To)
 		}
 	}
@@ -48,6 +51,9 @@ func (s Set) steerByVolumes(pod *corev1.Pod) (Steered, bool) {
 		// The volumes may end up at either end, and spread constraints cannot be changed later.
 		out.Gates = withPlacementGate(pod)
 		out.relaxSpread(pod, topologyKeys()...)
+		if t := s.transferOf(pod); t != nil {
+			out.preferHolder(t)
+		}
 	case !v.Migrated:
 		return Steered{}, false
 	case v.Peer == "":
@@ -71,13 +77,38 @@ func (s Set) gateMessage(pod *corev1.Pod, v volumes.Verdict) string {
 	if m := s.Migration(pod); m != nil && m.Spec.Volumes != nil && (!isSettled(m) || v.Constraint == volumes.Unknown) {
 		return fmt.Sprintf("Migration %s moves its volumes: this pod is waiting for placement", m.Name)
 	}
-	names := translate.Claims(&pod.Spec)
-	for _, t := range s.transfers {
-		if slices.ContainsFunc(t.Spec.PVCs, func(p v1alpha1.TransferPVC) bool { return slices.Contains(names, p.Name) }) {
-			return fmt.Sprintf("VolumeTransfer %s moves its volumes: this pod is waiting for placement", t.Name)
-		}
+	if t := s.transferOf(pod); t != nil {
+		return fmt.Sprintf("VolumeTransfer %s moves its volumes: this pod is waiting for placement", t.Name)
 	}
 	return ""
+}
+
+// transferOf returns the transfer in progress that moves a pod's PVCs, or nil.
+func (s Set) transferOf(pod *corev1.Pod) *v1alpha1.VolumeTransfer {
+	names := translate.Claims(&pod.Spec)
+	for _, t := range s.transfers {
+		if t.Status.Phase.IsInProgress() &&
+			slices.ContainsFunc(t.Spec.PVCs, func(p v1alpha1.TransferPVC) bool { return slices.Contains(names, p.Name) }) {
+			return t
+		}
+	}
+	return nil
+}
+
+// preferHolder sends a pod to the pool and the node that a transfer has reserved for it.
+func (s *Steered) preferHolder(t *v1alpha1.VolumeTransfer) {
+	s.Affinity = cmp.Or(s.Affinity, &corev1.Affinity{})
+	s.Affinity.PodAffinity = cmp.Or(s.Affinity.PodAffinity, &corev1.PodAffinity{})
+	terms := &s.Affinity.PodAffinity.PreferredDuringSchedulingIgnoredDuringExecution
+	for _, key := range []string{corev1.LabelHostname, v1alpha1.LabelPool} {
+		term := corev1.WeightedPodAffinityTerm{Weight: 100, PodAffinityTerm: corev1.PodAffinityTerm{
+			TopologyKey:   key,
+			LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{batchv1.JobNameLabel: volumes.MoverName(t, volumes.RoleHolder)}},
+		}}
+		if !slices.ContainsFunc(*terms, func(o corev1.WeightedPodAffinityTerm) bool { return apiequality.Semantic.DeepEqual(o, term) }) {
+			*terms = append(*terms, term)
+		}
+	}
 }
 
 // isSettled reports whether a Migration has finished, and no rollback is about to begin.

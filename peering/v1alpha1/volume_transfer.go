@@ -45,6 +45,7 @@ type VolumeTransfer struct {
 // +kubebuilder:validation:XValidation:rule="has(self.reverts) == (self.method != 'Copy')",message="set reverts if, and only if, method is OverwriteRetained or DiscardWrites"
 // +kubebuilder:validation:XValidation:rule="self.workload.kind != 'CronJob'",message="workload must be a Deployment or a StatefulSet"
 // +kubebuilder:validation:XValidation:rule="self.__namespace__ == oldSelf.__namespace__ && self.workload == oldSelf.workload && self.pvcs.map(p, p.name) == oldSelf.pvcs.map(p, p.name) && (has(self.from) ? has(oldSelf.from) && self.from == oldSelf.from : !has(oldSelf.from)) && (has(self.to) ? has(oldSelf.to) && self.to == oldSelf.to : !has(oldSelf.to)) && self.method == oldSelf.method && (has(self.reverts) ? has(oldSelf.reverts) && self.reverts == oldSelf.reverts : !has(oldSelf.reverts))",message="namespace, workload, pvcs, from, to, method and reverts are immutable: create another VolumeTransfer"
+// +kubebuilder:validation:XValidation:rule="self.?requireUnused.orValue(false) == oldSelf.?requireUnused.orValue(false)",message="requireUnused is immutable: create another VolumeTransfer"
 // +kubebuilder:validation:XValidation:rule="!oldSelf.?abort.orValue(false) || self.?abort.orValue(false)",message="abort cannot be unset: create another VolumeTransfer"
 type VolumeTransferSpec struct {
 	// namespace is the namespace of the PVCs. Immutable.
@@ -90,9 +91,21 @@ type VolumeTransferSpec struct {
 	// +kubebuilder:validation:MaxLength=63
 	Reverts string `json:"reverts,omitempty"`
 
-	TransferLimits `json:",inline"`
+	// requireUnused aborts the method DiscardWrites, unless no pod has ever been able to use the source. Nothing is then
+	// lost. Defaults to false. Immutable.
+	// +optional
+	RequireUnused bool `json:"requireUnused,omitempty"`
 
-	// paused keeps the transfer from stopping the pod. Once the pod is stopped, it has no effect. Defaults to false.
+	// rollback marks a transfer that undoes an earlier one. Like a transfer to home, it is a way back: checks do not
+	// block it, and maxDowntime does not apply to a pod that is not Ready. Defaults to false.
+	// +optional
+	Rollback bool `json:"rollback,omitempty"`
+
+	TransferLimits  `json:",inline"`
+	TransferOptions `json:",inline"`
+
+	// paused suspends the copy, and keeps the transfer from stopping the pod. Once the pod is stopped, it has no effect.
+	// Defaults to false.
 	// +optional
 	Paused bool `json:"paused,omitempty"`
 
@@ -101,25 +114,10 @@ type VolumeTransferSpec struct {
 	Abort bool `json:"abort,omitempty"`
 
 	// release restores the original reclaim policy of a completed transfer's source disks, which usually deletes
-	// them. The controller first checks that the PVCs have the recorded volumes and that their pod is Ready. Defaults to
-	// false.
+	// them. The controller first checks that the PVCs have the recorded volumes and that their pod is Ready, and runs
+	// the audit if status.audit requires it. Defaults to false.
 	// +optional
 	Release bool `json:"release,omitempty"`
-}
-
-// TransferLimits limits the effect of a transfer on the workload and on the network.
-type TransferLimits struct {
-	// maxDowntime is how long the final copy may take, without the time that the pod takes to stop and start. The pod
-	// is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For a
-	// ReadWriteOncePod volume there is no prediction, and it must cover the whole copy. Defaults to 5m.
-	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$') && duration(self) > duration('0s')",message="maxDowntime must be a positive duration such as 30s, 10m or 1h30m"
-	MaxDowntime *metav1.Duration `json:"maxDowntime,omitempty"`
-
-	// bandwidthLimit is the maximum number of bytes per second that a transfer sends while the pod runs, such as 50Mi.
-	// Defaults to no limit.
-	// +optional
-	BandwidthLimit *resource.Quantity `json:"bandwidthLimit,omitempty"`
 }
 
 // TransferPVC is a PVC of a VolumeTransfer.
@@ -142,6 +140,10 @@ type TransferPVC struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	StorageClassName string `json:"storageClassName,omitempty"`
+
+	// size is the minimum size of the new volume. Defaults to the size of the source.
+	// +optional
+	Size *resource.Quantity `json:"size,omitempty"`
 }
 
 // TransferMethod specifies how a transfer obtains its target volumes.
@@ -220,6 +222,18 @@ type VolumeTransferStatus struct {
 	// +optional
 	Digest string `json:"digest,omitempty"`
 
+	// restricted is true if the movers ran as the workload's user, so that digest leaves out what that user cannot copy.
+	// +optional
+	Restricted bool `json:"restricted,omitempty"`
+
+	// podDown is true if a way back has found the pod not Ready. It then has no live rounds and no maxDowntime.
+	// +optional
+	PodDown bool `json:"podDown,omitempty"`
+
+	// unreserved is true if a way back goes on without holding the pod's requests and images at the destination.
+	// +optional
+	Unreserved bool `json:"unreserved,omitempty"`
+
 	// abortCause describes why the transfer was aborted.
 	// +optional
 	AbortCause string `json:"abortCause,omitempty"`
@@ -255,11 +269,16 @@ type TransferState struct {
 	// commitTime is when the copy at the destination became the current one. The retained disks have no later writes.
 	// +optional
 	CommitTime *metav1.Time `json:"commitTime,omitempty"`
+
+	// audit is Required, Running, Passed or Failed if the final round skipped files, and empty otherwise. The release
+	// reads the retained disks in full, and keeps them unless they match the digest.
+	// +optional
+	Audit TransferAudit `json:"audit,omitempty"`
 }
 
 // TransferProgress is the progress of the copy.
 type TransferProgress struct {
-	// round is the number of the current round, starting at 1. Each round reads all data, and sends what has changed.
+	// round is the number of the current round, starting at 1. Each round sends what has changed.
 	// +optional
 	Round int32 `json:"round,omitempty"`
 
@@ -287,6 +306,15 @@ type TransferProgress struct {
 	// and start. It is 0 while unknown.
 	// +optional
 	PredictedDowntimeSeconds int64 `json:"predictedDowntimeSeconds,omitempty"`
+
+	// skippedBytes is how much data the last complete round did not read, because finalCopy is Changed and the files
+	// were proved unchanged.
+	// +optional
+	SkippedBytes int64 `json:"skippedBytes,omitempty"`
+
+	// readsAll is true if finalCopy is Changed, but a volume is read in full because it is neither ext4 nor xfs.
+	// +optional
+	ReadsAll bool `json:"readsAll,omitempty"`
 }
 
 // TransferVolume records one PVC of a transfer.
@@ -318,6 +346,10 @@ type TransferVolume struct {
 	// sourceTwin is the name of the source's twin PVC, if the source is in a peer.
 	// +optional
 	SourceTwin string `json:"sourceTwin,omitempty"`
+
+	// offline is true if the source's driver is known to be unable to mount a disk twice.
+	// +optional
+	Offline bool `json:"offline,omitempty"`
 
 	// retainedVolume is the name of the PersistentVolume that retains the source disk. It is cleared if that no longer
 	// exists, for example because a later transfer has bound the PVC to that disk again.

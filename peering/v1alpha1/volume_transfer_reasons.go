@@ -28,5 +28,8 @@ const (
 	ReasonTransferPeerUnreachable = "PeerUnreachable"
 	ReasonTransferForeignVolume   = "ForeignVolume" // another program has created or copied a PersistentVolume
 	ReasonTransferPodNotReady     = "PodNotReady"   // the release waits for the pod
+	ReasonTransferNotDetached     = "NotDetached"   // the storage driver has not detached a disk
+	ReasonTransferAuditing        = "Auditing"      // the release waits for the audit
+	ReasonTransferAuditFailed     = "AuditFailed"   // the retained disks differ from the digest
 	ReasonTransferRequestFailed   = "RequestFailed" // a request to the API server fails, and is retried
 )

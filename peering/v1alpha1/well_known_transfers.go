@@ -39,6 +39,14 @@ const (
 	// while it holds the data of such a volume.
 	AnnotationTransferredBy = "spillway.dev/transferred-by"
 
+	// AnnotationUnused on a transferred PersistentVolume in a peer proves that no pod has been able to use its disk. The
+	// reflector removes it before it creates a twin that mounts the volume.
+	AnnotationUnused = "spillway.dev/unused"
+
+	// AnnotationRehearsedPeers on a StorageClass lists, separated by commas, each PEER/CLASS from which
+	// `spillway migrate rehearse` has copied a volume home. CLASS is empty for the peer's default class.
+	AnnotationRehearsedPeers = "spillway.dev/rehearsed-peers"
+
 	// AnnotationRehearsed on a StorageClass names the driver whose disks are known to survive the replacement of their
 	// PersistentVolume. `spillway migrate rehearse` sets it.
 	AnnotationRehearsed = "spillway.dev/rehearsed-driver"
@@ -52,7 +60,7 @@ const (
 	// that shares and is not being deleted.
 	AnnotationDiscardVolumes = "spillway.dev/discard-volumes"
 
-	// FinalizerVolumeTransfer keeps a VolumeTransfer until it is released or aborted. On a pod that a transfer evicts,
+	// FinalizerVolumeTransfer keeps a VolumeTransfer until it is released or aborted. On a pod of the source at home,
 	// it keeps the pod until its kubelet has reported that the containers stopped.
 	FinalizerVolumeTransfer = "spillway.dev/volume-transfer"
 )

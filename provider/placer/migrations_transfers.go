@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -94,6 +95,22 @@ func byMigration(transfers []*v1alpha1.VolumeTransfer) map[types.UID][]*v1alpha1
 	return out
 }
 
+// ownedBy returns the transfers of a Migration, in a stable order.
+func ownedBy(mg *v1alpha1.Migration, all map[types.UID][]*v1alpha1.VolumeTransfer) (owned []*v1alpha1.VolumeTransfer) {
+	for _, transfers := range all {
+		if transfers[0].Spec.Namespace != mg.Namespace {
+			continue
+		}
+		for _, t := range transfers {
+			if migration.Owns(mg, t) {
+				owned = append(owned, t)
+			}
+		}
+	}
+	slices.SortFunc(owned, func(a, b *v1alpha1.VolumeTransfer) int { return cmp.Compare(a.Name, b.Name) })
+	return owned
+}
+
 // abortOrphans aborts the uncommitted transfers of Migrations that were deleted.
 func (m *migrationController) abortOrphans(ctx context.Context, pass migrationPass) {
 	s := m.transfers
@@ -176,12 +193,24 @@ func (m *migrationController) updateTransfer(ctx context.Context, u migration.Tr
 // transferPatch has no resourceVersion, because an abort must not lose against the frequent reports of progress. It
 // therefore sets abort and release only if they change.
 func transferPatch(u migration.TransferUpdate) ([]byte, error) {
-	spec := map[string]any{"paused": u.Spec.Paused, "maxDowntime": u.Spec.MaxDowntime, "bandwidthLimit": u.Spec.BandwidthLimit}
-	if u.Spec.Abort != u.Transfer.Spec.Abort {
-		spec["abort"] = u.Spec.Abort
+	s := &u.Spec
+	spec := map[string]any{"paused": s.Paused, "maxDowntime": s.MaxDowntime, "bandwidthLimit": s.BandwidthLimit}
+	if !apiequality.Semantic.DeepEqual(s.TransferOptions, u.Transfer.Spec.TransferOptions) {
+		maps.Copy(spec, map[string]any{"readLimit": s.ReadLimit, "finalCopy": nil, "offlineCopy": s.OfflineCopy,
+			"runAsWorkloadUser": s.RunAsWorkloadUser, "skipChecks": s.SkipChecks})
+		if s.FinalCopy != "" {
+			spec["finalCopy"] = s.FinalCopy
+		}
 	}
-	if u.Spec.Release != u.Transfer.Spec.Release {
-		spec["release"] = u.Spec.Release
+	if s.Abort != u.Transfer.Spec.Abort {
+		spec["abort"] = s.Abort
 	}
-	return json.Marshal(map[string]any{"metadata": map[string]any{"uid": u.Transfer.UID}, "spec": spec})
+	if s.Release != u.Transfer.Spec.Release {
+		spec["release"] = s.Release
+	}
+	metadata := map[string]any{"uid": u.Transfer.UID}
+	if u.AdoptedBy != "" {
+		metadata["labels"] = map[string]any{v1alpha1.LabelMigration: u.AdoptedBy}
+	}
+	return json.Marshal(map[string]any{"metadata": metadata, "spec": spec})
 }

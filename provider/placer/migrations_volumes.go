@@ -56,7 +56,7 @@ func (m *migrationController) pvcsByNamespace(all []*v1alpha1.Migration) map[str
 func (m *migrationController) volumeView(mg *v1alpha1.Migration, pass migrationPass) migration.VolumeView {
 	v := migration.VolumeView{
 		Mounts: map[v1alpha1.WorkloadName]migration.Mounts{}, PVCs: migration.Locate(pass.pvcs[mg.Namespace], m.cfg.Storage),
-		Transfers: pass.transfers[mg.UID], ReadyPeers: migration.ReadyPeers(m.caches.Nodes()), Refused: map[string]string{},
+		Transfers: ownedBy(mg, pass.transfers), ReadyPeers: migration.ReadyPeers(m.caches.Nodes()), Refused: map[string]string{},
 	}
 	for _, w := range mg.Status.Workloads {
 		v.Mounts[w.WorkloadName] = m.caches.Mounts(mg.Namespace, w.WorkloadName)
@@ -93,7 +93,7 @@ func (m *migrationController) advance(ctx context.Context, mg *v1alpha1.Migratio
 func (m *migrationController) refreshVolumes(ctx context.Context, mg *v1alpha1.Migration, v *migration.VolumeView) error {
 	var transfers []v1alpha1.VolumeTransfer
 	if m.cfg.Transfers {
-		list, err := m.transfers.client.List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelMigration + "=" + string(mg.UID)})
+		list, err := m.transfers.client.List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelMigration})
 		if err == nil {
 			transfers = list.Items
 		} else if !apierrors.IsNotFound(err) {
@@ -108,7 +108,7 @@ func (m *migrationController) refreshVolumes(ctx context.Context, mg *v1alpha1.M
 	if err != nil {
 		return err
 	}
-	v.Transfers = byMigration(pointers(transfers))[mg.UID]
+	v.Transfers = ownedBy(mg, byMigration(pointers(transfers)))
 	v.PVCs = migration.Locate(pointers(pvcs.Items), &volumes.Snapshot{PVs: pointers(pvs)})
 	return nil
 }

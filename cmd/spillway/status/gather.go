@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
-	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/internal/state"
@@ -59,7 +58,7 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 	if err := o.readMoves(ctx, c); err != nil {
 		return err
 	}
-	if o.Transfers, err = transfers.List(ctx, c); err != nil {
+	if err := o.readVolumes(ctx, c); err != nil {
 		return err
 	}
 	o.Controller = cluster.ControllerDeployment(ctx, c)
@@ -108,5 +107,24 @@ func (o *Objects) readMoves(ctx context.Context, c *cluster.Cluster) error {
 	migrations, _ := live.Migrations(metav1.NamespaceAll)
 	policies, _ := live.Policies(metav1.NamespaceAll)
 	o.Migrations, o.Policies = state.Values(migrations), state.Values(policies)
+	return live.Err()
+}
+
+// readVolumes reads the VolumeTransfers, and the volumes and pods that they or Migrations may have moved.
+func (o *Objects) readVolumes(ctx context.Context, c *cluster.Cluster) error {
+	live := c.Read(ctx)
+	all, _ := live.VolumeTransfers()
+	o.Transfers = state.Values(all)
+	if len(all) == 0 && len(o.Nodes) == 0 {
+		return live.Err()
+	}
+	o.PVs, _ = live.PVs()
+	namespaces := map[string]bool{}
+	for _, pv := range o.PVs {
+		if claim := migratedPVC(pv); claim != nil && !namespaces[claim.Namespace] {
+			pods, _ := live.Pods(claim.Namespace)
+			o.Pods, namespaces[claim.Namespace] = append(o.Pods, pods...), true
+		}
+	}
 	return live.Err()
 }

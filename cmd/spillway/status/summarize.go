@@ -32,8 +32,11 @@ type Objects struct {
 	Migrations []v1alpha1.Migration
 	Policies   []v1alpha1.OffloadPolicy
 	Transfers  []v1alpha1.VolumeTransfer
-	Services   *services.Objects
-	Mistakes   []peerings.Mistake
+	// Pods has at least the pods of the namespaces whose PVs have migrated to a peer.
+	PVs      []*corev1.PersistentVolume
+	Pods     []*corev1.Pod
+	Services *services.Objects
+	Mistakes []peerings.Mistake
 }
 
 // Summarize returns the Overview of the named Peering, or of all if name is empty. It does not modify objects.
@@ -59,7 +62,8 @@ func Summarize(objects Objects, name string) Overview {
 	}
 	o.addExchange(selected, objects.Services, o.named)
 	o.addMoves(objects.Migrations, objects.Policies, name)
-	o.addTransfers(objects.Transfers, name)
+	o.addTransfers(objects.Transfers, objects.PVs, name)
+	o.addMigratedPods(objects, name)
 	o.Notes = append(installationNotes(o.ref(), objects.Controller), clusterNotes(o.flags, objects.AgentNamespace)...)
 	o.Notes = append(o.Notes, mistakeNotes(o.flags, objects.Mistakes)...)
 	return o

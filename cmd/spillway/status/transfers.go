@@ -6,12 +6,16 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/provider/placement"
+	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // transferRow summarizes a VolumeTransfer in progress.
@@ -22,7 +26,7 @@ type transferRow struct {
 }
 
 // addTransfers adds the transfers in progress and the retained disks, filtered by peer unless it is empty.
-func (o *Overview) addTransfers(all []v1alpha1.VolumeTransfer, peer string) {
+func (o *Overview) addTransfers(all []v1alpha1.VolumeTransfer, pvs []*corev1.PersistentVolume, peer string) {
 	all = slices.DeleteFunc(slices.Clone(all), func(t v1alpha1.VolumeTransfer) bool { return !transfers.Involves(&t, peer) })
 	for _, t := range cluster.Pointers(all) {
 		if t.Status.Phase.IsInProgress() {
@@ -35,7 +39,51 @@ func (o *Overview) addTransfers(all []v1alpha1.VolumeTransfer, peer string) {
 				console.Sentence(transfers.Describe(transfers.Summary(t))), "For details: "+o.flags.Kubectl("describe volumetransfer", t.Name)))
 		}
 	}
-	o.RetainedDisks = transfers.Retained(o.flags, all)
+	o.RetainedDisks = append(transfers.Retained(o.flags, all), transfers.Orphaned(o.flags, all, pvs)...)
+}
+
+// startupGrace is how long a migrated pod may be not Ready before it is a Problem.
+const startupGrace = 30 * time.Second
+
+// migratedPVC returns the PVC of a volume that is in a peer because of a Migration, or nil.
+func migratedPVC(pv *corev1.PersistentVolume) *corev1.ObjectReference {
+	if peer, _ := volumes.TransferredTo(pv); peer == "" && !volumes.IsNewOrdinal(pv) {
+		return nil
+	}
+	return pv.Spec.ClaimRef
+}
+
+// addMigratedPods reports the pods that are down and, because of their volumes, can run only in a peer.
+func (o *Overview) addMigratedPods(objects Objects, peer string) {
+	peers := map[string]string{} // by PVC
+	for _, pv := range objects.PVs {
+		if claim := migratedPVC(pv); claim != nil {
+			peers[claim.Namespace+"/"+claim.Name] = pv.Labels[v1alpha1.LabelPeer]
+		}
+	}
+	for _, pod := range objects.Pods {
+		since, cause := pod.CreationTimestamp.Time, string(pod.Status.Phase)
+		if c := translate.Condition(pod.Status.Conditions, corev1.PodReady); c != nil {
+			since = c.LastTransitionTime.Time
+		}
+		if placement.IsInactive(pod) || placement.Ready(pod) || o.now.Sub(since) < startupGrace {
+			continue
+		}
+		for _, kind := range []corev1.PodConditionType{corev1.PodReady, v1alpha1.PodConditionOffloaded, corev1.PodScheduled} {
+			if c := translate.Condition(pod.Status.Conditions, kind); c != nil && c.Status == corev1.ConditionFalse && c.Message != "" {
+				cause = c.Message
+			}
+		}
+		for _, pvc := range translate.Claims(&pod.Spec) {
+			if in := peers[pod.Namespace+"/"+pvc]; in != "" && (peer == "" || peer == in) {
+				o.failures = append(o.failures, newProblem(SeverityError, "Pod "+pod.Namespace+"/"+pod.Name,
+					fmt.Sprintf("It has migrated to %s with its data, and has been down for %s: %s", in,
+						duration.HumanDuration(o.now.Sub(since)), console.Sentence(cause)),
+					"For details: "+o.flags.Spillway("explain", "pod/"+pod.Name, "-n", pod.Namespace)))
+				break
+			}
+		}
+	}
 }
 
 func (o Overview) printTransfers(w io.Writer, now time.Time) {

@@ -36,6 +36,8 @@ const (
 type dataSet struct {
 	Files     int   `json:"files"`
 	FileBytes int64 `json:"fileBytes"`
+	// Changed is how many of the files change during the transfer, which then skips the others.
+	Changed int `json:"changed,omitempty"`
 }
 
 func (d dataSet) bytes() int64 { return int64(d.Files) * d.FileBytes }

@@ -1,7 +1,8 @@
 //go:build linux
 
 // Command volumes compares the mover of volume transfers with rsync, over the same tunnel and in the same run. It also
-// measures a workload's downtime, and the movers' memory at ten times the sizes. It starts a lab of two clusters with
+// measures a workload's downtime, and at ten times the sizes the movers' memory and the downtime with
+// --final-copy=changed. It starts a lab of two clusters with
 // one real node each. Run it as root on an idle machine:
 //
 //	make bench-volumes
@@ -116,6 +117,7 @@ func measure(ctx context.Context, b *testbed.Testbed, o options, r *result, prog
 		if err != nil {
 			return fmt.Errorf("copy %s: %w", m.Data, err)
 		}
+		m.Downtime = moved.downtime.Seconds()
 		m.SenderMiB, m.ReceiverMiB = moved.peakMiB[testbed.Home], moved.peakMiB[testbed.Peer]
 	}
 	return nil

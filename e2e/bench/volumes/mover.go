@@ -18,6 +18,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/records"
@@ -45,7 +46,10 @@ func measureMover(ctx context.Context, b *testbed.Testbed, d dataSet) (r transfe
 		return r, err
 	}
 	stopSampling := s.sampleMemory(ctx)
-	if r.copy, err = s.firstRound(ctx); err == nil {
+	if r.copy, err = s.firstRound(ctx, d); err == nil && d.Changed > 0 {
+		err = s.changeOnceSettled(ctx, d)
+	}
+	if err == nil {
 		r.downtime, err = s.switchOver(ctx)
 	}
 	if r.peakMiB = stopSampling(); err != nil {
@@ -63,9 +67,13 @@ func (s *source) migrate(ctx context.Context, args ...string) error {
 }
 
 // firstRound starts a transfer that cannot stop the pod, and returns the duration of its first round and of a sync.
-func (s *source) firstRound(ctx context.Context) (time.Duration, error) {
+func (s *source) firstRound(ctx context.Context, d dataSet) (time.Duration, error) {
+	finalCopy := v1alpha1.FinalCopyAll
+	if d.Changed > 0 {
+		finalCopy = v1alpha1.FinalCopyChanged
+	}
 	err := s.migrate(ctx, "statefulset/"+workload, "--to", testbed.Peer, "--name", migration, "--soak", "1s", "--volumes",
-		"--max-downtime", "1us", "--step-timeout", timeout.String(), "--no-wait")
+		"--max-downtime", "1us", "--step-timeout", timeout.String(), "--final-copy", string(finalCopy), "--no-wait")
 	if err != nil {
 		return 0, err
 	}
@@ -95,6 +103,30 @@ func (s *source) firstRound(ctx context.Context) (time.Duration, error) {
 	}
 	synced, err := s.syncMount(movers[1], pvcMountPath(movers[1].Pod))
 	return round.Duration + synced, err
+}
+
+// changeOnceSettled waits until a round has skipped all files, and then writes a page into some of them. Those cannot be
+// proved unchanged before the final round.
+func (s *source) changeOnceSettled(ctx context.Context, d dataSet) error {
+	err := framework.PollUntil(ctx, timeout, func(ctx context.Context) error {
+		transfers, err := s.TransfersOf(ctx, s.namespace)
+		if err == nil && ptr.Deref(transfers[0].Status.Progress, v1alpha1.TransferProgress{}).SkippedBytes < d.bytes() {
+			err = errors.New("not all files are skipped")
+		}
+		return err
+	})
+	for i := 0; i < d.Changed && err == nil; i++ {
+		var path string
+		var file *os.File
+		if path, err = s.HostPath(s.pod, filepath.Join(testbed.DataDir, strconv.Itoa(i/filesPerDir), strconv.Itoa(i))); err != nil {
+			break
+		}
+		if file, err = os.OpenFile(path, os.O_WRONLY, 0); err == nil {
+			_, err = file.Write(make([]byte, 4<<10))
+			err = errors.Join(err, file.Close())
+		}
+	}
+	return err
 }
 
 // firstLoggedRound returns the first round that has finished according to a mover's log, or the zero Round. The status

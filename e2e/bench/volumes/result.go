@@ -36,7 +36,9 @@ func (c comparison) ratio() float64 { return benchutil.Median(c.Mover) / benchut
 
 // memory holds the peak resident memory of the movers during a whole transfer.
 type memory struct {
-	Data        dataSet `json:"data"`
+	Data dataSet `json:"data"`
+	// Downtime is as in comparison.
+	Downtime    float64 `json:"downtimeSeconds"`
 	SenderMiB   float64 `json:"senderMiB"`
 	ReceiverMiB float64 `json:"receiverMiB"`
 	// Skipped is the reason why there is no measurement.
@@ -48,8 +50,9 @@ func newResult(now time.Time, o options) *result {
 	r.Large.Data = dataSet{Files: 4, FileBytes: int64(o.mebibytes) * mebibyte / 4}
 	r.Small.Data = dataSet{Files: o.files, FileBytes: 4 << 10}
 	if o.scale > 0 {
-		for _, d := range []dataSet{r.Large.Data, r.Small.Data} {
-			r.Memory = append(r.Memory, memory{Data: dataSet{Files: d.Files * o.scale, FileBytes: d.FileBytes}})
+		r.Memory = []memory{
+			{Data: dataSet{Files: 100, FileBytes: r.Large.Data.bytes() * int64(o.scale) / 100, Changed: 1}},
+			{Data: dataSet{Files: o.files * o.scale, FileBytes: r.Small.Data.FileBytes}},
 		}
 	}
 	return r
@@ -58,7 +61,8 @@ func newResult(now time.Time, o options) *result {
 // Targets.
 const (
 	maxLargeRatio, maxSmallRatio = 1.0, 2.0
-	downtimeLimitSeconds         = 10
+	downtimeLimitSeconds         = 5
+	maxChangedRatio              = 2.0
 	memoryLimitMiB               = 256
 )
 
@@ -80,6 +84,12 @@ func render(r *result) string {
 	fmt.Fprintf(w, "\ndowntime\n%s\t%.1f s\tunder %d s\t%s\n", r.Large.Data, downtime, downtimeLimitSeconds,
 		targetStatus(downtime < downtimeLimitSeconds))
 	fmt.Fprintf(w, "%s\t%.1f s\n", r.Small.Data, benchutil.Median(r.Small.Downtime))
+	for _, m := range r.Memory {
+		if m.Data.Changed > 0 && m.Skipped == "" {
+			fmt.Fprintf(w, "%s, %d changed, --final-copy=changed\t%.1f s, %.2f ×\tat most %.2f\t%s\n", m.Data, m.Data.Changed, m.Downtime,
+				m.Downtime/downtime, maxChangedRatio, targetStatus(m.Downtime <= maxChangedRatio*downtime))
+		}
+	}
 	if len(r.Memory) > 0 {
 		fmt.Fprintln(w, "\npeak memory\tsender\treceiver\ttarget")
 	}

@@ -50,13 +50,18 @@ func MissingPrerequisites() []string {
 // Start starts clusters with that many nodes each. The lab's CSI driver counts as rehearsed. The caller must call Down,
 // unless Start returns an error.
 func Start(ctx context.Context, nodes int, progress io.Writer) (*Testbed, error) {
+	return StartRelease(ctx, nil, nodes, progress)
+}
+
+// StartRelease is Start with a release of Spillway, or with the checkout if that is nil.
+func StartRelease(ctx context.Context, release *lab.Release, nodes int, progress io.Writer) (*Testbed, error) {
 	b := &Testbed{observers: map[string]*observer{}}
 	var err error
 	if name := os.Getenv(LabEnv); name != "" {
 		b.ClusterPair, err = framework.Attach(ctx, name, progress)
 	} else {
 		b.ClusterPair, err = framework.Start(ctx, framework.Options{
-			Nodes: nodes, InCluster: true, Tunnel: true, Storage: true, Policies: true, Progress: progress,
+			Nodes: nodes, InCluster: true, Tunnel: true, Storage: true, Policies: true, Progress: progress, Release: release,
 		})
 	}
 	if err != nil {

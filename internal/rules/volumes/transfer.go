@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"slices"
 
@@ -108,3 +109,13 @@ func (c checker) checkTransferred(pvc *corev1.PersistentVolumeClaim, pv metav1.O
 	v.Peer, v.Transfer, v.Migrated, v.Since = peer, name, true, pv.GetCreationTimestamp().Time
 	return v, true
 }
+
+// MoverName returns the name of the objects of one of a transfer's movers. It is derived from the transfer's UID, so that
+// it is short and no earlier object has it.
+func MoverName(t *v1alpha1.VolumeTransfer, role string) string {
+	sum := sha256.Sum256([]byte(t.UID))
+	return fmt.Sprintf("spillway-%s-%x", role, sum[:6])
+}
+
+// RoleHolder is the role of the mover that marks the node which is reserved for the workload's next pod.
+const RoleHolder = "holder"

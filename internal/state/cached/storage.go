@@ -72,7 +72,8 @@ func trimPV(pv *metav1.PartialObjectMetadata) {
 	meta := metav1.ObjectMeta{Name: pv.Name, ResourceVersion: pv.ResourceVersion, CreationTimestamp: pv.CreationTimestamp,
 		Labels: onlyKeys(pv.Labels, v1alpha1.LabelPeer)}
 	if pv.Annotations[v1alpha1.AnnotationTransferredBy] != "" {
-		meta.Annotations = onlyKeys(pv.Annotations, v1alpha1.AnnotationTransferredBy, v1alpha1.AnnotationOriginNamespace)
+		meta.Annotations = onlyKeys(pv.Annotations, v1alpha1.AnnotationTransferredBy, v1alpha1.AnnotationOriginNamespace,
+			v1alpha1.AnnotationUnused)
 	}
 	pv.ObjectMeta = meta
 }

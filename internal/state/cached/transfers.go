@@ -30,7 +30,7 @@ func newTransferCache(client peeringclient.VolumeTransfers, changed func(namespa
 		Name: "volume transfers of pods to steer", Trim: trimTransfer,
 		ListWatch: informer.IfServed(informer.IfAllowed(informer.ListWatch(client, client, nil))),
 		Indexers: cache.Indexers{cache.NamespaceIndex: func(obj any) ([]string, error) {
-			if t := obj.(*v1alpha1.VolumeTransfer); t.Status.Phase.IsInProgress() {
+			if t := obj.(*v1alpha1.VolumeTransfer); t.Status.HasPods() {
 				return []string{t.Spec.Namespace}, nil
 			}
 			return nil, nil
@@ -50,7 +50,8 @@ func newTransferCache(client peeringclient.VolumeTransfers, changed func(namespa
 // trimTransfer drops the progress, which changes every few seconds.
 func trimTransfer(t *v1alpha1.VolumeTransfer) {
 	t.ObjectMeta = metav1.ObjectMeta{Name: t.Name, UID: t.UID, ResourceVersion: t.ResourceVersion}
-	t.Status = v1alpha1.VolumeTransferStatus{TransferState: v1alpha1.TransferState{Phase: t.Status.Phase}, Volumes: t.Status.Volumes}
+	t.Status = v1alpha1.VolumeTransferStatus{TransferState: v1alpha1.TransferState{Phase: t.Status.Phase, Audit: t.Status.Audit},
+		Volumes: t.Status.Volumes}
 }
 
 func (c *transferCache) run(ctx context.Context) {

@@ -203,7 +203,7 @@ func pollInterval(t *v1alpha1.VolumeTransfer, waited time.Duration) time.Duratio
 	case v1alpha1.TransferAborted, v1alpha1.TransferReleased: // waiting for the deletion of the Migration
 		return min(max(waited/10, time.Second), time.Minute)
 	case v1alpha1.TransferCompleted:
-		if !t.Spec.Release {
+		if !t.Spec.Release && !t.Status.HasPods() {
 			return 0
 		}
 	}

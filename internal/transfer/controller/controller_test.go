@@ -61,7 +61,13 @@ func (m *fakeMovers) StartFinalRound(_ context.Context, _ *v1alpha1.VolumeTransf
 	return nil
 }
 
-func (m *fakeMovers) Stop(context.Context, *v1alpha1.VolumeTransfer) (bool, error) { return true, nil }
+func (m *fakeMovers) Stop(context.Context, *v1alpha1.VolumeTransfer, ...mover.Role) (bool, error) {
+	return true, nil
+}
+
+func (m *fakeMovers) Audit(context.Context, movers.Spec) (movers.AuditState, error) {
+	return movers.AuditState{Digest: "same"}, nil
+}
 
 type fakePeerings struct {
 	client.Peerings

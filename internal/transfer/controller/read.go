@@ -12,12 +12,12 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
 	"github.com/spillway-dev/spillway/internal/transfer"
-	"github.com/spillway-dev/spillway/internal/transfer/movers"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -188,15 +188,16 @@ func (c *Controller) answer(ctx context.Context, t *v1alpha1.VolumeTransfer, que
 	defer cancel()
 	switch query.Kind {
 	case transfer.SyncMovers:
-		spec := movers.Spec{Transfer: t, Template: f.Workload.Template, Pod: query.Pod, Connect: query.Connect}
-		for i := range t.Status.Volumes { // in the order of spec.pvcs
-			v := &t.Status.Volumes[i]
-			spec.SourcePVCs, spec.TargetPVCs = append(spec.SourcePVCs, v.SourcePVC), append(spec.TargetPVCs, v.TargetPVC)
-		}
-		state, err := c.cfg.Movers.Sync(ctx, spec)
-		f.SyncMovers = transfer.ResultOf(transfer.Movers(state), err)
+		f.SyncMovers = transfer.ResultOf(c.cfg.Movers.Sync(ctx, query.Movers))
 	case transfer.StopMovers:
-		f.StopMovers = transfer.ResultOf(c.cfg.Movers.Stop(ctx, t))
+		f.StopMovers = transfer.ResultOf(c.cfg.Movers.Stop(ctx, t, query.Keep...))
+	case transfer.RunAudit:
+		f.RunAudit = transfer.ResultOf(c.cfg.Movers.Audit(ctx, query.Movers))
+	case transfer.ListAttachments:
+		f.ListAttachments = transfer.ResultOf(listAll(ctx, c.cfg.Client.StorageV1().VolumeAttachments().List,
+			func(a *storagev1.VolumeAttachment) bool {
+				return f.Volumes[ptr.Deref(a.Spec.Source.PersistentVolumeName, "")] != nil
+			}))
 	case transfer.ListTransfers:
 		f.ListTransfers = transfer.ResultOf(listAll(ctx, c.cfg.Transfers.List, func(other *v1alpha1.VolumeTransfer) bool {
 			return other.Spec.Namespace == t.Spec.Namespace

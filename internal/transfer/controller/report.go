@@ -72,7 +72,8 @@ func (c *Controller) announce(before, after *v1alpha1.VolumeTransfer) {
 func needsUser(reason string) bool {
 	switch reason {
 	case v1alpha1.ReasonTransferDowntimeTooLong, v1alpha1.ReasonTransferPVCShared, v1alpha1.ReasonTransferForeignVolume,
-		v1alpha1.ReasonTransferTargetLost, v1alpha1.ReasonTransferPVCDeleted:
+		v1alpha1.ReasonTransferTargetLost, v1alpha1.ReasonTransferPVCDeleted, v1alpha1.ReasonTransferNotDetached,
+		v1alpha1.ReasonTransferAuditFailed:
 		return true
 	}
 	return false

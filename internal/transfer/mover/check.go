@@ -88,10 +88,10 @@ func (l *listing) checkSpace(ctx context.Context) error {
 		case err != nil:
 			return err
 		case need.bytes > free.bytes+used.bytes:
-			return fatalf("the data of %s needs %s, but the target has room for %s; expand the PVC first",
+			return fatalf("the data of %s needs %s, but the target has room for %s; choose a larger --target-size",
 				v.path, formatBytes(need.bytes), formatBytes(free.bytes+used.bytes))
 		case need.inodes > free.inodes+used.inodes:
-			return fatalf("the files of %s need %d inodes, but the target has %d; expand the PVC first",
+			return fatalf("the files of %s need %d inodes, but the target has %d; choose a larger --target-size",
 				v.path, need.inodes, free.inodes+used.inodes)
 		}
 	}
@@ -100,7 +100,7 @@ func (l *listing) checkSpace(ctx context.Context) error {
 
 // checkRestricted refuses the first file that a receiver without capabilities could not create, or not read again.
 func (l *listing) checkRestricted(uid int, groups []int) error {
-	const advice = "change that, or allow Pod Security level baseline at the destination"
+	const advice = "change that, or let the movers run as root, which needs Pod Security level baseline"
 	for i := range l.entries {
 		e := l.entries[i]
 		if e.Parent == noEntry || e.Link != 0 {

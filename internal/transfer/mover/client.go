@@ -25,6 +25,14 @@ type Settings struct {
 	PeerAddress string `json:"peerAddress,omitempty"`
 	// BandwidthLimit is in bytes per second. 0 means no limit. It does not apply to a final round.
 	BandwidthLimit int64 `json:"bandwidthLimit,omitempty"`
+	// ReadLimit is the same for what the sender reads.
+	ReadLimit int64 `json:"readLimit,omitempty"`
+	// Paused suspends all rounds but a final one.
+	Paused bool `json:"paused,omitempty"`
+	// SkipUnchanged lets the sender skip files that it has proved unchanged.
+	SkipUnchanged bool `json:"skipUnchanged,omitempty"`
+	// FSGroup, if set, makes it a fatal error that a kubelet which applies this fsGroup would change file modes.
+	FSGroup *int64 `json:"fsGroup,omitempty"`
 }
 
 // Client calls the control API of the mover at home. It keeps no connection open. Safe for concurrent use.

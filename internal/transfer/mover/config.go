@@ -4,7 +4,8 @@
 // The mover at home dials the other one, starts each round, and serves the control API that [Client] calls. In a round,
 // the sender lists the source. The receiver gives the target the same names, and replies with the hashes of the blocks
 // that it has. The sender reads all data, and sends the blocks that differ. The receiver then sets the metadata, and
-// syncs its disks. Only the receiver keeps anything between rounds: hashes, which it can read from the target again.
+// syncs its disks. The receiver keeps hashes between rounds, which it can read from the target again. With
+// Settings.SkipUnchanged, the sender keeps proofs that files are unchanged; see tracker.
 package mover
 
 import (
@@ -22,13 +23,17 @@ const (
 	ControlPort = 7451
 )
 
-// Role is the direction in which a mover copies.
+// Role is the task of a mover.
 type Role string
 
 // Values of Role.
 const (
 	Sender   Role = "sender"
 	Receiver Role = "receiver"
+	// Auditor reads volumes in full, and reports their digest.
+	Auditor Role = "auditor"
+	// Holder does nothing. Its pod keeps a node and a mount for the workload.
+	Holder Role = "holder"
 )
 
 // Config is the command line of a mover.
@@ -44,11 +49,19 @@ type Config struct {
 	KeysDir string
 	// Listen is the address to listen on. It defaults to ControlPort at home, and to DataPort in the peer.
 	Listen string
+	// ReadLimit is the bytes per second that an Auditor may read. 0 means no limit.
+	ReadLimit int64
 }
 
 // Args returns the arguments of spillwayd that run this mover.
 func (c Config) Args() []string {
-	args := []string{"mover", "--role=" + string(c.Role), "--keys=" + c.KeysDir}
+	args := []string{"mover", "--role=" + string(c.Role)}
+	if c.KeysDir != "" {
+		args = append(args, "--keys="+c.KeysDir)
+	}
+	if c.ReadLimit > 0 {
+		args = append(args, fmt.Sprintf("--read-limit=%d", c.ReadLimit))
+	}
 	if c.Home {
 		args = append(args, "--home")
 	}
@@ -66,7 +79,8 @@ func (c Config) Args() []string {
 
 // AddFlags registers the flags that Args writes.
 func (c *Config) AddFlags(flags *pflag.FlagSet) {
-	flags.StringVar((*string)(&c.Role), "role", "", "sender or receiver")
+	flags.StringVar((*string)(&c.Role), "role", "", "sender, receiver, auditor or holder")
+	flags.Int64Var(&c.ReadLimit, "read-limit", 0, "bytes per second that an auditor may read (default: no limit)")
 	flags.BoolVar(&c.Home, "home", false, "serve the control API, and dial the other mover")
 	flags.BoolVar(&c.Restricted, "restricted", false, "the mover runs as the workload's user, without capabilities")
 	flags.StringArrayVar(&c.Volumes, "volume", nil, "directory of a volume; repeat it in the same order at both ends")
@@ -78,11 +92,12 @@ func (c *Config) AddFlags(flags *pflag.FlagSet) {
 // Validate returns an error if a required flag is missing or invalid.
 func (c Config) Validate() error {
 	switch {
-	case c.Role != Sender && c.Role != Receiver:
-		return fmt.Errorf("--role %q: use sender or receiver", c.Role)
+	case c.Role == Holder:
+	case c.Role != Sender && c.Role != Receiver && c.Role != Auditor:
+		return fmt.Errorf("--role %q: use sender, receiver, auditor or holder", c.Role)
 	case len(c.Volumes) == 0:
 		return errors.New("--volume is required")
-	case c.KeysDir == "":
+	case c.KeysDir == "" && c.Role != Auditor:
 		return errors.New("--keys is required")
 	}
 	return nil

@@ -44,8 +44,11 @@ func fileError(path string, err error) error {
 		return err
 	}
 	switch {
+	case errors.Is(err, unix.EACCES) && os.Geteuid() == 0:
+		return fatalf("%s: %w even for root; for NFS with root_squash add --run-as-workload-user, and with SELinux give the "+
+			"workload a fixed seLinuxOptions.level", path, err)
 	case errors.Is(err, unix.EACCES):
-		return fatalf("%s: %w; give the workload's user access to it, or allow Pod Security level baseline", path, err)
+		return fatalf("%s: %w; give the workload's user access to it, or let the movers run as root, which needs Pod Security level baseline", path, err)
 	case errors.Is(err, unix.EXDEV):
 		return fatalf("%s: another file system is mounted at or below it; unmount that from the target", path)
 	case isAny(err, unix.EPERM, unix.EROFS, unix.ENOTSUP, unix.EINVAL, unix.EFBIG, unix.E2BIG, unix.ERANGE, unix.EMLINK,

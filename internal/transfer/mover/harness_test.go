@@ -198,6 +198,9 @@ type pipe struct {
 	// at, if set, is called once in the next round, when the sender has written offset bytes.
 	at     func(net.Conn)
 	offset int
+	// options are those of each round, and digest is that of the last final one.
+	options start
+	digest  string
 }
 
 func newPipe(t testing.TB, homeRole Role) *pipe {
@@ -250,7 +253,9 @@ func (p *pipe) try(final bool) (progress, error) {
 	if err := homeSession.greet(); err != nil {
 		return progress{}, err
 	}
-	source, target, err := home.leadRound(homeSession, start{Round: 1, Final: final})
+	p.options.Round, p.options.Final = 1, final
+	source, target, err := home.leadRound(homeSession, p.options)
+	p.digest = source
 	if verified := (Round{Nonce: "n", SourceDigest: source, TargetDigest: target}).IsVerified("n"); verified != (final && err == nil) {
 		p.t.Errorf("digests = %q and %q after a round with final: %t and error: %v", source, target, final, err)
 	}

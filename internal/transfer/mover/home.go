@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
+	"k8s.io/utils/ptr"
 )
 
 const (
@@ -37,13 +38,15 @@ type home struct {
 	session   *session                // while a round runs
 	rounds    int32
 	started   time.Time // of the current round
+	// outdated is true if the current round predicts nothing, because it was paused or has other settings.
+	outdated bool
 	// sampled and sampledBytes are where the next measurement of the rate starts.
 	sampled      time.Time
 	sampledBytes int64
 }
 
 func (h *home) run(ctx context.Context, listener net.Listener) error {
-	h.interrupt = func(error) {}
+	h.interrupt, h.status.Restricted = func(error) {}, h.config.Restricted
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return h.serveControl(ctx, listener) })
 	for ctx.Err() == nil {
@@ -80,6 +83,11 @@ func (h *home) runSession(ctx context.Context, address, nonce string) error {
 		return err
 	}
 	for {
+		for h.isPaused() && nonce == "" {
+			if !wait(s.ctx, throttleStep) {
+				return s.err()
+			}
+		}
 		round, ok := h.startRound(s, nonce)
 		if !ok {
 			<-s.ctx.Done()
@@ -97,7 +105,7 @@ func (h *home) runSession(ctx context.Context, address, nonce string) error {
 
 // leadRound runs a round at both ends, and returns their digests if it is final.
 func (m *mover) leadRound(s *session, round start) (source, target string, err error) {
-	if err := s.sendHeartbeat(); err != nil { // with the bandwidth limit
+	if err := s.sendHeartbeat(); err != nil { // with the limits
 		return "", "", err
 	}
 	if err := s.send(frameStart, encode(round)); err != nil {
@@ -123,19 +131,28 @@ func (m *mover) leadRound(s *session, round start) (source, target string, err e
 // isIdle reports whether only a new nonce can start another round.
 func (s *Status) isIdle() bool { return s.Fatal || s.Current.IsVerified(s.Current.Nonce) }
 
-func (h *home) startRound(s *session, nonce string) (start, bool) {
+// isPaused reports whether no round may start in an established session.
+func (h *home) isPaused() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.status.Connected = true
+	return h.settings.Paused
+}
+
+func (s Settings) limits() *limits { return &limits{s.BandwidthLimit, s.ReadLimit, s.Paused} }
+
+func (h *home) startRound(s *session, nonce string) (start, bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	if h.status.isIdle() || nonce != h.status.Current.Nonce {
 		return start{}, false
 	}
 	h.rounds++
-	h.session, h.started = s, time.Now()
+	h.session, h.started, h.outdated = s, time.Now(), h.settings.Paused
 	h.sampled, h.sampledBytes = h.started, 0
 	h.status.Current = Round{Number: h.rounds, Nonce: nonce, TotalBytes: h.status.Current.TotalBytes}
-	s.bandwidthLimit.Store(h.settings.BandwidthLimit)
-	return start{Round: h.rounds, Final: nonce != ""}, true
+	s.limits.Store(h.settings.limits())
+	return start{Round: h.rounds, Final: nonce != "", SkipUnchanged: h.settings.SkipUnchanged, FSGroup: h.settings.FSGroup}, true
 }
 
 // finishRound returns the pause before the next round.
@@ -150,11 +167,14 @@ func (h *home) finishRound(s *session, source, target string) time.Duration {
 	round := &h.status.Current
 	round.SourceDigest, round.TargetDigest = source, target
 	h.log.Info("round finished", zap.Any("round", *round))
-	if round.Nonce != "" {
+	if round.Nonce != "" || h.outdated {
 		return 0
 	}
 	finished := append(h.status.Finished, *round)
 	h.status.Finished = finished[max(len(finished)-maxFinishedRounds, 0):]
+	if skips := round.Skips; skips.Settling { // a round before then could prove nothing
+		return h.timing.settle - max(skips.Observed, 0) - time.Since(h.started)
+	}
 	return pauseAfter(h.status.Finished, h.timing.minPause)
 }
 
@@ -199,6 +219,7 @@ func (h *home) refreshLocked() {
 	if p.Round != round.Number {
 		return
 	}
+	round.Duration, round.Skips = round.Duration-min(max(p.Throttled, 0), round.Duration), p.Skips
 	if p.Checked || p.Total > 0 {
 		round.TotalBytes = min(max(p.Total, 0), maxBytes)
 	}
@@ -231,8 +252,11 @@ func (h *home) configure(settings Settings) {
 	if settings.PeerAddress != h.settings.PeerAddress {
 		h.interrupt(errNewAddress)
 	}
+	if settings.Paused || settings.SkipUnchanged != h.settings.SkipUnchanged || !ptr.Equal(settings.FSGroup, h.settings.FSGroup) {
+		h.status.Finished, h.outdated = nil, true
+	}
 	if h.settings = settings; h.session != nil {
-		h.session.bandwidthLimit.Store(settings.BandwidthLimit)
+		h.session.limits.Store(settings.limits())
 	}
 }
 

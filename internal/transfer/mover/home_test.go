@@ -118,7 +118,7 @@ func (x *transfer) startHome() {
 func (x *transfer) start(limit int64) {
 	x.startRemote()
 	x.startHome()
-	x.configure(Settings{x.remoteAddress, limit})
+	x.configure(Settings{PeerAddress: x.remoteAddress, BandwidthLimit: limit})
 }
 
 func (x *transfer) expectEqual() {
@@ -184,6 +184,37 @@ func TestMovers_LimitTheBandwidthUntilItIsLifted(t *testing.T) {
 					t.Errorf("sent %d bytes", s.SentBytes)
 				}
 				lift(x)
+				x.expectEqual()
+			})
+		})
+	}
+}
+
+// At one byte per second, a round cannot read a block either.
+func TestMovers_ReadNothingWhilePausedOrLimited(t *testing.T) {
+	for name, settings := range map[string]Settings{"paused": {Paused: true}, "limited": {ReadLimit: 1}} {
+		t.Run(name, func(t *testing.T) {
+			inBothDirections(t, func(t *testing.T, role Role) {
+				x, settings := newTransfer(t, role), settings
+				x.start(0)
+				x.await("a round ends", hasFinished)
+				settings.PeerAddress = x.remoteAddress
+				x.configure(settings)
+				var last Round
+				since := time.Now()
+				s := x.await("the rounds stand still", func(s *Status) bool {
+					if s.Current.Number != last.Number || s.Current.CopiedBytes != last.CopiedBytes {
+						last, since = s.Current, time.Now()
+					}
+					return time.Since(since) > time.Second
+				})
+				if settings.Paused && len(s.Finished) > 0 {
+					t.Error("a round from before the pause still predicts the final one")
+				}
+				x.configure(Settings{PeerAddress: x.remoteAddress})
+				x.await("another round ends", func(s *Status) bool { return hasFinished(s) && s.Current.Number > last.Number })
+				x.configure(settings)
+				x.finalRound("a")
 				x.expectEqual()
 			})
 		})

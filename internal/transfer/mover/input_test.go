@@ -79,7 +79,7 @@ func replay(t *testing.T, role Role, input []byte) error {
 	close(s.frames)
 	list := listing{volumes: []volume{{"volume", fd}}}
 	if role == Sender {
-		_, err = send(s, list.volumes, start{Final: true})
+		_, err = (&mover{volumes: list.volumes}).send(s, start{Final: true})
 	} else {
 		_, err = receiveRound(s, &target{list: list, cache: &sumCache{files: map[fileID]*fileSums{}}})
 	}

@@ -191,6 +191,9 @@ func TestRestricted_CopiesTheFilesOfItsUser(t *testing.T) {
 			source.link("d/f", "d/g")
 			c.finalRound("b")
 			expectEqual(t, tree{t, source.path("d")}, tree{t, target.path("d")})
+			if _, err := os.Stat(target.path(lostAndFound)); err == nil {
+				t.Error("the target has kept its own lost+found")
+			}
 			if row.receiver != nil {
 				expectEqual(t, source, target, "--exclude=/"+lostAndFound)
 			}

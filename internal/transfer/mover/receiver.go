@@ -35,7 +35,7 @@ func (r *receiver) receive(s *session, _ start) (string, error) {
 	digest, err := receiveRound(s, t)
 	if isAny(err, unix.ENOSPC, unix.EDQUOT) {
 		if r.wasFull {
-			return "", fatalf("the target is full (%w): %s; expand the PVC first", err, t.list.describeSpace(s.ctx))
+			return "", fatalf("the target is full (%w): %s; choose a larger --target-size", err, t.list.describeSpace(s.ctx))
 		}
 		r.wasFull = true
 	}

@@ -161,7 +161,7 @@ func TestRound_SendsOnlyChangedBlocks(t *testing.T) {
 	inBothDirections(t, func(t *testing.T, role Role) {
 		p := newPipe(t, role)
 		p.source.write("f", noise(1, 4*mib))
-		if got, want := p.round(), (progress{1, true, 4 * mib, 4 * mib, 4 * mib}); got != want {
+		if got, want := p.round(), (progress{Round: 1, Checked: true, Total: 4 * mib, Copied: 4 * mib, Sent: 4 * mib}); got != want {
 			t.Errorf("first round: %+v, want %+v", got, want)
 		}
 		p.source.writeAt("f", mib+1, []byte("change"))
@@ -383,6 +383,23 @@ func TestRound_ReplacesSymlinksOfTheTargetWithoutFollowingThem(t *testing.T) {
 	if after := outside.stat("f"); after != before {
 		t.Error("a file outside the target has changed")
 	}
+}
+
+func TestRound_RefusesAnFSGroupThatWouldChangeModes(t *testing.T) {
+	p := newPipe(t, Sender)
+	p.options.FSGroup = new(int64(p.source.stat(".").Gid))
+	for name, mode := range map[string]uint32{"a": 0o664, "log": 0o644, "server.key": 0o600} {
+		p.source.write(name, nil)
+		p.source.chmod(name, mode)
+	}
+	_, err := p.try(false)
+	expectError(t, err, true, `server.key" has mode 0600`, "--skip-checks=FSGroup")
+	p.source.chmod(".", 0o2770) // the kubelet applies fsGroup here too
+	p.round()
+	p.source.chmod(".", 0o777)
+	p.source.remove("log")
+	p.source.chmod("server.key", 0o660)
+	p.round()
 }
 
 func TestRound_LeavesOutSockets(t *testing.T) {

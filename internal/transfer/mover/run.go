@@ -19,6 +19,8 @@ type timing struct {
 	connect   time.Duration // timeout of a dial or a handshake
 	retry     time.Duration // between sessions
 	minPause  time.Duration // between rounds, once they no longer get shorter
+	now       func() time.Time
+	settle    time.Duration // for which a file must be unchanged before a read proves its content
 }
 
 // mover is what both ends have in common.
@@ -29,6 +31,7 @@ type mover struct {
 	timing  timing
 	log     *zap.Logger
 	volumes []volume
+	tracker *tracker // of a sender that skips unchanged files
 	// copy runs this end's part of a round, and returns its digest. It is never called concurrently.
 	copy func(*session, start) (string, error)
 }
@@ -51,25 +54,34 @@ func newMover(config Config, keys Keys, log *zap.Logger) (*mover, error) {
 	}
 	m := &mover{config: config, keys: keys, peerTLS: peerTLS, log: log, timing: timing{
 		heartbeat: 500 * time.Millisecond, silence: 10 * time.Second, connect: 5 * time.Second, retry: time.Second,
-		minPause: 2 * time.Second,
+		minPause: 2 * time.Second, settle: time.Minute, now: time.Now,
 	}}
-	for _, path := range config.Volumes {
-		fd, err := unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-		if err != nil {
-			m.close()
-			return nil, fmt.Errorf("open volume %s: %w", path, err)
-		}
-		m.volumes = append(m.volumes, volume{path, fd})
+	if m.volumes, err = openVolumes(config.Volumes); err != nil {
+		return nil, err
 	}
-	m.copy = func(s *session, round start) (string, error) { return send(s, m.volumes, round) }
+	m.copy = m.send
 	if config.Role == Receiver {
 		m.copy = (&receiver{volumes: m.volumes, cache: sumCache{files: map[fileID]*fileSums{}}}).receive
 	}
 	return m, nil
 }
 
-func (m *mover) close() {
-	for _, v := range m.volumes {
+func (m *mover) close() { closeVolumes(m.volumes) }
+
+func openVolumes(paths []string) (volumes []volume, _ error) {
+	for _, path := range paths {
+		fd, err := unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+		if err != nil {
+			closeVolumes(volumes)
+			return nil, fmt.Errorf("open volume %s: %w", path, err)
+		}
+		volumes = append(volumes, volume{path, fd})
+	}
+	return volumes, nil
+}
+
+func closeVolumes(volumes []volume) {
+	for _, v := range volumes {
 		closeReadOnly(v.fd)
 	}
 }

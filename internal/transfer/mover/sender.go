@@ -8,19 +8,20 @@ import (
 	"fmt"
 	"math"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // sendRound is one round of the sender. It merges the blocks of the source with the sums of the target, which arrive in
-// the same order, so it keeps no sums and waits for no reply but the first.
+// the same order, so it waits for no reply but the first.
 type sendRound struct {
 	source
-	session  *session
-	digest   *digest
-	queue    hashQueue
-	throttle throttle
-	scratch  []byte
+	session *session
+	digest  *digest
+	queue   hashQueue
+	scratch []byte
+
+	sends, reads throttle
+	readBytes    int64
+	waited       time.Duration // for either limit
 
 	// targetAt and targetSum are the next block of the target. Its file is MaxInt32 after the last one.
 	targetAt  position
@@ -29,12 +30,19 @@ type sendRound struct {
 }
 
 // send runs a round, and returns the digest if it is final.
-func send(s *session, volumes []volume, round start) (string, error) {
+func (m *mover) send(s *session, round start) (string, error) {
+	switch {
+	case !round.SkipUnchanged:
+		m.tracker = nil
+	case m.tracker == nil:
+		m.tracker = newTracker(m.volumes, m.timing)
+	}
 	r := &sendRound{
-		source:  source{list: listing{volumes: volumes}, scope: s.scope, final: round.Final},
+		source:  source{list: listing{volumes: m.volumes}, scope: s.scope, final: round.Final, tracker: m.tracker},
 		session: s, digest: newDigest(), targetAt: position{file: noEntry},
 	}
-	s.updateProgress(func(p *progress) { *p = progress{Round: round.Round} })
+	skips := m.tracker.startRound()
+	s.updateProgress(func(p *progress) { *p = progress{Round: round.Round, Skips: skips} })
 	err := r.scan(s.ctx, func(e *entry) error {
 		r.digest.addEntry(*e)
 		r.scratch = e.appendTo(r.scratch[:0])
@@ -42,6 +50,11 @@ func send(s *session, volumes []volume, round start) (string, error) {
 	})
 	if err != nil {
 		return "", err
+	}
+	if round.FSGroup != nil {
+		if err := r.list.checkFSGroup(*round.FSGroup); err != nil {
+			return "", err
+		}
 	}
 	s.updateProgress(func(p *progress) { p.Total = r.totalBytes })
 	if err := s.send(frameListed, nil); err != nil {
@@ -51,9 +64,11 @@ func send(s *session, volumes []volume, round start) (string, error) {
 		return "", err
 	}
 	s.updateProgress(func(p *progress) { p.Checked = true })
+	reading := time.Now()
 	if err := r.sendFiles(); err != nil {
 		return "", err
 	}
+	m.tracker.finishRound(r.readBytes, r.totalBytes, time.Since(reading)-r.waited)
 	s.updateProgress(func(p *progress) { p.Copied = p.Total })
 	if err := s.send(frameEnd, nil); err != nil || !r.final {
 		return "", err
@@ -87,47 +102,43 @@ func (r *sendRound) sendFiles() error {
 
 // sendFile sends a file up to the size that it had in the listing.
 func (r *sendRound) sendFile(c *cursor, file int32) error {
-	n, err := c.node(file)
-	if err != nil {
-		return err
+	tracked := r.tracked[file]
+	if tracked != nil && tracked.settled {
+		return r.skipFile(c, file, tracked)
 	}
-	fd, err := n.openRegular()
+	fd, err := c.open(file)
 	if err != nil {
 		return err
 	}
 	defer closeReadOnly(fd)
-	e := r.list.entries[file]
-	if e.Size > blockSize {
-		_ = unix.Fadvise(fd, 0, 0, unix.FADV_SEQUENTIAL) // only a hint
-	}
-	visit := blocksOf(func(index int64) error { return r.compareBlock(fd, position{file, index}) })
-	if e.Data == e.Size {
-		err = visit(0, e.Size)
-	} else {
-		err = eachExtent(fd, 0, e.Size, visit)
-	}
+	proof := r.tracker.startProof(fd, tracked)
+	err = eachBlock(fd, r.list.entries[file], func(index int64) error { return r.compareBlock(fd, position{file, index}, proof) })
 	if err != nil {
 		return err
+	}
+	if proof != nil {
+		b, err := r.queue.get()
+		if err != nil {
+			return err
+		}
+		r.queue.add(b, false, proof.complete) // after the sums of all blocks
 	}
 	return r.clearBefore(position{file: file + 1})
 }
 
-func (r *sendRound) compareBlock(fd int, at position) error {
-	if err := cmp.Or(r.session.err(), r.clearBefore(at)); err != nil {
+// compareBlock sends a block unless the target has it. proof may be nil.
+func (r *sendRound) compareBlock(fd int, at position, proof *proof) error {
+	if err := r.clearBefore(at); err != nil {
 		return err
 	}
-	b, err := r.queue.get()
+	b, err := r.readBlock(fd, at)
 	if err != nil {
 		return err
 	}
-	if err := b.read(fd, at.block, r.list.entries[at.file].Size); err != nil {
-		return err
-	}
 	targetHas, targetSum := r.targetAt == at, r.targetSum
-	r.queue.add(b, targetHas || r.final, func() error {
-		r.session.updateProgress(func(p *progress) { p.Copied += int64(len(b.data)) })
-		if b.pages != 0 && r.final {
-			r.digest.addBlock(at, b.sum)
+	r.queue.add(b, targetHas || r.final || proof != nil, func() error {
+		if r.countBlock(at, b); b.pages != 0 && proof != nil {
+			proof.add(blockSum{at.block, b.sum})
 		}
 		if b.pages == 0 && !targetHas || b.pages != 0 && targetHas && b.sum == targetSum {
 			return nil
@@ -138,6 +149,37 @@ func (r *sendRound) compareBlock(fd int, at position) error {
 		return r.nextTargetSum()
 	}
 	return nil
+}
+
+// readBlock reads a block once the limits allow it. The caller must add it to the queue.
+func (r *sendRound) readBlock(fd int, at position) (*block, error) {
+	size := r.list.entries[at.file].Size
+	for cost := max(min(blockSize, size-at.block*blockSize), pageSize); !r.final; cost = 0 {
+		limits, now := r.session.limits.Load(), time.Now()
+		delay := r.reads.delay(now, int(cost), limits.ReadLimit)
+		if limits.Paused {
+			delay = throttleStep
+		}
+		if delay == 0 || !wait(r.session.ctx, delay) {
+			break
+		}
+		waited := time.Since(now)
+		r.waited += waited
+		r.session.updateProgress(func(p *progress) { p.Throttled += waited })
+	}
+	b, err := r.queue.get()
+	if err = cmp.Or(r.session.err(), err); err != nil {
+		return nil, err
+	}
+	return b, b.read(fd, at.block, size)
+}
+
+func (r *sendRound) countBlock(at position, b *block) {
+	r.readBytes += int64(len(b.data))
+	r.session.updateProgress(func(p *progress) { p.Copied += int64(len(b.data)) })
+	if b.pages != 0 && r.final {
+		r.digest.addBlock(at, b.sum)
+	}
 }
 
 // clearBefore removes the target's remaining blocks before end, which are in holes of the source.
@@ -166,10 +208,11 @@ func (r *sendRound) sendBlock(at position, b *block) error {
 		return nil
 	})
 	for cost := len(r.scratch); !r.final; cost = 0 {
-		delay := r.throttle.delay(time.Now(), cost, r.session.bandwidthLimit.Load())
+		delay := r.sends.delay(time.Now(), cost, r.session.limits.Load().BandwidthLimit)
 		if delay == 0 || !wait(r.session.ctx, delay) {
 			break
 		}
+		r.waited += delay
 	}
 	r.session.updateProgress(func(p *progress) { p.Sent += int64(len(r.scratch) - head) })
 	return r.session.queue(frameBlock, r.scratch)
@@ -203,25 +246,4 @@ func (r *sendRound) nextTargetSum() error {
 func (l *listing) hasBlock(at position) bool {
 	return at.file >= 0 && int(at.file) < len(l.entries) &&
 		at.block >= 0 && at.block < (l.entries[at.file].Size+blockSize-1)/blockSize
-}
-
-// throttleStep is the longest burst, and how soon a new limit takes effect.
-const throttleStep = 100 * time.Millisecond
-
-// throttle is a token bucket whose rate can change at any time.
-type throttle struct {
-	debt float64 // bytes
-	last time.Time
-}
-
-// delay accounts for cost bytes. It returns how long to wait before asking again with a cost of 0, or 0 to go ahead.
-func (t *throttle) delay(now time.Time, cost int, bytesPerSecond int64) time.Duration {
-	if bytesPerSecond <= 0 {
-		*t = throttle{}
-		return 0
-	}
-	rate := float64(bytesPerSecond)
-	t.debt = max(t.debt-now.Sub(t.last).Seconds()*rate, -throttleStep.Seconds()*rate) + float64(cost)
-	t.last = now
-	return time.Duration(min(max(t.debt, 0)/rate, throttleStep.Seconds()) * float64(time.Second))
 }

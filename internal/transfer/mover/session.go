@@ -56,8 +56,15 @@ type hello struct {
 }
 
 type heartbeat struct {
-	BandwidthLimit int64    `json:"bandwidthLimit"` // from home
-	Progress       progress `json:"progress"`       // from the sender
+	limits            // from home
+	Progress progress `json:"progress"` // from the sender
+}
+
+// limits are the settings that apply within a round, unless it is final.
+type limits struct {
+	BandwidthLimit int64 `json:"bandwidthLimit"`
+	ReadLimit      int64 `json:"readLimit,omitempty"`
+	Paused         bool  `json:"paused,omitempty"`
 }
 
 type progress struct {
@@ -66,11 +73,16 @@ type progress struct {
 	Total   int64 `json:"total"`
 	Copied  int64 `json:"copied"`
 	Sent    int64 `json:"sent"`
+	// Throttled is how long the round has waited before reads.
+	Throttled time.Duration `json:"throttled,omitempty"`
+	Skips     Skips         `json:"skips,omitzero"`
 }
 
 type start struct {
-	Round int32 `json:"round"`
-	Final bool  `json:"final"`
+	Round         int32  `json:"round"`
+	Final         bool   `json:"final"`
+	SkipUnchanged bool   `json:"skipUnchanged,omitempty"`
+	FSGroup       *int64 `json:"fsGroup,omitempty"`
 }
 
 type failure struct {
@@ -123,14 +135,15 @@ type session struct {
 	writeMu sync.Mutex
 	out     *bufio.Writer // guarded by writeMu
 
-	bandwidthLimit atomic.Int64
-	progressMu     sync.Mutex
-	progress       progress // guarded by progressMu
+	limits     atomic.Pointer[limits] // never nil
+	progressMu sync.Mutex
+	progress   progress // guarded by progressMu
 }
 
 // openSession takes over conn.
 func (m *mover) openSession(ctx context.Context, conn net.Conn) *session {
 	s := &session{config: m.config, frames: make(chan frame, maxQueuedFrames), out: bufio.NewWriterSize(conn, blockSize)}
+	s.limits.Store(&limits{})
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	s.workers.Go(func() {
 		defer close(s.frames)
@@ -190,7 +203,7 @@ func (s *session) onHeartbeat(f frame) error {
 		return err
 	}
 	if !s.config.Home {
-		s.bandwidthLimit.Store(beat.BandwidthLimit)
+		s.limits.Store(&beat.limits)
 	} else if s.config.Role == Receiver {
 		s.updateProgress(func(p *progress) { *p = beat.Progress })
 	}
@@ -265,7 +278,7 @@ func (s *session) send(kind frameKind, payload []byte) error {
 func (s *session) sendHeartbeat() error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	return s.writeLocked(frameHeartbeat, encode(heartbeat{s.bandwidthLimit.Load(), s.currentProgress()}), true)
+	return s.writeLocked(frameHeartbeat, encode(heartbeat{*s.limits.Load(), s.currentProgress()}), true)
 }
 
 func (s *session) writeLocked(kind frameKind, payload []byte, flush bool) error {

@@ -19,6 +19,9 @@ type source struct {
 	scope scope
 	final bool
 
+	tracker *tracker               // may be nil
+	tracked map[int32]*trackedFile // by index in the listing
+
 	totalBytes, blocks int64
 	seed               maphash.Seed
 	stamps             []uint64 // in a final round, for each entry
@@ -42,7 +45,7 @@ func (s *source) scan(ctx context.Context, added func(*entry) error) error {
 	if err := syncVolumes(s.list.volumes); err != nil {
 		return err
 	}
-	s.seed = maphash.MakeSeed()
+	s.seed, s.tracked = maphash.MakeSeed(), map[int32]*trackedFile{}
 	w := &walker{scope: s.scope, list: &s.list, fail: s.fail}
 	w.visit = func(n *node) (int32, error) {
 		if n.kind() == unix.S_IFSOCK { // meaningless without the process that listens
@@ -59,13 +62,19 @@ func (s *source) scan(ctx context.Context, added func(*entry) error) error {
 		if err != nil {
 			return noEntry, err
 		}
-		w.noteLinks(n, index)
+		if w.noteLinks(n, index); s.tracker != nil && e.Size > 0 {
+			s.tracked[index] = s.tracker.observe(n)
+		}
 		if s.final {
 			s.stamps = append(s.stamps, s.stamp(n))
 		}
 		return index, added(&e)
 	}
-	return w.walk(ctx)
+	err := w.walk(ctx)
+	if err == nil {
+		s.tracker.finishScan()
+	}
+	return err
 }
 
 // inspect refuses what cannot be copied, and measures the data of a regular file.
@@ -118,6 +127,26 @@ func (n *node) openRegular() (int, error) {
 		closeReadOnly(fd)
 	}
 	return fd, err
+}
+
+// open opens a regular file of the listing for reading.
+func (c *cursor) open(file int32) (int, error) {
+	n, err := c.node(file)
+	if err != nil {
+		return 0, err
+	}
+	return n.openRegular()
+}
+
+// eachBlock calls visit for the blocks of a source file that are not holes.
+func eachBlock(fd int, e *entry, visit func(index int64) error) error {
+	if e.Size > blockSize {
+		_ = unix.Fadvise(fd, 0, 0, unix.FADV_SEQUENTIAL) // only a hint
+	}
+	if e.Data == e.Size {
+		return blocksOf(visit)(0, e.Size)
+	}
+	return eachExtent(fd, 0, e.Size, blocksOf(visit))
 }
 
 func (s *source) stamp(n *node) uint64 {

@@ -14,6 +14,9 @@ type Status struct {
 	// Fatal is true if retrying cannot help, as for a target that is too small or a file that cannot be read.
 	Fatal bool `json:"fatal,omitempty"`
 
+	// Restricted is true if the movers run as the workload's user.
+	Restricted bool `json:"restricted,omitempty"`
+
 	// Current is the round in progress, or the final round once that has ended.
 	Current Round `json:"current"`
 	// Finished holds the last few complete rounds of this session, oldest first.
@@ -35,12 +38,29 @@ type Round struct {
 	TotalBytes  int64 `json:"totalBytes"`
 	CopiedBytes int64 `json:"copiedBytes"`
 	SentBytes   int64 `json:"sentBytes"`
-	// Duration is how long the round took, or has taken so far.
+	// Duration is how long the round took, or has taken so far, without the time that it waited for the read limit.
 	Duration time.Duration `json:"duration"`
+	Skips    Skips         `json:"skips,omitzero"`
 	// SourceDigest and TargetDigest cover the names, content and metadata of all files. They are set at the end of a
 	// final round that had no error, after the target was synced to disk.
 	SourceDigest string `json:"sourceDigest,omitempty"`
 	TargetDigest string `json:"targetDigest,omitempty"`
+}
+
+// Skips is what a round with Settings.SkipUnchanged has not read.
+type Skips struct {
+	// Bytes is the data of the files that were skipped. ChangedBytes is the part of it in files that have changed since the
+	// sender's first scan.
+	Bytes        int64 `json:"bytes,omitempty"`
+	ChangedBytes int64 `json:"changedBytes,omitempty"`
+	// BytesPerSecond is the rate of the last round that read most of the data.
+	BytesPerSecond int64 `json:"bytesPerSecond,omitempty"`
+	// Observed is the time from the sender's first scan to the start of this round.
+	Observed time.Duration `json:"observed,omitempty"`
+	// Settling is true if no earlier round could prove a file unchanged, so that a later one will be shorter.
+	Settling bool `json:"settling,omitempty"`
+	// Unsupported is true if a volume is read in full because of its file system.
+	Unsupported bool `json:"unsupported,omitempty"`
 }
 
 // IsVerified reports whether r is the final round with this nonce, and both ends have the same data.

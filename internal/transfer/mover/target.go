@@ -42,7 +42,9 @@ func (t *target) prune(ctx context.Context) error {
 	w.visit = func(n *node) (index int32, err error) {
 		if n.parent == noEntry {
 			index, tops = tops[0], tops[1:]
-			t.exists[index] = true
+			if t.exists[index] = true; t.scope.skipLostAndFound {
+				_ = unix.Unlinkat(n.dir, lostAndFound, unix.AT_REMOVEDIR) // the source may have none; fails unless it is empty
+			}
 			return index, nil
 		}
 		i, found := slices.BinarySearchFunc(children[n.parent], n.name, func(index int32, name string) int {
@@ -192,9 +194,6 @@ func (t *target) create(ctx context.Context) error {
 
 func (t *target) createEntry(n *node, index int32, linked *cursor) error {
 	want := t.list.entries[index]
-	if t.scope.skipLostAndFound && n.name == lostAndFound {
-		_ = unix.Unlinkat(n.dir, n.name, unix.AT_REMOVEDIR) // prune has skipped it, if it exists
-	}
 	var first *node
 	var err error
 	if want.Link != 0 {

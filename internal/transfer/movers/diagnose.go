@@ -70,7 +70,7 @@ func diagnoseMissingPod(e end, event *corev1.Event) *obstacle {
 		return refusef("the pod of %s is forbidden; if the cluster's default is restricted, give the namespace that label too "+
 			"(pod-security.kubernetes.io/enforce): %s", e, event.Message)
 	case strings.Contains(event.Message, "quota"):
-		return waitf("the pod of %s does not fit into a ResourceQuota; raise it by two pods: %s", e, event.Message)
+		return waitf("the pod of %s does not fit into a ResourceQuota; raise it by two pods and the workload's requests: %s", e, event.Message)
 	}
 	return waitf("the pod of %s cannot be created: %s", e, event.Message)
 }
@@ -101,23 +101,36 @@ func diagnoseStorage(e end, pvcEvents [][]corev1.Event) (found *obstacle) {
 }
 
 func diagnoseScheduling(e end, in evidence) *obstacle {
+	reserves := ""
+	if in.pod.Annotations[v1alpha1.AnnotationMoverReservation] != "" {
+		reserves = ", which reserves the workload's requests,"
+	}
 	if c := failedCondition(in.pod, v1alpha1.PodConditionOffloaded); c != nil {
 		switch {
 		case c.Reason == v1alpha1.ReasonTwinUnschedulable:
-			return waitf("pod %s of %s is unschedulable there: %s", in.pod.Name, e, c.Message)
+			return waitf("pod %s of %s%s is unschedulable there: %s", in.pod.Name, e, reserves, c.Message)
 		case violatesPodSecurity(c.Message):
 			return refusef("pod %s of %s is forbidden there: %s", in.pod.Name, e, c.Message)
 		}
 		return waitf("pod %s of %s cannot start there: %s", in.pod.Name, e, c.Message)
 	}
 	if c := failedCondition(in.pod, corev1.PodScheduled); c != nil {
-		return waitf("pod %s of %s is unschedulable: %s", in.pod.Name, e, c.Message)
+		return waitf("pod %s of %s%s is unschedulable: %s", in.pod.Name, e, reserves, c.Message)
 	}
 	return progressf("waiting for pod %s of %s to get its volumes and a node", in.pod.Name, e)
 }
 
 func diagnoseContainer(e end, in evidence) *obstacle {
 	status := containerStatus(in.pod)
+	for _, init := range in.pod.Status.InitContainerStatuses {
+		switch w := init.State.Waiting; {
+		case w == nil || w.Message == "":
+		case init.Name == copyContainer:
+			status = init
+		default:
+			return waitf("%s cannot run the workload's image %s, so the pod could not start there either: %s", e, init.Image, w.Message)
+		}
+	}
 	waiting := ptr.Deref(status.State.Waiting, corev1.ContainerStateWaiting{})
 	switch {
 	case status.State.Running != nil && e.peer() != "":
@@ -136,6 +149,10 @@ func diagnoseContainer(e end, in evidence) *obstacle {
 	}
 	// That the pod was unschedulable before it got its node is no longer a cause.
 	if event := latestEvent(in.events, func(e *corev1.Event) bool { return isWarning(e) && e.Reason != "FailedScheduling" }); event != nil {
+		if event.Reason == "FailedMount" && in.pod.Annotations[v1alpha1.AnnotationMoverHost] != "" {
+			return waitf("pod %s of %s cannot mount the source; if its driver cannot mount a disk twice, use --offline-copy: %s",
+				in.pod.Name, e, event.Message)
+		}
 		return waitf("pod %s of %s cannot start: %s", in.pod.Name, e, event.Message)
 	}
 	return progressf("waiting for pod %s of %s to start", in.pod.Name, e)

@@ -10,34 +10,40 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// end is one of the two movers of a transfer. Its Job, Secret and NetworkPolicy have the same name.
+// end is one of the movers of a transfer. Its Job, Secret and NetworkPolicy have the same name.
 type end struct {
 	transfer *v1alpha1.VolumeTransfer
-	sends    bool
+	role     mover.Role
 }
 
-// endsOf returns the mover at home and the one in the peer.
+// endsOf returns, of the sender and the receiver, the one at home and the one in the peer.
 func endsOf(transfer *v1alpha1.VolumeTransfer) (home, remote end) {
-	fromHome := transfer.Spec.From == ""
-	return end{transfer, fromHome}, end{transfer, !fromHome}
-}
-
-func (e end) other() end { return end{e.transfer, !e.sends} }
-
-func (e end) role() mover.Role {
-	if e.sends {
-		return mover.Sender
+	sender := end{transfer, mover.Sender}
+	if transfer.Spec.From == "" {
+		return sender, sender.other()
 	}
-	return mover.Receiver
+	return sender.other(), sender
 }
+
+// other returns the receiver for the sender, and the reverse.
+func (e end) other() end {
+	if e.role == mover.Sender {
+		return end{e.transfer, mover.Receiver}
+	}
+	return end{e.transfer, mover.Sender}
+}
+
+// atSource reports whether the mover mounts the source.
+func (e end) atSource() bool { return e.role == mover.Sender || e.role == mover.Auditor }
 
 // peer returns where the mover runs, or "" for home.
 func (e end) peer() string {
-	if e.sends {
+	if e.atSource() {
 		return e.transfer.Spec.From
 	}
 	return e.transfer.Spec.To
@@ -46,12 +52,12 @@ func (e end) peer() string {
 // String names the mover in messages.
 func (e end) String() string {
 	if e.peer() == "" {
-		return fmt.Sprintf("the %s at home", e.role())
+		return fmt.Sprintf("the %s at home", e.role)
 	}
-	return fmt.Sprintf("the %s in %s", e.role(), e.peer())
+	return fmt.Sprintf("the %s in %s", e.role, e.peer())
 }
 
-func (e end) name() string { return objectName(e.transfer, string(e.role())) }
+func (e end) name() string { return volumes.MoverName(e.transfer, string(e.role)) }
 
 func (e end) meta() metav1.ObjectMeta {
 	return objectMeta(e.transfer, e.transfer.Spec.Namespace, e.name())
@@ -59,8 +65,11 @@ func (e end) meta() metav1.ObjectMeta {
 
 // pvcs returns the names of the PVCs that the mover mounts.
 func (e end) pvcs(spec Spec) []string {
-	if e.sends {
+	switch {
+	case e.atSource():
 		return spec.SourcePVCs
+	case e.role == mover.Holder && e.peer() == "": // at home, the target's first name must be detached before the pod starts
+		return nil
 	}
 	return spec.TargetPVCs
 }
@@ -94,11 +103,6 @@ func runningPod(pods []*corev1.Pod) *corev1.Pod {
 		}
 	}
 	return nil
-}
-
-// objectName derives a name from the transfer's UID, so that it is short and no earlier object has it.
-func objectName(transfer *v1alpha1.VolumeTransfer, role string) string {
-	return "spillway-" + role + "-" + shortHash([]byte(transfer.UID))
 }
 
 func shortHash(data []byte) string {

@@ -9,6 +9,7 @@ import (
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
@@ -36,6 +37,10 @@ func newJob(cfg Config, e end, spec Spec, s *setup) *batchv1.Job {
 	}
 	if host := hostOf(e, spec.Pod); host != "" {
 		template.Annotations[v1alpha1.AnnotationMoverHost] = host
+	}
+	if hash := reservationHash(e, spec); hash != "" {
+		template.Annotations[v1alpha1.AnnotationMoverReservation] = hash
+		reserve(&template.Spec, spec)
 	}
 	job := &batchv1.Job{ObjectMeta: e.meta(), Spec: batchv1.JobSpec{
 		Template:             template,
@@ -70,18 +75,25 @@ func podAnnotations() map[string]string {
 }
 
 func podSpec(cfg Config, e end, spec Spec, s *setup) corev1.PodSpec {
-	command := mover.Config{Role: e.role(), Home: e.peer() == "", Restricted: s.Identity.UID != 0, KeysDir: keysDir}
-	volumes := []corev1.Volume{{Name: keysVolume, VolumeSource: corev1.VolumeSource{
-		Secret: &corev1.SecretVolumeSource{SecretName: e.name()},
-	}}}
-	mounts := []corev1.VolumeMount{{Name: keysVolume, MountPath: keysDir, ReadOnly: true}}
+	command := mover.Config{Role: e.role, Home: e.peer() == "", Restricted: s.Identity.UID != 0, KeysDir: keysDir}
+	var volumes []corev1.Volume
+	var mounts []corev1.VolumeMount
+	switch e.role {
+	case mover.Auditor:
+		command = mover.Config{Role: e.role, Restricted: spec.Transfer.Status.Restricted, ReadLimit: rate(spec.Transfer.Spec.ReadLimit)}
+	case mover.Holder:
+		command = mover.Config{Role: e.role}
+	default:
+		volumes = []corev1.Volume{{Name: keysVolume, VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: e.name()}}}}
+		mounts = []corev1.VolumeMount{{Name: keysVolume, MountPath: keysDir, ReadOnly: true}}
+	}
 	for i, pvc := range e.pvcs(spec) {
 		// The directory has the name of the workload's PVC, because the mover's errors contain it.
 		name, dir := "volume-"+strconv.Itoa(i), "/volumes/"+spec.Transfer.Spec.PVCs[i].Name
 		command.Volumes = append(command.Volumes, dir)
-		mounts = append(mounts, corev1.VolumeMount{Name: name, MountPath: dir, ReadOnly: e.sends})
+		mounts = append(mounts, corev1.VolumeMount{Name: name, MountPath: dir, ReadOnly: e.role != mover.Receiver})
 		volumes = append(volumes, corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc, ReadOnly: e.sends},
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc, ReadOnly: e.atSource()},
 		}})
 	}
 	out := corev1.PodSpec{
@@ -96,6 +108,14 @@ func podSpec(cfg Config, e end, spec Spec, s *setup) corev1.PodSpec {
 	}
 	schedule(&out, e, spec)
 	return out
+}
+
+// rate returns a limit in bytes per second, or 0 for none.
+func rate(limit *resource.Quantity) int64 {
+	if limit == nil {
+		return 0
+	}
+	return max(0, limit.Value())
 }
 
 // pullSecrets returns the chart's and the workload's imagePullSecrets. Kubelets skip those that the namespace lacks. The
@@ -116,11 +136,16 @@ func pullSecrets(cfg Config, spec Spec) (out []corev1.LocalObjectReference) {
 	return out
 }
 
-// isMisplaced reports whether a running sender is not beside the workload's pod, which could then not attach its disk.
-func isMisplaced(e end, running, workload *corev1.Pod) bool {
-	want := hostOf(e, workload)
+// isMisplaced reports whether a running mover has to be replaced: a sender or holder that is not beside spec.Pod, which
+// could then not attach its disk, or a receiver that reserves something else than the workload now needs.
+func isMisplaced(e end, running *corev1.Pod, spec Spec) bool {
+	want := hostOf(e, spec.Pod)
 	switch {
-	case want == "" || running == nil:
+	case running == nil:
+		return false
+	case e.role == mover.Receiver:
+		return e.transfer.Status.StopTime == nil && running.Annotations[v1alpha1.AnnotationMoverReservation] != reservationHash(e, spec)
+	case want == "":
 		return false
 	case e.peer() == "":
 		return running.Spec.NodeName != want

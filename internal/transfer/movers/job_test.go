@@ -21,6 +21,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/spillway-dev/spillway/internal/testing/golden"
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -71,6 +72,13 @@ func virtualNodeWith(level podsecurity.Level) *corev1.Node {
 	}}
 }
 
+func endFor(transfer *v1alpha1.VolumeTransfer, sends bool) end {
+	if sends {
+		return end{transfer, mover.Sender}
+	}
+	return end{transfer, mover.Receiver}
+}
+
 func jobFor(t *testing.T, spec Spec, sends bool, level podsecurity.Level) *batchv1.Job {
 	t.Helper()
 	id, err := identityFor(spec, namespaceWith(level), nil)
@@ -78,7 +86,7 @@ func jobFor(t *testing.T, spec Spec, sends bool, level podsecurity.Level) *batch
 		t.Fatal(err)
 	}
 	cfg := Config{Image: "spillwayd:1", ImagePullSecrets: []string{"chart"}}
-	return newJob(cfg, end{spec.Transfer, sends}, spec, &setup{Identity: id, Resources: resourcesFor(nil, nil, nil)})
+	return newJob(cfg, endFor(spec.Transfer, sends), spec, &setup{Identity: id, Resources: resourcesFor(nil, nil, nil)})
 }
 
 func toYAML(t *testing.T, value any) string {
@@ -116,7 +124,7 @@ func TestJob_PodSecurity(t *testing.T) {
 					result := securitypolicy.AggregateCheckResults(evaluator.EvaluatePod(
 						podsecurity.LevelVersion{Level: level, Version: podsecurity.LatestVersion()}, &pod.ObjectMeta, &pod.Spec))
 					if !result.Allowed {
-						t.Errorf("%s violates %s: %s", end{spec.Transfer, sends}, level, result.ForbiddenDetail())
+						t.Errorf("%s violates %s: %s", endFor(spec.Transfer, sends), level, result.ForbiddenDetail())
 					}
 					if sends && pod.Spec.SecurityContext.FSGroup != nil {
 						t.Errorf("the sender has an fsGroup under %s", level)
@@ -165,7 +173,7 @@ func TestSchedule(t *testing.T) {
 	render := func(spec Spec, sends bool) string {
 		before := spec.Template.DeepCopy()
 		var out corev1.PodSpec
-		schedule(&out, end{spec.Transfer, sends}, spec)
+		schedule(&out, endFor(spec.Transfer, sends), spec)
 		if diff := cmp.Diff(before, spec.Template); diff != "" {
 			t.Errorf("the template was modified: %s", diff)
 		}

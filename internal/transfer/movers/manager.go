@@ -48,15 +48,49 @@ func New(cfg Config) *Manager {
 
 // Sync implements Interface.
 func (m *Manager) Sync(ctx context.Context, spec Spec) (State, error) {
-	status, err := m.sync(ctx, spec)
-	o, ok := errors.AsType[*obstacle](err)
-	switch {
-	case !ok:
-		return State{Status: status, Started: err == nil && !spec.Connect}, err
-	case o.severity == refusal:
-		return State{Status: status, Refused: o.message}, nil
+	var state State
+	p, err := m.newPass(ctx, spec)
+	if err == nil {
+		state.Status, err = p.sync(ctx)
+		state.ReceiverReady = p.isReceiverReady()
 	}
-	return State{Status: status, Waiting: o.message}, nil
+	switch o, ok := errors.AsType[*obstacle](err); {
+	case !ok:
+		state.Started = err == nil && !spec.Connect
+		return state, err
+	case o.severity == refusal:
+		state.Refused = o.message
+	default:
+		state.Waiting = o.message
+	}
+	return state, nil
+}
+
+// Audit implements Interface.
+func (m *Manager) Audit(ctx context.Context, spec Spec) (state AuditState, _ error) {
+	p, err := m.newPass(ctx, spec)
+	if err == nil {
+		state.Digest, err = p.audit(ctx)
+	}
+	if o, ok := errors.AsType[*obstacle](err); ok {
+		return AuditState{Waiting: o.message}, nil
+	}
+	return state, err
+}
+
+// audit returns the auditor's termination message once it has succeeded.
+func (p *pass) audit(ctx context.Context) (digest string, _ error) {
+	e := end{p.spec.Transfer, mover.Auditor}
+	for _, pod := range e.pods(p.pods) {
+		if exit := containerStatus(pod).State.Terminated; exit != nil && exit.ExitCode == 0 && exit.Message != "" {
+			return exit.Message, nil
+		}
+	}
+	job, err := p.reconcileJob(ctx, e, p.spec)
+	if pod := p.running(e); err != nil || pod != nil && containerStatus(pod).State.Running != nil {
+		return "", err
+	}
+	return "", p.diagnose(ctx, e, job)
 }
 
 // StartFinalRound implements Interface.
@@ -89,29 +123,42 @@ func (m *Manager) controlClient(pod *corev1.Pod, s *setup) (controlClient, error
 }
 
 // Stop implements Interface. The call that deletes a Job never reports its pods as gone, because the Job controller may
-// be creating one.
-func (m *Manager) Stop(ctx context.Context, transfer *v1alpha1.VolumeTransfer) (gone bool, err error) {
-	home, remote := endsOf(transfer)
-	hadJobs := false
-	for _, e := range []end{remote, home} {
-		existed, err := m.jobs(transfer).remove(ctx, e.name())
-		if err != nil {
-			return false, err
-		}
-		hadJobs = hadJobs || existed
-	}
+// be creating one. Without the receiver, a holder that is not running is not kept: it could take the only mount.
+func (m *Manager) Stop(ctx context.Context, transfer *v1alpha1.VolumeTransfer, keep ...mover.Role) (gone bool, err error) {
 	all, err := m.listPods(ctx, transfer)
 	if err != nil {
 		return false, err
 	}
-	pods := slices.Concat(remote.pods(all), home.pods(all))
-	if err := m.deletePods(ctx, pods); err != nil {
+	keepsReceiver := slices.Contains(keep, mover.Receiver)
+	var stopped []end
+	gone = true
+	for _, role := range []mover.Role{mover.Sender, mover.Receiver, mover.Holder, mover.Auditor} {
+		e := end{transfer, role}
+		if slices.Contains(keep, role) && (keepsReceiver || runningPod(e.pods(all)) != nil) {
+			continue
+		}
+		existed, err := m.jobs(transfer).remove(ctx, e.name())
+		if err != nil {
+			return false, err
+		}
+		stopped, gone = append(stopped, e), gone && !existed
+	}
+	if all, err = m.listPods(ctx, transfer); err != nil {
 		return false, err
+	}
+	for _, e := range stopped {
+		if err := m.deletePods(ctx, e.pods(all)); err != nil {
+			return false, err
+		}
+		gone = gone && len(e.pods(all)) == 0
+	}
+	if keepsReceiver {
+		return false, nil
 	}
 	if err := m.removeSetup(ctx, transfer); err != nil {
 		return false, err
 	}
-	return !hadJobs && len(pods) == 0, nil
+	return gone, nil
 }
 
 // removeSetup deletes the Secrets and NetworkPolicies of a transfer. The setup was created first and goes last, so one

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -175,7 +176,8 @@ func TestSync_Connects(t *testing.T) {
 	spec := toPeer()
 	spec.Transfer.Spec.BandwidthLimit = new(resource.MustParse("1Ki"))
 	f := newFixture(t, spec).connect()
-	if want := (mover.Settings{PeerAddress: remoteIP + ":7450", BandwidthLimit: 1024}); f.settings != want || f.address != homeIP+":7451" {
+	want := mover.Settings{PeerAddress: remoteIP + ":7450", BandwidthLimit: 1024, FSGroup: new(int64(2000))}
+	if !reflect.DeepEqual(f.settings, want) || f.address != homeIP+":7451" {
 		t.Errorf("sent %+v to %s", f.settings, f.address)
 	}
 	policy := must(f.client.NetworkingV1().NetworkPolicies("shop").Get(t.Context(), f.home.name(), metav1.GetOptions{}))
@@ -265,7 +267,7 @@ func TestSync_SenderFollowsThePod(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, row.spec).connect()
-			sender := end{row.spec.Transfer, true}
+			sender := endFor(row.spec.Transfer, true)
 			row.edit(&f.spec)
 			var state State
 			writes := f.writes(func() { state = f.sync(); f.sync() })
@@ -415,7 +417,7 @@ func TestSync_Explains(t *testing.T) {
 		waiting, refused string
 	}{
 		"a quota at home": {arrange: failedCreate("exceeded quota: pods"),
-			waiting: "ResourceQuota; raise it by two pods: exceeded quota: pods"},
+			waiting: "ResourceQuota; raise it by two pods and the workload's requests: exceeded quota: pods"},
 		"Pod Security at home": {arrange: failedCreate(`violates PodSecurity "restricted"`), refused: "violates PodSecurity"},
 		"no virtual node fits": {arrange: receiver(pending("", corev1.PodScheduled, "", "0/4 nodes")), waiting: "is unschedulable: 0/4 nodes"},
 		"no node in the peer":  {arrange: receiver(unplaced), waiting: "receiver in west is unschedulable there: 0/3 nodes"},

@@ -12,6 +12,7 @@ import (
 	"k8s.io/component-helpers/resource"
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/policy"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -19,11 +20,11 @@ import (
 // maxWeight is the weight of a preference that replaces a requirement.
 const maxWeight = 100
 
-// hostOf identifies the real node of the workload's pod, if the mover has to share it, and is "" otherwise. Home does
+// hostOf identifies the real node of a pod, if the mover has to share it, and is "" otherwise. Home does
 // not know the nodes of a peer, so each twin counts as another node. A new twin has a new start time.
 func hostOf(e end, pod *corev1.Pod) string {
 	switch {
-	case !e.sends || !isActive(pod) || pod.Spec.NodeName == "":
+	case e.role != mover.Sender && e.role != mover.Holder || !isActive(pod) || pod.Spec.NodeName == "":
 		return ""
 	case e.peer() == "":
 		return pod.Spec.NodeName
@@ -34,7 +35,7 @@ func hostOf(e end, pod *corev1.Pod) string {
 }
 
 // schedule sets the scheduling constraints of a mover's pod. The receiver decides where the new disk is, so it gets the
-// workload's node selector, affinity and tolerations. It does not request the workload's devices.
+// workload's node selector, affinity and tolerations.
 func schedule(out *corev1.PodSpec, e end, spec Spec) {
 	workload := spec.Template.Spec.DeepCopy()
 	out.PriorityClassName, out.Tolerations = workload.PriorityClassName, workload.Tolerations
@@ -45,6 +46,9 @@ func schedule(out *corev1.PodSpec, e end, spec Spec) {
 	if hostOf(e, spec.Pod) != "" {
 		scheduleBeside(out, e, spec)
 		return
+	}
+	if e.role == mover.Auditor { // the workload may require the destination by now
+		workload.NodeSelector, workload.Affinity = nil, nil
 	}
 	out.NodeSelector = workload.NodeSelector
 	if workload.Affinity != nil {
@@ -57,7 +61,7 @@ func schedule(out *corev1.PodSpec, e end, spec Spec) {
 			Key: v1alpha1.LabelPeer, Operator: corev1.NodeSelectorOpIn, Values: []string{e.peer()},
 		})
 	}
-	if e.sends {
+	if e.atSource() {
 		// Its disk exists, and decides the rest. Users cordon a node before they move its data away.
 		out.Tolerations = append(out.Tolerations, corev1.Toleration{
 			Key: corev1.TaintNodeUnschedulable, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule,
@@ -71,7 +75,7 @@ func schedule(out *corev1.PodSpec, e end, spec Spec) {
 	out.TopologySpreadConstraints = spreadConstraints(workload.TopologySpreadConstraints, e, spec)
 }
 
-// scheduleBeside puts the sender on the node of the workload's pod, to which the disk is attached.
+// scheduleBeside puts a mover on the node of spec.Pod, to which the disk is attached.
 func scheduleBeside(out *corev1.PodSpec, e end, spec Spec) {
 	if e.peer() == "" {
 		// The node may have been cordoned or tainted since the pod started there.

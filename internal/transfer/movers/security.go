@@ -10,6 +10,7 @@ import (
 	podsecurity "k8s.io/pod-security-admission/api"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
@@ -26,11 +27,14 @@ type identity struct {
 	SELinuxPolicy *corev1.PodSELinuxChangePolicy `json:"seLinuxPolicy,omitempty"`
 }
 
-// identityFor returns root if both clusters allow it, and otherwise the workload's user. nodes are the peer's virtual
+// identityFor returns root if the transfer and both clusters allow it, and otherwise the workload's user. nodes are the peer's virtual
 // nodes.
 func identityFor(spec Spec, namespace *corev1.Namespace, nodes []corev1.Node) (identity, error) {
 	user := workloadIdentity(spec)
 	why := whyNotRoot(namespace, nodes)
+	if spec.Transfer.Spec.RunAsWorkloadUser || spec.Transfer.Status.Restricted {
+		why = cmp.Or(why, "runAsWorkloadUser is set")
+	}
 	if why == "" {
 		return identity{GID: new(int64(0)), SELinux: user.SELinux, SELinuxPolicy: user.SELinuxPolicy}, nil
 	}
@@ -114,15 +118,15 @@ func mountingContainer(spec *corev1.PodSpec, transfer *v1alpha1.VolumeTransfer) 
 	return spec.Containers[0]
 }
 
-// podSecurityContext returns the security context of a mover's pod. The sender has no fsGroup, which would make the
-// kubelet change the source.
+// podSecurityContext returns the security context of a mover's pod. Only the receiver has an fsGroup, which makes the
+// kubelet change the volume.
 func (id identity) podSecurityContext(e end) *corev1.PodSecurityContext {
 	out := &corev1.PodSecurityContext{
 		RunAsUser: &id.UID, RunAsGroup: id.GID, RunAsNonRoot: new(id.UID != 0), SupplementalGroups: id.Groups,
 		SELinuxOptions: id.SELinux, SELinuxChangePolicy: id.SELinuxPolicy,
 		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 	}
-	if id.UID != 0 && !e.sends {
+	if id.UID != 0 && e.role == mover.Receiver {
 		// A new file system belongs to root. After a restart, the kubelet must not change the modes of the copied files.
 		out.FSGroup = cmp.Or(id.FSGroup, new(cmp.Or(ptr.Deref(id.GID, 0), id.UID)))
 		out.FSGroupChangePolicy = new(corev1.FSGroupChangeOnRootMismatch)
@@ -135,8 +139,8 @@ func (id identity) podSecurityContext(e end) *corev1.PodSecurityContext {
 func (id identity) securityContext(e end) *corev1.SecurityContext {
 	capabilities := &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}
 	switch {
-	case id.UID != 0:
-	case e.sends:
+	case id.UID != 0 || e.role == mover.Holder:
+	case e.atSource():
 		capabilities.Add = []corev1.Capability{"DAC_OVERRIDE"}
 	default:
 		capabilities.Add = []corev1.Capability{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETFCAP"}
@@ -144,4 +148,18 @@ func (id identity) securityContext(e end) *corev1.SecurityContext {
 	return &corev1.SecurityContext{
 		Capabilities: capabilities, AllowPrivilegeEscalation: new(false), ReadOnlyRootFilesystem: new(true),
 	}
+}
+
+// fsGroupToCheck returns the fsGroup that must not change the modes of the files at the destination, or nil.
+func fsGroupToCheck(spec Spec, id identity) *int64 {
+	security := cmp.Or(spec.Template.Spec.SecurityContext, &corev1.PodSecurityContext{})
+	if spec.Pod != nil && spec.Pod.Spec.SecurityContext != nil && security.FSGroup == nil {
+		security = spec.Pod.Spec.SecurityContext // admission has added it
+	}
+	// A receiver that is not root has the fsGroup too, so the top directory of the target matches.
+	unchanged := id.UID != 0 && ptr.Deref(security.FSGroupChangePolicy, "") == corev1.FSGroupChangeOnRootMismatch
+	if t := &spec.Transfer.Spec; unchanged || t.IsWayBack() || t.Skips(v1alpha1.TransferCheckFSGroup) {
+		return nil
+	}
+	return security.FSGroup
 }

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -23,9 +24,13 @@ type setup struct {
 	ControllerKeys mover.Keys                  `json:"controllerKeys"`
 	Identity       identity                    `json:"identity"`
 	Resources      corev1.ResourceRequirements `json:"resources"`
+	// Reserves is false in a setup from before reservations, whose target may be where the pod's requests do not fit.
+	Reserves bool `json:"reserves,omitempty"`
 }
 
-func setupName(transfer *v1alpha1.VolumeTransfer) string { return objectName(transfer, "transfer") }
+func setupName(transfer *v1alpha1.VolumeTransfer) string {
+	return volumes.MoverName(transfer, "transfer")
+}
 
 // secretFor returns the Secret with the keys of one mover.
 func (s *setup) secretFor(e end) *corev1.Secret {
@@ -80,7 +85,7 @@ func (m *Manager) newSetup(ctx context.Context, spec Spec) (*setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list nodes of peer %s: %w", remote.peer(), err)
 	}
-	if len(nodes.Items) == 0 {
+	if len(nodes.Items) == 0 && !spec.Transfer.Status.Phase.IsCommitted() {
 		return nil, waitf("peer %s has no virtual node: see spillway status", remote.peer())
 	}
 	ranges, err := core.LimitRanges(name).List(ctx, metav1.ListOptions{})
@@ -91,7 +96,7 @@ func (m *Manager) newSetup(ctx context.Context, spec Spec) (*setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list ResourceQuotas of namespace %s: %w", name, err)
 	}
-	s := &setup{Resources: resourcesFor(spec.Transfer.Status.Volumes, ranges.Items, quotas.Items)}
+	s := &setup{Reserves: true, Resources: resourcesFor(spec.Transfer.Status.Volumes, ranges.Items, quotas.Items)}
 	if s.Identity, err = identityFor(spec, namespace, nodes.Items); err != nil {
 		return nil, err
 	}

@@ -35,15 +35,22 @@ type pass struct {
 	pods         []corev1.Pod
 }
 
-// sync returns the movers' status, if any, and an obstacle unless they are connected or only wait for Spec.Connect.
-// While they are connected, it does not look at their other objects.
-func (m *Manager) sync(ctx context.Context, spec Spec) (_ *mover.Status, err error) {
-	p := &pass{Manager: m, spec: spec}
+// newPass reads what every call needs.
+func (m *Manager) newPass(ctx context.Context, spec Spec) (p *pass, err error) {
+	p = &pass{Manager: m, spec: spec}
 	p.home, p.remote = endsOf(spec.Transfer)
 	if p.setup, err = m.ensureSetup(ctx, spec); err != nil {
-		return nil, err
+		return p, err
 	}
-	if p.pods, err = m.listPods(ctx, spec.Transfer); err != nil {
+	p.spec.Reserve = spec.Reserve && p.setup.Reserves
+	p.pods, err = m.listPods(ctx, spec.Transfer)
+	return p, err
+}
+
+// sync returns the movers' status, if any, and an obstacle unless they are connected or only wait for Spec.Connect.
+// While they are connected, it does not look at their other objects.
+func (p *pass) sync(ctx context.Context) (*mover.Status, error) {
+	if err := p.reconcileHolder(ctx); err != nil {
 		return nil, err
 	}
 	status, callErr := p.configure(ctx)
@@ -60,7 +67,7 @@ func (m *Manager) sync(ctx context.Context, spec Spec) (_ *mover.Status, err err
 		return nil, waitf("%s does not respond; if this lasts, allow the controller to reach pods on TCP port %d: %v",
 			p.home, mover.ControlPort, callErr)
 	}
-	if !spec.Connect {
+	if !p.spec.Connect {
 		return status, nil
 	}
 	return status, diagnoseRoute(p.remote, p.running(p.remote), status.Error)
@@ -71,7 +78,12 @@ func (p *pass) running(e end) *corev1.Pod { return runningPod(e.pods(p.pods)) }
 // isInPlace reports whether a mover has a running pod that need not be replaced.
 func (p *pass) isInPlace(e end) bool {
 	pod := p.running(e)
-	return pod != nil && !isMisplaced(e, pod, p.spec.Pod)
+	return pod != nil && !isMisplaced(e, pod, p.spec) && (e.role != mover.Sender || !p.spec.NoSender)
+}
+
+func (p *pass) isReceiverReady() bool {
+	receiver := end{p.spec.Transfer, mover.Receiver}
+	return p.isInPlace(receiver) && isServing(p.running(receiver))
 }
 
 // remoteIP returns the address of the mover in the peer as home sees it. It is invalid while there is none.
@@ -88,12 +100,13 @@ func (p *pass) configure(ctx context.Context) (*mover.Status, error) {
 	if !isServing(pod) {
 		return nil, nil
 	}
-	var settings mover.Settings
+	t := &p.spec.Transfer.Spec
+	settings := mover.Settings{
+		BandwidthLimit: rate(t.BandwidthLimit), ReadLimit: rate(t.ReadLimit), Paused: t.Paused,
+		SkipUnchanged: t.FinalCopy == v1alpha1.FinalCopyChanged, FSGroup: fsGroupToCheck(p.spec, p.setup.Identity),
+	}
 	if ip := p.remoteIP(); ip.IsValid() && p.spec.Connect {
 		settings.PeerAddress = netip.AddrPortFrom(ip, mover.DataPort).String()
-	}
-	if limit := p.spec.Transfer.Spec.BandwidthLimit; limit != nil {
-		settings.BandwidthLimit = max(0, limit.Value())
 	}
 	client, err := p.controlClient(pod, p.setup)
 	if err != nil {
@@ -165,25 +178,42 @@ func (p *pass) applyPolicy(ctx context.Context, want *networkingv1.NetworkPolicy
 
 // reconcileEnd returns nil if a mover is serving, and otherwise takes the next step towards that.
 func (p *pass) reconcileEnd(ctx context.Context, e end) error {
+	if e.role == mover.Sender && p.spec.NoSender {
+		if err := p.restart(ctx, e); !errors.As(err, new(*obstacle)) || len(e.pods(p.pods)) > 0 {
+			return err
+		}
+		return progressf("the sender starts when the pod has stopped")
+	}
 	if err := p.reconcileSecret(ctx, e); err != nil {
 		return err
 	}
-	jobs, pods, want := p.jobs(e.transfer), e.pods(p.pods), newJob(p.cfg, e, p.spec, p.setup)
+	job, err := p.reconcileJob(ctx, e, p.spec)
+	if err != nil || isServing(p.running(e)) {
+		return err
+	}
+	return p.diagnose(ctx, e, job)
+}
+
+// reconcileJob returns the Job of a mover, or an obstacle while it creates or replaces it.
+func (p *pass) reconcileJob(ctx context.Context, e end, spec Spec) (*batchv1.Job, error) {
+	jobs, pods, want := p.jobs(e.transfer), e.pods(p.pods), newJob(p.cfg, e, spec, p.setup)
 	have, err := jobs.get(ctx, want.Name)
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case have == nil && len(pods) == 0:
 		if _, err := jobs.create(ctx, want); err != nil {
-			return err
+			return nil, err
 		}
-		return progressf("starting %s", e)
-	case have == nil || isMisplaced(e, p.running(e), p.spec.Pod) || isOutdated(have, want, pods, time.Now()):
-		return p.restart(ctx, e)
-	case isServing(p.running(e)):
-		return nil
+		return nil, progressf("starting %s", e)
+	case have == nil || isMisplaced(e, p.running(e), spec) || isOutdated(have, want, pods, time.Now()):
+		return nil, p.restart(ctx, e)
 	}
-	in, err := p.gather(ctx, e, have)
+	return have, nil
+}
+
+func (p *pass) diagnose(ctx context.Context, e end, job *batchv1.Job) error {
+	in, err := p.gather(ctx, e, job)
 	if err != nil {
 		return err
 	}
@@ -236,7 +266,7 @@ func (p *pass) gather(ctx context.Context, e end, job *batchv1.Job) (in evidence
 		in.events, err = p.events(ctx, job.UID)
 	case !lacksNode(in.pod):
 		in.events, err = p.events(ctx, in.pod.UID)
-	case !e.sends:
+	case e.role == mover.Receiver:
 		for _, name := range p.spec.TargetPVCs {
 			events, err := p.pvcEvents(ctx, name)
 			if err != nil {

@@ -110,7 +110,7 @@ func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.Migratio
 	if a.restore() {
 		return a.status, nil // the view lacks the restored workloads
 	}
-	if !isFinal(a.status.Phase) {
+	if a.adoptSources(); !isFinal(a.status.Phase) {
 		a.updateCounts()
 		if n := a.moved(); n > a.status.MostMoved { // a pod whose readiness flaps is not progress
 			a.status.MostMoved, a.status.ProgressTime = n, a.timestamp()
@@ -122,7 +122,7 @@ func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.Migratio
 	a.transition()
 	a.mirrorTransfers()
 	a.updateReleaseIgnored()
-	if m.Spec.Volumes != nil && a.status.Phase == v1alpha1.MigrationRolledBack && a.status.StartTime != nil {
+	if a.status.Phase == v1alpha1.MigrationRolledBack && a.status.StartTime != nil {
 		a.reportRolledBack()
 	}
 	if phase := a.status.Phase; phase == v1alpha1.MigrationRefused || phase == v1alpha1.MigrationRolledBack {

@@ -29,10 +29,16 @@ func (s *workloadInfo) samplePod() *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: s.template.ObjectMeta, Spec: s.template.Spec}
 }
 
-// checkRestrictions warns about pods that violate the terms of a virtual node's peer.
+// checkRestrictions warns about pods that violate the terms of a virtual node's peer. It refuses a pod that a transfer
+// would stop first.
 func (c *checker) checkRestrictions(s *workloadInfo, n *corev1.Node) {
-	if o := fit.CheckRestrictions(s.samplePod(), fit.RestrictionsOf(n)); o.Cause != fit.None {
-		c.warn("%s would be refused by %s, which %s. Change its template, or ask the provider for another level (%s)", s, c.to, o.Message, o.Subject)
+	const message = "%s would be refused by %s, which %s. Change its template, or ask the provider for another level (%s)"
+	switch o := fit.CheckRestrictions(s.samplePod(), fit.RestrictionsOf(n)); {
+	case o.Cause == fit.None:
+	case c.isTransferred(s) && !c.in.Spec.Volumes.Skips(v1alpha1.TransferCheckPodSecurity):
+		c.refuse(message+". To stop its pod anyway, add --skip-checks=PodSecurity", s, c.to, o.Message, o.Subject)
+	default:
+		c.warn(message, s, c.to, o.Message, o.Subject)
 	}
 }
 

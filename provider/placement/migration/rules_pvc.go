@@ -3,10 +3,12 @@ package migration
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -21,7 +23,7 @@ const DisabledMessage = "volume transfers are disabled in this cluster: ask a cl
 	"Spillway's chart with volumeTransfers.enabled=true"
 
 // planPVC returns how a PVC would move to a place.
-func (s *Storage) planPVC(name, to string, mapping map[string]string) PVCPlan {
+func (s *Storage) planPVC(name, to string, mapping map[string]string, rollback bool) PVCPlan {
 	p := PVCPlan{Name: name}
 	pvc := find(s.PVCs, name)
 	if pvc == nil {
@@ -48,8 +50,10 @@ func (s *Storage) planPVC(name, to string, mapping map[string]string) PVCPlan {
 		p.Refusal = s.unsuitableHomeTarget(p)
 	case s.findClass(isSpillwayClass) == nil:
 		p.Refusal = "no StorageClass has the provisioner " + v1alpha1.VolumeProvisioner + ": restore the chart's class spillway"
+	case !rollback && s.untransferableStorage(pv) != "":
+		p.Refusal = s.untransferableStorage(pv)
 	default:
-		p.Refusal = s.unsafeDriver(driverOf(pv), p.StorageClass, to)
+		p.Refusal = s.unsafeDriver(volumes.DriverOf(pv), p.StorageClass, to)
 	}
 	return p
 }
@@ -125,11 +129,22 @@ func (s *Storage) unsuitableHomeTarget(p PVCPlan) string {
 	}
 }
 
-func driverOf(pv *corev1.PersistentVolume) string {
-	if pv.Spec.CSI != nil {
-		return pv.Spec.CSI.Driver
+func (s *Storage) untransferableStorage(pv *corev1.PersistentVolume) string {
+	why := volumes.UntransferableDriver(volumes.DriverOf(pv))
+	if class := find(s.Classes, pv.Spec.StorageClassName); why == "" && class != nil && pv.Spec.Local != nil {
+		return volumes.UntransferableDriver(class.Provisioner)
 	}
-	return pv.Annotations[volumes.AnnotationProvisionedBy]
+	return why
+}
+
+// targetSize returns the minimum size of the new volume of a PVC, or nil.
+func targetSize(spec *v1alpha1.MigrationVolumes, pvc string) (largest *resource.Quantity) {
+	for pattern, size := range spec.TargetSizes {
+		if matches, _ := path.Match(pattern, pvc); matches && (largest == nil || size.Cmp(*largest) > 0) {
+			largest = &size
+		}
+	}
+	return largest
 }
 
 // isKnownSafe reports whether a driver's source shows that it ignores the deletion of a PersistentVolume with the policy
@@ -197,7 +212,7 @@ func (s *Storage) preparePVC(m *v1alpha1.Migration, spec *v1alpha1.VolumeTransfe
 			mapping = map[string]string{volumes.ClassOf(pvc): s.formerClass(pvc, spec.To)}
 		}
 	}
-	plan := s.planPVC(p.Name, spec.To, mapping)
-	p.StorageClassName = plan.TargetClass
+	plan := s.planPVC(p.Name, spec.To, mapping, spec.Rollback)
+	p.StorageClassName, p.Size = plan.TargetClass, targetSize(m.Spec.Volumes, p.Name)
 	return plan.Refusal
 }

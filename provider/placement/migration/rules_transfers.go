@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
+	"strings"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -36,7 +38,10 @@ func (c *checker) withPVCs(s workloadInfo) workloadInfo {
 			if slices.ContainsFunc(s.pvcs, func(p PVCPlan) bool { return p.Name == name }) {
 				continue
 			}
-			p := c.in.Storage.planPVC(name, c.to, c.in.Spec.Volumes.StorageClasses)
+			p := c.in.Storage.planPVC(name, c.to, c.in.Spec.Volumes.StorageClasses, false)
+			if size := targetSize(c.in.Spec.Volumes, name); size != nil && size.Cmp(p.Size) > 0 && !p.There {
+				p.Size = *size
+			}
 			if g.pod != nil {
 				p.Pod = g.pod.Name
 			}
@@ -168,8 +173,10 @@ func (c *checker) checkTransfers() {
 	}
 	c.refusePVCs(moving)
 	c.checkStorageQuotas(moving, transfers)
+	c.checkReservationQuotas()
 	c.checkPeerStorage(moving)
-	c.warnOfTransfers(moving)
+	c.warnOfOfflineCopies(moving)
+	c.warnOfLeavingHome(moving)
 	c.checkPreemption()
 }
 
@@ -198,6 +205,13 @@ func (c *checker) checkMapping() {
 	for _, class := range slices.Sorted(maps.Keys(c.in.Spec.Volumes.StorageClasses)) {
 		if !used[class] {
 			c.warn("no PVC of these workloads has the StorageClass %s, so its mapping has no effect: check the name", class)
+		}
+	}
+	for _, pattern := range slices.Sorted(maps.Keys(c.in.Spec.Volumes.TargetSizes)) {
+		if !slices.ContainsFunc(c.workloads, func(s workloadInfo) bool {
+			return slices.ContainsFunc(s.pvcs, func(p PVCPlan) bool { matches, _ := path.Match(pattern, p.Name); return matches })
+		}) {
+			c.warn("no PVC of these workloads matches %s, so its target size has no effect: check the name", pattern)
 		}
 	}
 }
@@ -241,6 +255,32 @@ func (c *checker) checkStorageQuotas(pvcs []PVCPlan, transfers int) {
 	}
 }
 
+// checkReservationQuotas refuses to leave home if a quota has no room for the receivers, which have the requests of the
+// pods that still run.
+func (c *checker) checkReservationQuotas() {
+	if c.to == placement.Home || c.in.Spec.Volumes.Skips(v1alpha1.TransferCheckReservation) {
+		return
+	}
+	need := corev1.ResourceList{}
+	for i := range c.workloads {
+		if s := &c.workloads[i]; len(s.movingPVCs()) > 0 && s.replicas > 0 {
+			add(need, requestsOf(s.samplePod()))
+		}
+	}
+	delete(need, corev1.ResourcePods)
+	for i := range c.in.Quotas {
+		q := &c.in.Quotas[i]
+		for _, name := range slices.Sorted(maps.Keys(q.Status.Hard)) {
+			more := need[corev1.ResourceName(strings.TrimPrefix(string(name), corev1.DefaultResourceRequestsPrefix))]
+			total, hard := q.Status.Used[name].DeepCopy(), q.Status.Hard[name]
+			if total.Add(more); len(q.Spec.Scopes) == 0 && q.Spec.ScopeSelector == nil && !more.IsZero() && total.Cmp(hard) > 0 {
+				c.refuse("holding the pods' places in %s before they are stopped needs %s more of %s than they use, which exceeds the "+
+					"ResourceQuota %s: raise it to %s, or add --skip-checks=Reservation", c.to, more.String(), name, q.Name, total.String())
+			}
+		}
+	}
+}
+
 // checkPeerStorage refuses volumes that exceed the storage that the peer shares.
 func (c *checker) checkPeerStorage(pvcs []PVCPlan) {
 	if c.to == placement.Home || len(c.nodes) == 0 {
@@ -267,23 +307,5 @@ func (c *checker) checkPeerStorage(pvcs []PVCPlan) {
 	if total.Add(need); total.Cmp(limit) > 0 {
 		c.refuse("the volumes need %s of storage, and peer %s shares %s, of which %s is used: ask the provider for more, "+
 			"or move fewer workloads", need.String(), c.to, limit.String(), used.String())
-	}
-}
-
-func (c *checker) warnOfTransfers(pvcs []PVCPlan) {
-	var all, exclusive []string
-	for _, p := range pvcs {
-		all = append(all, p.Name)
-		pvc := find(c.in.Storage.PVCs, p.Name)
-		if pvc != nil && p.Pod != "" && slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
-			exclusive = append(exclusive, p.Name)
-		}
-	}
-	if len(exclusive) > 0 {
-		c.warn("the access mode ReadWriteOncePod of %s allows no copy while the pod runs: everything is copied while it is "+
-			"stopped, so set maxDowntime accordingly", listPVCs(exclusive))
-	}
-	if c.to != placement.Home {
-		c.warn("backups and snapshots of home's disks no longer cover %s after the move: back up the data in %s", listPVCs(all), c.to)
 	}
 }

@@ -49,7 +49,8 @@ func (s *Storage) addPVC(name string) {
 func newStorage() *Storage {
 	return &Storage{
 		Classes: []storagev1.StorageClass{
-			{ObjectMeta: metav1.ObjectMeta{Name: "fast", Annotations: map[string]string{v1alpha1.AnnotationRehearsed: "disks.test"}},
+			{ObjectMeta: metav1.ObjectMeta{Name: "fast", Annotations: map[string]string{
+				v1alpha1.AnnotationRehearsed: "disks.test", v1alpha1.AnnotationRehearsedPeers: "west/,west/a"}},
 				Provisioner: "disks.test"},
 			{ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner},
 		},
@@ -150,6 +151,22 @@ func withStorageLimit(limit string) func(*Input) {
 	}
 }
 
+func withDriver(driver string) func(*Input) {
+	return func(in *Input) {
+		for i := range in.Storage.PVs {
+			in.Storage.PVs[i].Annotations[volumes.AnnotationProvisionedBy] = driver
+		}
+	}
+}
+
+func skipping(check v1alpha1.TransferCheck) func(*Input) {
+	return func(in *Input) { in.Spec.Volumes.SkipChecks = []v1alpha1.TransferCheck{check} }
+}
+
+func restrictedPeer(in *Input) {
+	metav1.SetMetaDataAnnotation(&in.Nodes[2].ObjectMeta, v1alpha1.AnnotationPodSecurity, "restricted")
+}
+
 func unrehearsed(in *Input) { in.Storage.Classes[0].Annotations = nil }
 
 type checkRow struct {
@@ -202,6 +219,8 @@ func TestCheck_RefusesPVCs(t *testing.T) {
 			"spillway migrate rehearse --storage-class fast --to west"},
 		"a rehearsal of another driver": {func(in *Input) { in.Storage.Classes[0].Annotations[v1alpha1.AnnotationRehearsed] = "x" },
 			"migrate rehearse"},
+		"vSphere":               {withDriver("csi.vsphere.vmware.com"), "the driver csi.vsphere.vmware.com unregisters a disk"},
+		"a static local volume": {all(unrehearsed, withDriver("local-volume-provisioner-node-1")), "static local volumes cannot"},
 		"a known driver": {all(unrehearsed, func(in *Input) {
 			for i := range in.Storage.PVs {
 				in.Storage.PVs[i].Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: "ebs.csi.aws.com"}
@@ -244,12 +263,20 @@ func TestCheck_RefusesTransfersWithoutRoom(t *testing.T) {
 	expectRefusals(t, map[string]checkRow{
 		"no room for the retained disks' bytes": {withQuota("requests.storage", "3Gi", "6Gi"),
 			"the transfers need more than 3Gi of requests.storage until their release, and the ResourceQuota small has 3Gi of 6Gi used"},
-		"enough storage":          {withQuota("requests.storage", "3Gi", "7Gi"), ""},
-		"too few PVCs":            {withQuota("persistentvolumeclaims", "3", "8"), "need 6 of persistentvolumeclaims"},
-		"the quota of a class":    {withQuota("spillway.storageclass.storage.k8s.io/requests.storage", "0", "2Gi"), "need 3Gi of spillway."},
-		"no room for the movers":  {withQuota("pods", "2", "3"), "need 2 of pods"},
-		"too little in the peer":  {withStorageLimit("3Gi"), "need 3Gi of storage, and peer west shares 3Gi, of which 1Gi is used"},
-		"just enough in the peer": {withStorageLimit("4Gi"), ""},
+		"enough storage":              {withQuota("requests.storage", "3Gi", "7Gi"), ""},
+		"too few PVCs":                {withQuota("persistentvolumeclaims", "3", "8"), "need 6 of persistentvolumeclaims"},
+		"the quota of a class":        {withQuota("spillway.storageclass.storage.k8s.io/requests.storage", "0", "2Gi"), "need 3Gi of spillway."},
+		"no room for the movers":      {withQuota("pods", "2", "3"), "need 2 of pods"},
+		"too little in the peer":      {withStorageLimit("3Gi"), "need 3Gi of storage, and peer west shares 3Gi, of which 1Gi is used"},
+		"just enough in the peer":     {withStorageLimit("4Gi"), ""},
+		"no room for the reservation": {withQuota("requests.cpu", "2", "2"), "or add --skip-checks=Reservation"},
+		"no reservation":              {all(withQuota("requests.cpu", "2", "2"), skipping(v1alpha1.TransferCheckReservation)), ""},
+		"no room on the way home":     {all(withQuota("requests.cpu", "2", "2"), fromWest), ""},
+		"a larger target": {all(withStorageLimit("4Gi"), func(in *Input) {
+			in.Spec.Volumes.TargetSizes = map[string]resource.Quantity{"*": resource.MustParse("2Gi"), "*-0": resource.MustParse("5Gi")}
+		}), "need 9Gi of storage"},
+		"a pod that the peer refuses": {restrictedPeer, "--skip-checks=PodSecurity"},
+		"the same with the override":  {all(restrictedPeer, skipping(v1alpha1.TransferCheckPodSecurity)), ""},
 		"a budget that never evicts": {all(ofDeployment, func(in *Input) {
 			in.Budgets = []policyv1.PodDisruptionBudget{newPDB("b", "1", "")}
 		}), "never allows evicting a pod of deployment/web"},
@@ -299,6 +326,15 @@ func TestCheck_WarnsOfTransfers(t *testing.T) {
 		"ReadWriteOncePod": {all(fromWest, withAccessMode(corev1.ReadWriteOncePod)), []string{"everything is copied while it is stopped"}},
 		"an unused mapping": {func(in *Input) { in.Spec.Volumes.StorageClasses = map[string]string{"fast": "a", "fsat": "b"} },
 			[]string{"has the StorageClass fsat", "backups"}},
+		"an unproved way back": {func(in *Input) { in.Spec.Volumes.StorageClasses = map[string]string{"fast": "lvm"} },
+			[]string{"spillway migrate rehearse --storage-class fast=lvm --to west", "backups"}},
+		"a driver that mounts once": {all(withDriver("topolvm.io"), func(in *Input) {
+			in.Storage.Classes[0].Annotations[v1alpha1.AnnotationRehearsed] = "topolvm.io"
+		}), []string{"cannot mount a disk twice", "backups"}},
+		"a source that retains": {func(in *Input) { in.Storage.PVs[0].Spec.PersistentVolumeReclaimPolicy = "Retain" },
+			[]string{"backups", "the reclaim policy Retain of PVC data-db-0"}},
+		"an unused target size": {func(in *Input) { in.Spec.Volumes.TargetSizes = map[string]resource.Quantity{"dta-*": {}} },
+			[]string{"matches dta-*", "backups"}},
 		"preemptible":        {withPriority("", nil), []string{"backups", "can preempt offloaded pods"}},
 		"expendable":         {withPriority(v1alpha1.TenantPriorityExpendable, nil), []string{"backups", "runs the cluster autoscaler"}},
 		"a growing pool":     {withPriority("", &v1alpha1.PoolGrowth{}), []string{"backups"}},

@@ -40,6 +40,8 @@ type Volume struct {
 	Place string
 	// Missing is true if the PersistentVolume does not exist, so that Place is unknown.
 	Missing bool
+	// Unused is true if no pod has been able to use the volume since its transfer.
+	Unused bool
 }
 
 // Locate returns the locations of the bound PVCs among pvcs.
@@ -52,6 +54,7 @@ func Locate(pvcs []*corev1.PersistentVolumeClaim, l volumes.Lister) map[string]V
 		v := Volume{UID: pvc.UID, Missing: true}
 		if pv, found := l.PV(pvc.Spec.VolumeName); found {
 			v.Place, v.Missing = pv.GetLabels()[v1alpha1.LabelPeer], false
+			v.Unused = pv.GetAnnotations()[v1alpha1.AnnotationUnused] != ""
 		}
 		out[pvc.Name] = v
 	}
@@ -127,7 +130,7 @@ func pvcNames(pvcs []v1alpha1.TransferPVC) []string {
 func (a *stateMachine) newMove(mw v1alpha1.MigratedWorkload, g pvcGroup, match func(Volume) bool) volumeMove {
 	move := volumeMove{pvcGroup: g, spec: v1alpha1.VolumeTransferSpec{
 		Namespace: a.m.Namespace, Workload: mw.WorkloadName, Method: v1alpha1.TransferCopy,
-		TransferLimits: *a.spec.Volumes.TransferLimits.DeepCopy(),
+		TransferLimits: *a.spec.Volumes.TransferLimits.DeepCopy(), TransferOptions: *a.spec.Volumes.TransferOptions.DeepCopy(),
 	}}
 	for _, name := range g.names {
 		if v, bound := a.view.Volumes.PVCs[name]; bound && match(v) {
@@ -138,23 +141,27 @@ func (a *stateMachine) newMove(mw v1alpha1.MigratedWorkload, g pvcGroup, match f
 }
 
 // forwardMoves returns the moves that a share needs, highest ordinal first. Scaled-down ordinals follow in the last step.
+// Towards home, pods that do not serve come first, as in backwardMoves.
 func (a *stateMachine) forwardMoves(mw v1alpha1.MigratedWorkload, share int32) []volumeMove {
 	w, _ := a.findWorkload(mw.WorkloadName)
 	to, needed := placeOf(a.spec.To), int(Count(w.Replicas, share))
-	var moves, scaledDown []volumeMove
+	var failing, moves, scaledDown []volumeMove
 	for _, g := range slices.Backward(a.groupsOf(mw)) {
 		move := a.newMove(mw, g, func(v Volume) bool { return v.Missing || v.Place != to })
 		move.spec.To = to
 		switch pending := len(move.spec.PVCs) > 0; {
 		case pending && g.scaledDown:
 			scaledDown = append(scaledDown, move)
+		case pending && to == placement.Home && !g.isServing():
+			failing = append(failing, move)
 		case pending:
 			moves = append(moves, move)
 		case !g.scaledDown:
 			needed--
 		}
 	}
-	if share >= 100 {
+	slices.Reverse(failing)
+	if moves = append(failing, moves...); share >= 100 {
 		return append(moves, scaledDown...)
 	}
 	return moves[:min(max(needed, 0), len(moves))]
@@ -198,9 +205,9 @@ func (a *stateMachine) startTransfer(mw v1alpha1.MigratedWorkload, move volumeMo
 	if why := sharedByReplicas(w, a.view.Volumes.Mounts[mw.WorkloadName]); why != "" {
 		return transferStep{reason: v1alpha1.ReasonTransferRefused, message: why}
 	}
-	// A rollback must not wait for the pod whose failure caused it.
+	// A way back must not wait for the pod whose failure is the reason for it.
 	_, ready := countReady(w, placement.Home)
-	if ready < w.Replicas && (!a.isRollingBack() || move.isServing()) {
+	if ready < w.Replicas && (!move.spec.IsWayBack() || move.isServing()) {
 		if why := placement.WhyWorkloadNotReady(w, move.spec.From, a.now); why != "" {
 			return transferStep{message: "the next transfer waits until all pods are Ready, and " + why}
 		}
@@ -275,13 +282,18 @@ func (a *stateMachine) combinedTransferStep() transferStep {
 	return out
 }
 
-// failIfAborted fails the step if one of its transfers was aborted, and reports whether it did.
+// failIfAborted fails the step if one of its transfers was aborted, and reports whether it did. A scale-down that has
+// deleted the PVCs of a transfer is no failure.
 func (a *stateMachine) failIfAborted() bool {
 	var first *v1alpha1.VolumeTransfer
 	for i, mw := range a.status.Workloads {
 		if t := a.abortedTransfer(mw); t != nil {
-			a.status.Workloads[i].TransferAttempt++
-			first = cmp.Or(first, t)
+			needed := slices.ContainsFunc(a.groupsOf(mw), func(g pvcGroup) bool {
+				return !g.scaledDown && slices.Contains(g.names, t.Spec.PVCs[0].Name)
+			})
+			if a.status.Workloads[i].TransferAttempt++; needed || t.Status.Reason != v1alpha1.ReasonTransferPVCDeleted {
+				first = cmp.Or(first, t)
+			}
 		}
 	}
 	if first != nil {

@@ -29,6 +29,7 @@ type statefulFixture struct {
 	starting  map[string]int // by PVC: seconds until its pod is Ready
 	broken    string         // the peer in which no pod becomes Ready, if any
 	away      bool           // west is not Ready
+	unused    bool           // no pod uses a transferred volume
 	deleted   bool           // the StatefulSet is not in the view
 	// copying decides what a transfer does for one second in the phase Copying, and reports whether the copy is done.
 	copying func(*v1alpha1.VolumeTransfer) bool
@@ -86,7 +87,9 @@ func (x *statefulFixture) observe() View {
 	view.Volumes = VolumeView{PVCs: maps.Clone(x.pvcs),
 		Mounts: map[v1alpha1.WorkloadName]Mounts{view.Verdict.Workloads[0].WorkloadName: {Templates: []string{"data"}}}}
 	for _, t := range x.transfers {
-		view.Volumes.Transfers = append(view.Volumes.Transfers, t.DeepCopy())
+		if Owns(x.m, t) {
+			view.Volumes.Transfers = append(view.Volumes.Transfers, t.DeepCopy())
+		}
 	}
 	if !x.away {
 		view.Volumes.ReadyPeers = []string{"west"}
@@ -151,7 +154,7 @@ func (x *statefulFixture) runTransfer(t *v1alpha1.VolumeTransfer) {
 	case *phase == v1alpha1.TransferAborting:
 		*phase = v1alpha1.TransferAborted
 	case *phase == v1alpha1.TransferSwitching:
-		*phase, x.pvcs[pvc], x.starting[pvc] = v1alpha1.TransferCompleted, Volume{UID: x.pvcs[pvc].UID, Place: t.Spec.To}, 3
+		*phase, x.pvcs[pvc], x.starting[pvc] = v1alpha1.TransferCompleted, Volume{UID: x.pvcs[pvc].UID, Place: t.Spec.To, Unused: x.unused}, 3
 	case *phase == v1alpha1.TransferCompleted && t.Spec.Release && x.broken == "":
 		*phase = v1alpha1.TransferReleased
 	case !phase.IsInProgress():

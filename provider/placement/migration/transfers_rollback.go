@@ -25,7 +25,8 @@ func (a *stateMachine) backwardMoves(mw v1alpha1.MigratedWorkload) []volumeMove 
 		if len(move.spec.PVCs) == 0 || move.spec.To == to || slices.Contains(a.status.Unpeered, move.spec.To) {
 			continue
 		}
-		move.spec.Method, move.spec.Reverts, move.refusal = a.rollbackMethod(mw, move.spec.PVCs)
+		move.spec.Rollback = true
+		move.refusal = a.setRollbackMethod(mw, &move.spec)
 		switch {
 		case g.scaledDown:
 			scaledDown = append(scaledDown, move)
@@ -57,19 +58,30 @@ func (a *stateMachine) isCommittedForward(t *v1alpha1.VolumeTransfer) bool {
 	return t.Spec.To == placeOf(a.spec.To) && t.Status.Phase.IsCommitted()
 }
 
-// rollbackMethod returns how PVCs go back. Only a user's rollback may lose data, and PVCs without retained disks, such as
-// those of new ordinals, are always copied.
-func (a *stateMachine) rollbackMethod(mw v1alpha1.MigratedWorkload,
-	pvcs []v1alpha1.TransferPVC) (method v1alpha1.TransferMethod, reverts, refusal string) {
-	method, forward := cmp.Or(a.spec.Volumes.RollbackMethod, v1alpha1.TransferCopy), a.forwardTransfer(mw, pvcs)
-	sameUID := func(p, q v1alpha1.TransferPVC) bool { return p.UID == q.UID }
-	if !a.spec.Rollback || method == v1alpha1.TransferCopy || forward == nil || !slices.EqualFunc(forward.Spec.PVCs, pvcs, sameUID) {
-		return v1alpha1.TransferCopy, "", ""
+// setRollbackMethod decides how the PVCs of a transfer go back. Only a user's rollback may lose data, and PVCs without
+// retained disks, such as those of new ordinals, are always copied.
+func (a *stateMachine) setRollbackMethod(mw v1alpha1.MigratedWorkload, spec *v1alpha1.VolumeTransferSpec) (refusal string) {
+	spec.Method, spec.Reverts, spec.RequireUnused = v1alpha1.TransferCopy, "", false
+	method, forward := cmp.Or(a.spec.Volumes.RollbackMethod, v1alpha1.TransferCopy), a.forwardTransfer(mw, spec.PVCs)
+	switch {
+	case forward == nil || !slices.EqualFunc(forward.Spec.PVCs, spec.PVCs, func(p, q v1alpha1.TransferPVC) bool { return p.UID == q.UID }):
+	case a.spec.Rollback && method != v1alpha1.TransferCopy:
+		if spec.Method, spec.Reverts = method, forward.Name; !retainsDisks(forward) {
+			return releasedMessage(forward.Name)
+		}
+	case a.needsNoCopy(mw, forward):
+		spec.Method, spec.Reverts, spec.RequireUnused = v1alpha1.TransferDiscardWrites, forward.Name, true
 	}
-	if !retainsDisks(forward) {
-		refusal = releasedMessage(forward.Name)
-	}
-	return method, forward.Name, refusal
+	return ""
+}
+
+// needsNoCopy reports whether the disks that a transfer retains seem to have the current data. The next transfer verifies
+// that, and if it aborts, the one after it copies.
+func (a *stateMachine) needsNoCopy(mw v1alpha1.MigratedWorkload, forward *v1alpha1.VolumeTransfer) bool {
+	used := slices.ContainsFunc(forward.Spec.PVCs, func(p v1alpha1.TransferPVC) bool { return !a.view.Volumes.PVCs[p.Name].Unused })
+	return !used && retainsDisks(forward) && !forward.Spec.Release && a.findTransfer(mw, func(t *v1alpha1.VolumeTransfer) bool {
+		return t.Spec.Reverts == forward.Name && isAborted(t)
+	}) == nil
 }
 
 // retainsDisks reports whether the release of a committed transfer has yet to begin.
@@ -87,9 +99,11 @@ func (a *stateMachine) isReplaced(mw v1alpha1.MigratedWorkload, t *v1alpha1.Volu
 	if isAborted(t) && a.m.Generation != a.status.ObservedGeneration {
 		return true
 	}
-	method, _, refusal := a.rollbackMethod(mw, t.Spec.PVCs)
+	want := t.Spec
+	refusal := a.setRollbackMethod(mw, &want)
 	// A refused method does not end a copy, but a transfer that loses data ends as soon as the spec no longer asks for it.
-	return method != t.Spec.Method && (refusal == "" || t.Spec.Method != v1alpha1.TransferCopy)
+	return (want.Method != t.Spec.Method || want.RequireUnused != t.Spec.RequireUnused) &&
+		(refusal == "" || t.Spec.Method != v1alpha1.TransferCopy)
 }
 
 // orphanedVolumes explains that a rollback cannot bring back PVCs that the Migration moved, or returns "". A transfer

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -42,8 +43,11 @@ func (a *stateMachine) mirrorTransfers() {
 	for _, t := range transfers {
 		state := *t.Status.TransferState.DeepCopy()
 		state.Message = shortenTransferMessage(t.Status.Message)
-		a.status.Transfers = append(a.status.Transfers,
-			v1alpha1.MigratedVolumes{Name: t.Name, PVCs: pvcNames(t.Spec.PVCs), To: t.Spec.To, TransferState: state})
+		mirror := v1alpha1.MigratedVolumes{Name: t.Name, PVCs: pvcNames(t.Spec.PVCs), To: t.Spec.To, TransferState: state}
+		if t.Spec.Reverts != "" {
+			mirror.Reverts, mirror.Method = t.Spec.Reverts, t.Spec.Method
+		}
+		a.status.Transfers = append(a.status.Transfers, mirror)
 	}
 }
 
@@ -112,7 +116,7 @@ func (a *stateMachine) leftBehindSuffix() string {
 	return suffix + ": to move it, create another Migration with --volumes"
 }
 
-// rolledBackSuffix returns a message suffix about the volumes of a Migration that has rolled back, or "".
+// rolledBackSuffix returns a message suffix about what a Migration that has rolled back has left in place, or "".
 func (a *stateMachine) rolledBackSuffix() string {
 	var names []string
 	for _, t := range a.view.Volumes.Transfers {
@@ -126,6 +130,16 @@ func (a *stateMachine) rolledBackSuffix() string {
 	suffix := ""
 	if slices.Sort(names); len(names) > 0 {
 		suffix = fmt.Sprintf("; the data of %s stays %s, because its source is no longer a peer", listPVCs(names), locative(placeOf(a.spec.To)))
+	}
+	var unmoved []string
+	for _, mw := range a.status.Workloads {
+		if mw.From == placeOf(a.spec.To) && mw.Replicas > 0 {
+			unmoved = append(unmoved, kindAndName(mw.WorkloadName))
+		}
+	}
+	if len(unmoved) > 0 {
+		suffix += fmt.Sprintf("; not moved, because this Migration found them %s already: %s", locative(placeOf(a.spec.To)),
+			strings.Join(unmoved[:min(len(unmoved), maxListedNames)], ", "))
 	}
 	if a.status.ReleaseIgnored {
 		suffix += "; spec.volumes.release predates the end of the rollback and is ignored: " +

@@ -4,14 +4,17 @@ import (
 	"time"
 
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TransferUpdate is a change of the spec of a VolumeTransfer.
+// TransferUpdate is a change of a VolumeTransfer.
 type TransferUpdate struct {
 	Transfer *v1alpha1.VolumeTransfer
 	Spec     v1alpha1.VolumeTransferSpec
+	// AdoptedBy is the new value of v1alpha1.LabelMigration, or empty.
+	AdoptedBy types.UID
 }
 
 // Transfers returns the VolumeTransfers that a Migration needs now, and the changes to those that it has. m must have
@@ -22,8 +25,12 @@ func Transfers(m *v1alpha1.Migration, view View, now time.Time) (create []*v1alp
 	}
 	a := &stateMachine{m: m, spec: &m.Spec, status: m.Status, view: view, now: now}
 	for _, t := range view.Volumes.Transfers {
-		if spec := a.desiredSpec(t); !apiequality.Semantic.DeepEqual(spec, t.Spec) {
-			update = append(update, TransferUpdate{Transfer: t, Spec: spec})
+		u := TransferUpdate{Transfer: t, Spec: a.desiredSpec(t)}
+		if t.Labels[v1alpha1.LabelMigration] != string(m.UID) {
+			u.AdoptedBy = m.UID
+		}
+		if u.AdoptedBy != "" || !apiequality.Semantic.DeepEqual(u.Spec, t.Spec) {
+			update = append(update, u)
 		}
 	}
 	if m.Status.Phase != v1alpha1.MigrationMoving && !a.isRollingBack() || !a.hasPropagated() {
@@ -46,11 +53,15 @@ func (a *stateMachine) desiredSpec(t *v1alpha1.VolumeTransfer) v1alpha1.VolumeTr
 		spec.Abort = true
 	case CanAbort(t):
 		spec.Paused, spec.TransferLimits = phase == v1alpha1.MigrationPaused, a.spec.Volumes.TransferLimits
+		spec.TransferOptions = a.spec.Volumes.TransferOptions
 	case t.Status.Phase != v1alpha1.TransferCompleted:
 	case a.isRollingBack(): // a release that is still waiting must not delete what the rollback may need
 		spec.Release = false
 	case phase == v1alpha1.MigrationCompleted || phase == v1alpha1.MigrationRolledBack:
 		spec.Release = spec.Release || a.spec.Volumes.Release && !a.status.ReleaseIgnored
+		if a.spec.Volumes.Release && !a.status.ReleaseIgnored && a.spec.Volumes.Skips(v1alpha1.TransferCheckAudit) {
+			spec.SkipChecks = a.spec.Volumes.SkipChecks
+		}
 	}
 	return spec
 }

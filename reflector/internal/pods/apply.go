@@ -75,7 +75,7 @@ func (c *Controller) execute(ctx context.Context, ns *core.RemoteNamespace, loca
 	switch next.kind {
 	case core.StepCreate:
 		defer c.reportIfSlow(ctx, local)()
-		return c.createTwin(ctx, ns, local, next.twin)
+		return c.createTwin(ctx, ns, local, next)
 	case core.StepPatch:
 		return c.patchTwin(ctx, local, twin, next)
 	case core.StepDeleteTwin:
@@ -98,11 +98,22 @@ func (c *Controller) execute(ctx context.Context, ns *core.RemoteNamespace, loca
 	return nil
 }
 
-func (c *Controller) createTwin(ctx context.Context, ns *core.RemoteNamespace, local, twin *corev1.Pod) error {
+func (c *Controller) createTwin(ctx context.Context, ns *core.RemoteNamespace, local *corev1.Pod, next step) error {
 	var sent, stored *corev1.Pod
+	twin := next.twin
 	err := c.writeWithSCCFallback(local.Namespace, twin, func(pod *corev1.Pod) (err error) {
 		if err := c.checkEssentialFields(ctx, pod); err != nil {
 			return err
+		}
+		if next.markUsed != nil { // a twin that the peer refuses uses no volume
+			_, err := c.pair.Config.Remote.CoreV1().Pods(pod.Namespace).Create(ctx, pod,
+				metav1.CreateOptions{FieldManager: core.FieldManager, DryRun: []string{metav1.DryRunAll}})
+			if err == nil || apierrors.IsAlreadyExists(err) {
+				err = next.markUsed(ctx)
+			}
+			if err != nil {
+				return err
+			}
 		}
 		sent = pod
 		stored, err = c.pair.Config.Remote.CoreV1().Pods(pod.Namespace).Create(ctx, pod,

@@ -34,7 +34,8 @@ type Volumes interface {
 	// EphemeralClasses implements translate.Env.EphemeralClass for the pods of a local namespace.
 	EphemeralClasses(namespace string) func(pvc string) (class string, known bool)
 	// ConfirmMounts returns an error unless a live read shows that the pod's PVCs lead to the data that twin mounts.
-	ConfirmMounts(ctx context.Context, p *core.Pair, local, twin *corev1.Pod) error
+	// If markUsed is not nil, it must succeed before the twin is created.
+	ConfirmMounts(ctx context.Context, p *core.Pair, local, twin *corev1.Pod) (markUsed func(context.Context) error, err error)
 }
 
 // Config has the dependencies of a Controller. All are required.

@@ -1,6 +1,7 @@
 package pods
 
 import (
+	"context"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -34,6 +35,8 @@ type step struct {
 	confirmTwinGone bool
 	// confirmLocalGone (delete twin) requires a live read to confirm that the local pod with this UID does not exist.
 	confirmLocalGone types.UID
+	// markUsed (create) is the result of Volumes.ConfirmMounts.
+	markUsed func(context.Context) error
 }
 
 // planEnv is the input of plan besides the two pods.

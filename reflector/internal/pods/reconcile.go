@@ -92,7 +92,8 @@ func watchTwins(ns *core.RemoteNamespace, local *corev1.Pod) bool {
 // applyCreate creates the twin of a pod whose PVCs are still bound. It returns when to retry after a rejection.
 func (c *Controller) applyCreate(ctx context.Context, ns *core.RemoteNamespace, local *corev1.Pod, next step,
 	now time.Time) (time.Duration, error) {
-	if err := c.volumes.ConfirmMounts(ctx, c.pair, local, next.twin); err != nil {
+	var err error
+	if next.markUsed, err = c.volumes.ConfirmMounts(ctx, c.pair, local, next.twin); err != nil {
 		return 0, err
 	}
 	if err := c.apply(ctx, ns, local, nil, next); err != nil {

@@ -11,13 +11,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
+	homevolumes "github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 )
 
 const (
-	AnnotationProvisioner  = "volume.kubernetes.io/storage-provisioner" // set on a PVC by the PersistentVolume controller
-	AnnotationSelectedNode = "volume.kubernetes.io/selected-node"       // set on a PVC by the scheduler
+	AnnotationProvisioner  = homevolumes.AnnotationProvisioner
+	AnnotationSelectedNode = "volume.kubernetes.io/selected-node" // set on a PVC by the scheduler
 	// on a volume; makes the PersistentVolume controller leave deletion to us
 	annotationProvisionedBy = "pv.kubernetes.io/provisioned-by"
 

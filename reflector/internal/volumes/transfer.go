@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	homevolumes "github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -106,20 +107,45 @@ func (c *Controller) confirmReclaim(ctx context.Context, peer string, twin *core
 // ConfirmMounts returns an error unless live reads show that each PVC of a pod is still bound to the volume whose twin
 // the pod's twin mounts. A transfer stops writers by unbinding the volume, and the caches may not even show that it has
 // begun. A kubelet makes the same check before it mounts.
-func (c *Controller) ConfirmMounts(ctx context.Context, p *core.Pair, local, twin *corev1.Pod) error {
+//
+// If a volume has AnnotationUnused, markUsed is not nil, and must succeed before the twin is created.
+func (c *Controller) ConfirmMounts(ctx context.Context, p *core.Pair, local, twin *corev1.Pod) (
+	markUsed func(context.Context) error, _ error,
+) {
+	var unused []*corev1.PersistentVolume
 	mounted := translate.Claims(&twin.Spec)
 	for i, name := range translate.Claims(&local.Spec) {
 		pvc, ok := c.pvcs.Local.Get(local.Namespace, name)
 		if !ok {
-			return fmt.Errorf("PVC %s/%s no longer exists", local.Namespace, name)
+			return nil, fmt.Errorf("PVC %s/%s no longer exists", local.Namespace, name)
 		}
 		pv, err := c.home.Config.Client.CoreV1().PersistentVolumes().Get(ctx, pvc.Spec.VolumeName, metav1.GetOptions{})
 		if err != nil {
-			return fmt.Errorf("get the volume of PVC %s/%s: %w", local.Namespace, name, err)
+			return nil, fmt.Errorf("get the volume of PVC %s/%s: %w", local.Namespace, name, err)
 		}
 		if !c.isInPeer(p, pv) || !isBoundTo(pv, pvc) ||
 			stateOf(pv) == twinCreated && pv.Annotations[v1alpha1.AnnotationTwinName] != mounted[i] {
-			return fmt.Errorf("PVC %s/%s is no longer bound to the data of PVC %s in peer %s", local.Namespace, name, mounted[i], p.Config.Peer)
+			return nil, fmt.Errorf("PVC %s/%s is no longer bound to the data of PVC %s in peer %s", local.Namespace, name, mounted[i], p.Config.Peer)
+		}
+		if metav1.HasAnnotation(pv.ObjectMeta, v1alpha1.AnnotationUnused) && !slices.ContainsFunc(unused,
+			func(o *corev1.PersistentVolume) bool { return o.Name == pv.Name }) {
+			unused = append(unused, pv)
+		}
+	}
+	if len(unused) == 0 {
+		return nil, nil
+	}
+	return func(ctx context.Context) error { return c.markUsed(ctx, unused) }, nil
+}
+
+// markUsed removes AnnotationUnused. It fails if a volume has changed since it was read, because it may be fenced by now.
+func (c *Controller) markUsed(ctx context.Context, pvs []*corev1.PersistentVolume) error {
+	for _, pv := range pvs {
+		patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"annotations":{%q:null}}}`, pv.ResourceVersion, v1alpha1.AnnotationUnused)
+		_, err := c.home.Config.Client.CoreV1().PersistentVolumes().Patch(ctx, pv.Name, types.MergePatchType, patch,
+			metav1.PatchOptions{FieldManager: core.FieldManager})
+		if err != nil { // not wrapped, or it would be taken for the peer's answer
+			return fmt.Errorf("mark volume %s as used: %s", pv.Name, err.Error())
 		}
 	}
 	return nil

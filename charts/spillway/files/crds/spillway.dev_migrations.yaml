@@ -251,17 +251,39 @@ spec:
                       Defaults to no limit.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                     x-kubernetes-int-or-string: true
+                  finalCopy:
+                    description: |-
+                      finalCopy is what the final round reads while the pod is down. All: every file. Changed: on ext4 and xfs, only files
+                      that are not proved unchanged; the release then audits the retained disks. Defaults to All.
+                    enum:
+                    - All
+                    - Changed
+                    type: string
                   maxDowntime:
                     description: |-
                       maxDowntime is how long the final copy may take, without the time that the pod takes to stop and start. The pod
-                      is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For a
-                      ReadWriteOncePod volume there is no prediction, and it must cover the whole copy. Defaults to 5m.
+                      is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For an
+                      offline copy there is no prediction, and it must cover the whole copy. Defaults to 5m.
                     type: string
                     x-kubernetes-validations:
                     - message: maxDowntime must be a positive duration such as 30s,
                         10m or 1h30m
                       rule: self.matches('^[-+]?(0|(([0-9]+[.]?[0-9]*|[.][0-9]+)(ns|[uµμm]?s|m|h))+)$')
                         && duration(self) > duration('0s')
+                  offlineCopy:
+                    description: |-
+                      offlineCopy mounts the source only after the pod has stopped, for drivers that cannot mount a disk twice. It is
+                      implied for ReadWriteOncePod volumes, and for drivers that are known to need it. Defaults to false.
+                    type: boolean
+                  readLimit:
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    description: |-
+                      readLimit is the maximum number of bytes per second that a transfer reads from the source while the pod runs, and
+                      that the audit reads, such as 100Mi. Defaults to no limit.
+                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                    x-kubernetes-int-or-string: true
                   release:
                     description: |-
                       release restores the original reclaim policy of the retained disks, which usually deletes them, once the Migration
@@ -273,18 +295,52 @@ spec:
                       the retained disks, whose content is lost; only changed blocks are sent. DiscardWrites: to the retained disks as
                       they are, so all writes at the destination are lost. Until the release, the disks at the destination are retained
                       if their cluster is reachable. A rollback by onFailure always uses Copy, and so do PVCs without a retained disk.
-                      Defaults to Copy.
+                      Copy returns to the retained disks as they are if no pod has been able to use the new ones. Defaults to Copy.
                     enum:
                     - Copy
                     - OverwriteRetained
                     - DiscardWrites
                     type: string
+                  runAsWorkloadUser:
+                    description: |-
+                      runAsWorkloadUser runs the movers as the workload's user instead of root, as NFS with root_squash requires. That
+                      user must own all files. It applies to movers that have not started. Defaults to false.
+                    type: boolean
+                  skipChecks:
+                    description: |-
+                      skipChecks lists the checks to override. FSGroup: the pod's fsGroup would change file modes at the destination.
+                      PodSecurity: the pod violates the peer's Pod Security Standard. Reservation: the pod's requests and images are held
+                      at the destination before it is stopped. Audit: the retained disks must match the digest before their release.
+                    items:
+                      description: TransferCheck is a check of a transfer that can
+                        be overridden.
+                      enum:
+                      - FSGroup
+                      - PodSecurity
+                      - Reservation
+                      - Audit
+                      type: string
+                    maxItems: 4
+                    type: array
+                    x-kubernetes-list-type: set
                   storageClasses:
                     additionalProperties:
                       type: string
                     description: |-
                       storageClasses maps the StorageClass of a PVC to the class of its new volume at the destination. Without an entry,
                       a volume gets the peer's default class, and at home the PVC's own class.
+                    maxProperties: 32
+                    type: object
+                  targetSizes:
+                    additionalProperties:
+                      anyOf:
+                      - type: integer
+                      - type: string
+                      pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    description: |-
+                      targetSizes maps the name of a PVC, in which * matches any text, to the minimum size of its new volume. The
+                      largest match applies. Without one, the new volume is as large as the source.
                     maxProperties: 32
                     type: object
                 type: object
@@ -526,6 +582,11 @@ spec:
                   description: MigratedVolumes is the state of one VolumeTransfer
                     of a Migration.
                   properties:
+                    audit:
+                      description: |-
+                        audit is Required, Running, Passed or Failed if the final round skipped files, and empty otherwise. The release
+                        reads the retained disks in full, and keeps them unless they match the digest.
+                      type: string
                     commitTime:
                       description: commitTime is when the copy at the destination
                         became the current one. The retained disks have no later writes.
@@ -534,6 +595,14 @@ spec:
                     message:
                       description: message describes what the transfer is doing or
                         waiting for, or why it was aborted.
+                      type: string
+                    method:
+                      description: method is the method of the transfer, unless that
+                        is Copy.
+                      enum:
+                      - Copy
+                      - OverwriteRetained
+                      - DiscardWrites
                       type: string
                     name:
                       description: name is the name of the VolumeTransfer.
@@ -561,6 +630,11 @@ spec:
                             and start. It is 0 while unknown.
                           format: int64
                           type: integer
+                        readsAll:
+                          description: readsAll is true if finalCopy is Changed, but
+                            a volume is read in full because it is neither ext4 nor
+                            xfs.
+                          type: boolean
                         remainingSeconds:
                           description: remainingSeconds is the estimated time until
                             the end of this round.
@@ -568,12 +642,18 @@ spec:
                           type: integer
                         round:
                           description: round is the number of the current round, starting
-                            at 1. Each round reads all data, and sends what has changed.
+                            at 1. Each round sends what has changed.
                           format: int32
                           type: integer
                         sentBytes:
                           description: sentBytes is the amount of data that all rounds
                             have sent.
+                          format: int64
+                          type: integer
+                        skippedBytes:
+                          description: |-
+                            skippedBytes is how much data the last complete round did not read, because finalCopy is Changed and the files
+                            were proved unchanged.
                           format: int64
                           type: integer
                         totalBytes:
@@ -596,6 +676,10 @@ spec:
                     reason:
                       description: reason is the cause of an abort, or of a wait,
                         in CamelCase.
+                      type: string
+                    reverts:
+                      description: reverts is the name of the VolumeTransfer whose
+                        retained disks this one returns to, if any.
                       type: string
                     stopTime:
                       description: stopTime is when the pod was evicted.

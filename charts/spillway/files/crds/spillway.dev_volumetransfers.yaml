@@ -85,6 +85,14 @@ spec:
                   Defaults to no limit.
                 pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                 x-kubernetes-int-or-string: true
+              finalCopy:
+                description: |-
+                  finalCopy is what the final round reads while the pod is down. All: every file. Changed: on ext4 and xfs, only files
+                  that are not proved unchanged; the release then audits the retained disks. Defaults to All.
+                enum:
+                - All
+                - Changed
+                type: string
               from:
                 description: from is the peer that has the volumes, or empty for home.
                   Exactly one of from and to is set. Immutable.
@@ -94,8 +102,8 @@ spec:
               maxDowntime:
                 description: |-
                   maxDowntime is how long the final copy may take, without the time that the pod takes to stop and start. The pod
-                  is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For a
-                  ReadWriteOncePod volume there is no prediction, and it must cover the whole copy. Defaults to 5m.
+                  is stopped only if the predicted time is shorter, and starts again at the source if the copy takes longer. For an
+                  offline copy there is no prediction, and it must cover the whole copy. Defaults to 5m.
                 type: string
                 x-kubernetes-validations:
                 - message: maxDowntime must be a positive duration such as 30s, 10m
@@ -116,9 +124,15 @@ spec:
                 maxLength: 63
                 minLength: 1
                 type: string
+              offlineCopy:
+                description: |-
+                  offlineCopy mounts the source only after the pod has stopped, for drivers that cannot mount a disk twice. It is
+                  implied for ReadWriteOncePod volumes, and for drivers that are known to need it. Defaults to false.
+                type: boolean
               paused:
-                description: paused keeps the transfer from stopping the pod. Once
-                  the pod is stopped, it has no effect. Defaults to false.
+                description: |-
+                  paused suspends the copy, and keeps the transfer from stopping the pod. Once the pod is stopped, it has no effect.
+                  Defaults to false.
                 type: boolean
               pvcs:
                 description: pvcs lists the PVCs, which are switched together. Immutable,
@@ -131,6 +145,14 @@ spec:
                       maxLength: 253
                       minLength: 1
                       type: string
+                    size:
+                      anyOf:
+                      - type: integer
+                      - type: string
+                      description: size is the minimum size of the new volume. Defaults
+                        to the size of the source.
+                      pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
                     storageClassName:
                       description: |-
                         storageClassName is the StorageClass of the new volume at the destination. Defaults to the peer's default class,
@@ -153,11 +175,25 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              readLimit:
+                anyOf:
+                - type: integer
+                - type: string
+                description: |-
+                  readLimit is the maximum number of bytes per second that a transfer reads from the source while the pod runs, and
+                  that the audit reads, such as 100Mi. Defaults to no limit.
+                pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                x-kubernetes-int-or-string: true
               release:
                 description: |-
                   release restores the original reclaim policy of a completed transfer's source disks, which usually deletes
-                  them. The controller first checks that the PVCs have the recorded volumes and that their pod is Ready. Defaults to
-                  false.
+                  them. The controller first checks that the PVCs have the recorded volumes and that their pod is Ready, and runs
+                  the audit if status.audit requires it. Defaults to false.
+                type: boolean
+              requireUnused:
+                description: |-
+                  requireUnused aborts the method DiscardWrites, unless no pod has ever been able to use the source. Nothing is then
+                  lost. Defaults to false. Immutable.
                 type: boolean
               reverts:
                 description: |-
@@ -166,6 +202,33 @@ spec:
                 maxLength: 63
                 minLength: 1
                 type: string
+              rollback:
+                description: |-
+                  rollback marks a transfer that undoes an earlier one. Like a transfer to home, it is a way back: checks do not
+                  block it, and maxDowntime does not apply to a pod that is not Ready. Defaults to false.
+                type: boolean
+              runAsWorkloadUser:
+                description: |-
+                  runAsWorkloadUser runs the movers as the workload's user instead of root, as NFS with root_squash requires. That
+                  user must own all files. It applies to movers that have not started. Defaults to false.
+                type: boolean
+              skipChecks:
+                description: |-
+                  skipChecks lists the checks to override. FSGroup: the pod's fsGroup would change file modes at the destination.
+                  PodSecurity: the pod violates the peer's Pod Security Standard. Reservation: the pod's requests and images are held
+                  at the destination before it is stopped. Audit: the retained disks must match the digest before their release.
+                items:
+                  description: TransferCheck is a check of a transfer that can be
+                    overridden.
+                  enum:
+                  - FSGroup
+                  - PodSecurity
+                  - Reservation
+                  - Audit
+                  type: string
+                maxItems: 4
+                type: array
+                x-kubernetes-list-type: set
               to:
                 description: to is the destination peer, or empty for home. Immutable.
                 maxLength: 253
@@ -215,6 +278,8 @@ spec:
                 == oldSelf.to : !has(oldSelf.to)) && self.method == oldSelf.method
                 && (has(self.reverts) ? has(oldSelf.reverts) && self.reverts == oldSelf.reverts
                 : !has(oldSelf.reverts))'
+            - message: 'requireUnused is immutable: create another VolumeTransfer'
+              rule: self.?requireUnused.orValue(false) == oldSelf.?requireUnused.orValue(false)
             - message: 'abort cannot be unset: create another VolumeTransfer'
               rule: '!oldSelf.?abort.orValue(false) || self.?abort.orValue(false)'
           status:
@@ -223,6 +288,11 @@ spec:
             properties:
               abortCause:
                 description: abortCause describes why the transfer was aborted.
+                type: string
+              audit:
+                description: |-
+                  audit is Required, Running, Passed or Failed if the final round skipped files, and empty otherwise. The release
+                  reads the retained disks in full, and keeps them unless they match the digest.
                 type: string
               commitTime:
                 description: commitTime is when the copy at the destination became
@@ -256,6 +326,10 @@ spec:
                   phase is Preparing, Copying, Stopping, Fencing, Finalizing, Switching, Completed, Releasing, Released, Aborting or
                   Aborted. From Switching on, the copy at the destination is the current one.
                 type: string
+              podDown:
+                description: podDown is true if a way back has found the pod not Ready.
+                  It then has no live rounds and no maxDowntime.
+                type: boolean
               pods:
                 description: pods lists the pods that use the PVCs, until their containers
                   are known to have stopped.
@@ -305,6 +379,10 @@ spec:
                       and start. It is 0 while unknown.
                     format: int64
                     type: integer
+                  readsAll:
+                    description: readsAll is true if finalCopy is Changed, but a volume
+                      is read in full because it is neither ext4 nor xfs.
+                    type: boolean
                   remainingSeconds:
                     description: remainingSeconds is the estimated time until the
                       end of this round.
@@ -312,12 +390,18 @@ spec:
                     type: integer
                   round:
                     description: round is the number of the current round, starting
-                      at 1. Each round reads all data, and sends what has changed.
+                      at 1. Each round sends what has changed.
                     format: int32
                     type: integer
                   sentBytes:
                     description: sentBytes is the amount of data that all rounds have
                       sent.
+                    format: int64
+                    type: integer
+                  skippedBytes:
+                    description: |-
+                      skippedBytes is how much data the last complete round did not read, because finalCopy is Changed and the files
+                      were proved unchanged.
                     format: int64
                     type: integer
                   totalBytes:
@@ -334,10 +418,18 @@ spec:
               reason:
                 description: reason is the cause of an abort, or of a wait, in CamelCase.
                 type: string
+              restricted:
+                description: restricted is true if the movers ran as the workload's
+                  user, so that digest leaves out what that user cannot copy.
+                type: boolean
               stopTime:
                 description: stopTime is when the pod was evicted.
                 format: date-time
                 type: string
+              unreserved:
+                description: unreserved is true if a way back goes on without holding
+                  the pod's requests and images at the destination.
+                type: boolean
               volumes:
                 description: volumes records the objects and disks of each PVC.
                 items:
@@ -350,6 +442,10 @@ spec:
                       description: capacity is the size of the source volume.
                       pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
                       x-kubernetes-int-or-string: true
+                    offline:
+                      description: offline is true if the source's driver is known
+                        to be unable to mount a disk twice.
+                      type: boolean
                     previousTransfer:
                       description: previousTransfer is the name of the VolumeTransfer
                         that bound the PVC to the source disk, if any.

@@ -19,11 +19,13 @@ type operation struct {
 	name         string // name of the subcommand
 	precondition func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
 	// announce is optional. It runs before the first write, and may refuse.
-	announce       func(ctx context.Context, r *operationRunner) error
-	patches        func(m *v1alpha1.Migration) []specPatch
-	goal           string // completes "until it has", for messages
-	isDone         func(current *v1alpha1.Migration) bool
-	postcondition  func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
+	announce      func(ctx context.Context, r *operationRunner) error
+	patches       func(m *v1alpha1.Migration) []specPatch
+	goal          string // completes "until it has", for messages
+	isDone        func(current *v1alpha1.Migration) bool
+	postcondition func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error
+	// verify is optional. It runs after postcondition.
+	verify         func(ctx context.Context, r *operationRunner) error
 	successMessage func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string
 }
 
@@ -99,6 +101,11 @@ func (r *operationRunner) run(ctx context.Context, op operation) (err error) {
 	if err := op.postcondition(r.home.Flags, r.migration); err != nil {
 		return err
 	}
+	if op.verify != nil {
+		if err := op.verify(ctx, r); err != nil {
+			return err
+		}
+	}
 	r.steps.Headline("%s", op.successMessage(r.home.Flags, r.migration))
 	r.disks = printRetained(ctx, r.steps, r.home, r.migration)
 	return nil
@@ -143,8 +150,8 @@ func pauseCommand(term console.Terminal) *cobra.Command {
 	return newOperationCommand(term, &cobra.Command{
 		Use:   "pause NAME",
 		Short: "Pause a Migration",
-		Long: `Pause a Migration. Pods that are already moving complete their move, and no others start. New pods are still
-split between both places. The command waits until no pod is moving.`,
+		Long: `Pause a Migration. Pods that are already moving complete their move, and no others start. Transfers stop
+reading. New pods are still split between both places. The command waits until no pod is moving.`,
 		Example: `  spillway migrate pause web-to-cloud -n shop`,
 	}, operation{
 		name:         "pause",

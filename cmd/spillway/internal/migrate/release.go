@@ -25,9 +25,10 @@ const transferPrefix = "volumetransfer/"
 // not write VolumeTransfers.
 type releaser struct {
 	operationRunner
-	dryRun    bool
-	timeout   time.Duration
-	transfers []v1alpha1.VolumeTransfer // those to release if there is no Migration
+	dryRun     bool
+	timeout    time.Duration
+	skipChecks []string
+	transfers  []v1alpha1.VolumeTransfer // those to release if there is no Migration
 }
 
 func releaseCommand(term console.Terminal) *cobra.Command {
@@ -37,7 +38,8 @@ func releaseCommand(term console.Terminal) *cobra.Command {
 		Short: "Release the source disks that a Migration has retained",
 		Long: `Restore the original reclaim policy of a Migration's retained disks, which usually deletes them. The controller
 first checks that each PVC has the volume that was copied, and that its pod is Ready. If a check fails, the
-command says why. A rollback is still possible afterwards, but only by copying the data back.
+command says why. After --final-copy=changed, it also reads the retained disks in full, and keeps them if they differ from
+what was copied. A rollback is still possible afterwards, but only by copying the data back.
 
 If the Migration or its namespace is gone, the command finds its VolumeTransfers. That needs permission to patch them.`,
 		Example: `  # list the disks
@@ -50,6 +52,11 @@ If the Migration or its namespace is gone, the command finds its VolumeTransfers
 	}, &r.opts, func(ctx context.Context) error {
 		if err := console.CheckTimeout(r.timeout); err != nil {
 			return err
+		}
+		for _, value := range r.skipChecks {
+			if _, err := parseEnum("skip-checks", value, v1alpha1.TransferCheckAudit); err != nil {
+				return err
+			}
 		}
 		r.steps = console.NewSteps(term, r.opts.format)
 		err := r.run(ctx)
@@ -67,6 +74,7 @@ If the Migration or its namespace is gone, the command finds its VolumeTransfers
 	console.DryRunVar(cmd.Flags(), &r.dryRun, "only list the disks")
 	cmd.Flags().BoolVarP(&r.opts.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().DurationVar(&r.timeout, "timeout", 2*time.Minute, "how long to wait for the release")
+	cmd.Flags().StringSliceVar(&r.skipChecks, "skip-checks", nil, "Audit releases the disks without an audit, or although it has failed")
 	r.opts.wait.AddFlags(cmd.Flags(), "the disks are released")
 	return cmd
 }
@@ -201,10 +209,14 @@ func checkReleasable(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 }
 
 func (r *releaser) request(ctx context.Context) error {
+	fields := map[string]any{"release": true}
+	if len(r.skipChecks) > 0 {
+		fields["skipChecks"] = []v1alpha1.TransferCheck{v1alpha1.TransferCheckAudit}
+	}
 	if r.migration == nil {
 		for _, t := range cluster.Pointers(r.transfers) {
 			err := r.steps.Run("release of "+t.Name+" requested",
-				func() (string, error) { return "", transfers.Request(ctx, r.home, t, "release") })
+				func() (string, error) { return "", transfers.Request(ctx, r.home, t, fields) })
 			if err != nil {
 				return err
 			}
@@ -220,7 +232,7 @@ func (r *releaser) request(ctx context.Context) error {
 			return cluster.WrapError(r.home, "wait for the controller", err)
 		}
 	}
-	return r.patch(ctx, specPatch{"release requested", `{"volumes":{"release":true}}`})
+	return r.patch(ctx, volumesPatch("release requested", fields))
 }
 
 // watchMigration waits until the controller has seen the Migration's spec and isDone returns true.

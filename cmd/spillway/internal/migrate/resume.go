@@ -1,9 +1,6 @@
 package migrate
 
 import (
-	"fmt"
-	"time"
-
 	"github.com/spf13/cobra"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
@@ -12,9 +9,7 @@ import (
 )
 
 // resumeFlags holds the flags of resume.
-type resumeFlags struct {
-	maxDowntime time.Duration // 0 leaves it unchanged
-}
+type resumeFlags struct{ transfer transferFlags }
 
 func resumeCommand(term console.Terminal) *cobra.Command {
 	flags := &resumeFlags{}
@@ -22,17 +17,13 @@ func resumeCommand(term console.Terminal) *cobra.Command {
 		Use:   "resume NAME",
 		Short: "Continue a paused Migration",
 		Long: `Continue a paused Migration, and show its progress. If it paused because a step failed, it tries that step
-again. It also retries a rollback whose volume transfer has failed. With --max-downtime, the Migration need not be paused.`,
+again. It also retries a rollback whose volume transfer has failed. With an option of transfers, such as
+--max-downtime, the Migration need not be paused.`,
 		Example: `  spillway migrate resume web-to-cloud -n shop
 
   # let a transfer stop its pod although the final copy takes longer
   spillway migrate resume db-to-cloud -n shop --max-downtime 20m`,
-		PreRunE: func(cmd *cobra.Command, _ []string) error {
-			if !cmd.Flags().Changed("max-downtime") {
-				return nil
-			}
-			return checkMaxDowntime(flags.maxDowntime)
-		},
+		PreRunE: func(cmd *cobra.Command, _ []string) error { return flags.transfer.parse(cmd.Flags()) },
 	}, operation{
 		name: "resume", precondition: flags.precondition, patches: flags.patches, goal: "finished", isDone: isAtRest,
 		postcondition: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
@@ -48,17 +39,13 @@ again. It also retries a rollback whose volume transfer has failed. With --max-d
 			return console.Sentence(formatSummary(m))
 		},
 	})
-	cmd.Flags().DurationVar(&flags.maxDowntime, "max-downtime", 0,
-		"change how long the final copy of a pod's volumes may take (default: unchanged)")
+	flags.transfer.addFlags(cmd.Flags(), true)
 	return cmd
 }
 
 func (f *resumeFlags) precondition(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
-	switch {
-	case f.maxDowntime > 0 && m.Spec.Volumes == nil:
-		return console.Problemf("Omit --max-downtime.", "the Migration %s does not move volumes", m.Name)
-	case f.maxDowntime > 0 && !IsFinished(m), isRollbackBlocked(m):
-		return nil
+	if err := f.transfer.checkApplies(m); err != nil || f.transfer.given != "" && !IsFinished(m) || isRollbackBlocked(m) {
+		return err
 	}
 	if err := requireActive("resume")(ref, m); err != nil {
 		return err
@@ -70,11 +57,7 @@ func (f *resumeFlags) precondition(ref cluster.KubeconfigRef, m *v1alpha1.Migrat
 }
 
 func (f *resumeFlags) patches(m *v1alpha1.Migration) []specPatch {
-	var patches []specPatch
-	if f.maxDowntime > 0 {
-		patches = append(patches, specPatch{"maxDowntime is " + f.maxDowntime.String(),
-			fmt.Sprintf(`{"volumes":{"maxDowntime":%q}}`, f.maxDowntime)})
-	}
+	patches := f.transfer.patches()
 	resume := specPatch{"resume requested", `{"paused":false}`}
 	switch {
 	case m.Spec.Paused:

@@ -16,6 +16,9 @@ import (
 // rollbackFlags holds the flags of rollback.
 type rollbackFlags struct {
 	overwriteRetained, discardWrites bool
+	transfer                         transferFlags
+	// announced names the PVCs whose retained disks the command has promised to use.
+	announced []string
 }
 
 func rollbackCommand(term console.Terminal) *cobra.Command {
@@ -26,8 +29,10 @@ func rollbackCommand(term console.Terminal) *cobra.Command {
 		Long: `Move everything back to where it was, and show the progress. This also works after a Migration has completed.
 You cannot undo it: to move again, create another Migration.
 
-Volumes are copied back into new disks, which loses nothing. --overwrite-retained-disks and --discard-writes use the
-retained disks instead. Both lose data: the command says which, and asks for confirmation on a terminal.
+Volumes are copied back into new disks, which loses nothing. A pod that is not Ready is stopped at once, regardless of
+--max-downtime. If no pod could use the disks at the destination, the retained ones are used without a copy.
+--overwrite-retained-disks and --discard-writes always use the retained disks. Both lose data: the command says which, and
+asks for confirmation on a terminal.
 
 A rollback waits for a peer that does not answer, because the pod may still run there. If the peer is permanently gone,
 run spillway unpeer --discard-volumes first.`,
@@ -36,11 +41,11 @@ run spillway unpeer --discard-volumes first.`,
   # the peer is permanently gone: return to the data as it was at the time of the move
   spillway unpeer cloud --discard-volumes
   spillway migrate rollback db-to-cloud -n shop --discard-writes`,
-		PreRunE: func(*cobra.Command, []string) error {
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if flags.overwriteRetained && flags.discardWrites {
 				return console.Usagef("Use only one of them.", "--overwrite-retained-disks and --discard-writes are mutually exclusive")
 			}
-			return nil
+			return flags.transfer.parse(cmd.Flags())
 		},
 	}, operation{
 		name: "rollback", precondition: checkCanRollBack, announce: flags.announceLoss, patches: flags.patches, goal: "been rolled back",
@@ -53,12 +58,13 @@ run spillway unpeer --discard-volumes first.`,
 			}
 			return nil
 		},
-		successMessage: rolledBackMessage,
+		verify: flags.verifyMethod, successMessage: rolledBackMessage,
 	})
 	cmd.Flags().BoolVar(&flags.overwriteRetained, "overwrite-retained-disks", false,
 		"copy the volumes back into the retained disks, and lose the data as it was at the time of the move")
 	cmd.Flags().BoolVar(&flags.discardWrites, "discard-writes", false,
 		"return to the retained disks without copying, and lose everything that was written since the move")
+	flags.transfer.addFlags(cmd.Flags(), true)
 	return cmd
 }
 
@@ -70,12 +76,24 @@ func checkCanRollBack(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 	case v1alpha1.MigrationRolledBack:
 		return console.Problemf("For details: "+subcommand(ref, "status", m), "the Migration %s has already been rolled back", m.Name)
 	}
+	moved := func(w v1alpha1.MigratedWorkload) bool { return w.From != m.Spec.To.Peer }
+	if m.Status.Phase == v1alpha1.MigrationCompleted && len(m.Status.Workloads) > 0 && !slices.ContainsFunc(m.Status.Workloads, moved) {
+		return console.Problemf("To move them, create another Migration with spillway migrate --to.",
+			"the Migration %s has moved nothing that a rollback could undo: its workloads were at %s when it started", m.Name, destinationOf(m))
+	}
 	return nil
 }
 
 func rolledBackMessage(_ cluster.KubeconfigRef, m *v1alpha1.Migration) string {
-	if m.Spec.Rollback && m.Spec.Volumes != nil && m.Spec.Volumes.RollbackMethod == v1alpha1.TransferDiscardWrites {
-		return "The workloads are back on their retained disks, without the writes since the move."
+	var discarded []string
+	for _, t := range m.Status.Transfers {
+		if t.Method == v1alpha1.TransferDiscardWrites && t.Phase.IsCommitted() {
+			discarded = append(discarded, t.PVCs...)
+		}
+	}
+	if len(discarded) > 0 && m.Spec.Volumes.RollbackMethod == v1alpha1.TransferDiscardWrites {
+		return "The workloads are back. These PVCs are on their retained disks, without the writes since the move: " +
+			console.JoinNames(discarded, 5) + "."
 	}
 	return "Everything is back where it was: " + console.Sentence(statusMessage(m))
 }
@@ -96,34 +114,78 @@ func (f *rollbackFlags) patches(m *v1alpha1.Migration) []specPatch {
 	if m.Spec.Volumes == nil {
 		return []specPatch{{"rollback requested", `{"rollback":true}`}}
 	}
-	return []specPatch{{"rollback requested",
-		fmt.Sprintf(`{"rollback":true,"volumes":{"rollbackMethod":%q,"release":false}}`, f.method())}}
+	return append(f.transfer.patches(), specPatch{"rollback requested",
+		fmt.Sprintf(`{"rollback":true,"volumes":{"rollbackMethod":%q,"release":false}}`, f.method())})
 }
 
 // announceLoss says what the chosen method loses, and asks for confirmation.
 func (f *rollbackFlags) announceLoss(ctx context.Context, r *operationRunner) error {
 	m := r.migration
-	if !losesData(f.method()) {
-		return nil
+	if err := f.transfer.checkApplies(m); err != nil || !losesData(f.method()) {
+		return err
 	}
-	disks := slices.DeleteFunc(retainedDisks(ctx, r.home, m), func(d transfers.RetainedDisk) bool {
-		return d.Peer == m.Spec.To.Peer // retained by the rollback itself
-	})
-	if len(disks) == 0 {
+	all := readTransfers(ctx, r.home, m)
+	for i := range all {
+		if phase := &all[i].Status.Phase; *phase == v1alpha1.TransferSwitching {
+			*phase = v1alpha1.TransferCompleted // it has its retained disks already
+		}
+	}
+	back, losses := copiedBack(m, all), []string(nil)
+	for _, disk := range transfers.Retained(r.home.Flags, all) {
+		if disk.Peer != m.Spec.To.Peer && !slices.Contains(back, disk.PVC) { // the others are retained by the rollback itself
+			losses, f.announced = append(losses, describeLoss(disk, f.method())), append(f.announced, disk.PVC)
+		}
+	}
+	switch {
+	case len(losses) == 0 && len(back) > 0:
+		return copiedBackError(r.home.Flags, back)
+	case len(losses) == 0:
 		return console.Problemf("Omit the flag: a plain rollback copies the current data back.",
 			"the Migration %s has no retained disk to return to", m.Name)
-	}
-	var losses []string
-	for _, disk := range disks {
-		losses = append(losses, describeLoss(disk, f.method()))
+	case len(back) > 0:
+		r.steps.Headline("These PVCs have been copied back already, and keep their data: %s.", console.JoinNames(back, 5))
 	}
 	for _, t := range activeTransfers(m) {
-		if t.To == m.Spec.To.Peer {
+		if t.To == m.Spec.To.Peer && !t.Phase.IsCommitted() {
 			losses = append(losses, console.JoinNames(t.PVCs, 3)+": the same, if its transfer commits before it is aborted")
 		}
 	}
 	r.steps.Headline("This rollback loses data:%s", console.BulletList(losses))
 	return r.confirm(ctx, "Roll back in "+r.home.Title()+" and lose this data?")
+}
+
+// verifyMethod fails if an earlier rollback has copied a PVC back before the announced method took effect.
+func (f *rollbackFlags) verifyMethod(ctx context.Context, r *operationRunner) error {
+	if len(f.announced) == 0 {
+		return nil
+	}
+	back := slices.DeleteFunc(copiedBack(r.migration, readTransfers(ctx, r.home, r.migration)),
+		func(pvc string) bool { return !slices.Contains(f.announced, pvc) })
+	if len(back) > 0 {
+		return copiedBackError(r.home.Flags, back)
+	}
+	return nil
+}
+
+// copiedBack returns the PVCs whose latest committed transfer has copied them back into new disks.
+func copiedBack(m *v1alpha1.Migration, all []v1alpha1.VolumeTransfer) (pvcs []string) {
+	all = slices.DeleteFunc(slices.Clone(all), func(t v1alpha1.VolumeTransfer) bool { return t.Status.CommitTime == nil })
+	slices.SortStableFunc(all, func(a, b v1alpha1.VolumeTransfer) int { return a.Status.CommitTime.Compare(b.Status.CommitTime.Time) })
+	for i := range all {
+		for _, pvc := range all[i].Spec.PVCs {
+			pvcs = slices.DeleteFunc(pvcs, func(name string) bool { return name == pvc.Name })
+			if all[i].Spec.To != m.Spec.To.Peer && all[i].Spec.Reverts == "" {
+				pvcs = append(pvcs, pvc.Name)
+			}
+		}
+	}
+	return pvcs
+}
+
+func copiedBackError(ref cluster.KubeconfigRef, pvcs []string) error {
+	return console.Problemf("The disks from before the move are still retained, each under a PVC named transfer-…-source, which a pod "+
+		"can mount to restore files. To list them: "+ref.Spillway("status"),
+		"no write was discarded: %s was already copied back into a new disk, and cannot return to an older one", console.JoinNames(pvcs, 5))
 }
 
 func describeLoss(disk transfers.RetainedDisk, method v1alpha1.TransferMethod) string {

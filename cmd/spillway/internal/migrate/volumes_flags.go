@@ -1,12 +1,11 @@
 package migrate
 
 import (
+	"encoding/json"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
@@ -24,8 +23,8 @@ const (
 type volumeFlags struct {
 	enabled        bool
 	storageClasses []string
-	maxDowntime    time.Duration
-	bandwidthLimit string
+	targetSizes    []string
+	transfer       transferFlags
 }
 
 func (v *volumeFlags) addFlags(flags *pflag.FlagSet) {
@@ -33,17 +32,19 @@ func (v *volumeFlags) addFlags(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&v.storageClasses, "storage-class", nil,
 		"StorageClass of the new volumes, as `FROM=TO` (repeatable), or as TO for all PVCs (default: the peer's default class; "+
 			"at home the PVC's own)")
-	flags.DurationVar(&v.maxDowntime, "max-downtime", 5*time.Minute,
-		"how long the final copy of a pod's volumes may take; the pod is not stopped while the prediction is longer")
-	flags.StringVar(&v.bandwidthLimit, "bandwidth-limit", "",
-		"bytes per second that each transfer may send while its pod runs, for example 50Mi (default: no limit)")
+	flags.StringArrayVar(&v.targetSizes, "target-size", nil,
+		"minimum size of the new volumes, as `PVC=SIZE` (repeatable; * matches any text), or as SIZE for all (default: the source's)")
+	v.transfer.addFlags(flags, false)
 }
 
 // spec validates the flags and returns spec.volumes, or nil without --volumes. otherClasses is the target for the
 // classes that have no entry in it; it may be empty.
 func (v volumeFlags) spec(flags *pflag.FlagSet) (spec *v1alpha1.MigrationVolumes, otherClasses string, err error) {
+	if err := v.transfer.parse(flags); err != nil {
+		return nil, "", err
+	}
 	if !v.enabled {
-		for _, flag := range []string{"storage-class", "max-downtime", "bandwidth-limit"} {
+		for _, flag := range []string{"storage-class", "target-size", v.transfer.given} {
 			if flags.Changed(flag) {
 				return nil, "", console.Usagef("Add --volumes to move the PVCs with their data.", "--%s requires --volumes", flag)
 			}
@@ -51,29 +52,37 @@ func (v volumeFlags) spec(flags *pflag.FlagSet) (spec *v1alpha1.MigrationVolumes
 		return nil, "", nil
 	}
 	spec = &v1alpha1.MigrationVolumes{}
-	if flags.Changed("max-downtime") {
-		if err := checkMaxDowntime(v.maxDowntime); err != nil {
-			return nil, "", err
-		}
-		spec.MaxDowntime = &metav1.Duration{Duration: v.maxDowntime}
+	fields, _ := json.Marshal(v.transfer.fields) // plain data
+	if err := json.Unmarshal(fields, spec); err != nil {
+		return nil, "", err
 	}
-	if flags.Changed("bandwidth-limit") {
-		limit, err := resource.ParseQuantity(v.bandwidthLimit)
-		if err != nil || limit.CmpInt64(1<<10) < 0 { // a smaller number lacks its unit, or has m for M
-			return nil, "", console.Usagef("Use bytes per second, like 50Mi or 100M, and at least 1Ki.",
-				"--bandwidth-limit %q is not a usable rate", v.bandwidthLimit)
-		}
-		spec.BandwidthLimit = &limit
+	if spec.TargetSizes, err = parseTargetSizes(v.targetSizes); err != nil {
+		return nil, "", err
 	}
 	spec.StorageClasses, otherClasses, err = parseStorageClasses(v.storageClasses)
 	return spec, otherClasses, err
 }
 
-func checkMaxDowntime(d time.Duration) error {
-	if d <= 0 {
-		return console.Usagef("Use a duration like 30s or 10m.", "--max-downtime %s must be positive", d)
+// parseTargetSizes parses values of the form PVC=SIZE or SIZE.
+func parseTargetSizes(values []string) (sizes map[string]resource.Quantity, _ error) {
+	if len(values) > maxStorageClasses {
+		return nil, console.Usagef("Use * in the names.", "%d target sizes exceed the limit of %d", len(values), maxStorageClasses)
 	}
-	return nil
+	for _, value := range values {
+		pattern, text, isPair := strings.Cut(value, "=")
+		if !isPair {
+			pattern, text = "*", value
+		}
+		size, err := resource.ParseQuantity(text)
+		if err != nil || size.CmpInt64(1<<20) < 0 || len(validation.IsDNS1123Subdomain(strings.ReplaceAll(pattern, "*", "x"))) > 0 {
+			return nil, console.Usagef("Use a size like 20Gi, or a PVC and a size like 'data-db-*=20Gi'.", "--target-size %q is not valid", value)
+		}
+		if sizes == nil {
+			sizes = map[string]resource.Quantity{}
+		}
+		sizes[pattern] = size
+	}
+	return sizes, nil
 }
 
 // parseStorageClasses parses values of the form FROM=TO, and at most one of the form TO.

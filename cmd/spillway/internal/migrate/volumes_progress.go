@@ -82,6 +82,11 @@ func isRollbackBlocked(m *v1alpha1.Migration) bool {
 
 // reportedDisks returns the retained disks according to m's status, which has neither their sizes nor their names.
 func reportedDisks(ref cluster.KubeconfigRef, m *v1alpha1.Migration) []transfers.RetainedDisk {
+	return transfers.Retained(ref, reportedTransfers(m))
+}
+
+// reportedTransfers returns the transfers of m as far as its status describes them.
+func reportedTransfers(m *v1alpha1.Migration) []v1alpha1.VolumeTransfer {
 	if m.Spec.Volumes == nil {
 		return nil
 	}
@@ -89,14 +94,11 @@ func reportedDisks(ref cluster.KubeconfigRef, m *v1alpha1.Migration) []transfers
 	for _, w := range m.Status.Workloads {
 		peer = cmp.Or(peer, w.From)
 	}
-	reused := m.Spec.Rollback && m.Status.Phase == v1alpha1.MigrationRolledBack && losesData(m.Spec.Volumes.RollbackMethod)
 	var all []v1alpha1.VolumeTransfer
 	for _, reported := range m.Status.Transfers {
-		if reused && reported.To == m.Spec.To.Peer {
-			continue
-		}
 		t := v1alpha1.VolumeTransfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: m.Namespace, Release: m.Spec.Volumes.Release}}
 		t.Name, t.Status.TransferState = reported.Name, reported.TransferState
+		t.Spec.To, t.Spec.Reverts, t.Spec.Method = reported.To, reported.Reverts, cmp.Or(reported.Method, v1alpha1.TransferCopy)
 		if reported.To == "" {
 			t.Spec.From = peer
 		}
@@ -105,7 +107,7 @@ func reportedDisks(ref cluster.KubeconfigRef, m *v1alpha1.Migration) []transfers
 		}
 		all = append(all, t)
 	}
-	return transfers.Retained(ref, all)
+	return all
 }
 
 func losesData(method v1alpha1.TransferMethod) bool {
@@ -114,6 +116,11 @@ func losesData(method v1alpha1.TransferMethod) bool {
 
 // retainedDisks returns the retained disks of m, from its VolumeTransfers if they can be read.
 func retainedDisks(ctx context.Context, c *cluster.Cluster, m *v1alpha1.Migration) []transfers.RetainedDisk {
+	return transfers.Retained(c.Flags, readTransfers(ctx, c, m))
+}
+
+// readTransfers returns the VolumeTransfers of m, or reportedTransfers if they cannot be read.
+func readTransfers(ctx context.Context, c *cluster.Cluster, m *v1alpha1.Migration) []v1alpha1.VolumeTransfer {
 	if m.Spec.Volumes == nil {
 		return nil
 	}
@@ -121,9 +128,9 @@ func retainedDisks(ctx context.Context, c *cluster.Cluster, m *v1alpha1.Migratio
 	defer cancel()
 	list, err := c.VolumeTransfers.List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelMigration + "=" + string(m.UID)})
 	if err != nil || len(list.Items) == 0 {
-		return reportedDisks(c.Flags, m)
+		return reportedTransfers(m)
 	}
-	return transfers.Retained(c.Flags, list.Items)
+	return list.Items
 }
 
 // describeRetained names the retained disks of a finished Migration and the next commands. It returns "" if there are

@@ -10,6 +10,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -58,7 +59,9 @@ func (r *rehearsal) prepare(ctx context.Context) (err error) {
 		return console.Problemf("To list them: "+r.home.Flags.Kubectl("get storageclasses"), "there is no StorageClass %s", r.opts.class)
 	case err != nil:
 		return cluster.WrapError(r.home, "get StorageClass "+r.opts.class, err)
-	case r.class.Provisioner == v1alpha1.VolumeProvisioner || r.class.Provisioner == "kubernetes.io/no-provisioner":
+	case volumes.UntransferableDriver(r.class.Provisioner) != "":
+		return console.Problemf("Name another class.", "StorageClass %s: %s", r.class.Name, volumes.UntransferableDriver(r.class.Provisioner))
+	case r.class.Provisioner == v1alpha1.VolumeProvisioner:
 		return console.Problemf("Name a class whose driver provisions disks at home.",
 			"StorageClass %s has the provisioner %s, which creates no disks", r.class.Name, r.class.Provisioner)
 	}

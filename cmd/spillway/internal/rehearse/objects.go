@@ -115,6 +115,8 @@ func (o objects) transfer(back bool, pvc types.UID) *v1alpha1.VolumeTransfer {
 		Namespace: o.namespace, Workload: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: o.name}, To: o.opts.peer,
 		PVCs: []v1alpha1.TransferPVC{{Name: o.name, UID: pvc, StorageClassName: o.opts.remoteClass}},
 	}
+	spec.TransferOptions = o.opts.transfer
+	spec.SkipChecks = []v1alpha1.TransferCheck{v1alpha1.TransferCheckFSGroup} // the scratch data has no strict modes
 	if back {
 		spec.From, spec.To, spec.PVCs[0].StorageClassName = o.opts.peer, "", o.opts.class
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 // options holds the flags of the command.
@@ -26,6 +27,7 @@ type options struct {
 	peer        string
 	namespace   string // empty for a temporary one
 	size        resource.QuantityValue
+	transfer    v1alpha1.TransferOptions
 	timeout     time.Duration
 	format      string
 }
@@ -41,7 +43,8 @@ PersistentVolumes. Migrations refuse the PVCs of a driver that is neither known 
 
 The command creates a PVC and a small Deployment, and transfers them to the peer and back. It verifies the data at each
 place, and on the disk that is retained at home. It deletes everything that it has created, also if it fails or you press
-Ctrl-C. If it succeeds, it annotates the StorageClass, which allows all classes of that driver.`,
+Ctrl-C. If it succeeds, it annotates the StorageClass, which allows all classes of that driver. Rehearse each peer and
+class there too: Migrations warn if the way back from one is unproved.`,
 		Example: `  spillway migrate rehearse --storage-class standard --to cloud
 
   # with the peer's class fast, and a driver whose disks have a minimum size
@@ -69,6 +72,8 @@ Ctrl-C. If it succeeds, it annotates the StorageClass, which allows all classes 
 	flags.StringVar(&opts.peer, "to", "", "name of the peer")
 	flags.StringVarP(&opts.namespace, "namespace", "n", "", "existing namespace for the scratch objects (default: a temporary one)")
 	flags.Var(&opts.size, "size", "size of the scratch PVC")
+	flags.BoolVar(&opts.transfer.OfflineCopy, "offline-copy", false, "as for spillway migrate")
+	flags.BoolVar(&opts.transfer.RunAsWorkloadUser, "run-as-workload-user", false, "as for spillway migrate")
 	flags.DurationVar(&opts.timeout, "timeout", 20*time.Minute, "how long the rehearsal may take, without the cleanup")
 	console.ResultVar(flags, &opts.format)
 	cluster.AddFlags(flags, &opts.local, nil)

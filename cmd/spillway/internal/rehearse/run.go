@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -198,8 +200,15 @@ func (r *rehearsal) remount(ctx context.Context) error {
 func (r *rehearsal) annotate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
-	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:%q}}}`, r.class.UID, v1alpha1.AnnotationRehearsed, r.driver)
-	_, err := r.home.Kube.StorageV1().StorageClasses().Patch(ctx, r.class.Name, types.MergePatchType, patch,
+	class, err := r.home.Kube.StorageV1().StorageClasses().Get(ctx, r.class.Name, metav1.GetOptions{}) // another rehearsal may have ended
+	if err != nil {
+		return cluster.WrapError(r.home, "get StorageClass "+r.class.Name, err)
+	}
+	peers := strings.FieldsFunc(class.Annotations[v1alpha1.AnnotationRehearsedPeers], func(r rune) bool { return r == ',' })
+	peers = slices.Compact(slices.Sorted(slices.Values(append(peers, r.opts.peer+"/"+r.opts.remoteClass))))
+	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q,"annotations":{%q:%q,%q:%q}}}`, r.class.UID, v1alpha1.AnnotationRehearsed, r.driver,
+		v1alpha1.AnnotationRehearsedPeers, strings.Join(peers, ","))
+	_, err = r.home.Kube.StorageV1().StorageClasses().Patch(ctx, r.class.Name, types.MergePatchType, patch,
 		metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 	return cluster.WrapError(r.home, "annotate StorageClass "+r.class.Name, err)
 }

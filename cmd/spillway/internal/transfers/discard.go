@@ -3,7 +3,6 @@ package transfers
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -73,7 +72,7 @@ func Discard(ctx context.Context, c *cluster.Cluster, steps *console.Steps, peer
 	}
 	plan := s.planDiscard(controllerAlive)
 	for _, t := range plan.abort {
-		if err := Request(ctx, c, t, "abort"); err != nil {
+		if err := Request(ctx, c, t, map[string]any{"abort": true}); err != nil {
 			return nil, err
 		}
 		steps.Changed = true
@@ -90,14 +89,14 @@ func Discard(ctx context.Context, c *cluster.Cluster, steps *console.Steps, peer
 	return plan.waiting, nil
 }
 
-// Request sets a boolean field in the spec of t. It is not an error if t is gone.
-func Request(ctx context.Context, c *cluster.Cluster, t *v1alpha1.VolumeTransfer, field string) error {
-	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q},"spec":{%q:true}}`, t.UID, field)
+// Request sets fields in the spec of t. It is not an error if t is gone.
+func Request(ctx context.Context, c *cluster.Cluster, t *v1alpha1.VolumeTransfer, fields map[string]any) error {
+	patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"uid": t.UID}, "spec": fields}) // plain data
 	_, err := c.VolumeTransfers.Patch(ctx, t.Name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: cluster.MoveFieldManager})
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
-	return cluster.WrapError(c, field+" VolumeTransfer "+t.Name, err)
+	return cluster.WrapError(c, "patch VolumeTransfer "+t.Name, err)
 }
 
 // giveUp deletes pv without Spillway's finalizer. Kubernetes keeps the object while a PVC is bound to it.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
@@ -32,6 +33,9 @@ func Involves(t *v1alpha1.VolumeTransfer, peer string) bool {
 // Summary returns t in the form in which a Migration reports it.
 func Summary(t *v1alpha1.VolumeTransfer) v1alpha1.MigratedVolumes {
 	summary := v1alpha1.MigratedVolumes{Name: t.Name, To: t.Spec.To, TransferState: t.Status.TransferState}
+	if t.Spec.Reverts != "" {
+		summary.Reverts, summary.Method = t.Spec.Reverts, t.Spec.Method
+	}
 	for _, pvc := range t.Spec.PVCs {
 		summary.PVCs = append(summary.PVCs, pvc.Name)
 	}
@@ -68,6 +72,12 @@ func describeCopy(p v1alpha1.TransferProgress, phase v1alpha1.TransferPhase) []s
 	}
 	if p.RemainingSeconds > 0 {
 		parts = append(parts, formatSeconds(p.RemainingSeconds)+" left")
+	}
+	if p.SkippedBytes > 0 {
+		parts = append(parts, console.ByteCount(p.SkippedBytes)+" proved unchanged")
+	}
+	if p.ReadsAll {
+		parts = append(parts, "read in full (neither ext4 nor xfs)")
 	}
 	if p.PredictedDowntimeSeconds > 0 && phase == v1alpha1.TransferCopying {
 		parts = append(parts, "final copy about "+formatSeconds(p.PredictedDowntimeSeconds))
@@ -107,7 +117,7 @@ func Retained(ref cluster.KubeconfigRef, all []v1alpha1.VolumeTransfer) []Retain
 			if t.Status.CommitTime != nil {
 				disk.Since = console.TimeOf(*t.Status.CommitTime)
 			}
-			if t.Spec.Release && t.Status.Reason != "" {
+			if t.Spec.Release && t.Status.Reason != "" || t.Status.Audit == v1alpha1.AuditFailed {
 				disk.HeldBack = t.Status.Message
 			}
 			for _, v := range t.Status.Volumes {
@@ -118,6 +128,35 @@ func Retained(ref cluster.KubeconfigRef, all []v1alpha1.VolumeTransfer) []Retain
 			if disk.Volume != "" || len(t.Status.Volumes) == 0 { // a Migration's status has no volumes
 				disks = append(disks, disk)
 			}
+		}
+	}
+	return disks
+}
+
+// Orphaned returns the other disks that transfers retain: those whose PVC was deleted during or after a transfer.
+func Orphaned(ref cluster.KubeconfigRef, all []v1alpha1.VolumeTransfer, pvs []*corev1.PersistentVolume) (disks []RetainedDisk) {
+	orphans := map[string]*corev1.PersistentVolume{}
+	for _, pv := range pvs {
+		if pv.Status.Phase == corev1.VolumeReleased && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain &&
+			pv.DeletionTimestamp == nil {
+			orphans[pv.Name] = pv
+		}
+	}
+	for i := range all {
+		t := &all[i]
+		release := ref.Spillway("migrate release volumetransfer/" + t.Name)
+		for _, v := range t.Status.Volumes {
+			switch pv := orphans[v.Volume]; {
+			case pv == nil:
+				continue
+			case t.Status.Phase == v1alpha1.TransferAborted && t.Status.Reason == v1alpha1.ReasonTransferPVCDeleted:
+				release = ref.Kubectl("patch pv", pv.Name, `-p '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}'`)
+			case !Retains(t.Status.Phase) || pv.Annotations[v1alpha1.AnnotationRetainedBy] != t.Name:
+				continue
+			}
+			disks = append(disks, RetainedDisk{Namespace: t.Spec.Namespace, PVC: v.PVC, Peer: orphans[v.Volume].Labels[v1alpha1.LabelPeer],
+				Volume: v.Volume, Size: orphans[v.Volume].Spec.Capacity.Storage().String(), Transfer: t.Name, Release: release})
+			delete(orphans, v.Volume)
 		}
 	}
 	return disks

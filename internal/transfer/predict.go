@@ -1,0 +1,108 @@
+package transfer
+
+import (
+	"math"
+	"time"
+
+	"github.com/spillway-dev/spillway/internal/transfer/mover"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+const (
+	// shortRound is a duration that no further round needs to improve on.
+	shortRound = time.Second
+	// minObservation is how long a transfer watches which files change before it relies on skipping the others. A
+	// database rewrites many files at a checkpoint.
+	minObservation = 10 * time.Minute
+)
+
+// awaitShortRound waits until the final round is predicted to fit into maxDowntime.
+func (p *planner) awaitShortRound() *Step {
+	if !p.copiesLive() {
+		return nil
+	}
+	if step := p.awaitMovers(); step != nil {
+		return step
+	}
+	m := p.facts.SyncMovers.Value.Status
+	predicted, converged := predict(m.Finished)
+	// Once the prediction has been too long, rounds that happen to be a little faster are no progress.
+	repeating := p.status.Reason == v1alpha1.ReasonTransferDowntimeTooLong && (predicted == 0 || predicted > p.maxDowntime())
+	p.recordProgress(!converged && !repeating)
+	switch {
+	case predicted > p.maxDowntime() && (converged || repeating):
+		return wait(v1alpha1.ReasonTransferDowntimeTooLong, "the final copy would take about %s, and maxDowntime is %s: %s",
+			time.Duration(seconds(predicted))*time.Second, p.maxDowntime(), p.downtimeAdvice())
+	case !converged || m.Error != "":
+		return wait("", "copying while the pod runs, round %d%s", m.Current.Number, detail(m.Error))
+	}
+	skips := m.Finished[len(m.Finished)-1].Skips
+	if skips.Observed < minObservation && predicted+readTime(skips, skips.Bytes-skips.ChangedBytes) > p.maxDowntime() {
+		p.countAsProgress()
+		return wait("", "observing for %s which files change, because reading all would exceed maxDowntime", minObservation)
+	}
+	return nil
+}
+
+func (p *planner) downtimeAdvice() string {
+	switch {
+	case p.spec.FinalCopy != v1alpha1.FinalCopyChanged:
+		return "raise it, or read only changed files with --final-copy=changed"
+	case p.status.Progress.ReadsAll:
+		return "raise it; all files are read, because the source is neither ext4 nor xfs"
+	}
+	return "raise it, or reduce the writes of the pod"
+}
+
+// readTime returns how long reading skipped data would take.
+func readTime(skips mover.Skips, bytes int64) time.Duration {
+	const minRate, maxSeconds = 1 << 20, 1 << 24 // the values may come from a peer
+	return time.Duration(min(max(float64(bytes), 0)/float64(max(skips.BytesPerSecond, minRate)), maxSeconds) * float64(time.Second))
+}
+
+// predict returns the expected duration of the final round, or 0 if that is unknown. converged is true if more rounds
+// would not shorten it much. A file that has changed since the transfer began is expected to change again: a database
+// rewrites at its shutdown what the last round could skip.
+func predict(rounds []mover.Round) (predicted time.Duration, converged bool) {
+	if len(rounds) == 0 {
+		return 0, false
+	}
+	last := rounds[len(rounds)-1]
+	predicted = last.Duration + readTime(last.Skips, last.Skips.ChangedBytes)
+	switch {
+	case last.Duration <= shortRound:
+		return predicted, true
+	case last.Skips.Settling:
+		return 0, false
+	case last.SentBytes <= last.TotalBytes/100:
+		return predicted, true
+	case len(rounds) == 1:
+		return 0, false // it may have sent everything
+	}
+	return predicted, last.Duration >= rounds[len(rounds)-2].Duration/4*3
+}
+
+func seconds(d time.Duration) int64 { return int64(math.Ceil(d.Seconds())) }
+
+// recordProgress copies the report of the movers to the status. needed is true if the transfer waits for this round.
+func (p *planner) recordProgress(needed bool) {
+	m := p.facts.SyncMovers.Value.Status
+	predicted, _ := predict(m.Finished)
+	old, now := p.status.Progress, &v1alpha1.TransferProgress{
+		Round: m.Current.Number, TotalBytes: m.Current.TotalBytes, CopiedBytes: m.Current.CopiedBytes,
+		SentBytes: m.SentBytes, BytesPerSecond: m.BytesPerSecond, PredictedDowntimeSeconds: seconds(predicted),
+	}
+	if now.ReadsAll = m.Current.Skips.Unsupported; m.Current.SourceDigest != "" {
+		now.SkippedBytes = m.Current.Skips.Bytes
+	} else if len(m.Finished) > 0 {
+		last := m.Finished[len(m.Finished)-1].Skips
+		now.SkippedBytes, now.ReadsAll = last.Bytes, last.Unsupported
+	}
+	if left := now.TotalBytes - now.CopiedBytes; left > 0 && now.BytesPerSecond > 0 {
+		now.RemainingSeconds = (left-1)/now.BytesPerSecond + 1
+	}
+	if needed && (old == nil || old.CopiedBytes != now.CopiedBytes || old.TotalBytes != now.TotalBytes || old.Round != now.Round) {
+		p.status.ProgressTime = p.now()
+	}
+	p.status.Progress = now
+}
