@@ -815,6 +815,10 @@ rules:
   - apiGroups: [autoscaling]
     resources: [horizontalpodautoscalers]
     verbs: [list]
+  # Report why a source disk is not detached.
+  - apiGroups: [storage.k8s.io]
+    resources: [volumeattachments]
+    verbs: [list]
   # Fit the movers into the LimitRanges of their namespace.
   - apiGroups: [""]
     resources: [limitranges]

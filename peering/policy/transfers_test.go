@@ -57,7 +57,7 @@ func outcomeOf(s Steered, steered bool) string {
 	switch {
 	case !steered:
 		return "unchanged"
-	case len(s.Gates) > 0 && s.Affinity == nil && len(s.Tolerations) == 0:
+	case len(s.Gates) > 0 && (s.Affinity == nil || s.Affinity.NodeAffinity == nil) && len(s.Tolerations) == 0:
 		return "gated"
 	case len(s.Gates) > 0:
 		return "gated and narrowed"

@@ -95,8 +95,8 @@ func byMigration(transfers []*v1alpha1.VolumeTransfer) map[types.UID][]*v1alpha1
 	return out
 }
 
-// ownedBy returns the transfers of a Migration, in a stable order.
-func ownedBy(mg *v1alpha1.Migration, all map[types.UID][]*v1alpha1.VolumeTransfer) (owned []*v1alpha1.VolumeTransfer) {
+// transfersOf returns the transfers of a Migration, in a stable order.
+func transfersOf(mg *v1alpha1.Migration, all map[types.UID][]*v1alpha1.VolumeTransfer) (owned []*v1alpha1.VolumeTransfer) {
 	for _, transfers := range all {
 		if transfers[0].Spec.Namespace != mg.Namespace {
 			continue

@@ -56,7 +56,7 @@ func (m *migrationController) pvcsByNamespace(all []*v1alpha1.Migration) map[str
 func (m *migrationController) volumeView(mg *v1alpha1.Migration, pass migrationPass) migration.VolumeView {
 	v := migration.VolumeView{
 		Mounts: map[v1alpha1.WorkloadName]migration.Mounts{}, PVCs: migration.Locate(pass.pvcs[mg.Namespace], m.cfg.Storage),
-		Transfers: ownedBy(mg, pass.transfers), ReadyPeers: migration.ReadyPeers(m.caches.Nodes()), Refused: map[string]string{},
+		Transfers: transfersOf(mg, pass.transfers), ReadyPeers: migration.ReadyPeers(m.caches.Nodes()), Refused: map[string]string{},
 	}
 	for _, w := range mg.Status.Workloads {
 		v.Mounts[w.WorkloadName] = m.caches.Mounts(mg.Namespace, w.WorkloadName)
@@ -108,7 +108,7 @@ func (m *migrationController) refreshVolumes(ctx context.Context, mg *v1alpha1.M
 	if err != nil {
 		return err
 	}
-	v.Transfers = ownedBy(mg, byMigration(pointers(transfers)))
+	v.Transfers = transfersOf(mg, byMigration(pointers(transfers)))
 	v.PVCs = migration.Locate(pointers(pvcs.Items), &volumes.Snapshot{PVs: pointers(pvs)})
 	return nil
 }

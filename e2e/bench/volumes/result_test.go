@@ -22,8 +22,8 @@ func TestRender(t *testing.T) {
 	for _, want := range []string{
 		"1024 MiB in 4 files 8.0 s, 128 MiB/s 16.0 s, 64 MiB/s 0.50 × at most 1.00 met",
 		"2.10 × at most 2.00 missed",
-		"10.0 s under 10 s missed",
-		"10240 MiB in 40 files not measured: no space",
+		"10.0 s under 5 s missed",
+		"10239 MiB in 100 files not measured: no space",
 		"in 500000 files 100 MiB 255 MiB under 256 MiB met",
 	} {
 		if !strings.Contains(got, want) {

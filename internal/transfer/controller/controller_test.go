@@ -51,7 +51,7 @@ func (m *fakeMovers) Sync(ctx context.Context, spec movers.Spec) (movers.State, 
 	if m.status.Current.CopiedBytes++; m.quick {
 		m.status.Finished = []mover.Round{{Duration: time.Millisecond}}
 	}
-	return movers.State{Status: new(m.status)}, nil
+	return movers.State{Status: new(m.status), ReceiverReady: true}, nil
 }
 
 func (m *fakeMovers) StartFinalRound(_ context.Context, _ *v1alpha1.VolumeTransfer, nonce string) error {

@@ -410,14 +410,14 @@ func TestKilledReceiver_Resumes(t *testing.T) {
 	home, _ := startProcess(t, Config{Role: Sender, Home: true, Volumes: []string{source.root}}, homeKeys, baseline())
 	c, receiver := newController(t, home, controllerKeys), Config{Role: Receiver, Volumes: []string{target.root}}
 	remote, kill := startProcess(t, receiver, remoteKeys, baseline())
-	c.configure(Settings{remote, 16 * mib})
+	c.configure(Settings{PeerAddress: remote, BandwidthLimit: 16 * mib})
 	eventually(t, "a part has arrived", func() bool {
 		var stat unix.Stat_t
 		return unix.Stat(target.path("f"), &stat) == nil && stat.Blocks*512 > 9*mib
 	})
 	kill()
 	remote, _ = startProcess(t, receiver, remoteKeys, baseline())
-	c.configure(Settings{remote, 1})
+	c.configure(Settings{PeerAddress: remote, BandwidthLimit: 1})
 	if s := c.finalRound("a"); s.Current.SentBytes > 24*mib {
 		t.Errorf("the final round sent %d bytes", s.Current.SentBytes)
 	}

@@ -39,6 +39,8 @@ func TestStatus_Volumes(t *testing.T) {
 		"rolled back":       renderStatus(t, rolledBack),
 		"rolled back to the retained disk": renderStatus(t, func(m *v1alpha1.Migration) {
 			rolledBack(m)
+			m.Status.Transfers[1].Reverts, m.Status.Transfers[1].Method = "db-0", v1alpha1.TransferDiscardWrites
+			m.Status.Transfers[1].Name = "back"
 			m.Spec.Rollback, m.Spec.Volumes.RollbackMethod = true, v1alpha1.TransferDiscardWrites
 		}),
 		"rollback has stopped": renderStatus(t, func(m *v1alpha1.Migration) {
