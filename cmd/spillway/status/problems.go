@@ -72,6 +72,7 @@ func (o Overview) controllerProblems() (all []Problem) {
 
 // objectProblems returns the problems that end the text output.
 func (o Overview) objectProblems() (all []Problem) {
+	all = slices.Clone(o.DownPods)
 	for _, r := range o.Policies {
 		all = append(all, newProblem(SeverityError, "OffloadPolicy "+r.Namespace+"/"+r.Name, console.Sentence(r.Message), r.Action))
 	}

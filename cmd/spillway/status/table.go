@@ -36,6 +36,8 @@ type Overview struct {
 	// Transfers are the VolumeTransfers in progress.
 	Transfers     []transferRow            `json:"transfers,omitempty"`
 	RetainedDisks []transfers.RetainedDisk `json:"retainedDisks,omitempty"`
+	// DownPods are the pods that have migrated to a peer with their volumes, and are not Ready.
+	DownPods []Problem `json:"downPods,omitempty"`
 	// Policies are the OffloadPolicies that are not ready, for example because they name an unknown peer.
 	Policies []policyRow `json:"policies,omitempty"`
 	// ServiceProblems are conditions of ServiceExports and ServiceImports that report a fault.

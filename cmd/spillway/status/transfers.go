@@ -76,7 +76,7 @@ func (o *Overview) addMigratedPods(objects Objects, peer string) {
 		}
 		for _, pvc := range translate.Claims(&pod.Spec) {
 			if in := peers[pod.Namespace+"/"+pvc]; in != "" && (peer == "" || peer == in) {
-				o.failures = append(o.failures, newProblem(SeverityError, "Pod "+pod.Namespace+"/"+pod.Name,
+				o.DownPods = append(o.DownPods, newProblem(SeverityError, "Pod "+pod.Namespace+"/"+pod.Name,
 					fmt.Sprintf("It has migrated to %s with its data, and has been down for %s: %s", in,
 						duration.HumanDuration(o.now.Sub(since)), console.Sentence(cause)),
 					"For details: "+o.flags.Spillway("explain", "pod/"+pod.Name, "-n", pod.Namespace)))

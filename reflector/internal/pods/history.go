@@ -48,6 +48,9 @@ type sentPatch struct {
 }
 
 func newAppliedStep(next step, local, twin *corev1.Pod, now time.Time) appliedStep {
+	if next.kind == core.StepEvict && next.force { // the event of its status patch can arrive before that of the deletion
+		return appliedStep{kind: next.kind, local: string(local.UID), at: now}
+	}
 	hash := fnv.New64a()
 	_, _ = hash.Write(next.patch) // a hash never fails
 	return appliedStep{kind: next.kind, patch: hash.Sum64(), local: version(local), twin: version(twin), at: now}
