@@ -36,6 +36,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/costreport"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/dashboard"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/offload"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/repatriate"
@@ -204,7 +205,7 @@ func subcommands(term console.Terminal) []*cobra.Command {
 		peer.Command(term), unpeer.Command(term), statusCmd, status.CheckCommand(term), explain.Command(term),
 		doctor.Command(term), bench.Command(term),
 		install.Command(term), install.UpgradeCommand(term), install.RollbackCommand(term), uninstall.Command(term),
-		offload.Command(term), migrate.Command(term), migrate.SwitchCommand(term), repatriate.Command(term),
+		offload.Command(term), migrate.Command(term), migrate.SwitchCommand(term), handover.Command(term), repatriate.Command(term),
 		drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term),
 		access.RotateCommand(term), access.RevokeCommand(term),
 		services.ExportCommand(term), services.UnexportCommand(term),

@@ -23,12 +23,12 @@ func components() []component {
 		{"charts", nil, "charts embeds and renders the chart"},
 		{"cmd/spillway", []string{
 			"charts", "cmd/spillway/cluster", "cmd/spillway/console", "cmd/spillway/exchanged", "cmd/spillway/nodegroups",
-			"cmd/spillway/peerings", "internal/cost", "internal/network/address", "internal/network/netbench", "internal/rules/autoscaler",
-			"internal/rules/fit", "internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podaffinity",
-			"internal/rules/podstatus", "internal/rules/portability", "internal/rules/reachability", "internal/rules/residency",
-			"internal/rules/volumes", "internal/runtime/clidoc", "internal/runtime/eviction", "internal/runtime/httpserver",
-			"internal/state", "internal/version", "peering/clusterset", "peering/podnet", "peering/policy", "peering/v1alpha1",
-			"provider/placement", "provider/placement/migration", "reflector/translate", "tunnel/report",
+			"cmd/spillway/peerings", "internal/cost", "internal/handover", "internal/network/address", "internal/network/netbench",
+			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/invitation", "internal/rules/nodepool",
+			"internal/rules/podaffinity", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/reachability",
+			"internal/rules/residency", "internal/rules/volumes", "internal/runtime/clidoc", "internal/runtime/eviction",
+			"internal/runtime/httpserver", "internal/state", "internal/version", "peering/clusterset", "peering/podnet", "peering/policy",
+			"peering/v1alpha1", "provider/placement", "provider/placement/migration", "reflector/translate", "tunnel/report",
 		}, "the CLI only reads and writes API objects, so that everything works without it"},
 		{"cmd/spillway/cluster", []string{
 			"cmd/spillway/console", "internal/rules/podstatus", "internal/state", "internal/version", "peering/v1alpha1",
@@ -77,6 +77,10 @@ func components() []component {
 			"internal/rules/autoscaler", "internal/runtime/informer", "internal/runtime/loop", "peering/network", "peering/v1alpha1",
 		},
 			"gateways labels nodes, and does not read Peerings"},
+		{"internal/handover", []string{
+			"internal/rules/fit", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
+			"internal/rules/volumes", "peering/clusterset", "peering/policy", "peering/v1alpha1", "reflector/translate",
+		}, "handover is pure: it plans the next step of a handover"},
 		{"internal/testing/golden", nil, library},
 		{"internal/runtime/health", []string{"internal/runtime/httpserver", "internal/runtime/metrics"}, library},
 		{"internal/runtime/httpserver", []string{"internal/runtime/recovery"}, library},
@@ -93,8 +97,8 @@ func components() []component {
 		{"internal/runtime/loop", nil, library},
 		{"internal/runtime/statuspatch", []string{"peering/v1alpha1"}, library},
 		{"internal/state", []string{
-			"internal/rules/reachability", "internal/rules/residency", "internal/rules/volumes", "peering/policy", "peering/v1alpha1",
-			"provider/placement/migration",
+			"internal/handover", "internal/rules/reachability", "internal/rules/residency", "internal/rules/volumes", "peering/policy",
+			"peering/v1alpha1", "provider/placement/migration",
 		}, "state builds the input of planners, and decides nothing"},
 		{"internal/state/cached", []string{
 			"internal/rules/residency", "internal/rules/volumes", "internal/runtime/informer", "internal/runtime/loop", "internal/state",

@@ -59,6 +59,8 @@ type Options struct {
 	Storage bool
 	// Policies makes the nodes enforce NetworkPolicies. Start then never returns the shared pair.
 	Policies bool
+	// Overlapping gives both clusters the same pod and Service CIDRs. It requires InCluster.
+	Overlapping bool
 	// Nodes is the number of real nodes in each cluster. The default is 1. With more, Start never returns the shared
 	// pair.
 	Nodes int
@@ -141,6 +143,9 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 		clusters = append(clusters, lab.ClusterOptions{
 			Name: name, Real: max(o.Nodes, 1), Metrics: o.Metrics, Storage: o.Storage, Policies: o.Policies,
 		})
+		if c := &clusters[len(clusters)-1]; o.Overlapping {
+			c.PodCIDR, c.ServiceCIDR = "10.100.0.0/16", "10.200.0.0/16"
+		}
 	}
 	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Clusters: clusters})
 	if err != nil {

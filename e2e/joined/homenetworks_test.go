@@ -3,11 +3,13 @@
 package joined
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,6 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/util/retry"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/network"
@@ -135,6 +138,48 @@ func TestHomeNetworks(t *testing.T) {
 		t.Fatal(err)
 	}
 	expectReach(t, twins[0], database, false, "a twin of a closed namespace loses the database")
+}
+
+// TestHomeNetworksOfNativePods checks that a namespace of the provider reaches a declared host only while both Peerings
+// list it, as they do after a handover.
+func TestHomeNetworksOfNativePods(t *testing.T) {
+	env := sharedEnv(t)
+	env.startDatabase(t)
+	database := netip.AddrPortFrom(netip.MustParseAddr(databaseIP), podPort)
+	env.declare(t, "--home-network", database.String())
+	t.Cleanup(func() { env.declare(t, "--home-network", "none") })
+	list := func(cluster, peer string, open bool) {
+		t.Helper()
+		peerings := env.clusters[cluster].Peerings
+		if err := retry.RetryOnConflict(retry.DefaultBackoff, func() error {
+			p, err := peerings.Get(t.Context(), peer, metav1.GetOptions{})
+			if err != nil {
+				return err
+			}
+			if p.Spec.Services = cmp.Or(p.Spec.Services, &v1alpha1.ServiceExchange{Namespaces: []string{"native"}}); open {
+				p.Spec.Services.NetworkNamespaces = []string{metav1.NamespaceDefault}
+			} else if p.Spec.Services.NetworkNamespaces = nil; slices.Equal(p.Spec.Services.Namespaces, []string{"native"}) {
+				p.Spec.Services = nil
+			}
+			_, err = peerings.Update(t.Context(), p, metav1.UpdateOptions{})
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	list(west, east, true)
+	defer list(west, east, false)
+	var pods []*caller
+	for _, node := range env.clusters[west].Nodes {
+		pods = append(pods, env.createProviderPod(t, node))
+		expectClosed(t, pods[len(pods)-1], database, "before the consumer has listed the namespace")
+	}
+	for _, open := range []bool{true, false} {
+		list(east, west, open)
+		for _, pod := range pods {
+			expectReach(t, pod, database, open, fmt.Sprint("a native pod reaches the database: ", open))
+		}
+	}
 }
 
 // TestHomeNetworksOfOtherTenant makes far a second tenant of west. Its twin must not reach what east has declared.

@@ -41,6 +41,7 @@ type session struct {
 	ctx     context.Context
 	clients Clients
 	answers map[request]answer
+	hidden  map[string]*Hidden // by peer
 	err     error
 }
 
@@ -63,7 +64,7 @@ func NewLive(ctx context.Context, clients Clients) *Live {
 			return reachability.Load(ctx, clients.Kube.Discovery().RESTClient(), namespaces...)
 		}
 	}
-	return &Live{session: &session{ctx: ctx, clients: clients, answers: map[request]answer{}}}
+	return &Live{session: &session{ctx: ctx, clients: clients, answers: map[request]answer{}, hidden: map[string]*Hidden{}}}
 }
 
 // Required returns a view of l for which Forbidden is a failure too.

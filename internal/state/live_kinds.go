@@ -22,6 +22,11 @@ const whatTransfers = "VolumeTransfers"
 
 // Namespace implements Reader. A namespace that does not exist is nil and known.
 func (l *Live) Namespace(name string) (*corev1.Namespace, bool) {
+	if all, _ := l.answers[request{what: "namespaces"}].byNamespace[metav1.NamespaceAll].([]*corev1.Namespace); all != nil {
+		if i := slices.IndexFunc(all, func(ns *corev1.Namespace) bool { return ns.Name == name }); i >= 0 {
+			return all[i], true
+		}
+	}
 	found, known := List[corev1.Namespace](l, "namespace "+name, "", func(ctx context.Context, _ metav1.ListOptions) (*corev1.NamespaceList, error) {
 		ns, err := l.clients.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{}) // its users may get it, but list none
 		if apierrors.IsNotFound(err) {
@@ -153,7 +158,8 @@ func (l *Live) Disabled(namespace string) (func(kind residency.Kind, name string
 		items, ok := List[metav1.PartialObjectMetadata](l, "the "+string(kind)+"s", namespace,
 			func(ctx context.Context, _ metav1.ListOptions) (*metav1.PartialObjectMetadataList, error) {
 				list := &metav1.PartialObjectMetadataList{}
-				data, err := l.clients.Kube.Discovery().RESTClient().Get().AbsPath("/api/v1/namespaces", namespace, string(kind)+"s").
+				data, err := l.clients.Kube.Discovery().RESTClient().Get().AbsPath("/api/v1").NamespaceIfScoped(namespace, namespace != "").
+					Resource(string(kind)+"s").
 					Param("labelSelector", residency.DisabledSelector).SetHeader("Accept", metadataList).Do(ctx).Raw()
 				if err != nil {
 					return nil, err

@@ -73,7 +73,7 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 	if i := slices.IndexFunc(peerings, func(p *v1alpha1.Peering) bool { return p.Name == m.Spec.To.Peer }); i >= 0 {
 		in.Peering = peerings[i]
 	}
-	if h := HiddenServices(l, TargetsOf(peerings, p.Nodes, func(n policy.VirtualNode) bool { return n.Peer == m.Spec.To.Peer })); h != nil {
+	if h := HiddenFrom(l, m.Spec.To.Peer, p.Nodes); h != nil {
 		in.Hidden, in.WhyHidden = h.Has, h.Reason
 	}
 	var err error
@@ -85,7 +85,7 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 
 // referencedSecrets returns the data of the Secrets that a Migration's workloads reference and the user may get.
 func referencedSecrets(l *Live, in migration.Input) map[string]map[string]string {
-	if in.Namespace == nil {
+	if _, preloaded := l.answers[request{what: whatSecrets}]; preloaded || in.Namespace == nil {
 		return nil
 	}
 	out := map[string]map[string]string{}

@@ -171,6 +171,10 @@ func checkNetworks(n *v1alpha1.ClusterNetwork) error {
 	if tooMany || slices.ContainsFunc(cidrs, func(cidr string) bool { return len(cidr) > maxCIDRLength }) {
 		return fmt.Errorf("more than %d networks, or an invalid one", v1alpha1.MaxHomeNetworks)
 	}
+	if len(n.NetworkNamespaces) > v1alpha1.MaxExchangedNamespaces ||
+		slices.ContainsFunc(n.NetworkNamespaces, func(name string) bool { return len(name) > validation.DNS1123LabelMaxLength }) {
+		return fmt.Errorf("more than %d namespaces for its networks, or an invalid one", v1alpha1.MaxExchangedNamespaces)
+	}
 	if max(len(n.DNSZones), len(n.SeenDNSZones)) > v1alpha1.MaxDNSZones || slices.ContainsFunc(slices.Concat(n.DNSZones, n.SeenDNSZones),
 		func(zone string) bool { return len(zone) > validation.DNS1123SubdomainMaxLength }) {
 		return fmt.Errorf("more than %d DNS zones, or an invalid one", v1alpha1.MaxDNSZones)

@@ -98,6 +98,15 @@ type ServiceExchange struct {
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=5000
 	MaxImports int32 `json:"maxImports,omitempty"`
+
+	// networkNamespaces lists namespaces of the provider whose pods may use the consumer's borrow.networks, as twins do.
+	// Both Peerings must list a namespace. spillway handover adds those that it hands over.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=63
+	// +kubebuilder:validation:items:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`
+	NetworkNamespaces []string `json:"networkNamespaces,omitempty"`
 }
 
 // APIEndpoint specifies how to reach an API server and authenticate to it.
@@ -467,3 +476,6 @@ type PeeringList struct {
 
 	Items []Peering `json:"items"`
 }
+
+// MaxExchangedNamespaces is the limit of each list of a ServiceExchange.
+const MaxExchangedNamespaces = 256

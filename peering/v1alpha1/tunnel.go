@@ -160,6 +160,13 @@ type ClusterNetwork struct {
 	// +kubebuilder:validation:items:MaxLength=49
 	Networks []string `json:"networks,omitempty"`
 
+	// networkNamespaces is the advertiser's services.networkNamespaces, if it has networks.
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=63
+	NetworkNamespaces []string `json:"networkNamespaces,omitempty"`
+
 	// networkAliases answers the recipient's networks. Chart 0.3 does not set it.
 	// +optional
 	// +listType=atomic

@@ -277,6 +277,11 @@ func (in *ClusterNetwork) DeepCopyInto(out *ClusterNetwork) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.NetworkNamespaces != nil {
+		in, out := &in.NetworkNamespaces, &out.NetworkNamespaces
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.NetworkAliases != nil {
 		in, out := &in.NetworkAliases, &out.NetworkAliases
 		*out = make([]NetworkAlias, len(*in))
@@ -1587,6 +1592,11 @@ func (in *ServiceExchange) DeepCopyInto(out *ServiceExchange) {
 	*out = *in
 	if in.Namespaces != nil {
 		in, out := &in.Namespaces, &out.Namespaces
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
+	if in.NetworkNamespaces != nil {
+		in, out := &in.NetworkNamespaces, &out.NetworkNamespaces
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}

@@ -190,7 +190,7 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 	peer.Shortcuts, peer.Opened = outboundShortcuts(p, in.peerings), inboundShortcuts(p, in, s)
 	peer.Doors = externalPorts(p, in, peer.Local, s.Nodes)
 	peer.Networks, peer.Zones = homeNetworks(p), local.DNSZones
-	peer.setTenantNetworks(p, in.pods)
+	peer.setTenantNetworks(p, in)
 	for _, path := range p.Status.Tunnel.Paths {
 		if path.Up && path.MTU > 0 && (peer.MTU == 0 || int(path.MTU) < peer.MTU) {
 			peer.MTU = int(path.MTU)

@@ -42,7 +42,7 @@ func newLocalPodCache(cfg Config) *localPodCache {
 
 // startIfNeeded starts the watches if the Peering needs them.
 func (n *localPodCache) startIfNeeded(p *v1alpha1.Peering) {
-	if (isProviderOnly(p) || len(p.Status.OpenPodNamespaces) > 0) && hasTunnel(p) {
+	if (isProviderOnly(p) || len(p.Status.OpenPodNamespaces)+len(networkNamespaces(p)) > 0) && hasTunnel(p) {
 		n.once.Do(func() { n.started.Store(true); close(n.start) })
 	}
 }
@@ -66,8 +66,8 @@ func (n *localPodCache) hasSynced() bool {
 // then connect to it. If this cluster also borrows, all of its pods must reach their twins in the peer.
 func isProviderOnly(p *v1alpha1.Peering) bool { return p.Spec.Share != nil && p.Spec.Borrow == nil }
 
-// nonTenantPodIPs returns the addresses of this node's pods that are neither in the peer's tenant namespaces nor in the
-// namespace of its ingress controller.
+// nonTenantPodIPs returns the addresses of this node's pods that are neither in the peer's tenant namespaces, nor in those
+// that may use its networks, nor in the namespace of its ingress controller.
 func nonTenantPodIPs(p *v1alpha1.Peering, in input) []netip.Addr {
 	if !isProviderOnly(p) || p.Status.Tenant == nil {
 		return nil
@@ -75,6 +75,9 @@ func nonTenantPodIPs(p *v1alpha1.Peering, in input) []netip.Addr {
 	allowedNamespaces := map[string]bool{}
 	for _, ns := range p.Status.Tenant.Namespaces {
 		allowedNamespaces[ns.RemoteName] = true
+	}
+	for _, name := range networkNamespaces(p) {
+		allowedNamespaces[name] = true
 	}
 	if class := p.Spec.Share.IngressClassName; class != "" {
 		found := false

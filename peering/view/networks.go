@@ -34,7 +34,7 @@ func homeNetworks(p *v1alpha1.Peering) Networks {
 }
 
 // setTenantNetworks adds the networks and DNS zones that a provider has accepted from the tenant of p.
-func (peer *Peer) setTenantNetworks(p *v1alpha1.Peering, pods []*corev1.Pod) {
+func (peer *Peer) setTenantNetworks(p *v1alpha1.Peering, in input) {
 	local := p.Status.Tunnel.Local
 	for _, alias := range network.TenantNetworks(p) {
 		i := slices.IndexFunc(local.NetworkAliases, func(a v1alpha1.NetworkAlias) bool { return a.As == alias.As.String() })
@@ -48,12 +48,30 @@ func (peer *Peer) setTenantNetworks(p *v1alpha1.Peering, pods []*corev1.Pod) {
 	if len(peer.TenantNetworks)+len(peer.TenantZones) == 0 {
 		return
 	}
-	byIP := podsByIP(pods)
+	byIP := podsByIP(in.pods)
 	for _, addr := range peer.Twins {
 		if byIP[addr].Labels[v1alpha1.LabelNamespaceClosed] == "" {
 			peer.OpenTwins = append(peer.OpenTwins, addr)
 		}
 	}
+	if open := networkNamespaces(p); len(open) > 0 {
+		for addr, pod := range podsByIP(slices.Concat(in.pods, in.localPods)) {
+			if slices.Contains(open, pod.Namespace) && pod.Labels[v1alpha1.LabelOrigin] == "" {
+				peer.OpenTwins = append(peer.OpenTwins, addr)
+			}
+		}
+		slices.SortFunc(peer.OpenTwins, netip.Addr.Compare)
+	}
+}
+
+// networkNamespaces returns the namespaces of a provider that both clusters allow to use the tenant's networks.
+func networkNamespaces(p *v1alpha1.Peering) []string {
+	if p.Spec.Share == nil || p.Spec.Services == nil || p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.Spec.Services.NetworkNamespaces), func(name string) bool {
+		return !slices.Contains(p.Spec.Tunnel.Remote.NetworkNamespaces, name)
+	})
 }
 
 // nodeIPs returns the sorted addresses of the real nodes.

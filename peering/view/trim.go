@@ -58,7 +58,7 @@ func trimPeering(p *v1alpha1.Peering) {
 		p.Spec.Share = &v1alpha1.Share{IngressClassName: p.Spec.Share.IngressClassName, Revoked: p.Spec.Share.Revoked}
 	}
 	if p.Spec.Services != nil {
-		p.Spec.Services = &v1alpha1.ServiceExchange{Namespaces: p.Spec.Services.Namespaces}
+		p.Spec.Services = &v1alpha1.ServiceExchange{Namespaces: p.Spec.Services.Namespaces, NetworkNamespaces: p.Spec.Services.NetworkNamespaces}
 	}
 	status := &p.Status
 	up := meta.FindStatusCondition(status.Conditions, v1alpha1.ConditionTunnelUp)

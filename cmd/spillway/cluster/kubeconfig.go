@@ -203,6 +203,17 @@ func (c *Cluster) Connect(config *rest.Config) error {
 	config.QPS, config.Burst = 50, 100 // a command sends a few dozen requests at most, so avoid client-side throttling
 	config.WarningHandler = rest.NoWarnings{}
 	config.Wrap(c.Clock.wrap)
+	return c.createClients(config)
+}
+
+// Unthrottle turns off client-side rate limiting, for a command that sends many requests, one at a time.
+func (c *Cluster) Unthrottle() error {
+	config := rest.CopyConfig(c.Config)
+	config.QPS = -1
+	return c.createClients(config)
+}
+
+func (c *Cluster) createClients(config *rest.Config) error {
 	c.Config = config
 	kube, err := kubernetes.NewForConfig(config)
 	if err == nil {

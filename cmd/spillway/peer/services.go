@@ -44,6 +44,8 @@ func parseServices(text string) ([]string, error) {
 // desiredServices returns spec.services for the requested namespaces, or the existing value if namespaces is nil.
 func desiredServices(existing *v1alpha1.Peering, options []string) *v1alpha1.ServiceExchange {
 	switch {
+	case len(options) > 0 && existing != nil && existing.Spec.Services != nil:
+		return &v1alpha1.ServiceExchange{Namespaces: options, NetworkNamespaces: existing.Spec.Services.NetworkNamespaces}
 	case len(options) > 0:
 		return &v1alpha1.ServiceExchange{Namespaces: options}
 	case options == nil && existing != nil:

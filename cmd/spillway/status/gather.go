@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/internal/state"
@@ -48,6 +49,11 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 	for i := range selected {
 		if err := o.readPods(ctx, c, &selected[i]); err != nil {
 			return err
+		}
+		if s, err := handover.Summarize(ctx, c, &selected[i]); err != nil {
+			return err
+		} else if s != nil {
+			o.Handovers = append(o.Handovers, s)
 		}
 	}
 	if exchangesServices(selected) {

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -33,17 +34,18 @@ type Objects struct {
 	Policies   []v1alpha1.OffloadPolicy
 	Transfers  []v1alpha1.VolumeTransfer
 	// Pods has at least the pods of the namespaces whose PVs have migrated to a peer.
-	PVs      []*corev1.PersistentVolume
-	Pods     []*corev1.Pod
-	Services *services.Objects
-	Mistakes []peerings.Mistake
+	PVs       []*corev1.PersistentVolume
+	Pods      []*corev1.Pod
+	Services  *services.Objects
+	Mistakes  []peerings.Mistake
+	Handovers []*handover.Summary
 }
 
 // Summarize returns the Overview of the named Peering, or of all if name is empty. It does not modify objects.
 func Summarize(objects Objects, name string) Overview {
 	o := Overview{Context: objects.Context, Version: cluster.VersionOf(objects.Controller), Peerings: []PeeringRow{},
 		ControllerAlive: objects.ControllerAlive, ControllerReason: objects.ControllerReason,
-		flags: objects.Flags, now: objects.Now, named: name != ""}
+		Handovers: objects.Handovers, flags: objects.Flags, now: objects.Now, named: name != ""}
 	selected := slices.DeleteFunc(slices.Clone(objects.Peerings), func(p v1alpha1.Peering) bool { return o.named && p.Name != name })
 	byNode := groupByNode(objects.Offloaded)
 	for _, p := range cluster.Pointers(selected) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
@@ -36,6 +37,8 @@ type Overview struct {
 	// Transfers are the VolumeTransfers in progress.
 	Transfers     []transferRow            `json:"transfers,omitempty"`
 	RetainedDisks []transfers.RetainedDisk `json:"retainedDisks,omitempty"`
+	// Handovers are the namespaces that peers run natively, and what they still get from this cluster.
+	Handovers []*handover.Summary `json:"handovers,omitempty"`
 	// DownPods are the pods that have migrated to a peer with their volumes, and are not Ready.
 	DownPods []Problem `json:"downPods,omitempty"`
 	// Policies are the OffloadPolicies that are not ready, for example because they name an unknown peer.
@@ -246,6 +249,9 @@ func (o Overview) print(w io.Writer, wide bool) error {
 		return err
 	}
 	o.printExchange(w)
+	for _, s := range o.Handovers {
+		fmt.Fprintf(w, "\n%s\n", strings.Join(s.Lines(), "\n"))
+	}
 	o.printMoves(w)
 	o.printTransfers(w, time.Now())
 	printProblems(w, o.objectProblems())

@@ -119,7 +119,12 @@ func (u *Run) removeAtPeer(ctx context.Context) error {
 
 // removeAt performs r and waits until it is complete. If no controller is alive, the command does the controller's
 // work.
-func (u *Run) removeAt(ctx context.Context, r removal, alive bool) error {
+func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
+	defer func() {
+		if err == nil {
+			u.unlinkHandovers(ctx, r)
+		}
+	}()
 	c, name := r.cluster, r.peering.Name
 	if !alive {
 		if err := u.discardAtConsumer(ctx, r, false); err != nil {
@@ -127,7 +132,7 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) error {
 		}
 		return u.Steps.Run(c.Role+": Peering "+name+" is gone", func() (string, error) { return "by force", u.forceRemove(ctx, r) })
 	}
-	err := u.Steps.Run(c.Role+": removal of "+name+" started", func() (string, error) { return u.startRemoval(ctx, r) })
+	err = u.Steps.Run(c.Role+": removal of "+name+" started", func() (string, error) { return u.startRemoval(ctx, r) })
 	if err != nil {
 		return err
 	}

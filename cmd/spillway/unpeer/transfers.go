@@ -56,6 +56,9 @@ func (u *Run) guardVolumes(ctx context.Context, r removal) error {
 // first. lookup has its value again on return.
 func (u *Run) guardBeforeChange(ctx context.Context, lookup chan RemoteLookup) error {
 	home := removalAtHome(u.Home, u.Peering, u.Options.borrowOnly)
+	if err := u.guardHandovers(ctx, home); err != nil {
+		return err
+	}
 	if err := u.guardVolumes(ctx, home); err != nil || home.borrow {
 		return err
 	}
@@ -65,7 +68,11 @@ func (u *Run) guardBeforeChange(ctx context.Context, lookup chan RemoteLookup) e
 		return nil
 	}
 	u.peerGuarded = true
-	return u.guardVolumes(ctx, removalAtPeer(other.cluster, other.peering, u.Options.borrowOnly))
+	peer := removalAtPeer(other.cluster, other.peering, u.Options.borrowOnly)
+	if err := u.guardHandovers(ctx, peer); err != nil {
+		return err
+	}
+	return u.guardVolumes(ctx, peer)
 }
 
 // discardAtConsumer gives up the transferred volumes in r's peer, and waits until none is left.

@@ -19,6 +19,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/drain"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -51,6 +52,7 @@ type Run struct {
 	nodes       []corev1.Node // virtual nodes of the Peering in Home
 	podImpact   podImpact
 	imports     []importImpact
+	handovers   *handover.Summary
 	abandoned   []*cluster.Cluster // consumers whose volumes this run has abandoned
 	volumes     []transfers.Blocker
 	peerGuarded bool // guardVolumes has checked the other cluster
@@ -148,7 +150,8 @@ func runUnpeer(ctx context.Context, term console.Terminal, options Options) erro
 }
 
 func (u *Run) result() *unpeerResult {
-	result := &unpeerResult{Command: "unpeer", DryRun: u.Options.dryRun, Imports: u.imports, Volumes: u.volumes, Remains: u.Leftovers}
+	result := &unpeerResult{Command: "unpeer", DryRun: u.Options.dryRun, Imports: u.imports, Volumes: u.volumes, Remains: u.Leftovers,
+		Handovers: u.handovers}
 	if u.Peering == nil {
 		return result
 	}

@@ -55,14 +55,18 @@ func Start(ctx context.Context, nodes int, progress io.Writer) (*Testbed, error)
 
 // StartRelease is Start with a release of Spillway, or with the checkout if that is nil.
 func StartRelease(ctx context.Context, release *lab.Release, nodes int, progress io.Writer) (*Testbed, error) {
+	return StartWith(ctx, framework.Options{Nodes: nodes, Progress: progress, Release: release})
+}
+
+// StartWith is Start with more options.
+func StartWith(ctx context.Context, o framework.Options) (*Testbed, error) {
+	o.InCluster, o.Tunnel, o.Storage, o.Policies = true, true, true, true
 	b := &Testbed{observers: map[string]*observer{}}
 	var err error
 	if name := os.Getenv(LabEnv); name != "" {
-		b.ClusterPair, err = framework.Attach(ctx, name, progress)
+		b.ClusterPair, err = framework.Attach(ctx, name, o.Progress)
 	} else {
-		b.ClusterPair, err = framework.Start(ctx, framework.Options{
-			Nodes: nodes, InCluster: true, Tunnel: true, Storage: true, Policies: true, Progress: progress, Release: release,
-		})
+		b.ClusterPair, err = framework.Start(ctx, o)
 	}
 	if err != nil {
 		return nil, err

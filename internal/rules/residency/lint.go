@@ -33,10 +33,10 @@ func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
 		return nil
 	}
 	disable := v1alpha1.LabelOffload + "=" + v1alpha1.OffloadDisabled
-	knownLabels, knownAnnotations := []string{v1alpha1.LabelOffload, v1alpha1.LabelBench}, []string(nil)
+	knownLabels, knownAnnotations := []string{v1alpha1.LabelOffload, v1alpha1.LabelBench, v1alpha1.LabelHandover, v1alpha1.LabelHandoverLink}, []string(nil)
 	effect, usage := "it stays at home", "to keep it at home, use the label "+disable
 	if kind == Namespace {
-		knownLabels, knownAnnotations = append(knownLabels, v1alpha1.LabelIngressController), []string{Annotation}
+		knownLabels, knownAnnotations = append(knownLabels, v1alpha1.LabelIngressController), []string{Annotation, v1alpha1.AnnotationHandover}
 		effect, usage = "nothing new goes to any peer", "restrictions are the label "+v1alpha1.LabelOffload+" and the annotation "+Annotation
 	}
 	if IsMistyped(o) {

@@ -23,6 +23,9 @@ func (c *Controller) announceNetworks(p *v1alpha1.Peering, result *Result, statu
 	for _, cidr := range cidrs {
 		local.Networks = append(local.Networks, cidr.String())
 	}
+	if p.Spec.Services != nil && len(cidrs) > 0 {
+		local.NetworkNamespaces = p.Spec.Services.NetworkNamespaces
+	}
 	status.ExcludedCIDRs = network.OverlappingCIDRs(own, cidrs...)
 
 	zones, zoneErrs := network.HomeZones(borrow.DNSZones, c.cfg.Network.DNS.Domain, clusterset.Domain)

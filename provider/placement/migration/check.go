@@ -72,6 +72,8 @@ type Verdict struct {
 	Workloads []Plan // sorted by kind and name
 	// Refusals prevent the Migration from starting, and Warnings do not. Each message tells the user what to do.
 	Refusals, Warnings []string
+	// Causes names the check behind each of Refusals, in a few words.
+	Causes []string
 	// Expendable is true if volumes move to a peer whose cluster autoscaler would delete the nodes of their pods.
 	Expendable bool
 	// LeftBehind lists, sorted, the running pods that a Migration of the whole namespace does not move, each with its
@@ -98,7 +100,8 @@ type Plan struct {
 func Check(in Input) Verdict {
 	c := newChecker(in)
 	for _, rule := range rules() {
-		rule(c)
+		c.cause = rule.cause
+		rule.check(c)
 	}
 	for i := range c.workloads {
 		c.verdict.Workloads = append(c.verdict.Workloads, c.plan(&c.workloads[i]))
@@ -126,12 +129,13 @@ type checker struct {
 	nodes     []*corev1.Node    // the destination's nodes, sorted by name
 	all       []workloadInfo    // of the namespace
 	workloads []workloadInfo    // the selected ones
+	cause     string            // of the running check
 	verdict   Verdict
 }
 
 // newChecker returns a checker with the workloads selected.
 func newChecker(in Input) *checker {
-	c := &checker{in: in, to: placeOf(in.Spec.To)}
+	c := &checker{in: in, to: placeOf(in.Spec.To), cause: "workloads"}
 	c.verdict.To = c.to
 	c.peers, c.nodes = nodesOf(in.Nodes, c.to)
 	c.all = c.allWorkloads()
@@ -356,6 +360,7 @@ func Count(replicas, share int32) int32 {
 
 func (c *checker) refuse(format string, args ...any) {
 	c.verdict.Refusals = append(c.verdict.Refusals, fmt.Sprintf(format, args...))
+	c.verdict.Causes = append(c.verdict.Causes, c.cause)
 }
 
 func (c *checker) warn(format string, args ...any) {

@@ -16,33 +16,39 @@ import (
 	"github.com/spillway-dev/spillway/provider/placement"
 )
 
-// rules returns the checks in the order in which they run. Each adds its refusals and warnings to the verdict.
-func rules() []func(*checker) {
-	return []func(*checker){
-		(*checker).checkSteps,
-		(*checker).checkDestination,
-		(*checker).checkNamespace,
-		(*checker).checkResidency,
-		(*checker).checkGate,
-		perWorkload((*checker).checkPolicy),
-		perWorkload((*checker).checkVolumes),
-		(*checker).checkTransfers,
-		perWorkload((*checker).checkPDBs),
-		perWorkload((*checker).checkQuotas),
-		perWorkload((*checker).checkFit),
-		perWorkload((*checker).checkOnePerNode),
-		(*checker).checkCapacity,
-		perWorkload((*checker).checkDisruption),
-		perWorkload((*checker).checkTopologySpread),
-		perWorkload((*checker).checkImages),
-		perWorkload((*checker).checkServiceReferences),
-		perWorkload((*checker).checkPortability),
-		perWorkload((*checker).checkHostIP),
-		perWorkload((*checker).checkLocalTraffic),
-		(*checker).checkReachability,
-		perWorkload((*checker).checkOtherMigrations),
-		(*checker).checkAlreadyMoved,
-		(*checker).checkLeftBehind,
+// rule is a check that adds its refusals and warnings to the verdict.
+type rule struct {
+	cause string // for Verdict.Causes
+	check func(*checker)
+}
+
+// rules returns the checks in the order in which they run.
+func rules() []rule {
+	return []rule{
+		{"steps", (*checker).checkSteps},
+		{"peer not available", (*checker).checkDestination},
+		{"closed namespace", (*checker).checkNamespace},
+		{"data residency", (*checker).checkResidency},
+		{"gate", (*checker).checkGate},
+		{"OffloadPolicy", perWorkload((*checker).checkPolicy)},
+		{"volumes that cannot follow", perWorkload((*checker).checkVolumes)},
+		{"volume transfer", (*checker).checkTransfers},
+		{"PodDisruptionBudget", perWorkload((*checker).checkPDBs)},
+		{"ResourceQuota", perWorkload((*checker).checkQuotas)},
+		{"pod does not fit the peer", perWorkload((*checker).checkFit)},
+		{"one pod per node", perWorkload((*checker).checkOnePerNode)},
+		{"capacity", (*checker).checkCapacity},
+		{"disruption", perWorkload((*checker).checkDisruption)},
+		{"topology spread", perWorkload((*checker).checkTopologySpread)},
+		{"images", perWorkload((*checker).checkImages)},
+		{"hidden Services", perWorkload((*checker).checkServiceReferences)},
+		{"portability", perWorkload((*checker).checkPortability)},
+		{"host IP", perWorkload((*checker).checkHostIP)},
+		{"node-local traffic", perWorkload((*checker).checkLocalTraffic)},
+		{"load balancer or network policy", (*checker).checkReachability},
+		{"other Migration", perWorkload((*checker).checkOtherMigrations)},
+		{"already moved", (*checker).checkAlreadyMoved},
+		{"other pods", (*checker).checkLeftBehind},
 	}
 }
 
@@ -96,6 +102,9 @@ func (c *checker) schedulableNodes() []*corev1.Node {
 }
 
 func (c *checker) checkNamespace() {
+	if peer := c.in.Namespace.Annotations[v1alpha1.AnnotationHandover]; peer != "" {
+		c.refuse("namespace %s is being handed over to %s: run spillway handover finish or rollback first", c.in.Namespace.Name, peer)
+	}
 	value := c.in.Namespace.Labels[v1alpha1.LabelOffload]
 	if c.to != placement.Home && (value == v1alpha1.OffloadDisabled || value == v1alpha1.OffloadServices) {
 		c.refuse("namespace %s is closed for offloading by its label %s=%s: kubectl label namespace %s %s- opens it", c.in.Namespace.Name,

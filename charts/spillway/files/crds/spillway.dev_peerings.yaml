@@ -500,6 +500,17 @@ spec:
                     minItems: 1
                     type: array
                     x-kubernetes-list-type: atomic
+                  networkNamespaces:
+                    description: |-
+                      networkNamespaces lists namespaces of the provider whose pods may use the consumer's borrow.networks, as twins do.
+                      Both Peerings must list a namespace. spillway handover adds those that it hands over.
+                    items:
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
                 - namespaces
                 type: object
@@ -1075,6 +1086,15 @@ spec:
                           - range
                           type: object
                         maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      networkNamespaces:
+                        description: networkNamespaces is the advertiser's services.networkNamespaces,
+                          if it has networks.
+                        items:
+                          maxLength: 63
+                          type: string
+                        maxItems: 256
                         type: array
                         x-kubernetes-list-type: atomic
                       networks:
@@ -2187,6 +2207,15 @@ spec:
                           - range
                           type: object
                         maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      networkNamespaces:
+                        description: networkNamespaces is the advertiser's services.networkNamespaces,
+                          if it has networks.
+                        items:
+                          maxLength: 63
+                          type: string
+                        maxItems: 256
                         type: array
                         x-kubernetes-list-type: atomic
                       networks:

@@ -74,6 +74,10 @@ func (r *operationRunner) run(ctx context.Context, op operation) (err error) {
 	if err := op.precondition(r.home.Flags, r.migration); err != nil {
 		return err
 	}
+	if ns, _ := r.home.Read(ctx).Namespace(r.migration.Namespace); ns != nil && ns.Annotations[v1alpha1.AnnotationHandover] != "" {
+		return console.Problemf("Run spillway handover rollback first.", "namespace %s is being handed over to %s",
+			ns.Name, ns.Annotations[v1alpha1.AnnotationHandover])
+	}
 	if err := cluster.RequireControllerIfVisible(ctx, r.home); err != nil {
 		return err
 	}

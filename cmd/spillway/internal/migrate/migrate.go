@@ -116,7 +116,7 @@ The Migration object stays when everything has moved, so that new pods go to the
 	opts.addFlags(flags)
 	opts.gates.addFlags(flags)
 	cluster.AddFlags(flags, &opts.local, nil)
-	cmd.AddCommand(statusCommand(term), listCommand(term), pauseCommand(term), resumeCommand(term), rollbackCommand(term),
+	cmd.AddCommand(planCommand(term), statusCommand(term), listCommand(term), pauseCommand(term), resumeCommand(term), rollbackCommand(term),
 		releaseCommand(term), rehearse.Command(term))
 	return cmd
 }

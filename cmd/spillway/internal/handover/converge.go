@@ -1,0 +1,180 @@
+package handover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/client-go/tools/leaderelection"
+	"k8s.io/client-go/tools/leaderelection/resourcelock"
+	"k8s.io/klog/v2"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/internal/handover"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+const (
+	pollInterval  = 500 * time.Millisecond
+	leaseDuration = 15 * time.Second
+)
+
+// exclusively calls do while it holds the namespace's Lease. The Lease of a command that was killed expires first.
+func (r *run) exclusively(ctx context.Context, do func(context.Context) error) error {
+	host, _ := os.Hostname() // only for the message
+	lock := &resourcelock.LeaseLock{Client: r.home.Kube.CoordinationV1(),
+		LeaseMeta:  metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: handover.RecordName(r.namespace)},
+		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "-" + rand.String(5)}}
+	leading, ended := make(chan context.Context, 1), make(chan struct{})
+	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
+		Lock: lock, LeaseDuration: leaseDuration, RenewDeadline: leaseDuration * 2 / 3, RetryPeriod: time.Second,
+		Callbacks: leaderelection.LeaderCallbacks{OnStartedLeading: func(ctx context.Context) { leading <- ctx }, OnStoppedLeading: func() {}},
+	})
+	if err != nil {
+		return err
+	}
+	electing, stop := context.WithCancel(klog.NewContext(ctx, klog.Logger{}))
+	go func() { elector.Run(electing); close(ended) }()
+	defer func() { stop(); <-ended }()
+	r.steps.Current("no other command is running")
+	select {
+	case <-ended:
+		return console.Problemf("", "interrupted")
+	case <-time.After(leaseDuration + 5*time.Second):
+		if holder := elector.GetLeader(); holder != "" {
+			return console.Problemf("Wait until it ends.", "another handover command is running for namespace %s, on %s", r.namespace, holder)
+		}
+		return console.Problemf("Check your permissions for Leases.", "cannot acquire the Lease %s in %s", lock.Describe(), r.home.Title())
+	case held := <-leading:
+		if err = do(held); held.Err() != nil && ctx.Err() == nil {
+			return console.Problemf("", "lost the Lease %s: %s did not answer", lock.Describe(), r.home.Title())
+		}
+	}
+	stop()
+	<-ended
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cluster.RequestTimeout)
+	defer cancel()
+	_ = lock.Client.Leases(v1alpha1.SystemNamespace).Delete(ctx, lock.LeaseMeta.Name, metav1.DeleteOptions{}) // or it expires
+	return err
+}
+
+// errDown is a timeout while a pod runs in neither cluster.
+var errDown = errors.New("a pod is down")
+
+func (r *run) converge(ctx context.Context) error {
+	err := r.reach(ctx, r.goal)
+	var p *console.Problem
+	if !errors.Is(err, errDown) || !errors.As(err, &p) {
+		return err
+	}
+	r.steps.Headline("%s Rolling back.", console.Sentence(p.Message))
+	if err := r.reach(ctx, handover.Rollback); err != nil {
+		return err
+	}
+	r.rolledBack = true
+	return console.Problemf("Fix the cause, or raise --timeout, and start again.", "%s, so the handover was rolled back", p.Message)
+}
+
+// reach applies steps until the goal is reached. It retries after errors, until no write has succeeded for the timeout.
+func (r *run) reach(ctx context.Context, goal handover.Goal) error {
+	stages := stages{steps: r.steps, done: map[string]bool{}}
+	for stale, deadline := true, time.Now().Add(r.timeout); ; {
+		var step handover.Step
+		var err error
+		if stale {
+			err = r.read(ctx)
+		}
+		if stale = true; err == nil {
+			step = handover.Plan(r.facts, cmp.Or(r.record, r.checked), goal)
+			if step.Action == handover.Stop {
+				return stages.fail(problem(step))
+			}
+			if stages.enter(step); step.Action == handover.Done {
+				return nil
+			}
+		}
+		if err == nil && step.Action != handover.Wait {
+			if err = r.write(ctx, step); err == nil {
+				// No decision depends on reading after a creation, and there may be thousands of those.
+				stale, deadline = step.Action != handover.Create || r.record == nil, time.Now().Add(r.timeout)
+				continue
+			}
+		}
+		switch {
+		case ctx.Err() != nil:
+			return stages.fail(console.Problemf("A pod that was stopped stays down until then, or until "+r.command(handover.Rollback)+".",
+				"interrupted: repeat the command to continue"))
+		case apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || apierrors.IsUnauthorized(err):
+			return stages.fail(err)
+		case time.Now().After(deadline):
+			return stages.fail(cmp.Or(err, r.timeoutError(step, goal)))
+		case err == nil:
+			r.steps.Progress("waiting for %s", step.Message)
+		case !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err):
+			r.steps.Progress("retrying: %s", err)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+func (r *run) timeoutError(step handover.Step, goal handover.Goal) error {
+	p := console.Problemf("", "waited %s for %s", r.timeout, step.Message)
+	if goal == handover.Start {
+		p.Action = fmt.Sprintf("To go back: %s.", r.command(handover.Rollback))
+	}
+	if step.Down {
+		p.Cause = errDown
+	}
+	return p
+}
+
+func (r *run) write(ctx context.Context, step handover.Step) error {
+	c, objects := r.home, r.facts.Home.Objects
+	if step.Side == handover.Cloud {
+		c, objects = r.cloud, r.facts.Cloud.Objects
+	}
+	r.steps.Progress("%s %s in %s", step.Action, handover.NameOf(step.Object), c.Context)
+	created, err := apply(ctx, c, step, false)
+	if err != nil {
+		return err
+	}
+	if r.steps.Changed = true; created != nil {
+		objects.Add(created)
+	}
+	return nil
+}
+
+// stages prints each stage once, when the handover has left it.
+type stages struct {
+	steps   *console.Steps
+	current string
+	done    map[string]bool
+}
+
+func (s *stages) enter(step handover.Step) {
+	if step.Stage == s.current || s.done[step.Stage] {
+		return
+	}
+	if s.current != "" {
+		s.steps.OK(s.current, "")
+		s.done[s.current] = true
+	}
+	s.current = step.Stage
+}
+
+func (s *stages) fail(err error) error {
+	if s.current != "" {
+		s.steps.Failed(s.current)
+	}
+	return err
+}

@@ -1,0 +1,93 @@
+package migrate
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/spillway-dev/spillway/cmd/spillway/console"
+)
+
+// maxBlocked limits the items of each cause in the table. JSON and Markdown have all.
+const maxBlocked = 5
+
+func (s size) cpu() string { return resource.NewMilliQuantity(s.MilliCPU, resource.DecimalSI).String() }
+
+func (s size) String() string {
+	return fmt.Sprintf("%s, %s CPU and %s of memory", console.Plural(int(s.Pods), "pod"), s.cpu(), console.ByteCount(s.MemoryBytes))
+}
+
+func (p *migrationPlan) rows() [][]string {
+	rows := [][]string{{"WAVE", "NAMESPACE", "MIGRATE", "HAND OVER", "PODS", "CPU", "MEMORY", "DATA", "CALLS"}}
+	for _, ns := range p.Namespaces {
+		var sum size
+		migrate, handOver := 0, 0
+		for _, w := range ns.Workloads {
+			if sum.add(w.size); w.CanMigrate {
+				migrate++
+			}
+			if w.CanHandOver {
+				handOver++
+			}
+		}
+		rows = append(rows, []string{fmt.Sprint(ns.Wave), ns.Name, fmt.Sprintf("%d/%d", migrate, len(ns.Workloads)),
+			fmt.Sprintf("%d/%d", handOver, len(ns.Workloads)), fmt.Sprint(sum.Pods), sum.cpu(), console.ByteCount(sum.MemoryBytes),
+			console.ByteCount(sum.DataBytes), console.OrDash(console.JoinNames(ns.Calls, 5))})
+	}
+	return rows
+}
+
+func (p *migrationPlan) print(out io.Writer, markdown bool) error {
+	w, heading, escape := &bytes.Buffer{}, "", func(text string) string { return text }
+	if markdown {
+		heading, escape = "## ", escapeMarkdown
+		fmt.Fprintf(w, "# Migration plan for %s\n\n", p.To)
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	for i, row := range p.rows() {
+		if !markdown {
+			fmt.Fprintln(table, strings.Join(row, "\t"))
+		} else if fmt.Fprintf(w, "| %s |\n", strings.Join(row, " | ")); i == 0 {
+			fmt.Fprintf(w, "|%s\n", strings.Repeat("---|", len(row)))
+		}
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	fmt.Fprintf(w, "\nCan migrate: %s, with %s in PVCs. %s offers %s.\n", p.Movable, console.ByteCount(p.Movable.DataBytes), p.To, p.Allocatable)
+	if p.Blocked != (size{}) {
+		fmt.Fprintf(w, "Cannot migrate yet: %s, with %s in PVCs.\n", p.Blocked, console.ByteCount(p.Blocked.DataBytes))
+	}
+	fmt.Fprintln(w, p.Note)
+	for _, b := range p.Blockers {
+		fmt.Fprintf(w, "\n%sStops %s: %s (%d)\n", heading, b.Stops, b.Cause, len(b.Items))
+		if markdown {
+			fmt.Fprintln(w)
+		}
+		for i, item := range b.Items {
+			if i == maxBlocked && !markdown {
+				fmt.Fprintf(w, "- and %d more; -o markdown lists all\n", len(b.Items)-i)
+				break
+			}
+			fmt.Fprintf(w, "- %s: %s\n", strings.TrimSpace(item.Namespace+" "+item.Subject), escape(item.Message))
+		}
+	}
+	_, err := out.Write(w.Bytes())
+	return err
+}
+
+// escapeMarkdown keeps a message, which can quote users' annotations, on one line and free of markup.
+func escapeMarkdown(text string) string {
+	var b strings.Builder
+	for _, r := range strings.Join(strings.Fields(text), " ") {
+		if strings.ContainsRune("\\`*_[]<>|&~!$", r) {
+			b.WriteByte('\\')
+		}
+		b.WriteRune(r)
+	}
+	return b.String()
+}

@@ -1,0 +1,9 @@
+// Package handover tests a migration to its end on real nodes: Spillway in pods, the tunnel between overlapping CIDRs,
+// enforced NetworkPolicies, and the spillway command. Requests and a PostgreSQL writer run throughout.
+//
+// The package contains only tests. They require root, `make prerequisites` and helm.
+//
+//	go test -v -timeout 30m ./e2e/handover
+//
+//suite:needs cores=1.7 memory=5GiB takes=9m
+package handover

@@ -1,0 +1,288 @@
+package handover
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
+
+	"github.com/spillway-dev/spillway/peering/clusterset"
+	"github.com/spillway-dev/spillway/peering/policy"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+func exportKind() Object { return &mcs.ServiceExport{} }
+
+// tick lets a second pass, in which some of the controllers act. It checks the invariants.
+func (w *world) tick() {
+	w.now = w.now.Add(time.Second)
+	for _, side := range []Side{Home, Cloud} {
+		for _, controller := range []func(Side){w.syncWorkloads, w.syncEndpoints, w.syncExchange} {
+			if w.rand.IntN(3) > 0 {
+				controller(side)
+			}
+		}
+		w.syncCronJob(side)
+	}
+	for _, controller := range []func(){w.reflect, w.syncVolumes, w.runPods} {
+		if w.rand.IntN(3) > 0 {
+			controller()
+		}
+	}
+	running := map[string]string{}
+	for _, pod := range List[corev1.Pod](w.cloud, "") {
+		key := pod.Labels["app"]
+		if key == "db" {
+			key = pod.Name
+		}
+		if pod.Status.Phase == corev1.PodRunning && key != "web" && key != "api" {
+			if other := running[key]; other != "" && other != pod.Namespace {
+				w.Fatalf("%s runs in both %s and %s", key, other, pod.Namespace)
+			}
+			running[key] = pod.Namespace
+		}
+	}
+	if w.home.get(&corev1.ConfigMap{}, v1alpha1.SystemNamespace, RecordName(shop)) != nil && !w.disturbed && !w.tunnelDown {
+		if n := clusterset.CountReady(slices.DeleteFunc(List[discoveryv1.EndpointSlice](w.home, shop), func(s *discoveryv1.EndpointSlice) bool {
+			return s.Labels[discoveryv1.LabelServiceName] != "web"
+		})); n < 2 {
+			w.Fatalf("callers at home have %d ready endpoints of web", n)
+		}
+	}
+}
+
+func (w *world) syncWorkloads(side Side) {
+	objects, wanted := w.objects(side), map[string]bool{}
+	for _, o := range objects.list("", &appsv1.StatefulSet{}, &appsv1.Deployment{}) {
+		var count, ready int32
+		for n, end := ordinalsOf(o); n < end; n++ {
+			pod := w.newPod(side, o, n)
+			if pod == nil {
+				continue
+			}
+			wanted[pod.Namespace+"/"+pod.Name] = true
+			if have := objects.Find(pod); have == nil {
+				w.put(side, pod)
+			} else if count++; isReady(have.(*corev1.Pod)) {
+				ready++
+			}
+		}
+		status := [3]int32{int32(o.GetGeneration()), count, ready}
+		if w.statuses[o.GetUID()] == status {
+			continue
+		}
+		w.statuses[o.GetUID()] = status
+		edit(w, side, o, func(o Object) {
+			switch o := o.(type) {
+			case *appsv1.StatefulSet:
+				o.Status = appsv1.StatefulSetStatus{ObservedGeneration: o.Generation, Replicas: count, UpdatedReplicas: count, ReadyReplicas: ready}
+			case *appsv1.Deployment:
+				o.Status = appsv1.DeploymentStatus{ObservedGeneration: o.Generation, Replicas: count, UpdatedReplicas: count, ReadyReplicas: ready}
+			}
+		})
+	}
+	for _, pod := range List[corev1.Pod](objects, "") {
+		name, owned := policy.WorkloadOf(pod)
+		if !owned || wanted[pod.Namespace+"/"+pod.Name] {
+			continue
+		}
+		w.delete(side, pod)
+		set, pvc := Get[appsv1.StatefulSet](objects, shop, name.Name), objects.get(&corev1.PersistentVolumeClaim{}, shop, "data-"+pod.Name)
+		if set != nil && pvc != nil && set.Spec.PersistentVolumeClaimRetentionPolicy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType {
+			objects.Remove(pvc)
+		}
+	}
+}
+
+// newPod returns a pod of a workload, and creates its PVC. It returns nil if a quota forbids that.
+func (w *world) newPod(side Side, o Object, n int32) *corev1.Pod {
+	t := TemplateOf(o).DeepCopy()
+	pod := &corev1.Pod{ObjectMeta: t.ObjectMeta, Spec: t.Spec}
+	pod.Namespace, pod.Name = o.GetNamespace(), fmt.Sprintf("%s-%d", o.GetName(), n)
+	owner := metav1.OwnerReference{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: o.GetName() + "-abc", Controller: new(true)}
+	pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey] = "abc"
+	if _, ok := o.(*appsv1.StatefulSet); ok {
+		owner.Kind, owner.Name, pod.Spec.Volumes = "StatefulSet", o.GetName(), template("", "data-"+pod.Name).Spec.Volumes
+		if pvc := (&corev1.PersistentVolumeClaim{ObjectMeta: named(shop, "data-"+pod.Name)}); w.objects(side).Find(pvc) == nil {
+			if side == Home || len(List[corev1.ResourceQuota](w.cloud, shop)) > 0 {
+				return nil
+			}
+			pvc.Spec.VolumeName = "empty-" + pod.Name
+			w.put(Cloud, pvc)
+			w.provision(pvc)
+		}
+	}
+	pod.OwnerReferences = []metav1.OwnerReference{owner}
+	return pod
+}
+
+// reflect runs all pods of home as twins, and deletes the twins of deleted PVCs.
+func (w *world) reflect() {
+	for _, pod := range List[corev1.Pod](w.home, "") {
+		switch twin := Get[corev1.Pod](w.cloud, pod.Namespace+"-1234", pod.Name); {
+		case pod.DeletionTimestamp != nil && twin == nil:
+			w.home.Remove(pod)
+		case pod.DeletionTimestamp != nil:
+			w.delete(Cloud, twin)
+		case twin == nil:
+			twin = &corev1.Pod{ObjectMeta: labelled(pod.Namespace+"-1234", pod.Name, pod.Labels["app"])}
+			for _, name := range translate.Claims(&pod.Spec) {
+				twin.Spec.Volumes = template("", "transfer-"+name).Spec.Volumes
+			}
+			w.put(Cloud, twin)
+		case pod.Status.Phase != twin.Status.Phase:
+			edit(w, Home, pod, func(o *corev1.Pod) { o.Status = twin.Status })
+		}
+	}
+	for _, pv := range List[corev1.PersistentVolume](w.home, "") {
+		if w.home.get(&corev1.PersistentVolumeClaim{}, shop, pv.Spec.ClaimRef.Name) == nil &&
+			pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+			w.home.Remove(pv)
+			w.cloud.Remove(&corev1.PersistentVolumeClaim{ObjectMeta: named(tenant, pv.Annotations[v1alpha1.AnnotationTwinName])})
+		}
+	}
+}
+
+func (w *world) syncVolumes() {
+	for _, pvc := range List[corev1.PersistentVolumeClaim](w.cloud, "") {
+		phase := pvc.Status.Phase
+		if pv := Get[corev1.PersistentVolume](w.cloud, "", pvc.Spec.VolumeName); pv != nil && pv.Spec.ClaimRef.UID == pvc.UID {
+			phase = corev1.ClaimBound
+		} else if phase == corev1.ClaimBound && w.rand.IntN(5) == 0 { // at the next resync
+			phase = corev1.ClaimLost
+		}
+		if phase != pvc.Status.Phase {
+			edit(w, Cloud, pvc, func(o *corev1.PersistentVolumeClaim) { o.Status.Phase = phase })
+		}
+	}
+	for _, pv := range List[corev1.PersistentVolume](w.cloud, "") {
+		ref := pv.Spec.ClaimRef
+		if pvc := Get[corev1.PersistentVolumeClaim](w.cloud, ref.Namespace, ref.Name); ref.UID != "" && (pvc == nil || pvc.UID != ref.UID) &&
+			pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && w.data[pv.Name] {
+			w.Fatalf("the data of %s is destroyed", pv.Name)
+		}
+	}
+}
+
+// runPods is the scheduler and the kubelet of the cloud.
+func (w *world) runPods() {
+	for _, pod := range List[corev1.Pod](w.cloud, "") {
+		key, isTwin := pod.Namespace+"/"+pod.Name, strings.HasSuffix(pod.Namespace, "-1234")
+		var pv *corev1.PersistentVolume
+		bound, mountable := true, true
+		for _, name := range translate.Claims(&pod.Spec) {
+			pvc := Get[corev1.PersistentVolumeClaim](w.cloud, pod.Namespace, name)
+			if bound, mountable = pvc != nil && pvc.Status.Phase == corev1.ClaimBound, false; bound {
+				pv = Get[corev1.PersistentVolume](w.cloud, "", pvc.Spec.VolumeName)
+				mountable = pv.Spec.ClaimRef.UID == pvc.UID
+			}
+		}
+		switch {
+		case w.rand.IntN(2) == 0 || pod.DeletionTimestamp != nil && isTwin && w.twinsNeverStop:
+		case pod.DeletionTimestamp != nil:
+			w.cloud.Remove(pod)
+			for volume, user := range w.mounts {
+				if user == key {
+					delete(w.mounts, volume)
+				}
+			}
+		case pod.Spec.NodeName == "" && bound:
+			edit(w, Cloud, pod, func(o *corev1.Pod) { o.Spec.NodeName = "node" })
+		case pod.Spec.NodeName != "" && mountable && pod.Status.Phase == "":
+			if pv != nil {
+				if other := w.mounts[pv.Name]; other != "" || !w.data[pv.Name] && w.record(shop).Phase == Starting {
+					w.Fatalf("%s mounts %s, which is empty or mounted by %q", key, pv.Name, other)
+				}
+				w.mounts[pv.Name] = key
+			}
+			edit(w, Cloud, pod, func(o *corev1.Pod) {
+				if o.Status.Phase = corev1.PodRunning; isTwin || !w.nativeNeverReady {
+					o.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(w.now)}}
+				}
+			})
+		}
+	}
+}
+
+func (w *world) syncEndpoints(side Side) {
+	for _, s := range List[corev1.Service](w.objects(side), "") {
+		slice := &discoveryv1.EndpointSlice{ObjectMeta: named(s.Namespace, s.Name), Ports: make([]discoveryv1.EndpointPort, 1)}
+		slice.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name}
+		for _, pod := range List[corev1.Pod](w.objects(side), s.Namespace) {
+			if selects(s, pod.Labels) && isReady(pod) {
+				slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{})
+			}
+		}
+		w.put(side, slice)
+	}
+}
+
+func (w *world) syncExchange(side Side) {
+	other, peering := w.objects(map[Side]Side{Home: Cloud, Cloud: Home}[side]), List[v1alpha1.Peering](w.objects(side), "")[0]
+	if status := map[bool]metav1.ConditionStatus{true: metav1.ConditionFalse, false: metav1.ConditionTrue}[w.tunnelDown]; !meta.IsStatusConditionPresentAndEqual(
+		peering.Status.Conditions, v1alpha1.ConditionTunnelUp, status) {
+		edit(w, side, peering, func(o *v1alpha1.Peering) {
+			o.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionTunnelUp, Status: status}, {Type: v1alpha1.ConditionServicesExchanged, Status: status}}
+		})
+	}
+	for _, s := range List[corev1.Service](w.objects(side), "") {
+		slice := &discoveryv1.EndpointSlice{ObjectMeta: named(s.Namespace, "joined-"+s.Name)}
+		slice.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name, v1alpha1.LabelExchange: v1alpha1.ExchangeJoined}
+		if from := Get[discoveryv1.EndpointSlice](other, s.Namespace, s.Name); from != nil && other.get(exportKind(), s.Namespace, s.Name) != nil &&
+			!w.tunnelDown && peering.Spec.Services != nil && slices.Contains(peering.Spec.Services.Namespaces, s.Namespace) {
+			if w.put(side, &mcs.ServiceImport{ObjectMeta: named(s.Namespace, s.Name)}); s.Annotations[v1alpha1.AnnotationJoin] == v1alpha1.JoinAlways {
+				slice.Endpoints = from.Endpoints
+			}
+		}
+		w.put(side, slice)
+	}
+}
+
+type cachedCronJob struct {
+	*batchv1.CronJob
+	read time.Time
+}
+
+// syncCronJob runs the CronJob every minute, from a cache that is up to 5 s old.
+func (w *world) syncCronJob(side Side) {
+	for _, job := range List[batchv1.Job](w.objects(side), shop) {
+		if !isFinished(job) && w.rand.IntN(10) == 0 {
+			edit(w, side, job, func(o *batchv1.Job) {
+				o.Status.Conditions = []batchv1.JobCondition{{Type: batchv1.JobComplete, Status: corev1.ConditionTrue}}
+			})
+		}
+	}
+	live := Get[batchv1.CronJob](w.objects(side), shop, "report")
+	if w.now.Sub(w.cronJobs[side].read) >= 5*time.Second || live == nil {
+		w.cronJobs[side] = cachedCronJob{live, w.now}
+	}
+	cached, due := w.cronJobs[side].CronJob, w.now.Truncate(time.Minute)
+	if cached == nil || replicasOf(cached) == 0 {
+		return
+	}
+	last := &cached.CreationTimestamp
+	if cached.Status.LastScheduleTime != nil {
+		last = cached.Status.LastScheduleTime
+	}
+	job := &batchv1.Job{ObjectMeta: named(shop, fmt.Sprint("report-", due.Unix()/60))}
+	if !due.After(last.Time) || w.objects(side).Find(job) != nil {
+		return
+	}
+	job.OwnerReferences = []metav1.OwnerReference{{Kind: "CronJob", Name: "report", Controller: new(true)}}
+	w.put(side, job)
+	if w.runs[job.Name]++; w.runs[job.Name] > 1 && !w.disturbed {
+		w.Fatalf("%s runs twice", job.Name)
+	}
+	if cached.ResourceVersion == live.ResourceVersion { // or the update conflicts
+		edit(w, side, live, func(o *batchv1.CronJob) { o.Status.LastScheduleTime = &metav1.Time{Time: due} })
+	}
+}

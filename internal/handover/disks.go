@@ -1,0 +1,229 @@
+package handover
+
+import (
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/reflector/translate"
+)
+
+// fence is the claimRef of a disk that no pod can mount. Without a UID, the volume counts as reserved, not as released.
+func fence() *corev1.ObjectReference {
+	return &corev1.ObjectReference{APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: v1alpha1.SystemNamespace, Name: "handover-fence"}
+}
+
+// TenantNamespace returns the namespace of the cloud that has the twins of one of home, or "". cloud is its Peering.
+func TenantNamespace(cloud *v1alpha1.Peering, namespace string) string {
+	if cloud.Status.Tenant != nil {
+		for _, ns := range cloud.Status.Tenant.Namespaces {
+			if ns.Name == namespace {
+				return ns.RemoteName
+			}
+		}
+	}
+	return ""
+}
+
+func (p *planner) volume(d Disk) *corev1.PersistentVolume {
+	return Get[corev1.PersistentVolume](p.Cloud.Objects, "", d.Volume)
+}
+
+// claimName returns the PVC in the cloud through which the pods of one side mount a disk.
+func (p *planner) claimName(side Side, d Disk) (namespace, name string) {
+	if side == Home {
+		return d.TwinNamespace, d.Twin
+	}
+	return p.Namespace, d.PVC
+}
+
+func (p *planner) claim(side Side, d Disk) *corev1.PersistentVolumeClaim {
+	namespace, name := p.claimName(side, d)
+	return Get[corev1.PersistentVolumeClaim](p.Cloud.Objects, namespace, name)
+}
+
+func isClaimedBy(pv *corev1.PersistentVolume, namespace, name string) bool {
+	return pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Namespace == namespace && pv.Spec.ClaimRef.Name == name
+}
+
+func isFenced(pv *corev1.PersistentVolume) bool {
+	return isClaimedBy(pv, fence().Namespace, fence().Name)
+}
+
+// owns reports whether the pods of one side can mount a disk.
+func (p *planner) owns(side Side, d Disk) bool {
+	pv, pvc := p.volume(d), p.claim(side, d)
+	return pvc != nil && isClaimedBy(pv, pvc.Namespace, pvc.Name) && pv.Spec.ClaimRef.UID == pvc.UID
+}
+
+func (p *planner) setReclaimPolicy(d Disk, policy corev1.PersistentVolumeReclaimPolicy) *Step {
+	return patch(Cloud, p.volume(d), func(pv *corev1.PersistentVolume) { pv.Spec.PersistentVolumeReclaimPolicy = policy })
+}
+
+func retainPVCs() *appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy {
+	const retain = appsv1.RetainPersistentVolumeClaimRetentionPolicyType
+	return &appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy{WhenDeleted: retain, WhenScaled: retain}
+}
+
+// setRetention sets the PVC retention policy of a StatefulSet, if it had one that deletes PVCs.
+func (p *planner) setRetention(side Side, w Workload, policy *appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy) *Step {
+	set, _ := p.workload(side, w).(*appsv1.StatefulSet)
+	if w.Retention == nil {
+		return nil
+	}
+	return patch(side, set, func(o *appsv1.StatefulSet) { o.Spec.PersistentVolumeClaimRetentionPolicy = policy })
+}
+
+// reserveDisks makes sure that no deletion destroys data, and that no native pod starts on an empty disk.
+func (p *planner) reserveDisks() *Step {
+	return first(
+		func() *Step {
+			return each(p.record.Disks, func(d Disk) *Step { return p.setReclaimPolicy(d, corev1.PersistentVolumeReclaimRetain) })
+		},
+		func() *Step {
+			return each(p.record.Workloads, func(w Workload) *Step { return p.setRetention(Home, w, retainPVCs()) })
+		},
+		func() *Step { return each(p.record.Disks, p.reserve) })
+}
+
+func (p *planner) reserve(d Disk) *Step {
+	switch pvc := p.claim(Cloud, d); {
+	case p.volume(d) == nil:
+		return stop("Restore the object: the disk itself is retained.", "the PersistentVolume %s of PVC %s was deleted in the cloud", d.Volume, d.PVC)
+	case pvc == nil:
+		return create(Cloud, p.nativePVC(d))
+	case pvc.Spec.VolumeName != d.Volume:
+		return stop("Delete it, with the workloads that were applied to the cloud.",
+			"the PVC %s in the cloud was not created by the handover, and would not have the data", d.PVC)
+	}
+	return nil
+}
+
+// nativePVC returns a PVC that stays Pending until it is given the disk.
+func (p *planner) nativePVC(d Disk) *corev1.PersistentVolumeClaim {
+	pv := p.volume(d)
+	pvc := &corev1.PersistentVolumeClaim{ObjectMeta: named(p.Namespace, d.PVC), Spec: corev1.PersistentVolumeClaimSpec{
+		VolumeName: pv.Name, StorageClassName: &pv.Spec.StorageClassName, AccessModes: pv.Spec.AccessModes, VolumeMode: pv.Spec.VolumeMode,
+		VolumeAttributesClassName: pv.Spec.VolumeAttributesClassName, Resources: corev1.VolumeResourceRequirements{Requests: pv.Spec.Capacity},
+	}}
+	if home := Get[corev1.PersistentVolumeClaim](p.Home.Objects, p.Namespace, d.PVC); home != nil {
+		pvc.Labels, pvc.Annotations = userKeys(home.Labels), userKeys(home.Annotations)
+		// The manifests can be applied only if they agree in the immutable fields, and do not lower the request.
+		pvc.Spec.AccessModes = home.Spec.AccessModes
+		if home.Spec.Resources.Requests.Storage().Cmp(*pv.Spec.Capacity.Storage()) < 0 {
+			pvc.Spec.Resources = home.Spec.Resources
+		}
+	}
+	set(&pvc.Labels, v1alpha1.LabelHandover, copied)
+	return pvc
+}
+
+func (p *planner) quota() *corev1.ResourceQuota {
+	q := &corev1.ResourceQuota{ObjectMeta: named(p.Namespace, "spillway-handover")}
+	set(&q.Labels, v1alpha1.LabelHandover, copied)
+	q.Spec.Hard = corev1.ResourceList{corev1.ResourcePersistentVolumeClaims: *resource.NewQuantity(int64(len(p.record.Disks)), resource.DecimalSI)}
+	return q
+}
+
+// limitPVCs forbids other PVCs while a StatefulSet is split. Manifests that are applied too early would raise its replicas
+// above ordinals.start, and so start new ordinals on empty disks.
+func (p *planner) limitPVCs() *Step {
+	q := p.quota()
+	if p.Cloud.Find(q) != nil || !slices.ContainsFunc(p.record.Workloads, func(w Workload) bool {
+		native := p.workload(Cloud, w)
+		return w.Kind == v1alpha1.WorkloadStatefulSet && w.Replicas > 1 && (native == nil || p.isHeld(native))
+	}) || len(p.record.Disks) == 0 || slices.ContainsFunc(p.record.Workloads, p.hasEphemeralVolume) {
+		return nil
+	}
+	return create(Cloud, q)
+}
+
+func (p *planner) hasEphemeralVolume(w Workload) bool {
+	t := TemplateOf(p.workload(Home, w))
+	return t != nil && slices.ContainsFunc(t.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil })
+}
+
+func (p *planner) unlimitPVCs() *Step { return remove(Cloud, p.Cloud.Find(p.quota())) }
+
+// moveDisks passes the disks of a user, whose pods are stopped, to the other side.
+func (p *planner) moveDisks(user string) func() *Step {
+	return func() *Step {
+		return each(p.record.Disks, func(d Disk) *Step {
+			if d.User != user {
+				return nil
+			}
+			return p.moveDisk(d)
+		})
+	}
+}
+
+func (p *planner) moveDisk(d Disk) *Step {
+	pv, target := p.volume(d), p.claim(p.to, d)
+	namespace, name := p.claimName(p.from, d)
+	toNamespace, toName := p.claimName(p.to, d)
+	switch {
+	case p.owns(p.to, d) && target.Status.Phase == corev1.ClaimBound:
+		return nil
+	case p.owns(p.to, d):
+		// Without an update, the PVC is bound only at the controller's next resync.
+		if s := patch(Cloud, target, func(o *corev1.PersistentVolumeClaim) {
+			set(&o.Annotations, v1alpha1.AnnotationHandoverHold, pv.ResourceVersion)
+		}); s != nil {
+			return s
+		}
+		return p.down(wait("PVC %s/%s to be bound", toNamespace, toName))
+	case pv == nil || target == nil && p.to == Home:
+		return stop("Restore it, or finish the handover.", "the PersistentVolume %s or its PVC %s/%s was deleted in the cloud", d.Volume, toNamespace, toName)
+	case target == nil || target.Spec.VolumeName != d.Volume:
+		return p.reserve(d)
+	case pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain:
+		return p.setReclaimPolicy(d, corev1.PersistentVolumeReclaimRetain)
+	case !isFenced(pv) && !isClaimedBy(pv, namespace, name) && !isClaimedBy(pv, toNamespace, toName):
+		return stop("Find out who has changed its claimRef, and restore it.", "the PersistentVolume %s no longer belongs to PVC %s", d.Volume, d.PVC)
+	}
+	// A kubelet mounts a volume only if its claimRef names the pod's PVC. So after the fence, only pods that were bound to
+	// a node before it can have the disk, and Facts has all of those.
+	for _, pod := range List[corev1.Pod](p.Cloud.Objects, namespace) {
+		if pod.Spec.NodeName != "" && !podstatus.IsTerminal(pod) && slices.Contains(translate.Claims(&pod.Spec), name) {
+			return wait("pod %s/%s on node %s to release PVC %s", namespace, pod.Name, pod.Spec.NodeName, name)
+		}
+	}
+	if !isFenced(pv) {
+		return patch(Cloud, pv, func(o *corev1.PersistentVolume) { o.Spec.ClaimRef = fence() })
+	}
+	return bind(pv, target)
+}
+
+func bind(pv *corev1.PersistentVolume, pvc *corev1.PersistentVolumeClaim) *Step {
+	return patch(Cloud, pv, func(o *corev1.PersistentVolume) {
+		o.Spec.ClaimRef = fence()
+		o.Spec.ClaimRef.Namespace, o.Spec.ClaimRef.Name, o.Spec.ClaimRef.UID = pvc.Namespace, pvc.Name, pvc.UID
+	})
+}
+
+// unfence returns a fenced disk to its twin PVC. A handover that starts only fences disks that no native pod has had.
+func (p *planner) unfence(d Disk) *Step {
+	if pv, twin := p.volume(d), p.claim(Home, d); isFenced(pv) && twin != nil {
+		return bind(pv, twin)
+	}
+	return nil
+}
+
+// restorePolicies restores the retention and reclaim policies, once the disks belong to one side for good.
+func (p *planner) restorePolicies(side Side) func() *Step {
+	return func() *Step {
+		if s := each(p.record.Workloads, func(w Workload) *Step { return p.setRetention(side, w, w.Retention) }); s != nil {
+			return s
+		}
+		return each(p.record.Disks, func(d Disk) *Step {
+			if !p.owns(side, d) || side == Cloud && d.Retained {
+				return nil
+			}
+			return p.setReclaimPolicy(d, d.ReclaimPolicy)
+		})
+	}
+}

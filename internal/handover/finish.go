@@ -1,0 +1,139 @@
+package handover
+
+import (
+	"slices"
+
+	autoscalingv2 "k8s.io/api/autoscaling/v2"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
+
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/peering/v1alpha1"
+)
+
+// checkNative stops finish unless the cloud has all workloads and disks.
+func (p *planner) checkNative() *Step {
+	const remedy = "Run spillway handover rollback, and start again."
+	for _, w := range p.record.Workloads {
+		if p.workload(Cloud, w) == nil {
+			return stop(remedy, "%s was deleted in the cloud", w)
+		}
+		if !p.isStopped(p.workload(Home, w)) {
+			return stop("Pause what has replaced it. "+remedy, "%s runs at home again", w)
+		}
+	}
+	for _, d := range p.record.Disks {
+		if !p.owns(Cloud, d) {
+			return stop(remedy, "the PVC %s in the cloud no longer has the PersistentVolume %s", d.PVC, d.Volume)
+		}
+	}
+	return nil
+}
+
+func (p *planner) finish() *Step {
+	return first(
+		stage("the copies belong to their users", p.adoptCopies),
+		stage("the workloads are deleted at home", p.keepServicesOpen, p.deleteWorkloads, p.deleteExports),
+		stage("the PVCs are deleted at home", func() *Step { return each(p.record.Disks, p.deletePVC) }),
+		p.deleteMigrations, p.restorePolicies(Cloud), p.markNamespace(""), p.setPhase(Finished))
+}
+
+// adoptCopies gives the fields of the copies to their managers at home, so that server-side apply has no conflicts.
+func (p *planner) adoptCopies() *Step {
+	return each(p.Cloud.list(p.Namespace, CopiedKinds()...), func(o Object) *Step {
+		if !isCopy(o) {
+			return nil
+		}
+		entries := slices.Clone(o.GetManagedFields())
+		if home := p.Home.Find(o); home != nil {
+			for _, e := range home.GetManagedFields() {
+				if e.Subresource == "" && e.Manager != "kube-controller-manager" &&
+					!slices.ContainsFunc(o.GetManagedFields(), func(have metav1.ManagedFieldsEntry) bool { return have.Manager == e.Manager }) {
+					entries = append(entries, e)
+				}
+			}
+		}
+		if entries = slices.DeleteFunc(entries, func(e metav1.ManagedFieldsEntry) bool { return e.Manager == FieldManager }); len(entries) == 0 {
+			entries = []metav1.ManagedFieldsEntry{{}} // an empty list would leave them unchanged
+		}
+		return patch(Cloud, o, func(o Object) {
+			delete(o.GetLabels(), v1alpha1.LabelHandover)
+			delete(o.GetAnnotations(), v1alpha1.AnnotationHandoverHold)
+			o.SetManagedFields(entries)
+		})
+	})
+}
+
+// keepServicesOpen labels the namespace, so that twins of other namespaces keep its Services when its Migrations are gone.
+// A workload that stays keeps the namespace open by its own Migration or policy, which the label would override.
+func (p *planner) keepServicesOpen() *Step {
+	ns := Get[corev1.Namespace](p.Home.Objects, "", p.Namespace)
+	if ns == nil || ns.Labels[v1alpha1.LabelOffload] != "" || slices.ContainsFunc(List[v1alpha1.Migration](p.Home.Objects, p.Namespace), p.isNeeded) ||
+		len(p.record.Leave) > 0 && len(List[v1alpha1.OffloadPolicy](p.Home.Objects, p.Namespace)) > 0 ||
+		!slices.ContainsFunc(p.services(), func(s *corev1.Service) bool { return !p.Hidden(s.Name, s.Namespace) }) {
+		return nil
+	}
+	return patch(Home, ns, func(o *corev1.Namespace) { set(&o.Labels, v1alpha1.LabelOffload, v1alpha1.OffloadServices) })
+}
+
+// isNeeded reports whether a Migration places a workload that was left at home.
+func (p *planner) isNeeded(m *v1alpha1.Migration) bool {
+	return slices.ContainsFunc(m.Status.Workloads, func(w v1alpha1.MigratedWorkload) bool {
+		return slices.Contains(p.record.Leave, Workload{WorkloadName: w.WorkloadName}.String())
+	})
+}
+
+func (p *planner) deleteWorkloads() *Step {
+	return each(p.record.Workloads, func(w Workload) *Step {
+		for _, a := range List[autoscalingv2.HorizontalPodAutoscaler](p.Home.Objects, p.Namespace) {
+			if target := a.Spec.ScaleTargetRef; target.Kind == string(w.Kind) && target.Name == w.Name && a.DeletionTimestamp == nil {
+				return remove(Home, a)
+			}
+		}
+		return remove(Home, p.workload(Home, w))
+	})
+}
+
+// deleteExports withdraws the Services that have no pods at home any more.
+func (p *planner) deleteExports() *Step {
+	pods := List[corev1.Pod](p.Home.Objects, p.Namespace)
+	return each(p.services(), func(s *corev1.Service) *Step {
+		export := p.Home.get(&mcs.ServiceExport{}, s.Namespace, s.Name)
+		if !isNamesake(export) || len(s.Spec.Selector) == 0 || slices.ContainsFunc(pods, func(pod *corev1.Pod) bool {
+			return selects(s, pod.Labels) && !podstatus.IsTerminal(pod)
+		}) {
+			return nil
+		}
+		return remove(Home, export)
+	})
+}
+
+// deletePVC deletes a PVC at home, with its PersistentVolume and its twin. The disk is retained, and is not theirs.
+func (p *planner) deletePVC(d Disk) *Step {
+	pvc, pv := Get[corev1.PersistentVolumeClaim](p.Home.Objects, p.Namespace, d.PVC), Get[corev1.PersistentVolume](p.Home.Objects, "", d.HomeVolume)
+	if isClaimedBy(p.volume(d), d.TwinNamespace, d.Twin) {
+		return stop("Give it to the native PVC again.", "the PersistentVolume %s belongs to the twin of PVC %s", d.Volume, d.PVC)
+	}
+	if s := patch(Home, pv, func(o *corev1.PersistentVolume) {
+		o.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
+	}); s != nil {
+		return s
+	}
+	switch mine := pvc != nil && pvc.Spec.VolumeName == d.HomeVolume; {
+	case mine && pvc.DeletionTimestamp == nil:
+		return remove(Home, pvc)
+	case mine || pv != nil:
+		return wait("PVC %s and its PersistentVolume to be deleted at home", d.PVC)
+	}
+	return nil
+}
+
+func (p *planner) deleteMigrations() *Step {
+	return each(List[v1alpha1.Migration](p.Home.Objects, p.Namespace), func(m *v1alpha1.Migration) *Step {
+		if p.isNeeded(m) {
+			return nil
+		}
+		return remove(Home, m)
+	})
+}
