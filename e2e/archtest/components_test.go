@@ -121,7 +121,9 @@ func components() []component {
 		{"internal/transfer/scratchdata", nil, library},
 		{"internal/runtime/serverclock", nil, library},
 		{"internal/runtime/tracing", []string{"internal/runtime/metrics"}, library},
-		{"internal/transfer", []string{"internal/transfer/mover", "internal/rules/podstatus", "internal/rules/volumes", "peering/v1alpha1"},
+		{"internal/transfer", []string{
+			"internal/rules/podstatus", "internal/rules/volumes", "internal/transfer/mover", "internal/transfer/movers", "peering/v1alpha1",
+		},
 			"transfer is pure: it plans the next step of a VolumeTransfer"},
 		{"internal/transfer/controller", []string{
 			"internal/rules/residency", "internal/runtime/eviction", "internal/runtime/informer", "internal/runtime/metrics",
@@ -129,8 +131,8 @@ func components() []component {
 			"peering/v1alpha1",
 		}, "controller applies the steps of transfers and is given its clients for peers"},
 		{"internal/transfer/movers", []string{
-			"internal/transfer/mover", "internal/rules/nodepool", "internal/rules/podstatus", "peering/policy", "peering/v1alpha1",
-			"reflector/translate",
+			"internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/volumes", "internal/transfer/mover", "peering/policy",
+			"peering/v1alpha1", "reflector/translate",
 		}, "movers runs the Jobs of a transfer and does not decide its steps"},
 		{"internal/version", nil, library},
 		{"internal/rules/volumes", []string{"peering/v1alpha1", "reflector/translate"},

@@ -3,8 +3,11 @@
 package handover
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,12 +25,12 @@ const shopManifests = "../../docs/examples/shop.yaml"
 func TestHandover(t *testing.T) {
 	f := newFixture(t)
 	f.deploy()
-	checkHome, checkTwin := f.startLoad(home, "legacy", "http://erp"), f.startLoad(home, "billing", "http://api")
-	checkRows := f.startWriter()
+	checkHome, checkRows := f.startLoad(home, "legacy", "http://erp"), f.startWriter()
 
 	f.spillway("migrate plan --to "+cloud, "shop", "4/4", "and not traffic")
 	f.expectRefusal(handover("start", "shop"), "the data of persistentvolumeclaim/data-db-0 is not in", "Nothing was changed")
 	f.spillway("migrate deployment/web statefulset/db -n shop --name move --soak 1s --volumes --to " + cloud) // ring stays at home
+	checkTwin := f.startLoad(home, "billing", "http://api")
 	f.expectRefusal(handover("start", "shop"), "spillway migrate release")
 	f.spillway("migrate release move -n shop")
 	const getDisks = "get pv -o name"
@@ -55,11 +58,13 @@ func TestHandover(t *testing.T) {
 	checkNative, pods := f.startLoad(cloud, "default", "http://control:8080"), f.pods(cloud, "shop")
 	f.spillway(handover("finish", "shop"), "legacy/erp")
 	f.expectRefusal(handover("rollback", "shop"), "cannot be undone")
-	f.handOverRelease()
+	f.kubectl(cloud, "apply --server-side -f "+shopManifests)
 	f.kubectl(cloud, "apply -f "+shopManifests)
-	f.spillway("status", "Handed over to "+cloud+": blog, shop", "legacy/erp")
+	f.failToStartNatively()
 	checkHome()
 	checkTwin()
+	f.handOverRelease()
+	f.spillway("status", "Handed over to "+cloud+": blog, shop", "legacy/erp")
 	acknowledged := checkRows()
 
 	f.spillway("unpeer --dry-run "+cloud, "billing/api, legacy/erp")
@@ -170,14 +175,23 @@ func (f *fixture) expectNative() {
 }
 
 // handOverRelease hands over a Helm release with an HPA and a NetworkPolicy, which runs at home without a Migration.
+// The cloud's API server restarts meanwhile.
 func (f *fixture) handOverRelease() {
 	f.helm(home, "install blog testdata/chart --create-namespace --set title=first")
+	f.kubectl(home, "label namespace blog spillway.dev/offload=enabled")
 	refusal := f.expectRefusal(handover("start", "blog"), "networkpolicy/blog allows callers by label")
 	cidrs := strings.Join(regexp.MustCompile(`[\d.]+/\d+`).FindAllString(refusal, -1), ",")
 	f.helm(home, "upgrade blog testdata/chart --set title=second,cidrs={"+cidrs+"}")
+	restarted := make(chan error, 1)
+	go func() {
+		_, err := f.try(f.kubectlPath, "--context", cloud, "wait", "--for=create", "namespace/blog", "--timeout=4m")
+		restarted <- cmp.Or(err, f.Lab.Cluster(cloud).Restart(f.Context(), "kube-apiserver"))
+	}()
 	f.spillway(handover("start", "blog"))
-	f.eventually(home, "-n legacy exec probe -- /app get http://blog.blog", "blog-")
+	f.check(<-restarted)
+	f.eventually(home, "-n legacy exec writer -- /app get http://blog.blog", "blog-")
 	f.spillway(handover("finish", "blog"))
+	f.eventually(home, "-n billing exec api -- /app get http://blog.blog", "blog-")
 
 	pods := f.pods(cloud, "blog")
 	const getTitle = "-n blog get configmap/blog -o jsonpath={.data.title}"
@@ -189,4 +203,21 @@ func (f *fixture) handOverRelease() {
 	if after := f.pods(cloud, "blog"); after != pods {
 		f.Errorf("Helm has restarted pods:\nbefore: %s\nafter:  %s", pods, after)
 	}
+}
+
+// failToStartNatively gives manifests that the cloud rejects, and then some whose pod never becomes Ready.
+func (f *fixture) failToStartNatively() {
+	f.kubectl(home, "create namespace queue")
+	f.kubectl(home, "apply -f testdata/queue.yaml")
+	f.kubectl(home, "-n queue rollout status statefulset/queue --timeout 4m")
+	text, err := os.ReadFile("testdata/queue.yaml")
+	f.check(err)
+	with := func(old, replacement string) string {
+		file := filepath.Join(f.TempDir(), "queue.yaml")
+		f.check(os.WriteFile(file, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
+		return handover("start", "queue") + " --timeout 30s -f " + file
+	}
+	f.expectRefusal(with("containers:", "priorityClassName: gold\n      containers:"), "the cloud rejects statefulset/queue", "gold", "Nothing was changed")
+	f.expectRefusal(with("[serve]", "[serve], readinessProbe: {tcpSocket: {port: 1}}"), "queue-0 to be Ready in the cloud", "was rolled back")
+	f.kubectl(home, "-n queue wait --timeout 0 --for condition=Ready pod/queue-0")
 }

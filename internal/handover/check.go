@@ -135,11 +135,10 @@ func (c *checker) checkPeering(ns *corev1.Namespace) {
 		c.refuse(CausePeering, "", "Migrate it home, and peer without --same-namespaces.",
 			"the twins of namespace %s run in a tenant namespace of the same name, which cannot become an ordinary one", ns.Name)
 	}
-	const remedy = "Change the namespace's rule, or keep it at home."
 	if rule := residency.Check(ns, p); rule.Verdict != residency.Allowed {
-		c.refuse(CauseResidency, "", remedy, "%s", rule.Message)
+		c.refuse(CauseResidency, "", "Change the rule, or keep the namespace at home.", "%s", rule.Message)
 	} else if value := ns.Labels[v1alpha1.LabelOffload]; value == v1alpha1.OffloadDisabled || value == v1alpha1.OffloadServices {
-		c.refuse(CauseResidency, "", remedy, "namespace %s has the label %s=%s", ns.Name, v1alpha1.LabelOffload, value)
+		c.refuse(CauseResidency, "", "If it may leave, set the label to enabled.", "namespace %s has the label %s=%s", ns.Name, v1alpha1.LabelOffload, value)
 	}
 	if len(c.patches()) > 0 {
 		c.warn("the patches of the namespace's OffloadPolicies are not copied: put their changes into the manifests for -f")

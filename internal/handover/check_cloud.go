@@ -3,13 +3,13 @@ package handover
 import (
 	"slices"
 
+	"github.com/go-logr/logr"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	podresource "k8s.io/component-helpers/resource"
 	scheduling "k8s.io/component-helpers/scheduling/corev1"
-	"k8s.io/klog/v2"
 	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
@@ -74,7 +74,7 @@ func (c *checker) checkCapacity() {
 
 // roomFor returns how many replicas of a pod fit on a node, beside pods with some requests.
 func roomFor(pod *corev1.Pod, node *corev1.Node, used []corev1.ResourceList) int64 {
-	_, tainted := scheduling.FindMatchingUntoleratedTaint(klog.Logger{}, node.Spec.Taints, pod.Spec.Tolerations,
+	_, tainted := scheduling.FindMatchingUntoleratedTaint(logr.Discard(), node.Spec.Taints, pod.Spec.Tolerations,
 		func(t *corev1.Taint) bool { return t.Effect != corev1.TaintEffectPreferNoSchedule }, false)
 	if tainted || node.Spec.Unschedulable || node.Labels[v1alpha1.LabelPeer] != "" {
 		return 0

@@ -81,7 +81,7 @@ func (c *checker) checkNetworkPolicies() {
 	}
 }
 
-// podCIDRs returns the pod CIDRs of each cluster as the other one sees them.
+// podCIDRs returns the pod CIDRs of each cluster as the other one sees them. Home's include the transit CIDRs of its twins.
 func (c *checker) podCIDRs() (cidrs []string) {
 	p := c.Home.Peering
 	if p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
@@ -89,7 +89,7 @@ func (c *checker) podCIDRs() (cidrs []string) {
 	}
 	add := func(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias) {
 		for _, r := range ranges {
-			if r.Kind != v1alpha1.RangePods || r.StandsFor != "" {
+			if r.Kind != v1alpha1.RangePods {
 				continue
 			}
 			cidrs = append(cidrs, r.CIDR)

@@ -50,7 +50,7 @@ func (p *planner) awaitReplicas(w Workload) *Step {
 		}
 	}
 	if ready < want {
-		return wait("%s to be Ready %s: %d of %d pods are%s", w, locative(p.to), ready, want, why)
+		return wait("%s to be Ready %s: %d of %d pods%s", w, locative(p.to), ready, want, why)
 	}
 	return nil
 }

@@ -143,7 +143,9 @@ func (r *run) write(ctx context.Context, step handover.Step) error {
 	if step.Side == handover.Cloud {
 		c, objects = r.cloud, r.facts.Cloud.Objects
 	}
-	r.steps.Progress("%s %s in %s", step.Action, handover.NameOf(step.Object), c.Context)
+	if step.Action == handover.Create {
+		r.steps.Progress("creating %s in %s", handover.NameOf(step.Object), c.Context)
+	}
 	created, err := apply(ctx, c, step, false)
 	if err != nil {
 		return err
