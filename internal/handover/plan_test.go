@@ -185,6 +185,11 @@ func TestHomeIsReverted(t *testing.T) {
 func TestManifestsAreAppliedEarly(t *testing.T) {
 	afterEveryWrite(t, Start, func(w *world, _ []string) {
 		for _, o := range []Object{db(), deployment(shop, "files", 1), deployment(shop, "web", 2)} {
+			if w.cloud.Find(o) == nil && len(List[corev1.PersistentVolumeClaim](w.cloud, shop)) == 4 { // once the disks are reserved
+				manifest := w.home.Find(o).DeepCopyObject().(Object)
+				manifest.SetAnnotations(nil)
+				w.put(Cloud, manifest)
+			}
 			w.scale(Cloud, o, map[string]int32{"db": 2, "files": 1, "web": 2}[o.GetName()])
 		}
 		w.settle() // fails on an empty disk, and on a second writer
