@@ -58,8 +58,7 @@ func TestHandover(t *testing.T) {
 	checkNative, pods := f.startLoad(cloud, "default", "http://control:8080"), f.pods(cloud, "shop")
 	f.spillway(handover("finish", "shop"), "legacy/erp")
 	f.expectRefusal(handover("rollback", "shop"), "cannot be undone")
-	f.kubectl(cloud, "apply --server-side -f "+shopManifests)
-	f.kubectl(cloud, "apply -f "+shopManifests)
+	f.kubectl(cloud, "apply --server-side -f "+shopManifests) // the migration guide applies them client-side
 	f.failToStartNatively()
 	checkHome()
 	checkTwin()
@@ -88,7 +87,7 @@ func TestHandover(t *testing.T) {
 }
 
 func (f *fixture) deploy() {
-	f.kubectl(home, "apply -f "+shopManifests+" -f testdata/neighbors.yaml")
+	f.kubectl(home, "apply --server-side -f "+shopManifests+" -f testdata/neighbors.yaml")
 	f.eventually(home, "-n shop exec db-0 -- psql -h 127.0.0.1 -U postgres -c", "CREATE", "CREATE TABLE orders (id int); CREATE TABLE runs (job text)")
 	for _, workload := range []string{"deployment/web", "statefulset/db", "statefulset/ring"} {
 		f.kubectl(home, "-n shop rollout status --timeout 4m "+workload)
