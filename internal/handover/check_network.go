@@ -60,7 +60,7 @@ func (c *checker) checkReferences() {
 
 // checkNetworkPolicies refuses a policy that admits callers by their labels only, which no pod of another cluster has.
 func (c *checker) checkNetworkPolicies() {
-	cidrs := c.podCIDRs()
+	cidrs := c.callerCIDRs()
 	for _, o := range c.originals(&networkingv1.NetworkPolicy{}) {
 		policy := o.(*networkingv1.NetworkPolicy)
 		var missing []string
@@ -81,15 +81,20 @@ func (c *checker) checkNetworkPolicies() {
 	}
 }
 
-// podCIDRs returns the pod CIDRs of each cluster as the other one sees them. Home's include the transit CIDRs of its twins.
-func (c *checker) podCIDRs() (cidrs []string) {
+// callerCIDRs returns the pod CIDRs of each cluster as the other one sees them, and those of home's nodes, whose gateways
+// masquerade the calls of twins.
+func (c *checker) callerCIDRs() (cidrs []string) {
 	p := c.Home.Peering
 	if p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return nil
 	}
-	add := func(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias) {
+	add := func(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias, nodes []string) {
 		for _, r := range ranges {
-			if r.Kind != v1alpha1.RangePods {
+			cidr, _ := netip.ParsePrefix(r.CIDR) // an invalid one contains nothing
+			if r.Kind != v1alpha1.RangePods && !slices.ContainsFunc(nodes, func(node string) bool {
+				addr, err := netip.ParseAddr(node)
+				return err == nil && cidr.Contains(addr)
+			}) {
 				continue
 			}
 			cidrs = append(cidrs, r.CIDR)
@@ -98,8 +103,8 @@ func (c *checker) podCIDRs() (cidrs []string) {
 			}
 		}
 	}
-	add(p.Spec.Tunnel.Remote.Ranges, p.Spec.Tunnel.Aliases)
-	add(p.Status.Tunnel.Local.Ranges, p.Spec.Tunnel.Remote.Aliases)
+	add(p.Spec.Tunnel.Remote.Ranges, p.Spec.Tunnel.Aliases, nil)
+	add(p.Status.Tunnel.Local.Ranges, p.Spec.Tunnel.Remote.Aliases, p.Status.Tunnel.Local.SampleNodes)
 	slices.Sort(cidrs)
 	return slices.Compact(cidrs)
 }

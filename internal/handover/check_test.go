@@ -61,7 +61,7 @@ func TestCheck(t *testing.T) {
 		"paused Flux":          {arrange: flux, options: Options{GitOpsPaused: true}},
 		"disabled Secret":      {arrange: disabled, want: "secret/key has the label"},
 		"Secret that stays":    {arrange: disabled, options: Options{Leave: []string{"secret/key"}}},
-		"policy by label":      {arrange: policy(), want: "ipBlock: {cidr: 10.2.0.0/16} and - ipBlock: {cidr: 100.64.0.0/16}"},
+		"policy by label":      {arrange: policy(), want: "rules: - ipBlock: {cidr: 10.2.0.0/16} and - ipBlock: {cidr: 10.3.0.0/24} and - ipBlock: {cidr: 100.64.0.0/16}"},
 		"policy with a block":  {arrange: policy(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "0.0.0.0/1"}})},
 		"data at home": {want: "the data of persistentvolumeclaim/files is not in cloud",
 			arrange: add(Home, &corev1.PersistentVolume{ObjectMeta: named("", "proxy-files"),

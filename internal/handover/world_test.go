@@ -72,7 +72,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 		Remote: &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}}}}
 	w.put(Home, &v1alpha1.Peering{ObjectMeta: named("", "cloud"), Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}, Tunnel: tunnel},
 		Status: v1alpha1.PeeringStatus{Tenant: tenants, Tunnel: &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{
-			Ranges: []v1alpha1.NetworkRange{{CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods}}}}}})
+			SampleNodes: []string{"10.3.0.1"}, Ranges: []v1alpha1.NetworkRange{{CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods},
+				{CIDR: "10.3.0.0/24", Kind: v1alpha1.RangeNodes}, {CIDR: "10.0.0.9/32", Kind: v1alpha1.RangeNodes}}}}}})
 	w.put(Cloud, &v1alpha1.Peering{ObjectMeta: named("", "home"), Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}}, Status: v1alpha1.PeeringStatus{Tenant: tenants}},
 		&corev1.Node{ObjectMeta: named("", "node"), Status: corev1.NodeStatus{Allocatable: corev1.ResourceList{
 			corev1.ResourcePods: resource.MustParse("110"), corev1.ResourceCPU: resource.MustParse("4")}}})

@@ -74,7 +74,7 @@ func (r *run) converge(ctx context.Context) error {
 	if !errors.Is(err, errDown) || !errors.As(err, &p) {
 		return err
 	}
-	r.steps.Headline("%s Rolling back.", console.Sentence(p.Message))
+	r.steps.Headline("Rolling back: the command %s.", p.Message)
 	if err := r.reach(ctx, handover.Rollback); err != nil {
 		return err
 	}
