@@ -83,7 +83,7 @@ func (w *world) scale(side Side, o Object, replicas int32) {
 		annotations := maps.Clone(o.GetAnnotations())
 		release(o, replicas)
 		o.SetAnnotations(annotations)
-		o.SetManagedFields([]metav1.ManagedFieldsEntry{{Manager: "gitops", FieldsV1: &metav1.FieldsV1{Raw: []byte(`{"f:replicas":{},"f:suspend":{}}`)}}})
+		o.SetManagedFields([]metav1.ManagedFieldsEntry{{Manager: "gitops", FieldsV1: metav1.NewFieldsV1(`{"f:replicas":{},"f:suspend":{}}`)}})
 	})
 }
 

@@ -140,7 +140,7 @@ func (p *planner) checkHold(w Workload) *Step {
 // managerOf names who has set a field of an object's spec.
 func managerOf(o Object, field string) string {
 	for _, e := range o.GetManagedFields() {
-		if e.Manager != FieldManager && e.Subresource != "status" && e.FieldsV1 != nil && strings.Contains(string(e.FieldsV1.Raw), `"f:`+field+`"`) {
+		if e.Manager != FieldManager && e.Subresource != "status" && e.FieldsV1 != nil && strings.Contains(e.FieldsV1.GetRawString(), `"f:`+field+`"`) {
 			return fmt.Sprintf("the field manager %q", e.Manager)
 		}
 	}
