@@ -18,6 +18,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/util/retry"
 
 	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -188,7 +189,8 @@ func statusCode(err error) int32 {
 // isDenied reports whether admission rejected a request. Policy engines choose their own status codes.
 func isDenied(err error) bool {
 	code := statusCode(err)
-	return code >= http.StatusBadRequest && code < http.StatusInternalServerError && code != http.StatusTooManyRequests
+	return code >= http.StatusBadRequest && code < http.StatusInternalServerError && code != http.StatusTooManyRequests &&
+		code != http.StatusConflict
 }
 
 // withoutDenied replaces a guard that cannot be created with an existing one of the same anti-affinity, if there is
@@ -259,7 +261,11 @@ func (g *guardReconciler) execute(ctx context.Context, s guardStep) error {
 	var err error
 	switch s.action {
 	case guardCreate:
-		_, err = pods.Create(ctx, s.pod, metav1.CreateOptions{FieldManager: "spillway"})
+		// A conflict is about the status of the guards' ResourceQuota, so no pod event follows it.
+		err = retry.RetryOnConflict(retry.DefaultBackoff, func() error {
+			_, err := pods.Create(ctx, s.pod, metav1.CreateOptions{FieldManager: "spillway"})
+			return err
+		})
 		if apierrors.IsAlreadyExists(err) {
 			return nil
 		}
@@ -277,7 +283,7 @@ func (g *guardReconciler) execute(ctx context.Context, s guardStep) error {
 			}}})
 		}
 	}
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+	if err != nil && !apierrors.IsNotFound(err) && (s.action == guardCreate || !apierrors.IsConflict(err)) {
 		return fmt.Errorf("%s guard %s: %w", s.action, s.pod.Name, err)
 	}
 	return nil

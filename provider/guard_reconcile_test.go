@@ -153,6 +153,25 @@ func TestGuard_Denied(t *testing.T) {
 	}
 }
 
+// Admission returns a conflict if it cannot update the guards' ResourceQuota. No event follows such a creation.
+func TestGuard_QuotaConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := namespaceGuard([]*corev1.Namespace{{ObjectMeta: metav1.ObjectMeta{Name: "closed-since"}}})
+		old.Name = "guard-cloud-old"
+		client := informertest.NewClientset(old)
+		conflicts := failWhile(client, "create", "pods", apierrors.NewConflict(corev1.Resource("resourcequotas"), "spillway-guard", nil))
+		conflicts.Store(true)
+		runWithGuards(t, client)
+		if got, _ := guardedDomains(t, client); len(got) != 1 {
+			t.Errorf("during the conflicts, the guards are %v, want the old one", got)
+		}
+		conflicts.Store(false)
+		if guardedDomains(t, client); onlyGuard(t, client).Name == old.Name {
+			t.Error("the creation was not retried")
+		}
+	})
+}
+
 func TestGuard_CopiesControllerFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(&corev1.Pod{
