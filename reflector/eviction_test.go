@@ -70,9 +70,8 @@ func TestPair_NodeTainted(t *testing.T) {
 		env.writes(env.home)
 		env.update(env.peer, "pods", Modify(env.twin(), []func(*corev1.Pod){EvictedByTaint, func(twin *corev1.Pod) { twin.Spec.NodeName = "worker" }}))
 		env.settle()
-		// The fake API server removes the pod at once, so its twin is deleted too. The pod's write history ends with it, so a
-		// reconcile that has read the pod just before can repeat the deletion.
-		got := slices.CompactFunc(env.writes(env.home), func(a, b string) bool { return a == b && a == "delete pods shop/web" })
+		// The fake API server removes the pod at once, so its twin is deleted too.
+		got := env.writes(env.home)
 		if want := []string{"patch pods/status shop/web", "delete pods shop/web"}; !slices.Equal(got, want) {
 			t.Errorf("after the taint, the writes at home are %q, want %q", got, want)
 		}

@@ -39,6 +39,10 @@ func (c *Controller) apply(ctx context.Context, ns *core.RemoteNamespace, local,
 		c.home.Queue.AddAfter(k, core.ExpectationsTimeout)
 		return nil
 	}
+	// The deletion of a pod drops its history, possibly after this reconcile has read the pod.
+	if _, exists := c.pair.Pods.Get(k.Namespace, k.Name); !exists && next.kind == core.StepEvict {
+		return nil
+	}
 	err := c.execute(c.traceStepStart(ctx, next, local), ns, local, twin, next)
 	c.pair.RecordPodStep(k, next.kind, start, err)
 	if err == nil {
