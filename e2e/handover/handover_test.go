@@ -42,6 +42,7 @@ func TestHandover(t *testing.T) {
 
 	f.killWhileDatabaseIsDown()
 	f.expectRefusal("unpeer "+cloud, "the handover of shop is not finished")
+	f.expectRefusal("uninstall --dry-run", "the handover of shop is not finished")
 	f.expectRefusal("migrate deployment/web -n shop --to home", "is being handed over")
 	f.expectRefusal("migrate rollback move -n shop", "is being handed over")
 	f.resumeBesideSecondRun()

@@ -31,6 +31,12 @@ func (c *checker) checkConflicts() {
 	for _, o := range c.Cloud.list(c.Namespace, append(workloadKinds(), &corev1.PersistentVolumeClaim{})...) {
 		c.refuse(CauseConflict, NameOf(o), remedy, "the cloud's namespace %s already has %s", c.Namespace, NameOf(o))
 	}
+	// The copies of NetworkPolicies, quotas and Services would apply to any other pod of the namespace.
+	for _, pod := range List[corev1.Pod](c.Cloud.Objects, c.Namespace) {
+		if !podstatus.IsTerminal(pod) && pod.DeletionTimestamp == nil {
+			c.refuse(CauseConflict, "", "Move them to another namespace.", "pods run in the cloud's namespace %s", c.Namespace)
+		}
+	}
 	for _, s := range c.services() {
 		if have := c.Cloud.Find(s); have != nil && have.GetLabels()[v1alpha1.LabelHandoverLink] != c.Cloud.Peering.Name {
 			c.refuse(CauseConflict, NameOf(s), remedy, "the cloud's namespace %s already has %s", c.Namespace, NameOf(s))
@@ -57,23 +63,23 @@ func (c *checker) checkCapacity() {
 		if !ok || w.StopsFirst != "" {
 			continue
 		}
-		pod, room := &corev1.Pod{Spec: TemplateOf(c.copyOf(d)).Spec}, int64(0)
+		pod, fit := &corev1.Pod{Spec: TemplateOf(c.copyOf(d)).Spec}, int64(0)
 		for _, node := range List[corev1.Node](c.Cloud.Objects, "") {
-			room += roomFor(pod, node, used[node.Name])
+			fit += replicasThatFit(pod, node, used[node.Name])
 		}
 		switch {
-		case room >= int64(w.Replicas):
+		case fit >= int64(w.Replicas):
 		case preemptible:
 			c.refuse(CauseCapacity, w.String(), "Add nodes to the cloud.",
-				"the cloud has room for %d of the %d pods of %s, so native pods would preempt twins", room, w.Replicas, w)
+				"the cloud has capacity for %d of the %d pods of %s, so native pods would preempt twins", fit, w.Replicas, w)
 		default:
-			c.warn("the cloud has room for %d of the %d pods of %s: it stays at home until nodes are added", room, w.Replicas, w)
+			c.warn("the cloud has capacity for %d of the %d pods of %s: it stays at home until nodes are added", fit, w.Replicas, w)
 		}
 	}
 }
 
-// roomFor returns how many replicas of a pod fit on a node, beside pods with some requests.
-func roomFor(pod *corev1.Pod, node *corev1.Node, used []corev1.ResourceList) int64 {
+// replicasThatFit returns how many replicas of a pod fit on a node, beside pods with some requests.
+func replicasThatFit(pod *corev1.Pod, node *corev1.Node, used []corev1.ResourceList) int64 {
 	_, tainted := scheduling.FindMatchingUntoleratedTaint(logr.Discard(), node.Spec.Taints, pod.Spec.Tolerations,
 		func(t *corev1.Taint) bool { return t.Effect != corev1.TaintEffectPreferNoSchedule }, false)
 	if tainted || node.Spec.Unschedulable || node.Labels[v1alpha1.LabelPeer] != "" {

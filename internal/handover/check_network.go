@@ -23,14 +23,14 @@ func (c *checker) checkServices() {
 		return
 	}
 	c.checkReferences()
-	for _, s := range slices.Concat(c.neighbors(), c.services()) {
+	for _, s := range slices.Concat(c.openServices(), c.services()) {
 		export := Get[mcs.ServiceExport](c.Home.Objects, s.Namespace, s.Name)
 		if export != nil && export.Annotations[v1alpha1.AnnotationExportTo] != "" && !slices.Contains(strings.FieldsFunc(
 			export.Annotations[v1alpha1.AnnotationExportTo], func(r rune) bool { return r == ',' || r == ' ' }), c.record.Peering) {
 			c.refuse(CausePeering, "", "Add the peer to its annotation "+v1alpha1.AnnotationExportTo+".",
 				"the ServiceExport %s/%s excludes %s", s.Namespace, s.Name, c.record.Peering)
 		}
-		if have := c.Cloud.Find(s); have != nil && !isNamesake(have) && s.Namespace != c.Namespace {
+		if have := c.Cloud.Find(s); have != nil && !isLink(have) && s.Namespace != c.Namespace {
 			c.warn("the cloud has its own Service %s/%s: native pods reach that one, and not home's", s.Namespace, s.Name)
 		}
 	}

@@ -75,11 +75,14 @@ func TestCheck(t *testing.T) {
 		"workload in the cloud": {want: "already has deployment/other", arrange: func(w *world) {
 			w.put(Cloud, &corev1.Namespace{ObjectMeta: named("", shop)}, deployment(shop, "other", 1))
 		}},
+		"pod in the cloud": {want: "pods run in the cloud's namespace shop", arrange: func(w *world) {
+			w.put(Cloud, &corev1.Namespace{ObjectMeta: named("", shop)}, &corev1.Pod{ObjectMeta: named(shop, "agent")})
+		}},
 		"HPA of a StatefulSet": {want: "an HPA would scale statefulset/db", arrange: add(Home, &autoscalingv2.HorizontalPodAutoscaler{ObjectMeta: named(shop, "db"),
 			Spec: autoscalingv2.HorizontalPodAutoscalerSpec{ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{Kind: "StatefulSet", Name: "db"}}})},
 		"RoleBinding": {want: "two API servers", arrange: add(Home, &rbacv1.RoleBinding{ObjectMeta: named(shop, "b"),
 			Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Name: "default"}}})},
-		"no room": {want: "room for 1 of the 2 pods", arrange: func(w *world) {
+		"no capacity": {want: "capacity for 1 of the 2 pods", arrange: func(w *world) {
 			w.put(Cloud, &corev1.Pod{ObjectMeta: with("twin", v1alpha1.LabelOrigin, "home"), Spec: corev1.PodSpec{Priority: new(int32(-10))}})
 			web(func(d *appsv1.Deployment) {
 				d.Spec.Template.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("3")}

@@ -99,7 +99,7 @@ func (c *checker) checkDisk(pvc *corev1.PersistentVolumeClaim, pv *corev1.Persis
 	}
 	d := Disk{PVC: pvc.Name, User: user, HomeVolume: pv.Name, Twin: cmp.Or(pv.Annotations[v1alpha1.AnnotationTwinName], pvc.Name),
 		TwinNamespace: TenantNamespace(c.Cloud.Peering, cmp.Or(pv.Annotations[v1alpha1.AnnotationOriginNamespace], c.Namespace))}
-	if twin := c.claim(Home, d); twin != nil {
+	if twin := c.pvc(Home, d); twin != nil {
 		d.Volume = twin.Spec.VolumeName
 	}
 	if !c.owns(Home, d) {

@@ -20,11 +20,11 @@ import (
 // propagationDelay is how long a new endpoint may take from its EndpointSlice to kube-proxy, and to twin Services.
 const propagationDelay = 3 * time.Second
 
-// A namesake is a Service without a selector in the cloud that leads to the Service of its name at home.
-func isNamesake(o Object) bool { return o != nil && o.GetLabels()[v1alpha1.LabelHandoverLink] != "" }
+// isLink reports whether a handover has created a ServiceExport or a mirror Service to connect the clusters.
+func isLink(o Object) bool { return o != nil && o.GetLabels()[v1alpha1.LabelHandoverLink] != "" }
 
-// neighbors returns the Services of other namespaces that twins reach. Namespaces with a handover connect their own.
-func (p *planner) neighbors() []*corev1.Service {
+// openServices returns the Services of other namespaces that twins reach. Namespaces with a handover connect their own.
+func (p *planner) openServices() []*corev1.Service {
 	return slices.DeleteFunc(List[corev1.Service](p.Home.Objects, metav1.NamespaceAll), func(s *corev1.Service) bool {
 		return s.Namespace == p.Namespace || isGenerated(s) || IsSystem(s.Namespace) || p.Hidden(s.Name, s.Namespace) ||
 			Get[corev1.ConfigMap](p.Home.Objects, v1alpha1.SystemNamespace, RecordName(s.Namespace)) != nil
@@ -46,7 +46,7 @@ func (p *planner) services() (out []*corev1.Service) {
 // exchanged returns the sorted namespaces whose Services the handover connects.
 func (p *planner) exchanged() []string {
 	namespaces := []string{p.Namespace}
-	for _, s := range p.neighbors() {
+	for _, s := range p.openServices() {
 		namespaces = append(namespaces, s.Namespace)
 	}
 	slices.Sort(namespaces)
@@ -57,7 +57,7 @@ func (p *planner) connect() *Step {
 	namespaces := p.exchanged()
 	return first(
 		func() *Step { return p.exchange(Cloud, namespaces) }, func() *Step { return p.exchange(Home, namespaces) },
-		func() *Step { return each(p.neighbors(), p.linkNeighbor) },
+		func() *Step { return each(p.openServices(), p.linkService) },
 		func() *Step { return each(p.services(), p.joinService) })
 }
 
@@ -100,8 +100,9 @@ func internalSpec(from *corev1.ServiceSpec) corev1.ServiceSpec {
 	return spec
 }
 
-// namesakeOf has no selector, because a namespace of that name in the cloud may have unrelated pods.
-func (p *planner) namesakeOf(home *corev1.Service) *corev1.Service {
+// mirrorService returns a Service for the cloud that leads to the one of its name at home. It has no selector, because
+// the cloud's namespace may have unrelated pods.
+func (p *planner) mirrorService(home *corev1.Service) *corev1.Service {
 	s := &corev1.Service{ObjectMeta: named(home.Namespace, home.Name), Spec: internalSpec(&home.Spec)}
 	s.Spec.Selector = nil
 	set(&s.Labels, v1alpha1.LabelHandoverLink, p.Cloud.Peering.Name)
@@ -109,15 +110,15 @@ func (p *planner) namesakeOf(home *corev1.Service) *corev1.Service {
 	return s
 }
 
-func (p *planner) linkNeighbor(home *corev1.Service) *Step {
+func (p *planner) linkService(home *corev1.Service) *Step {
 	switch have := p.Cloud.Find(home); {
 	case Get[corev1.Namespace](p.Cloud.Objects, "", home.Namespace) == nil:
 		ns := &corev1.Namespace{ObjectMeta: named("", home.Namespace)}
 		set(&ns.Labels, v1alpha1.LabelHandoverLink, p.Cloud.Peering.Name)
 		return create(Cloud, ns)
 	case have == nil:
-		return create(Cloud, p.namesakeOf(home))
-	case !isNamesake(have):
+		return create(Cloud, p.mirrorService(home))
+	case !isLink(have):
 		return nil // Check has warned
 	}
 	return p.export(Home, home)
@@ -142,7 +143,7 @@ func (p *planner) joinService(s *corev1.Service) *Step {
 	switch have := Get[corev1.Service](p.Cloud.Objects, s.Namespace, s.Name); {
 	case have == nil:
 		return create(Cloud, want)
-	case isNamesake(have): // its callers keep the cluster IP
+	case isLink(have): // its callers keep the cluster IP
 		return patch(Cloud, have, func(o *corev1.Service) {
 			o.Labels, o.Annotations, o.Spec.Selector, o.Spec.Ports = want.Labels, want.Annotations, want.Spec.Selector, want.Spec.Ports
 		})
@@ -158,7 +159,7 @@ func (p *planner) joinService(s *corev1.Service) *Step {
 	})
 }
 
-// join sets the annotation that adds the other cluster's endpoints, and notes its previous value.
+// join sets the annotation that adds the other cluster's endpoints, and records its previous value.
 func join(s *corev1.Service, peering string) {
 	if old := s.Annotations[v1alpha1.AnnotationJoin]; old != v1alpha1.JoinAlways && s.Spec.Type != corev1.ServiceTypeExternalName {
 		set(&s.Annotations, v1alpha1.AnnotationHandoverJoin, peering+"="+old)
@@ -184,7 +185,7 @@ func (p *planner) awaitImports() *Step {
 			return wait("the exchange of Services %s: %s", locative(side), c.Message)
 		}
 	}
-	for _, s := range slices.Concat(p.neighbors(), p.services()) {
+	for _, s := range slices.Concat(p.openServices(), p.services()) {
 		if p.Home.get(&mcs.ServiceExport{}, s.Namespace, s.Name) != nil && p.Cloud.get(&mcs.ServiceImport{}, s.Namespace, s.Name) == nil {
 			return wait("the cloud to import Service %s/%s", s.Namespace, s.Name)
 		}

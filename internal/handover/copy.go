@@ -146,7 +146,7 @@ func userKeys(m map[string]string) map[string]string {
 	return m
 }
 
-// createNamespace creates the native namespace. One that an earlier handover has created for namesakes gets its labels now.
+// createNamespace creates the native namespace. One that an earlier handover has created for mirror Services gets its labels now.
 func (p *planner) createNamespace() *Step {
 	want := &corev1.Namespace{ObjectMeta: named("", p.Namespace)}
 	if home := Get[corev1.Namespace](p.Home.Objects, "", p.Namespace); home != nil {
@@ -213,7 +213,7 @@ func (p *planner) copyWorkloads() *Step {
 func Copies(f Facts, r *Record) (out []Object) {
 	p := &planner{Facts: f, record: r}
 	for _, o := range p.originals(append(configKinds(), autoscalerKind(), &corev1.Service{})...) {
-		if have := p.Cloud.Find(o); have == nil || isNamesake(have) {
+		if have := p.Cloud.Find(o); have == nil || isLink(have) {
 			out = append(out, p.copyOf(o))
 		}
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// disconnect undoes connect. While other namespaces are handed over, their pods keep reaching this one and its neighbors.
+// disconnect undoes connect. While other namespaces are handed over, their pods keep reaching this one and the other open ones.
 func (p *planner) disconnect() *Step {
 	last := len(Records(p.Home.Objects, p.record.Peering)) == 1
-	// Of a namespace that twins do not reach, no namesake stays.
+	// Of a namespace that twins do not reach, no mirror Service stays.
 	isLinked := func(o Object) bool {
 		return !last && (o.GetNamespace() != p.Namespace || !p.Hidden(o.GetName(), p.Namespace))
 	}
@@ -27,14 +27,14 @@ func (p *planner) disconnect() *Step {
 		case home == nil || !isLinked(s):
 			return remove(Cloud, s)
 		}
-		want := p.namesakeOf(home)
+		want := p.mirrorService(home)
 		return patch(Cloud, s, func(o *corev1.Service) { o.Labels, o.Annotations, o.Spec.Selector = want.Labels, want.Annotations, nil })
 	}); s != nil {
 		return s
 	}
 	for _, s := range slices.Concat(unlink(Cloud, p.Cloud), unlink(Home, p.Home)) {
 		_, isExport := s.Object.(*mcs.ServiceExport)
-		leadsHome := s.Side == Home && isExport || s.Side == Cloud && isNamesake(s.Object) && !isExport
+		leadsHome := s.Side == Home && isExport || s.Side == Cloud && isLink(s.Object) && !isExport
 		if own(s.Object) && !(leadsHome && isLinked(s.Object)) {
 			return s
 		}
@@ -60,7 +60,7 @@ func (p *planner) endExchange(o *v1alpha1.Peering, last bool) {
 	}
 }
 
-// unlink returns the writes that remove the exports, namesakes and annotations of all handovers through c's Peering.
+// unlink returns the writes that remove the exports, mirror Services and annotations of all handovers through c's Peering.
 func unlink(side Side, c Cluster) (steps []*Step) {
 	for _, o := range c.list(metav1.NamespaceAll, &mcs.ServiceExport{}, &corev1.Service{}) {
 		service, _ := o.(*corev1.Service)

@@ -33,16 +33,16 @@ func (p *planner) volume(d Disk) *corev1.PersistentVolume {
 	return Get[corev1.PersistentVolume](p.Cloud.Objects, "", d.Volume)
 }
 
-// claimName returns the PVC in the cloud through which the pods of one side mount a disk.
-func (p *planner) claimName(side Side, d Disk) (namespace, name string) {
+// pvcName returns the PVC in the cloud through which the pods of one side mount a disk.
+func (p *planner) pvcName(side Side, d Disk) (namespace, name string) {
 	if side == Home {
 		return d.TwinNamespace, d.Twin
 	}
 	return p.Namespace, d.PVC
 }
 
-func (p *planner) claim(side Side, d Disk) *corev1.PersistentVolumeClaim {
-	namespace, name := p.claimName(side, d)
+func (p *planner) pvc(side Side, d Disk) *corev1.PersistentVolumeClaim {
+	namespace, name := p.pvcName(side, d)
 	return Get[corev1.PersistentVolumeClaim](p.Cloud.Objects, namespace, name)
 }
 
@@ -56,7 +56,7 @@ func isFenced(pv *corev1.PersistentVolume) bool {
 
 // owns reports whether the pods of one side can mount a disk.
 func (p *planner) owns(side Side, d Disk) bool {
-	pv, pvc := p.volume(d), p.claim(side, d)
+	pv, pvc := p.volume(d), p.pvc(side, d)
 	return pvc != nil && isClaimedBy(pv, pvc.Namespace, pvc.Name) && pv.Spec.ClaimRef.UID == pvc.UID
 }
 
@@ -91,7 +91,7 @@ func (p *planner) reserveDisks() *Step {
 }
 
 func (p *planner) reserve(d Disk) *Step {
-	switch pvc := p.claim(Cloud, d); {
+	switch pvc := p.pvc(Cloud, d); {
 	case p.volume(d) == nil:
 		return stop("Restore the object: the disk itself is retained.", "the PersistentVolume %s of PVC %s was deleted in the cloud", d.Volume, d.PVC)
 	case pvc == nil:
@@ -162,9 +162,9 @@ func (p *planner) moveDisks(user string) func() *Step {
 }
 
 func (p *planner) moveDisk(d Disk) *Step {
-	pv, target := p.volume(d), p.claim(p.to, d)
-	namespace, name := p.claimName(p.from, d)
-	toNamespace, toName := p.claimName(p.to, d)
+	pv, target := p.volume(d), p.pvc(p.to, d)
+	namespace, name := p.pvcName(p.from, d)
+	toNamespace, toName := p.pvcName(p.to, d)
 	switch {
 	case p.owns(p.to, d) && target.Status.Phase == corev1.ClaimBound:
 		return nil
@@ -207,13 +207,13 @@ func bind(pv *corev1.PersistentVolume, pvc *corev1.PersistentVolumeClaim) *Step 
 
 // unfence returns a fenced disk to its twin PVC. A handover that starts only fences disks that no native pod has had.
 func (p *planner) unfence(d Disk) *Step {
-	if pv, twin := p.volume(d), p.claim(Home, d); isFenced(pv) && twin != nil {
+	if pv, twin := p.volume(d), p.pvc(Home, d); isFenced(pv) && twin != nil {
 		return bind(pv, twin)
 	}
 	return nil
 }
 
-// restorePolicies restores the retention and reclaim policies, once the disks belong to one side for good.
+// restorePolicies restores the retention and reclaim policies, after the disks have reached their final owner.
 func (p *planner) restorePolicies(side Side) func() *Step {
 	return func() *Step {
 		if s := each(p.record.Workloads, func(w Workload) *Step { return p.setRetention(side, w, w.Retention) }); s != nil {

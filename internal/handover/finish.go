@@ -70,6 +70,7 @@ func (p *planner) adoptCopies() *Step {
 func (p *planner) keepServicesOpen() *Step {
 	ns := Get[corev1.Namespace](p.Home.Objects, "", p.Namespace)
 	if ns == nil || ns.Labels[v1alpha1.LabelOffload] != "" || slices.ContainsFunc(List[v1alpha1.Migration](p.Home.Objects, p.Namespace), p.isNeeded) ||
+		len(List[v1alpha1.Migration](p.Home.Objects, p.Namespace)) == 0 ||
 		len(p.record.Leave) > 0 && len(List[v1alpha1.OffloadPolicy](p.Home.Objects, p.Namespace)) > 0 ||
 		!slices.ContainsFunc(p.services(), func(s *corev1.Service) bool { return !p.Hidden(s.Name, s.Namespace) }) {
 		return nil
@@ -77,9 +78,12 @@ func (p *planner) keepServicesOpen() *Step {
 	return patch(Home, ns, func(o *corev1.Namespace) { set(&o.Labels, v1alpha1.LabelOffload, v1alpha1.OffloadServices) })
 }
 
-// isNeeded reports whether a Migration places a workload that was left at home.
+// isNeeded reports whether a Migration places a workload that was left at home, or has to keep the namespace open to the
+// cloud: the label would open its Services to the other providers too.
 func (p *planner) isNeeded(m *v1alpha1.Migration) bool {
-	return slices.ContainsFunc(m.Status.Workloads, func(w v1alpha1.MigratedWorkload) bool {
+	return slices.ContainsFunc(List[v1alpha1.Peering](p.Home.Objects, ""), func(o *v1alpha1.Peering) bool {
+		return o.Spec.Borrow != nil && o.Name != p.record.Peering
+	}) || slices.ContainsFunc(m.Status.Workloads, func(w v1alpha1.MigratedWorkload) bool {
 		return slices.Contains(p.record.Leave, Workload{WorkloadName: w.WorkloadName}.String())
 	})
 }
@@ -100,7 +104,7 @@ func (p *planner) deleteExports() *Step {
 	pods := List[corev1.Pod](p.Home.Objects, p.Namespace)
 	return each(p.services(), func(s *corev1.Service) *Step {
 		export := p.Home.get(&mcs.ServiceExport{}, s.Namespace, s.Name)
-		if !isNamesake(export) || len(s.Spec.Selector) == 0 || slices.ContainsFunc(pods, func(pod *corev1.Pod) bool {
+		if !isLink(export) || len(s.Spec.Selector) == 0 || slices.ContainsFunc(pods, func(pod *corev1.Pod) bool {
 			return selects(s, pod.Labels) && !podstatus.IsTerminal(pod)
 		}) {
 			return nil

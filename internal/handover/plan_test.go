@@ -293,13 +293,13 @@ func TestTwoNamespaces(t *testing.T) {
 		}
 		w.complete(order[0], Start)
 		expectReachable()
-		namesake := List[corev1.Service](w.cloud, order[1])[0]
+		mirror := List[corev1.Service](w.cloud, order[1])[0]
 		w.complete(order[1], Start)
 		expectReachable()
 		w.complete(order[0], Rollback)
 		expectReachable()
-		if w.cloud.Find(namesake).GetUID() != namesake.UID || w.cloud.Find(service("private", "vault")) != nil {
-			t.Error("a Service was replaced, or a hidden one has a namesake")
+		if w.cloud.Find(mirror).GetUID() != mirror.UID || w.cloud.Find(service("private", "vault")) != nil {
+			t.Error("a Service was replaced, or a hidden one has a mirror Service")
 		}
 		w.complete(order[1], Rollback)
 		w.expectRollback(before)
@@ -379,6 +379,21 @@ func TestDependenciesAndUnlink(t *testing.T) {
 		}
 	}
 	if w.cloud.Find(service(shop, "web")) == nil || w.cloud.Find(service("legacy", "erp")) != nil {
-		t.Error("the application's Service is gone, or a namesake is left")
+		t.Error("the application's Service is gone, or a mirror Service is left")
+	}
+}
+
+func TestFinish_OpensNothingToOtherProviders(t *testing.T) {
+	w := newWorld(t, 1)
+	w.put(Home, &v1alpha1.Peering{ObjectMeta: named("", "other"), Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}})
+	for _, namespace := range []string{shop, "billing"} { // only shop has a Migration
+		w.complete(namespace, Start)
+		w.complete(namespace, Finish)
+		if labels := Get[corev1.Namespace](w.home, "", namespace).Labels; len(labels) > 0 {
+			t.Errorf("namespace %s has the labels %v", namespace, labels)
+		}
+	}
+	if len(List[v1alpha1.Migration](w.home, shop)) != 1 {
+		t.Error("the Migration that keeps shop open to the cloud was deleted")
 	}
 }

@@ -30,7 +30,7 @@ const recordKey = "handover.json"
 // Record has the decisions of a handover, and the values that it overwrites. It is stored in a ConfigMap at home, outside
 // the namespace so that it survives the namespace's deletion. Progress is read from the objects.
 type Record struct {
-	// ID tells the annotations of this handover from stale ones, which kubectl rollout undo can restore.
+	// ID distinguishes the annotations of this handover from stale ones, which kubectl rollout undo can restore.
 	ID        int64    `json:"id"`
 	Namespace string   `json:"namespace"`
 	Peering   string   `json:"peering"`

@@ -21,7 +21,7 @@ func (p *planner) checkWayBack() *Step {
 	}
 	known := map[string]bool{}
 	for _, d := range p.record.Disks {
-		if known[d.PVC] = true; p.claim(Home, d) == nil || p.Home.get(&corev1.PersistentVolumeClaim{}, p.Namespace, d.PVC) == nil {
+		if known[d.PVC] = true; p.pvc(Home, d) == nil || p.Home.get(&corev1.PersistentVolumeClaim{}, p.Namespace, d.PVC) == nil {
 			return stop(finish, "the PVC %s was deleted at home; the PersistentVolume %s of the cloud has its data", d.PVC, d.Volume)
 		}
 	}

@@ -76,7 +76,7 @@ func release(o Object, replicas int32) {
 	}
 }
 
-// hold sets the replicas of a workload, and notes them in the same write, so that a later change can be detected.
+// hold sets the replicas of a workload, and records them in the same write, so that a later change can be detected.
 func (p *planner) hold(side Side, o Object, replicas int32) {
 	release(o, replicas)
 	annotations := o.GetAnnotations()
@@ -111,7 +111,7 @@ func (p *planner) stopSource(w Workload) *Step {
 	return patch(p.from, source, func(o Object) { p.hold(p.from, o, 0) })
 }
 
-// checkHolds stops the handover if someone else has scaled or resumed a held workload.
+// checkHolds stops the handover if another client has scaled or resumed a held workload.
 func (p *planner) checkHolds() *Step { return each(p.record.Workloads, p.checkHold) }
 
 func (p *planner) checkHold(w Workload) *Step {
@@ -137,7 +137,7 @@ func (p *planner) checkHold(w Workload) *Step {
 	})
 }
 
-// managerOf names who has set a field of an object's spec.
+// managerOf names the field manager of a field of an object's spec.
 func managerOf(o Object, field string) string {
 	for _, e := range o.GetManagedFields() {
 		if e.Manager != FieldManager && e.Subresource != "status" && e.FieldsV1 != nil && strings.Contains(e.FieldsV1.GetRawString(), `"f:`+field+`"`) {

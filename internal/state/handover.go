@@ -88,6 +88,7 @@ func HandoverHome(l *Live, namespace string, forCheck bool) *handover.Objects {
 	s, kube := snapshot{l, HandoverLinks(l)}, l.clients.Kube
 	s.readNamespace(namespace)
 	add[*corev1.PersistentVolume](s)(l.PVs())
+	add[*v1alpha1.Peering](s)(l.Peerings())
 	add[*v1alpha1.Migration](s)(l.Migrations(namespace))
 	add[*v1alpha1.OffloadPolicy](s)(l.Policies(namespace))
 	if forCheck {
@@ -135,7 +136,7 @@ func (s snapshot) readNamespace(ns string) {
 	read[autoscalingv2.HorizontalPodAutoscaler](s, "the HorizontalPodAutoscalers", ns, kube.AutoscalingV2().HorizontalPodAutoscalers(ns).List)
 	add[*corev1.ServiceAccount](s)(s.ServiceAccounts(ns))
 	add[*corev1.PersistentVolumeClaim](s)(s.PVCs(ns))
-	// Controllers come before what they create, so that an observedGeneration vouches for the pods that are read.
+	// Workloads are read before pods, so that the pods are at least as recent as an observedGeneration.
 	read[appsv1.Deployment](s, "the Deployments", ns, apps.Deployments(ns).List)
 	read[appsv1.StatefulSet](s, "the StatefulSets", ns, apps.StatefulSets(ns).List)
 	read[batchv1.CronJob](s, "the CronJobs", ns, batch.CronJobs(ns).List)

@@ -5,6 +5,7 @@
 package uninstall
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/install"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/cmd/spillway/unpeer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -157,6 +159,12 @@ func (u *uninstallRun) run(ctx context.Context) (err error) {
 	}
 	for _, line := range u.found.lines() {
 		u.steps.Note("%s", line)
+	}
+	for i := range u.found.peerings {
+		summary, err := handover.Summarize(ctx, u.home, &u.found.peerings[i])
+		if err := cmp.Or(err, summary.RequireFinished()); err != nil {
+			return err
+		}
 	}
 	if err := checkSafe(u.found, u.options, u.home); err != nil {
 		return err

@@ -2,11 +2,9 @@ package unpeer
 
 import (
 	"context"
-	"maps"
-	"slices"
+	"fmt"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
-	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -21,14 +19,13 @@ func (u *Run) guardHandovers(ctx context.Context, r removal) error {
 	for _, line := range s.Lines() {
 		u.Steps.Note("%s", line)
 	}
-	if len(s.Unfinished) == 0 || u.Options.Force {
+	if u.Options.Force {
 		return nil
 	}
-	return console.Problemf("Run spillway handover finish or rollback first. If one of the clusters is lost, use --force.",
-		"the handover of %s is not finished", console.JoinNames(slices.Sorted(maps.Keys(s.Unfinished)), 5))
+	return s.RequireFinished()
 }
 
-// unlinkHandovers removes the exports, namesakes and annotations of handovers, once the exchange of Services has ended.
+// unlinkHandovers removes the exports, mirror Services and annotations of handovers, once the exchange of Services has ended.
 func (u *Run) unlinkHandovers(ctx context.Context, r removal) {
 	if !r.endsExchange() {
 		return
@@ -37,7 +34,8 @@ func (u *Run) unlinkHandovers(ctx context.Context, r removal) {
 	defer cancel()
 	switch found, err := handover.Unlink(ctx, r.cluster, r.peering); {
 	case err != nil:
-		u.Steps.Note("The Services and ServiceExports with the label %s=%s were not all removed: %s", v1alpha1.LabelHandoverLink, r.peering.Name, err)
+		u.linkErrors = append(u.linkErrors, fmt.Sprintf("%s may still have objects of handovers (%s). To list them: %s", r.cluster.Title(), err,
+			r.cluster.Ref().Kubectl("get services,serviceexports,configmaps -A -l", v1alpha1.LabelHandoverLink+"="+r.peering.Name)))
 	case found:
 		u.Steps.OK(r.cluster.Role+": the links of handovers are removed", "")
 	}

@@ -322,11 +322,18 @@ func (u *Run) printLeftovers(clean *cluster.Cluster) {
 }
 
 func (u *Run) printSummary() {
+	for _, line := range u.linkErrors {
+		u.Steps.Headline("%s", line)
+	}
 	if u.Embedded {
 		return
 	}
 	if len(u.Leftovers) > 0 {
 		u.printLeftovers(u.Home)
+		return
+	}
+	if len(u.linkErrors) > 0 {
+		u.Steps.Headline("Unpeered in %s.", console.ShortDuration(u.Steps.Elapsed()))
 		return
 	}
 	if u.Options.borrowOnly && u.Peering.Spec.Share != nil {

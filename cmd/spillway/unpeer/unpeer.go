@@ -57,7 +57,8 @@ type Run struct {
 	volumes     []transfers.Blocker
 	peerGuarded bool // guardVolumes has checked the other cluster
 	Leftovers   []string
-	Embedded    bool // part of another command, which prints the summary
+	linkErrors  []string // unlike Leftovers, they do not mean that a Peering remains
+	Embedded    bool     // part of another command, which prints the summary
 }
 
 const unpeerExample = `  # preview the impact on pods
@@ -150,8 +151,8 @@ func runUnpeer(ctx context.Context, term console.Terminal, options Options) erro
 }
 
 func (u *Run) result() *unpeerResult {
-	result := &unpeerResult{Command: "unpeer", DryRun: u.Options.dryRun, Imports: u.imports, Volumes: u.volumes, Remains: u.Leftovers,
-		Handovers: u.handovers}
+	result := &unpeerResult{Command: "unpeer", DryRun: u.Options.dryRun, Imports: u.imports, Volumes: u.volumes,
+		Remains: slices.Concat(u.Leftovers, u.linkErrors), Handovers: u.handovers}
 	if u.Peering == nil {
 		return result
 	}

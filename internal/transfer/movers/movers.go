@@ -18,7 +18,7 @@ type Interface interface {
 	// Sync creates or replaces the objects that spec needs, passes the transfer's limits to the movers, and returns
 	// their state.
 	Sync(ctx context.Context, spec Spec) (State, error)
-	// StartFinalRound interrupts the current round and starts a final one, which scans the source anew. It does
+	// StartFinalRound interrupts the current round and starts a final one, which scans the source again. It does
 	// nothing if the current round has this nonce.
 	StartFinalRound(ctx context.Context, transfer *v1alpha1.VolumeTransfer, nonce string) error
 	// Stop deletes the objects of all movers but keep, and reports whether a live read shows that their pods are gone.

@@ -16,7 +16,7 @@ import (
 )
 
 // The receiver reserves the place of the workload's next pod. It has that pod's requests, so the target disk is provisioned
-// at a node with room, which an autoscaler adds if necessary. It has an init container for each image, so that node has
+// at a node with free capacity, which an autoscaler adds if necessary. It has an init container for each image, so that node has
 // pulled them. The receiver must be gone before the pod starts, and the holder bridges that gap.
 
 const (

@@ -255,7 +255,7 @@ func (c *checker) checkStorageQuotas(pvcs []PVCPlan, transfers int) {
 	}
 }
 
-// checkReservationQuotas refuses to leave home if a quota has no room for the receivers, which have the requests of the
+// checkReservationQuotas refuses to leave home if a quota would reject the receivers, which have the requests of the
 // pods that still run.
 func (c *checker) checkReservationQuotas() {
 	if c.to == placement.Home || c.in.Spec.Volumes.Skips(v1alpha1.TransferCheckReservation) {

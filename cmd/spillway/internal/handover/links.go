@@ -48,6 +48,15 @@ func Summarize(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (*S
 	return s, live.Err()
 }
 
+// RequireFinished returns an error if home still owns a namespace that is being handed over. s may be nil.
+func (s *Summary) RequireFinished() error {
+	if s == nil || len(s.Unfinished) == 0 {
+		return nil
+	}
+	return console.Problemf("Run spillway handover finish or rollback first. If one of the clusters is lost, run spillway unpeer --force.",
+		"the handover of %s is not finished", console.JoinNames(slices.Sorted(maps.Keys(s.Unfinished)), 5))
+}
+
 // Lines returns s as text.
 func (s *Summary) Lines() (lines []string) {
 	for _, namespace := range slices.Sorted(maps.Keys(s.Unfinished)) {
