@@ -24,18 +24,19 @@ import (
 
 const tunnelTimeout = 5 * time.Minute
 
-// startClusters starts the lab, installs the chart with its defaults, and peers the clusters through the link to the provider.
-// It returns when the tunnel is up.
+// startClusters starts the lab, and installs the chart with its defaults.
 func (b *testbed) startClusters(ctx context.Context, o options, logger *progressLogger, audit bool) (consumer, provider *rest.Config, err error) {
 	dir, err := lab.BuildSpillway(ctx, logger)
 	if err != nil {
 		return nil, nil, err
 	}
-	b.cli = filepath.Join(dir, "spillway")
+	b.cli, b.node = filepath.Join(dir, "spillway"), virtualNode(providerName)
 	simulated := []lab.NodeGroup{{Count: max(minNodes, o.maxPods()/podsPerNode+1)}}
-	b.lab, err = lab.Up(ctx, lab.Options{InCluster: true, Progress: logger, Audit: audit, Clusters: []lab.ClusterOptions{
-		{Name: consumerName, Real: 1, Simulated: simulated}, {Name: providerName, Real: 1, Simulated: simulated},
-	}})
+	var clusters []lab.ClusterOptions
+	for i, name := range append([]string{consumerName, providerName}, o.controls()...) {
+		clusters = append(clusters, lab.ClusterOptions{Name: name, Real: 1, Simulated: simulated, WithoutSpillway: i > 1})
+	}
+	b.lab, err = lab.Up(ctx, lab.Options{InCluster: true, Progress: logger, Audit: audit, Profiling: o.profileDir != "", Clusters: clusters})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -51,24 +52,28 @@ func (b *testbed) startClusters(ctx context.Context, o options, logger *progress
 	if err := b.scheduleOn(ctx, false); err != nil { // the measured pods
 		return nil, nil, err
 	}
-	if err := b.peer(ctx, providerName); err != nil {
-		return nil, nil, err
+	return b.lab.Cluster(consumerName).Config(), b.lab.Cluster(providerName).Config(), nil
+}
+
+// peerWithTunnel peers the clusters through the link to the provider, and returns when the tunnel is up.
+func (b *testbed) peerWithTunnel(ctx context.Context, logger *progressLogger) error {
+	if err := b.peer(ctx, consumerName, providerName); err != nil {
+		return err
 	}
-	for _, c := range b.lab.Clusters() {
-		if err := waitForTunnel(ctx, c); err != nil {
-			return nil, nil, err
+	for _, c := range b.clusters() {
+		if err := waitForTunnel(ctx, c.labCluster); err != nil {
+			return err
 		}
 	}
 	logger.printf("peered: %s is a virtual node of %s, and the tunnel is up", providerName, consumerName)
-	b.node = virtualNode(providerName)
-	return b.lab.Cluster(consumerName).Config(), b.lab.Cluster(providerName).Config(), nil
+	return nil
 }
 
 func virtualNode(peer string) string { return "spillway-" + peer }
 
 func isRealNode(name string) bool { return strings.Contains(name, "-real-") }
 
-// scheduleOn leaves either the real or the simulated nodes of both clusters schedulable, and cordons the others.
+// scheduleOn leaves either the real or the simulated nodes of all clusters schedulable, and cordons the others.
 func (b *testbed) scheduleOn(ctx context.Context, realNodes bool) error {
 	for _, c := range b.lab.Clusters() {
 		client, err := kubernetes.NewForConfig(c.Config())
@@ -90,11 +95,11 @@ func (b *testbed) scheduleOn(ctx context.Context, realNodes bool) error {
 }
 
 // peer runs `spillway peer`.
-func (b *testbed) peer(ctx context.Context, provider string) error {
+func (b *testbed) peer(ctx context.Context, consumer, provider string) error {
 	peer := exec.CommandContext(ctx, b.cli, "peer", "--kubeconfig", b.lab.Kubeconfig(),
-		"--context", consumerName, "--remote-context", provider, "--timeout", tunnelTimeout.String())
+		"--context", consumer, "--remote-context", provider, "--timeout", tunnelTimeout.String())
 	if out, err := peer.CombinedOutput(); err != nil {
-		return fmt.Errorf("peer with %s: %w\n%s", provider, err, out)
+		return fmt.Errorf("peer %s with %s: %w\n%s", consumer, provider, err, out)
 	}
 	return nil
 }

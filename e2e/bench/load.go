@@ -21,6 +21,7 @@ const (
 	loadPlain    = "plain"
 	loadFloor    = "floor"
 	loadSpillway = "spillway"
+	loadOverhead = "overhead" // plain objects in the consumer, the provider and a control at once
 )
 
 // The wait for a load's pods to become Ready or be deleted is limited to loadTimeout, plus timeoutPerPod for each pod.
@@ -50,11 +51,19 @@ type placement struct {
 func (b *testbed) placements(load string) []placement {
 	var all []placement
 	for i, s := range b.shards {
+		consumer, provider := b.consumer, s.provider
+		if len(b.controls) > 0 {
+			consumer, provider = b.controls[0], b.controls[len(b.controls)-1]
+		}
 		switch load {
 		case loadPlain:
-			all = append(all, placement{s.provider, s.plainNamespace, "", i})
+			all = append(all, placement{provider, s.plainNamespace, "", i})
 		case loadFloor:
-			all = append(all, placement{b.consumer, s.plainNamespace, "", i}, placement{s.provider, s.plainNamespace, "", i})
+			all = append(all, placement{consumer, s.plainNamespace, "", i}, placement{provider, s.plainNamespace, "", i})
+		case loadOverhead:
+			for _, c := range append(b.clusters(), consumer) {
+				all = append(all, placement{c, s.plainNamespace, "", i})
+			}
 		case loadSpillway, loadAlways, loadBurst, loadLate:
 			all = append(all, placement{b.consumer, s.offloadedNamespace, s.node, i})
 		default:
@@ -101,7 +110,7 @@ func (b *testbed) startLoad(ctx context.Context, load string, n int) (time.Durat
 	want := b.podsByCluster(load, n)
 	end, err := b.waitForAll(load, func(s *benchCluster) (time.Time, error) { return s.tracker.waitReady(ctx, load, want[s]) })
 	if errors.Is(err, context.DeadlineExceeded) {
-		for _, c := range b.allClusters() {
+		for _, c := range append(b.allClusters(), b.controls...) {
 			err = fmt.Errorf("%w%s", err, describeUnreadyPods(context.WithoutCancel(ctx), c.client, load))
 		}
 	}
@@ -154,7 +163,7 @@ func (b *testbed) podsByCluster(load string, n int) map[*benchCluster]int {
 // waitForAll calls wait for each cluster and returns the latest of the times.
 func (b *testbed) waitForAll(load string, wait func(*benchCluster) (time.Time, error)) (time.Time, error) {
 	var last time.Time
-	for _, s := range b.allClusters() {
+	for _, s := range append(b.allClusters(), b.controls...) {
 		at, err := wait(s)
 		if err != nil {
 			return last, fmt.Errorf("load %s: %w", load, err)

@@ -53,11 +53,8 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	if warning := result.Machine.busyWarning(); warning != "" {
 		logger.printf("%s", warning)
 	}
-	if err := measure(ctx, o, result, logger); err != nil {
-		return err
-	}
-	if o.audit && !o.isExternal() && !o.onlyBursts {
-		if err := auditPass(ctx, o, result, logger); err != nil {
+	for _, pass := range o.passes() {
+		if err := pass(ctx, o, result, logger); err != nil {
 			return err
 		}
 	}
@@ -74,8 +71,24 @@ func run(ctx context.Context, args []string, out, progress io.Writer) error {
 	return updateDocs(docsPath, blockOffloading, report)
 }
 
+// passes returns the parts of a run. Each has clusters of its own.
+func (o options) passes() (passes []func(context.Context, options, *result, *progressLogger) error) {
+	if len(o.peerings) > 0 {
+		passes = append(passes, measureOverhead)
+	}
+	if o.onlyOverhead {
+		return passes
+	}
+	passes = append(passes, measure)
+	if o.audit && !o.isExternal() && !o.onlyBursts {
+		passes = append(passes, auditPass)
+	}
+	return passes
+}
+
 // measure sets up the testbed and runs all loads.
 func measure(ctx context.Context, o options, result *result, logger *progressLogger) error {
+	o.noControls = o.onlyBursts
 	b, err := newTestbed(ctx, o, logger, false)
 	if err != nil {
 		return err

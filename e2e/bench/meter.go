@@ -31,35 +31,35 @@ type costs struct {
 
 // meter measures the cost in both clusters relative to a baseline.
 type meter struct {
-	testbed  *testbed
+	clusters []*benchCluster // empty for external clusters
 	requests [2][]lab.RequestCount
 	cpu      [2]map[string]time.Duration
 }
 
 // startMeter records the baseline. It reads the request counts first, because reading them uses CPU.
-func (b *testbed) startMeter(ctx context.Context) (*meter, error) {
-	m := &meter{testbed: b}
+func (b *testbed) startMeter(ctx context.Context, load string) (*meter, error) {
 	if b.lab == nil {
-		return m, nil
+		return &meter{}, nil
 	}
+	m := &meter{clusters: b.clustersOf(load)}
 	var err error
-	if m.requests, err = b.requestCounts(ctx); err != nil {
+	if m.requests, err = requestCounts(ctx, m.clusters); err != nil {
 		return nil, err
 	}
-	m.cpu, err = b.cpuTimes()
+	m.cpu, err = cpuTimes(m.clusters)
 	return m, err
 }
 
 // read returns the cost since startMeter, or nil for external clusters.
 func (m *meter) read(ctx context.Context) (*costs, error) {
-	if m.testbed.lab == nil {
+	if len(m.clusters) == 0 {
 		return nil, nil
 	}
-	cpu, err := m.testbed.cpuTimes()
+	cpu, err := cpuTimes(m.clusters)
 	if err != nil {
 		return nil, err
 	}
-	requests, err := m.testbed.requestCounts(ctx)
+	requests, err := requestCounts(ctx, m.clusters)
 	if err != nil {
 		return nil, err
 	}
@@ -73,11 +73,11 @@ func (m *meter) read(ctx context.Context) (*costs, error) {
 	return &costs{Consumer: c[0], Provider: c[1]}, nil
 }
 
-// side returns 0 for the consumer and 1 for a provider, given an index in allClusters.
+// side returns 0 for the consumer and 1 for a provider, given an index in clustersOf.
 func side(i int) int { return min(i, 1) }
 
-func (b *testbed) requestCounts(ctx context.Context) (counts [2][]lab.RequestCount, err error) {
-	for i, s := range b.allClusters() {
+func requestCounts(ctx context.Context, clusters []*benchCluster) (counts [2][]lab.RequestCount, err error) {
+	for i, s := range clusters {
 		requests, err := s.labCluster.Requests(ctx)
 		if err != nil {
 			return counts, err
@@ -90,10 +90,10 @@ func (b *testbed) requestCounts(ctx context.Context) (counts [2][]lab.RequestCou
 // restOfNode names the CPU time of a real node without Spillway's containers: mostly the kubelet and containerd.
 const restOfNode = "rest of the real node"
 
-// cpuTimes returns the CPU times of both clusters, by component or role. No time is counted twice.
-func (b *testbed) cpuTimes() (all [2]map[string]time.Duration, err error) {
+// cpuTimes returns the CPU times of both sides, by component or role. No time is counted twice.
+func cpuTimes(clusters []*benchCluster) (all [2]map[string]time.Duration, err error) {
 	all = [2]map[string]time.Duration{{}, {}}
-	for i, s := range b.allClusters() {
+	for i, s := range clusters {
 		for _, name := range s.labCluster.Components() {
 			usage, err := s.labCluster.Component(name).Usage()
 			if err != nil {
@@ -101,21 +101,22 @@ func (b *testbed) cpuTimes() (all [2]map[string]time.Duration, err error) {
 			}
 			all[side(i)][name] += usage.CPU
 		}
-	}
-	for i, s := range b.clusters() {
+		if s.realNode == nil {
+			continue
+		}
 		for role, cgroup := range s.containers {
 			usage, err := cgroup.Usage()
 			if err != nil {
 				return all, fmt.Errorf("%s in %s: %w", role, s.labCluster.Name(), err)
 			}
-			all[i][role] = usage.CPU
-			all[i][restOfNode] -= usage.CPU
+			all[side(i)][role] = usage.CPU
+			all[side(i)][restOfNode] -= usage.CPU
 		}
-		node, err := s.containers[roleLeader].Node().Usage()
+		node, err := s.realNode.Usage()
 		if err != nil {
 			return all, fmt.Errorf("real node of %s: %w", s.labCluster.Name(), err)
 		}
-		all[i][restOfNode] += node.CPU
+		all[side(i)][restOfNode] += node.CPU
 	}
 	return all, nil
 }
@@ -151,7 +152,7 @@ func (b *testbed) snapshotCPU() cpuSnapshot {
 		return now
 	}
 	now.benchmark = time.Duration(self.Utime.Nano() + self.Stime.Nano())
-	cpu, err := b.cpuTimes()
+	cpu, err := cpuTimes(append(b.allClusters(), b.controls...))
 	if err != nil {
 		return cpuSnapshot{}
 	}
@@ -197,8 +198,8 @@ func machineCPUTime() time.Duration {
 const (
 	settleInterval = 250 * time.Millisecond
 	settleTimeout  = 15 * time.Second
-	// idleCores is the CPU usage below which the two clusters count as idle.
-	idleCores = 0.30
+	// idleCores is the CPU usage below which a cluster with a real node counts as idle, and idleLightCores a light one.
+	idleCores, idleLightCores = 0.15, 0.03
 )
 
 // settle waits up to settleTimeout for the clusters to be idle, so that a load is not charged for work left by the
@@ -207,6 +208,7 @@ func (b *testbed) settle(ctx context.Context) error {
 	start := time.Now()
 	before := b.snapshotCPU()
 	requiredSamples := 2
+	idle := idleCores*float64(2+len(b.controls)) + idleLightCores*float64(len(b.lightPeers))
 	if b.lab == nil {
 		requiredSamples = 8 // the CPU usage of external clusters is unknown, so wait longer
 	}
@@ -218,7 +220,7 @@ func (b *testbed) settle(ctx context.Context) error {
 		case <-time.After(settleInterval):
 		}
 		now := b.snapshotCPU()
-		if (now.benchmark - before.benchmark).Seconds() < idleCores*time.Since(at).Seconds() {
+		if (now.benchmark - before.benchmark).Seconds() < idle*time.Since(at).Seconds() {
 			idleSamples++
 		} else {
 			idleSamples = 0

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -20,14 +21,17 @@ var errUsage = errors.New("wrong usage")
 
 // options holds the command-line flags.
 type options struct {
-	pods        []int // pod counts, ascending
-	rounds      int
-	rtts        []time.Duration // ascending; the first is 0
-	singlePods  int             // number of pods to create sequentially
-	audit       bool
-	onlyBursts  bool
-	waitForIdle bool // wait for other programs to be idle, and repeat noisy samples
-	jsonPath    string
+	pods         []int // pod counts, ascending
+	rounds       int
+	rtts         []time.Duration // ascending; the first is 0
+	singlePods   int             // number of pods to create sequentially
+	audit        bool
+	onlyBursts   bool
+	onlyOverhead bool
+	peerings     []int  // numbers of Peerings with which to measure the overhead, ascending
+	profileDir   string // where to save profiles; empty for none
+	waitForIdle  bool   // wait for other programs to be idle, and repeat noisy samples
+	jsonPath     string
 
 	writeDocs bool
 
@@ -35,20 +39,32 @@ type options struct {
 	node                           string // the virtual node
 	image                          string
 
-	// Only -scale sets the following.
-	noNamespaces bool   // the testbed starts without the namespaces of the loads
-	noTokens     bool   // the pods mount no ServiceAccount token
-	profileDir   string // where to save profiles of the leaders; empty for none
+	// No flag sets the following.
+	noNamespaces bool // the testbed starts without the namespaces of the loads
+	noTokens     bool // the pods mount no ServiceAccount token
+	noPeering    bool // the clusters start without a Peering
+	noControls   bool // the floor runs in the peered clusters
 }
 
 // isExternal reports whether the benchmark runs on existing clusters instead of starting a lab.
 func (o options) isExternal() bool { return o.consumer != "" }
 
+// controls returns the names of the clusters without Spillway.
+func (o options) controls() []string {
+	switch {
+	case o.isExternal() || o.noControls:
+		return nil
+	case o.noPeering:
+		return []string{controlPrefix + consumerName}
+	}
+	return []string{controlPrefix + consumerName, controlPrefix + providerName}
+}
+
 func (o options) maxPods() int { return o.pods[len(o.pods)-1] }
 
 func parseFlags(args []string, w io.Writer) (options, error) {
 	var o options
-	var pods, rtts string
+	var pods, rtts, peerings string
 	var quick bool
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.SetOutput(w)
@@ -60,7 +76,10 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 	f.BoolVar(&o.waitForIdle, "calm", false, "wait until other programs are idle, and repeat disturbed measurements at most twice")
 	f.StringVar(&o.jsonPath, "json", "bin/bench.json", "output file for the results")
 	f.BoolVar(&o.onlyBursts, "only-bursts", false, "measure only bursting: the largest number of pods, a second wave, and a Job")
-	f.BoolVar(&quick, "quick", false, "one round of 10 and 100 pods, without delays")
+	f.StringVar(&peerings, "peerings", "0,1,20", "numbers of Peerings with which to measure objects that do not use Spillway; empty skips them")
+	f.BoolVar(&o.onlyOverhead, "only-overhead", false, "measure only objects that do not use Spillway")
+	f.StringVar(&o.profileDir, "profile", "", "directory for profiles of the leaders, API servers and controller managers")
+	f.BoolVar(&quick, "quick", false, "one round of 10 and 100 pods, without delays, and at most one Peering")
 	f.BoolVar(&o.writeDocs, "write-docs", false, "write the table to "+docsPath)
 	f.StringVar(&o.kubeconfig, "kubeconfig", "", "kubeconfig of existing clusters to measure")
 	f.StringVar(&o.consumer, "consumer-context", "", "kubeconfig context of the consumer")
@@ -71,9 +90,9 @@ func parseFlags(args []string, w io.Writer) (options, error) {
 		return o, errUsage
 	}
 	if quick {
-		setFlagDefaults(f, map[string]string{"n": "10,100", "rounds": "1", "rtt": "0", "single": "5", "audit": "false"})
+		setFlagDefaults(f, map[string]string{"n": "10,100", "rounds": "1", "rtt": "0", "single": "5", "audit": "false", "peerings": "0,1"})
 	}
-	err := o.complete(pods, rtts, f.Args())
+	err := cmp.Or(o.complete(pods, rtts, f.Args()), o.completeOverhead(peerings))
 	if err != nil {
 		fmt.Fprintf(w, "%s. See -help.\n", err)
 		return o, errUsage
@@ -116,6 +135,22 @@ func (o *options) complete(pods, rtts string, rest []string) (err error) {
 		return errors.New("to measure existing clusters, specify -consumer-context, -provider-context and -node (and -kubeconfig)")
 	}
 	o.rtts = o.rtts[:1] // latency can be added only in a lab
+	return nil
+}
+
+func (o *options) completeOverhead(peerings string) (err error) {
+	if o.onlyOverhead && (peerings == "" || o.isExternal() || o.onlyBursts || o.writeDocs) {
+		return errors.New("-only-overhead needs -peerings, and gives no full report: omit -consumer-context, -only-bursts and -write-docs")
+	}
+	if o.isExternal() && o.profileDir != "" {
+		return errors.New("-profile needs the benchmark's own clusters: omit -consumer-context")
+	}
+	if peerings == "" || o.isExternal() || o.onlyBursts {
+		return nil
+	}
+	if o.peerings, err = parseList(peerings, strconv.Atoi); err != nil || o.peerings[0] < 0 || slices.Max(o.peerings) > maxPeerings {
+		return fmt.Errorf("-peerings %s: specify numbers up to %d, such as 0,1,20", peerings, maxPeerings)
+	}
 	return nil
 }
 

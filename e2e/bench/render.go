@@ -22,6 +22,7 @@ func render(r *result) string {
 		b.WriteString("Spillway from the chart, in pods on real nodes, tunnel up. Measured pods on simulated nodes, each with its token.\n")
 	}
 	fmt.Fprintf(&b, "%d rounds, loads taking turns. Seconds as min / median / max; ratios are medians of each round's ratio.\n", r.Rounds)
+	overheadTable(&b, r.Overhead)
 	if len(r.Samples) > 0 {
 		loadTable(&b, r, "Until all pods are Ready", readySeconds)
 		loadTable(&b, r, "Until all pods are gone", goneSeconds)

@@ -30,6 +30,7 @@ type result struct {
 	OnePodSeconds     map[string][]float64 `json:"onePodSeconds"`
 	PeakWorkingSetMiB *memoryUsage         `json:"peakWorkingSetMiB,omitempty"`
 	Own               *spillwaydWrites     `json:"spillwaydWrites,omitempty"`
+	Overhead          []overheadSample     `json:"overhead,omitempty"`
 	Burst             *burstResult         `json:"burst,omitempty"`
 	Points            []point              `json:"points,omitempty"` // only with -scale
 }

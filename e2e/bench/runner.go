@@ -85,6 +85,7 @@ func (s *runner) warmUp(ctx context.Context) error {
 func (s *runner) runRounds(ctx context.Context) error {
 	for round := range s.options.rounds {
 		for _, j := range jobs(s.options, round) {
+			s.profiler = newProfiler(s.options.profileDir, fmt.Sprintf("%s-%d-%s-%d", j.load, j.pods, j.rtt, round+1), s.testbed.clustersOf(j.load))
 			sample, err := s.runJobWithRetry(ctx, j)
 			if err != nil {
 				return err
@@ -142,7 +143,7 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	if err := s.testbed.settle(ctx); err != nil {
 		return out, err
 	}
-	meter, err := s.testbed.startMeter(ctx)
+	meter, err := s.testbed.startMeter(ctx, j.load)
 	if err != nil {
 		return out, err
 	}
@@ -211,6 +212,7 @@ func (s *runner) runSinglePods(ctx context.Context) error {
 // servers, so this pass is not timed.
 func auditPass(ctx context.Context, o options, result *result, logger *progressLogger) error {
 	logger.printf("untimed pass: counting spillwayd's API writes")
+	o.noControls = true
 	b, err := newTestbed(ctx, o, logger, true)
 	if err != nil {
 		return err
@@ -229,7 +231,7 @@ func auditPass(ctx context.Context, o options, result *result, logger *progressL
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
-	before, err := b.requestCounts(ctx)
+	before, err := requestCounts(ctx, b.allClusters())
 	if err != nil {
 		return err
 	}
@@ -245,7 +247,7 @@ func auditPass(ctx context.Context, o options, result *result, logger *progressL
 	if err := b.settle(ctx); err != nil {
 		return err
 	}
-	after, err := b.requestCounts(ctx)
+	after, err := requestCounts(ctx, b.allClusters())
 	if err != nil {
 		return err
 	}

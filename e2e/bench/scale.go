@@ -267,14 +267,7 @@ func (s *scaleRunner) warmUpShards(ctx context.Context) error {
 // measureStage calls measure for the floor and then for spillway, and adds the samples to p.
 func (s *scaleRunner) measureStage(p *point, stage string, measure func(load string) (sample, error)) error {
 	for _, load := range []string{loadFloor, loadSpillway} {
-		s.profiler = nil
-		if load == loadSpillway {
-			name := fmt.Sprintf("%s-%d", p.Dimension, p.Size)
-			if stage != stagePods {
-				name += "-" + stage
-			}
-			s.profiler = newProfiler(s.testbed, s.scale.profileDir, name)
-		}
+		s.profiler = newProfiler(s.scale.profileDir, fmt.Sprintf("%s-%d-%s-%s", p.Dimension, p.Size, stage, load), s.testbed.clustersOf(load))
 		s.logger.printf("%s, %s, %s: started", p, stage, load)
 		s.testbed.peaks.reset()
 		out, err := measure(load)

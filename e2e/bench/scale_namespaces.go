@@ -62,7 +62,7 @@ func (s *scaleRunner) runObjects(ctx context.Context, stage objectStage, load st
 	if err := b.settle(ctx); err != nil {
 		return out, err
 	}
-	meter, err := b.startMeter(ctx)
+	meter, err := b.startMeter(ctx, load)
 	if err != nil {
 		return out, err
 	}

@@ -34,7 +34,7 @@ func parseScaleFlags(args []string, w io.Writer) (scaleOptions, error) {
 		dimensionPeers:      f.String(dimensionPeers, "2,20", "comma-separated numbers of peers; empty skips them"),
 	}
 	f.IntVar(&o.spreadPods, "spread", 200, "number of pods to spread over the namespaces, and over the peers")
-	f.StringVar(&o.profileDir, "profile", "", "directory for CPU and heap profiles of both leaders")
+	f.StringVar(&o.profileDir, "profile", "", "directory for profiles of the leaders, API servers and controller managers")
 	f.StringVar(&o.jsonPath, "json", "bin/bench-scale.json", "output file for the results, written after every point")
 	from := f.String("from", "", "comma-separated JSON files of one commit to report instead of measuring; later points replace earlier ones")
 	quick := f.Bool("quick", false, "100 pods, and 30 pods over 10 namespaces and over 3 peers")
@@ -90,5 +90,6 @@ func (o scaleOptions) testbedOptions(dimension string) options {
 	if dimension == dimensionPods {
 		pods = o.sizes[dimension]
 	}
-	return options{pods: pods, image: defaultImage, profileDir: o.profileDir, noNamespaces: true, noTokens: dimension == dimensionPeers}
+	return options{pods: pods, image: defaultImage, profileDir: o.profileDir, noNamespaces: true,
+		noTokens: dimension == dimensionPeers, noControls: dimension != dimensionPods}
 }

@@ -47,7 +47,7 @@ func (s *scaleRunner) addPeers(ctx context.Context, n int) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(4)
 	for _, name := range names {
-		g.Go(func() error { return b.peer(ctx, name) })
+		g.Go(func() error { return b.peer(ctx, consumerName, name) })
 	}
 	if err := g.Wait(); err != nil {
 		return err

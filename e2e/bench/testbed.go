@@ -31,6 +31,8 @@ const (
 	labelOffload, offloadEnabled = "spillway.dev/offload", "enabled"
 
 	consumerName, providerName = "east", "west"
+	// controlPrefix and the name of a cluster make the name of its control.
+	controlPrefix = "control-"
 
 	// A cluster has minNodes simulated nodes, or more to keep them at podsPerNode. Each fits 250 pods.
 	minNodes, podsPerNode = 10, 220
@@ -42,6 +44,7 @@ type benchCluster struct {
 	tracker    *podTracker
 	labCluster *lab.Cluster // nil for an external cluster
 	leaderPod  string
+	realNode   *lab.Cgroup           // nil for an external or light cluster
 	containers map[string]lab.Cgroup // Spillway's containers by role; nil for an external cluster
 }
 
@@ -53,6 +56,7 @@ type testbed struct {
 	lab                *lab.Lab        // nil for external clusters
 	cli                string          // path of spillway; empty for external clusters
 	lightPeers         []*benchCluster // further providers; their costs are added to those of provider
+	controls           []*benchCluster // like consumer and provider, but without Spillway; may be empty
 	shards             []shard
 	noTokens           bool
 	timeout            time.Duration // for a load's pods to become Ready, or to be deleted
@@ -79,6 +83,9 @@ func newTestbed(ctx context.Context, o options, logger *progressLogger, audit bo
 	}
 	if err == nil {
 		err = b.setUp(ctx, o, consumer, provider)
+	}
+	if err == nil && !o.isExternal() && !o.noPeering {
+		err = b.peerWithTunnel(ctx, logger)
 	}
 	if err != nil {
 		b.close(context.WithoutCancel(ctx))
@@ -112,8 +119,22 @@ func (b *testbed) setUp(ctx context.Context, o options, consumer, provider *rest
 	if b.provider, err = b.connect(ctx, providerName, provider); err != nil {
 		return err
 	}
+	for _, name := range o.controls() {
+		control, err := b.connect(ctx, name, b.lab.Cluster(name).Config())
+		if err != nil {
+			return err
+		}
+		b.controls = append(b.controls, control)
+	}
 	b.shards = []shard{{plainNamespace, offloadedNamespace, b.provider, b.node}}
 	if b.lab != nil {
+		for _, c := range append(b.clusters(), b.controls...) {
+			cgroup, err := b.lab.NodeCgroup(c.labCluster.Name() + "-real-1")
+			if err != nil {
+				return err
+			}
+			c.realNode = &cgroup
+		}
 		if err := errors.Join(b.consumer.findContainers(ctx), b.provider.findContainers(ctx)); err != nil {
 			return err
 		}
@@ -163,17 +184,28 @@ func (b *testbed) connect(ctx context.Context, name string, config *rest.Config)
 
 func (b *testbed) clusters() []*benchCluster { return []*benchCluster{b.consumer, b.provider} }
 
+// allClusters returns the clusters that have Spillway.
 func (b *testbed) allClusters() []*benchCluster { return append(b.clusters(), b.lightPeers...) }
 
+// clustersOf returns the clusters that are charged for a load, with the consumer or its control first.
+func (b *testbed) clustersOf(load string) []*benchCluster {
+	if len(b.controls) > 0 && (load == loadPlain || load == loadFloor) {
+		return b.controls
+	}
+	return b.allClusters()
+}
+
 func (b *testbed) createNamespaces(ctx context.Context) error {
-	for _, want := range []struct {
+	type namespace struct {
 		cluster *benchCluster
 		name    string
 		labels  map[string]string
-	}{
-		{b.consumer, plainNamespace, nil}, {b.provider, plainNamespace, nil},
-		{b.consumer, offloadedNamespace, map[string]string{labelOffload: offloadEnabled}},
-	} {
+	}
+	namespaces := []namespace{{b.consumer, offloadedNamespace, map[string]string{labelOffload: offloadEnabled}}}
+	for _, c := range append(b.clusters(), b.controls...) {
+		namespaces = append(namespaces, namespace{c, plainNamespace, nil})
+	}
+	for _, want := range namespaces {
 		_, err := want.cluster.client.CoreV1().Namespaces().Create(ctx,
 			&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: want.name, Labels: want.labels}}, metav1.CreateOptions{})
 		if apierrors.IsAlreadyExists(err) {

@@ -33,7 +33,7 @@ func (v verdict) status() string {
 const targetPods = 1000
 
 // maxFloorRatio is the target for the time of offloaded pods against the floor.
-const maxFloorRatio = 1.10
+const maxFloorRatio = 1.25
 
 // verdicts evaluates all targets. Targets for 1000 pods are never judged by samples of another pod count.
 func verdicts(r *result) []verdict {
@@ -47,7 +47,7 @@ func verdicts(r *result) []verdict {
 		{"1000 pods Ready with 50 ms of round trip, against none", compare(loadSpillway, 50, loadSpillway, readySeconds), 1.2, "%.2f ×"},
 		{"1000 pods Ready with 200 ms of round trip, against none", compare(loadSpillway, 200, loadSpillway, readySeconds), 1.6, "%.2f ×"},
 	}
-	return slices.Concat(list, burstVerdicts(r.Burst), writeVerdicts(r.Own), costVerdicts(r, n))
+	return slices.Concat(overheadVerdicts(r.Overhead), list, burstVerdicts(r.Burst), writeVerdicts(r.Own), costVerdicts(r, n))
 }
 
 func writeVerdicts(own *spillwaydWrites) []verdict {

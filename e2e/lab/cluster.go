@@ -114,6 +114,12 @@ func newCluster(ctx context.Context, l *Lab, index int, address string) (*Cluste
 			return c, err
 		}
 	}
+	if l.opts.Profiling && !opts.light {
+		if c.layout.profiles, err = reservePort("127.0.0.1"); err != nil {
+			return c, err
+		}
+		l.progress("cluster %s: the controller manager serves profiles at https://%s/debug/pprof", opts.Name, c.layout.profiles.addr())
+	}
 	if err := c.startProxies(ctx); err != nil {
 		return c, fmt.Errorf("start the proxies of cluster %s: %w", opts.Name, err)
 	}
@@ -333,7 +339,7 @@ func (c *Cluster) close() {
 	if c.egress != nil {
 		c.egress.close()
 	}
-	for _, p := range []*port{c.layout.port, c.layout.metrics} {
+	for _, p := range []*port{c.layout.port, c.layout.metrics, c.layout.profiles} {
 		if p != nil {
 			p.Close()
 		}

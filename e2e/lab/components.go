@@ -5,6 +5,7 @@ package lab
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 )
 
 // Names of the components, for Kill and Restart.
@@ -28,6 +29,7 @@ type layout struct {
 	serviceCIDR string
 	port        *port
 	metrics     *port  // port of metrics-server, or nil
+	profiles    *port  // port of the controller manager, or nil without profiling
 	advertise   string // address for the kubernetes Service, or empty
 	audit       bool
 	podGroups   bool
@@ -62,8 +64,7 @@ func (l layout) etcdArgs() []string {
 	}
 }
 
-// apiServerArgs uses the same settings for every cluster, so that measurements are comparable: profiling off and the
-// default in-flight request limits.
+// apiServerArgs uses the same settings for every cluster, so that measurements are comparable.
 func (l layout) apiServerArgs() []string {
 	args := []string{
 		"--etcd-servers=unix://" + l.etcdSocket(),
@@ -91,7 +92,7 @@ func (l layout) apiServerArgs() []string {
 		"--enable-admission-plugins=NodeRestriction",
 		"--allow-privileged=true",
 		"--service-cluster-ip-range=" + l.serviceCIDR,
-		"--profiling=false",
+		fmt.Sprintf("--profiling=%t", l.profiles != nil),
 	}
 	if l.advertise != "" {
 		args = append(args, "--advertise-address="+l.advertise)
@@ -145,12 +146,10 @@ func (l layout) controllerManagerArgs() []string {
 	if l.light {
 		controllers = lightControllers
 	}
-	return append(l.controllerArgs(),
+	return append(slices.Concat(l.controllerArgs(), l.profilingArgs()),
 		"--horizontal-pod-autoscaler-sync-period="+AutoscalerPeriod.String(),
 		"--kubeconfig="+l.kubeconfig(ControllerManager),
-		"--secure-port=0",
 		"--leader-elect=false",
-		"--profiling=false",
 		"--use-service-account-credentials=true",
 		"--service-account-private-key-file="+l.key("service-account"),
 		"--root-ca-file="+l.cert(rootCA),

@@ -111,7 +111,7 @@ func (l *Lab) installAll(ctx context.Context, o SpillwayOptions) error {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	for _, c := range l.clusters {
+	for _, c := range l.spillwayClusters() {
 		g.Go(func() error {
 			if err := c.install(ctx, o); err != nil {
 				return err

@@ -32,6 +32,8 @@ type Options struct {
 	// Audit enables the API servers' audit logs, so that Requests can count by client. It costs CPU, so benchmarks
 	// leave it off.
 	Audit bool
+	// Profiling makes the API servers and the controller managers serve profiles; see CPUProfile.
+	Profiling bool
 	// InCluster prepares the clusters for Spillway in pods: API servers reach
 	// the pods and Services of their cluster, through its real nodes, and pods
 	// reach the API server of every cluster, also through its proxy. Each
@@ -81,6 +83,8 @@ type ClusterOptions struct {
 	// PodCIDR and ServiceCIDR default to 10.(100+i).0.0/16 and
 	// 10.(200+i).0.0/16 for cluster number i. Two clusters may overlap.
 	PodCIDR, ServiceCIDR string
+	// WithoutSpillway makes StartSpillway skip the cluster, so that it can be the control of a measurement.
+	WithoutSpillway bool
 
 	light bool // see AddLightClusters
 }

@@ -82,7 +82,7 @@ func (l *Lab) StartSpillway(ctx context.Context, o SpillwayOptions) error {
 		return l.installAll(ctx, o)
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	for _, c := range l.clusters {
+	for _, c := range l.spillwayClusters() {
 		g.Go(func() error {
 			if err := c.startSpillway(ctx, o); err != nil {
 				return fmt.Errorf("start Spillway in cluster %s: %w", c.Name(), err)
@@ -92,6 +92,10 @@ func (l *Lab) StartSpillway(ctx context.Context, o SpillwayOptions) error {
 		})
 	}
 	return g.Wait()
+}
+
+func (l *Lab) spillwayClusters() []*Cluster {
+	return slices.DeleteFunc(slices.Clone(l.clusters), func(c *Cluster) bool { return c.opts.WithoutSpillway })
 }
 
 func (c *Cluster) startSpillway(ctx context.Context, o SpillwayOptions) error {

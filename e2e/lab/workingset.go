@@ -89,11 +89,22 @@ func parseProcCgroup(text string) Cgroup {
 	return v2
 }
 
-// Node returns the cgroup of the container's node, which includes the kubelet, containerd and all pods.
-func (g Cgroup) Node() Cgroup {
-	g.memoryDir, _, _ = strings.Cut(g.memoryDir, "/kubepods/")
-	g.cpuDir, _, _ = strings.Cut(g.cpuDir, "/kubepods/")
-	return g
+// NodeCgroup returns the cgroup of a real node, which includes the kubelet, containerd and all pods.
+func (l *Lab) NodeCgroup(node string) (Cgroup, error) {
+	pid, err := l.RealNodes().PID(node)
+	if err != nil {
+		return Cgroup{}, err
+	}
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
+	if err != nil {
+		return Cgroup{}, fmt.Errorf("read the cgroup of node %s: %w", node, err)
+	}
+	g := parseProcCgroup(string(text))
+	for _, dir := range []*string{&g.memoryDir, &g.cpuDir} {
+		parent, _, _ := strings.Cut(*dir+"/", "/"+node+"/")
+		*dir = filepath.Join(parent, node)
+	}
+	return g, nil
 }
 
 // Usage reads the cgroup's current usage.

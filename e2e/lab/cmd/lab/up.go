@@ -47,6 +47,7 @@ type upOptions struct {
 	labels, taints    []string
 
 	audit     bool
+	profiling bool
 	metrics   bool
 	karpenter []string // names of clusters, or allClusters
 	spillway  bool
@@ -99,6 +100,7 @@ func upCommand() *cobra.Command {
 	f.StringArrayVar(&o.labels, "label", nil, "label KEY=VALUE of the simulated nodes (repeatable)")
 	f.StringArrayVar(&o.taints, "taint", nil, "taint KEY=VALUE:EFFECT of the simulated nodes (repeatable)")
 	f.BoolVar(&o.audit, "audit", false, "count API requests by client, too (costs some CPU)")
+	f.BoolVar(&o.profiling, "profiling", false, "API servers and controller managers serve /debug/pprof to the administrator")
 	f.BoolVar(&o.metrics, "metrics", false, "run metrics-server beside each cluster (kubectl top, autoscalers)")
 	f.StringSliceVar(&o.karpenter, "karpenter", nil,
 		"run Karpenter beside each cluster, or beside those named; its NodePool default adds and removes simulated nodes")
@@ -145,7 +147,7 @@ func (o upOptions) validate(isRoot bool) error {
 // labOptions converts the flags to lab.Options. Without root it replaces real nodes with simulated ones and returns a
 // warning about that.
 func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
-	opts := lab.Options{Name: o.name, Audit: o.audit, Serve: true, InCluster: o.inCluster}
+	opts := lab.Options{Name: o.name, Audit: o.audit, Profiling: o.profiling, Serve: true, InCluster: o.inCluster}
 	warning := ""
 	if err := o.validate(isRoot); err != nil {
 		return opts, "", err
