@@ -18,7 +18,10 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/xt"
 	"k8s.io/client-go/informers"
+	coreinformers "k8s.io/client-go/informers/core/v1"
+	networkinginformers "k8s.io/client-go/informers/networking/v1"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/kube-network-policies/pkg/networkpolicy"
 )
@@ -70,8 +73,8 @@ func run(ctx context.Context, kubeconfig, pods string) error {
 		return err
 	}
 	caches := informers.NewSharedInformerFactory(client, 0)
-	controller, err := networkpolicy.NewController(client, caches.Networking().V1().NetworkPolicies(), caches.Core().V1().Namespaces(),
-		caches.Core().V1().Pods(), nil, nil, nil, nil, networkpolicy.Config{QueueID: queue, NodeName: node})
+	controller, err := networkpolicy.NewController(client, quietPolicies{caches.Networking().V1().NetworkPolicies()}, caches.Core().V1().Namespaces(),
+		quietPods{caches.Core().V1().Pods()}, nil, nil, nil, nil, networkpolicy.Config{QueueID: queue, NodeName: node})
 	if err != nil {
 		return err
 	}
@@ -81,6 +84,28 @@ func run(ctx context.Context, kubeconfig, pods string) error {
 		return fmt.Errorf("get the pods' packets: %w", err)
 	}
 	return controller.Run(ctx) // which logs, where the kernel has no queue for nftables, that its own rules fail
+}
+
+// quietInformer calls no event handler. Those of the controller only rewrite its own rules, which divert replaces. Each
+// attempt removes a netfilter hook, and the kernel then drops all packets that wait in a queue.
+type quietInformer struct{ cache.SharedIndexInformer }
+
+func (quietInformer) AddEventHandler(cache.ResourceEventHandler) (cache.ResourceEventHandlerRegistration, error) {
+	return nil, nil
+}
+
+type quietPods struct{ coreinformers.PodInformer }
+
+func (q quietPods) Informer() cache.SharedIndexInformer {
+	return quietInformer{q.PodInformer.Informer()}
+}
+
+type quietPolicies struct {
+	networkinginformers.NetworkPolicyInformer
+}
+
+func (q quietPolicies) Informer() cache.SharedIndexInformer {
+	return quietInformer{q.NetworkPolicyInformer.Informer()}
 }
 
 // divert sends packets into the queue.
