@@ -42,6 +42,7 @@ func TestParse(t *testing.T) {
 		"no time":                {"-rtt 50", "specify durations such as"},
 		"no rounds":              {"-rounds 0", "at least 1"},
 		"a node but no clusters": {"-node n", "specify -consumer-context"},
+		"too many Peerings":      {"-peerings 1,41", "specify numbers up to 40"},
 		"an argument":            {"now", "unexpected argument"},
 		"unknown flag":           {"-fast", "not defined"},
 	} {
@@ -201,10 +202,8 @@ func TestDocsPage_HasMarkers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, block := range []string{blockOffloading, blockScale} {
-		if _, err := replaceBlock(page, block, ""); err != nil {
-			t.Error(err)
-		}
+	if _, err := replaceBlock(page, blockOffloading, ""); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -254,6 +253,12 @@ func exampleResult() *result {
 				r.Samples = append(r.Samples, sample{Load: load, Pods: n, Round: round + 1, ReadySeconds: seconds, GoneSeconds: seconds / 2, SecretsGoneSeconds: seconds,
 					OtherCores: 0.2, Start: use(float64(n)), Whole: use(float64(2 * n)), WorkingSetMiB: exampleMemory(60)})
 			}
+		}
+	}
+	for _, peerings := range []int{0, 20} {
+		for _, kind := range overheadKinds() {
+			r.Overhead = append(r.Overhead, overheadSample{Kind: kind, Objects: objectsOf(kind, overheadObjects), Peerings: peerings, Round: 1,
+				Control: overheadCPU{APIServer: 10}, Consumer: overheadCPU{10 + float64(peerings)/10, 1}, Provider: overheadCPU{10.3, 0.5}})
 		}
 	}
 	r.Samples = append(r.Samples, sample{Load: loadSpillway, Pods: 1000, RoundTripMs: 50, Round: 1, ReadySeconds: 17, GoneSeconds: 9})

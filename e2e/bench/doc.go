@@ -2,11 +2,11 @@
 
 // Command bench measures Spillway against plain Kubernetes on the same machine, in the same run.
 //
-// By default it starts two clusters. Spillway is installed from the chart and runs in pods on one real node per
-// cluster, with the tunnel up. The measured pods run on simulated nodes and get a ServiceAccount token. Run it on an
+// By default it starts two clusters, and two controls without Spillway. Each has one real node. Spillway is installed from
+// the chart and runs in pods there, with the tunnel up. The measured pods run on simulated nodes and get a ServiceAccount token. Run it on an
 // idle machine:
 //
-//	go run ./e2e/bench          # starts two clusters; needs root
+//	go run ./e2e/bench          # starts its clusters; needs root
 //	go run ./e2e/bench -quick   # a short run
 //	go run ./e2e/bench -scale   # more pods, namespaces and peers; see scale.go
 //	go run ./e2e/bench -kubeconfig ~/.kube/config -consumer-context home -provider-context cloud -node spillway-cloud
@@ -15,12 +15,19 @@
 //
 // Three loads are interleaved, so that noise on the machine affects all of them alike:
 //
-//	plain     a Deployment in the provider, on its own nodes
-//	floor     two independent plain Deployments at once, one in each cluster: the minimum cost of any
+//	plain     a Deployment in one control
+//	floor     two independent plain Deployments at once, one in each control: the minimum cost of any
 //	          transparent offloader when both clusters share the machine
 //	spillway  a Deployment in the consumer, on the virtual node
 //
 // With -only-bursts, it instead compares pods that overflow with pods that are always offloaded (burst.go).
+//
+// # Overhead
+//
+// Objects that do not use Spillway are measured first, in clusters of their own (overhead.go). The consumer, the provider
+// and a control get the same objects at the same time, so that the machine's speed cancels out. The CPU time includes
+// what the Peerings cost meanwhile without any load, such as Leases and health checks. The first Peering has a tunnel.
+// The others are with light clusters, as under Scale.
 //
 // # Method
 //
@@ -36,11 +43,12 @@
 //     charged to the container runtime. CPU comes from cgroups and /proc.
 //   - Writes come from apiserver_request_total, without Leases. Those of spillwayd come from audit logs, in an untimed pass.
 //
-// In existing clusters it needs no root, and reports no CPU, memory or writes.
+// In existing clusters it needs no root, runs plain and floor there, and reports no CPU, memory or writes.
 //
 // # Scale
 //
 // With -scale, each point is measured once, right after its floor, which creates the same objects in both clusters.
+// Only the dimension pods has controls for that.
 // Each dimension, and each number of namespaces, gets new clusters.
 //
 //	pods        one Deployment on the virtual node

@@ -11,11 +11,8 @@ import (
 // docsPath is the page that holds the published report, relative to the repository root.
 const docsPath = "docs/decide/benchmarks.md"
 
-// Names of the page's blocks that hold a report.
-const (
-	blockOffloading = "bench"
-	blockScale      = "bench-scale"
-)
+// blockOffloading names the block of the page that holds the report.
+const blockOffloading = "bench"
 
 // updateDocs replaces the report in a block of the page at path.
 func updateDocs(path, block, report string) error {

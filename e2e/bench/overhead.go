@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// overheadObjects is the number of objects of each kind, unless -n has only smaller numbers.
+	// overheadObjects is the number of pods, unless -n has only smaller numbers.
 	overheadObjects = 500
 	maxPeerings     = 40
 )
@@ -34,6 +34,12 @@ const (
 
 func overheadKinds() []string {
 	return []string{kindPods, kindSecrets, kindServices, kindEndpointSlices}
+}
+
+// objectsOf returns how many objects of a kind are measured beside a number of pods. Each takes three writes, and a
+// Service also makes kube-proxy work.
+func objectsOf(kind string, pods int) int {
+	return max(1, pods/map[string]int{kindPods: 1, kindSecrets: 2, kindServices: 10, kindEndpointSlices: 2}[kind])
 }
 
 // overheadSample is the cost of objects that do not use Spillway, in three clusters at the same time.
@@ -66,9 +72,9 @@ func measureOverhead(ctx context.Context, o options, result *result, logger *pro
 		return err
 	}
 	s := &runner{options: o, testbed: b, result: result, logger: logger}
-	objects, peerings := min(overheadObjects, o.maxPods()), 0
+	pods, peerings := min(overheadObjects, o.maxPods()), 0
 	for _, kind := range overheadKinds() { // a warm-up
-		if err := s.runOverhead(ctx, &overheadSample{Kind: kind, Objects: objects/5 + 1}); err != nil {
+		if err := s.runOverhead(ctx, &overheadSample{Kind: kind, Objects: objectsOf(kind, pods/5)}); err != nil {
 			return err
 		}
 	}
@@ -79,14 +85,14 @@ func measureOverhead(ctx context.Context, o options, result *result, logger *pro
 		peerings = want
 		for round := 1; round <= o.rounds; round++ {
 			for _, kind := range overheadKinds() {
-				out := overheadSample{Kind: kind, Objects: objects, Peerings: peerings, Round: round}
+				out := overheadSample{Kind: kind, Objects: objectsOf(kind, pods), Peerings: peerings, Round: round}
 				s.profiler = newProfiler(o.profileDir, fmt.Sprintf("%s-%d-%s-%d", loadOverhead, peerings, kind, round), append(b.clusters(), b.controls...))
 				if err := s.runOverhead(ctx, &out); err != nil {
 					return err
 				}
 				result.Overhead = append(result.Overhead, out)
 				logger.printf("round %d of %d: %d %s with %d Peerings: API server CPU %.2f s without Spillway, %.2f s as consumer, %.2f s as provider",
-					round, o.rounds, objects, kind, peerings, out.Control.APIServer, out.Consumer.APIServer, out.Provider.APIServer)
+					round, o.rounds, out.Objects, kind, peerings, out.Control.APIServer, out.Consumer.APIServer, out.Provider.APIServer)
 			}
 		}
 	}
@@ -105,6 +111,9 @@ func (s *runner) addPeerings(ctx context.Context, have, want int) error {
 	var names []string
 	for i := max(1, have); i < want; i++ {
 		names = append(names, fmt.Sprintf("peer-%d", i+1))
+	}
+	if len(names) == 0 {
+		return nil
 	}
 	added, err := b.lab.AddLightClusters(ctx, names, lab.NodeGroup{Count: 1})
 	if err != nil {

@@ -42,7 +42,11 @@ func overheadTable(b *strings.Builder, samples []overheadSample) {
 	if len(samples) == 0 {
 		return
 	}
-	rows := []string{"as\tPeerings\t" + strings.Join(overheadKinds(), "\t") + "\tCPU of Spillway for one pod"}
+	header := "as\tPeerings"
+	for _, kind := range overheadKinds() {
+		header += fmt.Sprintf("\t%d %s", objectsOf(kind, samples[0].Objects), kind)
+	}
+	rows := []string{header + "\tCPU of Spillway per pod"}
 	for i, pick := range []func(overheadSample) overheadCPU{consumerOverhead, providerOverhead} {
 		for _, peerings := range peeringCounts(samples) {
 			row := fmt.Sprintf("%s\t%d", []string{"consumer", "provider"}[i], peerings)
@@ -53,7 +57,7 @@ func overheadTable(b *strings.Builder, samples []overheadSample) {
 			rows = append(rows, fmt.Sprintf("%s\t%.1f ms", row, 1000*perPod))
 		}
 	}
-	writeTable(b, fmt.Sprintf("CPU of the API server for %d objects that do not use Spillway, against a cluster without it", samples[0].Objects), rows...)
+	writeTable(b, "CPU of the API server for objects that do not use Spillway, against a cluster without it", rows...)
 }
 
 // overheadVerdicts judges the worse of consumer and provider.

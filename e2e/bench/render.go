@@ -26,7 +26,7 @@ func render(r *result) string {
 	if len(r.Samples) > 0 {
 		loadTable(&b, r, "Until all pods are Ready", readySeconds)
 		loadTable(&b, r, "Until all pods are gone", goneSeconds)
-		secretsTable(&b, r)
+		secretsLine(&b, r)
 		roundTripTable(&b, r)
 	}
 	onePodLine(&b, r)
@@ -72,15 +72,12 @@ func loadTable(b *strings.Builder, r *result, title string, metric func(sample) 
 	writeTable(b, title, rows...)
 }
 
-func secretsTable(b *strings.Builder, r *result) {
+func secretsLine(b *strings.Builder, r *result) {
 	if r.Outside {
 		return
 	}
-	rows := []string{"pods\tspillway"}
-	for _, n := range r.Pods {
-		rows = append(rows, fmt.Sprintf("%d\t%s", n, r.summarizeRounds(loadSpillway, n, 0, secretsGoneSeconds)))
-	}
-	writeTable(b, "Until all pods and their token Secrets are gone", rows...)
+	n := r.Pods[len(r.Pods)-1]
+	fmt.Fprintf(b, "\nUntil the token Secrets of %d pods are gone too: %s\n", n, r.summarizeRounds(loadSpillway, n, 0, secretsGoneSeconds))
 }
 
 func roundTripTable(b *strings.Builder, r *result) {
@@ -144,7 +141,7 @@ func spillwaydWritesTable(b *strings.Builder, own *spillwaydWrites) {
 // cpuTable prints the CPU time at the largest pod count.
 func cpuTable(b *strings.Builder, r *result) {
 	n := r.Pods[len(r.Pods)-1]
-	rows := []string{"\tplain\tfloor\tspillway\tplain\tfloor\tspillway"}
+	rows := []string{"\tfloor\tspillway\tfloor\tspillway"}
 	for _, row := range []struct {
 		title      string
 		components []string
@@ -161,7 +158,7 @@ func cpuTable(b *strings.Builder, r *result) {
 		}{{"consumer", consumerStartCost, consumerTotalCost}, {"provider", providerStartCost, providerTotalCost}} {
 			cells := []string{row.title + ", " + where.name}
 			for _, pick := range []func(sample) *cost{where.start, where.whole} {
-				for _, load := range []string{loadPlain, loadFloor, loadSpillway} {
+				for _, load := range []string{loadFloor, loadSpillway} {
 					cells = append(cells, fmt.Sprintf("%.2f", r.summarizeRounds(load, n, 0, cpuSeconds(pick, row.components...)).median))
 				}
 			}

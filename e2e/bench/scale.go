@@ -63,13 +63,7 @@ func runScale(ctx context.Context, args []string, out, progress io.Writer) error
 	if err != nil {
 		return err
 	}
-	report := renderScale(r)
-	fmt.Fprint(out, report)
-	if o.writeDocs {
-		if err := updateDocs(docsPath, blockScale, report); err != nil {
-			return err
-		}
-	}
+	fmt.Fprint(out, renderScale(r))
 	if i := slices.IndexFunc(r.Points, func(p point) bool { return p.Error != "" }); i >= 0 {
 		return fmt.Errorf("the point of %s failed: measure it again with another -json, and combine the files with -from", r.Points[i])
 	}

@@ -21,7 +21,6 @@ type scaleOptions struct {
 	profileDir string
 	jsonPath   string
 	from       []string // results to report instead of measuring
-	writeDocs  bool
 }
 
 func parseScaleFlags(args []string, w io.Writer) (scaleOptions, error) {
@@ -38,7 +37,6 @@ func parseScaleFlags(args []string, w io.Writer) (scaleOptions, error) {
 	f.StringVar(&o.jsonPath, "json", "bin/bench-scale.json", "output file for the results, written after every point")
 	from := f.String("from", "", "comma-separated JSON files of one commit to report instead of measuring; later points replace earlier ones")
 	quick := f.Bool("quick", false, "100 pods, and 30 pods over 10 namespaces and over 3 peers")
-	f.BoolVar(&o.writeDocs, "write-docs", false, "write the tables to "+docsPath)
 	if err := f.Parse(args); err != nil {
 		return o, errUsage
 	}
