@@ -58,6 +58,7 @@ type Controller struct {
 	leaving   podTimers   // since when the templates of pods that are taken back are kept off their nodes
 	rejected  templateSet // templates that the peer rejects
 	takenBack templateSet // templates of pods that were taken back
+	intact    templateSet // templates of which the peer drops no field
 	quota     quotaWaiters
 	disrupted disruptedOwners
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
@@ -25,6 +26,9 @@ const (
 // prunedAdvice ends the messages about fields that the peer drops.
 const prunedAdvice = "ask the provider to check its Kubernetes version, feature gates and admission, or exclude the pod from its OffloadPolicy"
 
+// intactTTL is how long the twins of a template are not compared with what was sent, after the peer has stored one whole.
+const intactTTL = 10 * time.Second
+
 // MaxReportedFields is how many fields one Event names.
 const MaxReportedFields = 8
 
@@ -35,7 +39,14 @@ func (c *Controller) reportDroppedFields(ns *core.RemoteNamespace, local, sent, 
 		cfg.Events.Eventf(local, corev1.EventTypeWarning, reasonFieldsUnsupported,
 			"%s does not support %s: if the pod depends on that, exclude it from its OffloadPolicy", node, joinFields(paths))
 	}
+	template, hasTemplate := templateOf(local)
+	if hasTemplate && c.intact.has(template, time.Now()) {
+		return
+	}
 	paths, err := translate.PrunedFields(&sent.Spec, &stored.Spec)
+	if hasTemplate && err == nil && len(paths) == 0 {
+		c.intact.set(template, time.Now().Add(intactTTL))
+	}
 	if err != nil {
 		cfg.Log.Error("cannot check the twin for dropped fields", zap.String("namespace", local.Namespace),
 			zap.String("name", local.Name), zap.Error(err))

@@ -34,7 +34,7 @@ func templateOf(pod *corev1.Pod) (nodeTemplate, bool) {
 	return nodeTemplate{}, false
 }
 
-// templateSet has templates that are kept off a node, with their expiry times. The zero value is ready to use. It is
+// templateSet has the templates of nodes, with their expiry times. The zero value is ready to use. It is
 // safe for concurrent use.
 type templateSet struct {
 	mu    sync.Mutex
