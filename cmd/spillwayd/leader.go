@@ -13,12 +13,14 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/spillway-dev/spillway/internal/controllers/clusterprofile"
+	"github.com/spillway-dev/spillway/internal/controllers/residencylabels"
 	"github.com/spillway-dev/spillway/internal/cost/meter"
 	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
 	"github.com/spillway-dev/spillway/peering"
 	"github.com/spillway-dev/spillway/peering/admission"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 	"github.com/spillway-dev/spillway/provider"
 )
 
@@ -47,7 +49,8 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 	runTransfers, errTransfers := o.transfers.newController(cfg, nodes, recorder)
 	profiles, errProfiles := clusterprofile.New(cfg.REST, cfg.Client, cfg.Log)
 	runUsage, errUsage := o.usage.newServer(cfg, peerings)
-	if err := errors.Join(errPlacer, errTransfers, errProfiles, errUsage); err != nil {
+	peeringClient, errClient := peeringclient.New(cfg.REST)
+	if err := errors.Join(errPlacer, errTransfers, errProfiles, errUsage, errClient); err != nil {
 		return err
 	}
 
@@ -60,6 +63,7 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 		profiles.Run,         // ClusterProfiles
 		costs.Run,            // the cost of offloaded pods
 		runUsage,             // kubelet metrics for tenants
+		residencylabels.New(cfg.Client, peeringClient, cfg.Log).Run, // the labels that admission policies select by
 		func(ctx context.Context) { o.network.runGateways(ctx, cfg, recorder) },
 	}
 	if webhook != nil {

@@ -48,12 +48,13 @@ func components() []component {
 		{"cmd/spillwayd", []string{
 			"cmd/spillwayd/internal/nodeclean", "cmd/spillwayd/internal/oneport", "cmd/spillwayd/internal/predelete",
 			"cmd/spillwayd/internal/resolvconf", "internal/agent", "internal/controllers/clusterprofile", "internal/controllers/gateways",
-			"internal/cost/meter", "internal/network/address", "internal/network/netbench", "internal/rules/residency",
-			"internal/runtime/clidoc", "internal/runtime/health", "internal/runtime/httpserver", "internal/runtime/leader",
-			"internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/recovery", "internal/runtime/serverclock",
-			"internal/runtime/tracing", "internal/transfer/controller", "internal/transfer/mover", "internal/transfer/movers",
-			"internal/transfer/scratchdata", "internal/version", "peering", "peering/network", "peering/offload", "peering/ready",
-			"peering/v1alpha1", "provider", "provider/logs", "provider/placer", "tunnel", "tunnel/report",
+			"internal/controllers/residencylabels", "internal/cost/meter", "internal/network/address", "internal/network/netbench",
+			"internal/rules/residency", "internal/runtime/clidoc", "internal/runtime/health", "internal/runtime/httpserver",
+			"internal/runtime/leader", "internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/recovery",
+			"internal/runtime/serverclock", "internal/runtime/tracing", "internal/transfer/controller", "internal/transfer/mover",
+			"internal/transfer/movers", "internal/transfer/scratchdata", "internal/version", "peering", "peering/network",
+			"peering/offload", "peering/ready", "peering/v1alpha1", "peering/v1alpha1/client", "provider", "provider/logs",
+			"provider/placer", "tunnel", "tunnel/report",
 		}, "cmd/spillwayd is flags and wiring"},
 		{"internal/network/address", nil, library},
 		{"internal/agent", []string{
@@ -73,6 +74,10 @@ func components() []component {
 		{"internal/runtime/exposition", nil, library},
 		{"internal/runtime/fairqueue", []string{"internal/runtime/metrics"}, library},
 		{"internal/network/firewall", nil, library},
+		{"internal/controllers/residencylabels", []string{
+			"internal/rules/residency", "internal/runtime/informer", "internal/runtime/loop", "peering/v1alpha1", "peering/v1alpha1/client",
+		},
+			"residencylabels serves admission policies, and decides nothing"},
 		{"internal/controllers/gateways", []string{
 			"internal/rules/autoscaler", "internal/runtime/informer", "internal/runtime/loop", "peering/network", "peering/v1alpha1",
 		},

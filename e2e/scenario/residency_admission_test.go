@@ -196,7 +196,7 @@ func (c admissionCluster) testTypeChecking(t *testing.T) {
 	})
 	checker := validating.TypeChecker{SchemaResolver: schemas,
 		RestMapper: restmapper.NewDeferredDiscoveryRESTMapper(memory.NewMemCacheClient(c.Kube.Discovery()))}
-	for _, name := range []string{"spillway-residency-selector", "spillway-residency-pods"} {
+	for _, name := range []string{"spillway-residency-selector", "spillway-residency-pods", "spillway-unlabeled-residency"} {
 		policy, err := c.Kube.AdmissionregistrationV1().ValidatingAdmissionPolicies().Get(t.Context(), name, getOptions())
 		noError(t, err)
 		for _, warning := range checker.Check(policy) {

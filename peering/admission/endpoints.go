@@ -18,13 +18,13 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
-	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/wait"
 	registrationac "k8s.io/client-go/applyconfigurations/admissionregistration/v1"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/spillway-dev/spillway/internal/network/address"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
+	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -58,7 +58,8 @@ func newPeeringCache(client peeringclient.Peerings, changed func()) *informer.Ca
 			p.ManagedFields, p.Status = nil, v1alpha1.PeeringStatus{Nodes: p.Status.Nodes}
 		},
 		Changed: func(oldPeering, newPeering *v1alpha1.Peering) {
-			if oldPeering == nil || newPeering == nil || !reflect.DeepEqual(aliasesByNode(oldPeering), aliasesByNode(newPeering)) {
+			if oldPeering == nil || newPeering == nil || borrows(oldPeering) != borrows(newPeering) ||
+				!reflect.DeepEqual(aliasesByNode(oldPeering), aliasesByNode(newPeering)) {
 				changed()
 			}
 		},
@@ -80,26 +81,13 @@ func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 		}
 		for _, a := range network.PeerAliases(&p.Spec) {
 			if a.Range != a.As && slices.Contains(cidrs, v1alpha1.NetworkRange{CIDR: a.Range.String(), Kind: kind}) {
-				for node := range virtualNodesOf(p) {
+				for node := range residency.VirtualNodes(p) {
 					out[node] = append(out[node], a)
 				}
 			}
 		}
 	}
 	return out
-}
-
-// virtualNodesOf returns the names of a Peering's virtual nodes. Only the status has the node of a removed pool, which
-// stays while it has pods.
-func virtualNodesOf(p *v1alpha1.Peering) sets.Set[string] {
-	names := sets.New(v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow))
-	for _, pool := range p.Spec.Borrow.Pools {
-		names.Insert(v1alpha1.PoolNodeOf(p.Name, p.Spec.Borrow, pool.Name))
-	}
-	for _, node := range p.Status.Nodes {
-		names.Insert(node.Name)
-	}
-	return names
 }
 
 // endpointsWebhook matches only writes by pods on the given virtual nodes. It fails open while Spillway is down.

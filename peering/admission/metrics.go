@@ -11,8 +11,8 @@ import (
 var (
 	reviewsTotal = metrics.NewCounter(metrics.Spec{
 		Name: "spillway_webhook_reviews_total",
-		Help: "Admission reviews by resource and decision. steered: a pod was mutated. translated: endpoints or a " +
-			"PVC were mutated. announced: a policy was admitted. left_alone: admitted unchanged. refused: the pod's policy " +
+		Help: "Admission reviews by resource and decision. steered: a pod was mutated. translated: endpoints, a " +
+			"PVC or a namespace were mutated. announced: a policy was admitted. left_alone: admitted unchanged. refused: the pod's policy " +
 			"cannot be parsed. not_ready: the policy cache has not synced. invalid: the object cannot be decoded.",
 		In: metrics.Controller, Labels: []string{"resource", "decision"},
 	})
@@ -27,7 +27,7 @@ var (
 func recordReview(request *admissionv1.AdmissionRequest, response *admissionv1.AdmissionResponse, start time.Time) {
 	resource, decision := "other", "left_alone"
 	switch request.Resource.Resource {
-	case "pods", "persistentvolumeclaims", "offloadpolicies", "endpoints", "endpointslices":
+	case "pods", "persistentvolumeclaims", "offloadpolicies", "endpoints", "endpointslices", "namespaces":
 		resource = request.Resource.Resource
 	}
 	switch {

@@ -81,6 +81,9 @@ func (s *Server) respond(ctx context.Context, request *admissionv1.AdmissionRequ
 		return endpointsReview{s.cfg.Client, aliases, request}.respond(ctx)
 	}
 	response := &admissionv1.AdmissionResponse{UID: request.UID, Allowed: true}
+	if request.Resource.Resource == "namespaces" {
+		return labelNamespace(request, response)
+	}
 	if request.Operation != admissionv1.Create || request.SubResource != "" {
 		return response, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -205,7 +206,8 @@ func (s *Server) applyConfig(ctx context.Context, last appliedConfig) (appliedCo
 		return appliedConfig{}, nil
 	}
 	matches, pvcNamespaces := s.podMatches(time.Now()), s.pvcNamespaces()
-	inputs := fmt.Sprintf("%+v %v %v %s", matches, pvcNamespaces, aliases, cert.ca)
+	hasPeers := s.peerings != nil && slices.ContainsFunc(s.peerings.List(), borrows)
+	inputs := fmt.Sprintf("%+v %v %v %t %s", matches, pvcNamespaces, aliases, hasPeers, cert.ca)
 	if inputs == last.inputs {
 		return last, nil
 	}
@@ -219,6 +221,9 @@ func (s *Server) applyConfig(ctx context.Context, last appliedConfig) (appliedCo
 	}
 	if len(aliases) > 0 {
 		want.WithWebhooks(s.endpointsWebhook(aliases, cert.ca))
+	}
+	if hasPeers {
+		want.WithWebhooks(s.namespaceWebhook(cert.ca))
 	}
 	applied, err := configs.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
 	if err != nil {

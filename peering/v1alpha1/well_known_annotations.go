@@ -229,6 +229,9 @@ const (
 	AnnotationExportedType = "spillway.dev/exported-type"
 )
 
+// AnnotationVirtualNodes on SystemNamespace is a comma-separated list of the virtual nodes, for an admission policy.
+const AnnotationVirtualNodes = "spillway.dev/virtual-nodes"
+
 // Annotations of the tunnel's objects.
 const (
 	// AnnotationGateways on AgentNamespace is a comma-separated list of the gateway nodes, for the admission policy.

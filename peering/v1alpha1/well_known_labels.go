@@ -49,6 +49,15 @@ const (
 	LabelPrice = "spillway.dev/price"
 )
 
+// Labels by which the admission policies of data residency select what they evaluate. The controller sets them.
+const (
+	// LabelHasPeerSelector marks a namespace that has AnnotationPeerSelector.
+	LabelHasPeerSelector = "spillway.dev/has-peer-selector"
+
+	// LabelNodesListed marks a Peering whose virtual nodes are in AnnotationVirtualNodes.
+	LabelNodesListed = "spillway.dev/nodes-listed"
+)
+
 // Labels and taints of virtual nodes.
 const (
 	// LabelPeer is the name of the Peering that a virtual node represents.

@@ -203,7 +203,7 @@ rules:
   - apiGroups: [cilium.io]
     resources: [ciliumnodes]
     verbs: [list, watch]
-  # As a provider, create tenant namespaces and their initial objects.
+  # Label namespaces that have a data residency rule. As a provider, create tenant namespaces and their initial objects.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch, create, patch, delete]

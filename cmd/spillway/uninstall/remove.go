@@ -46,6 +46,7 @@ func (u *uninstallRun) remove(ctx context.Context) error {
 		{"the release is gone", u.uninstallRelease}, {"the chart's objects are gone", u.deleteChartObjects},
 		{"Spillway's pods are gone", u.waitForPodsGone}, {"the objects for exported Services are gone", u.deleteExchangedObjects},
 		{"the tenants' objects are gone", u.deleteTenants}, {"virtual nodes and labels are gone", u.deleteNodesAndCSRs},
+		{"the labels of namespaces are gone", u.unlabelNamespaces},
 		{"the CRDs are gone", u.deleteCRDs}, {"the namespaces are gone", u.deleteNamespaces},
 	} {
 		if err := u.steps.Run(step.name, func() (string, error) { return step.do(ctx) }); err != nil {
@@ -264,6 +265,23 @@ func listObjectNames(ctx context.Context, c *cluster.Cluster, path, label string
 		names[i] = found[i].Name
 	}
 	return names, err
+}
+
+// unlabelNamespaces removes the label that the controller has added. The data residency rules are the user's, and stay.
+func (u *uninstallRun) unlabelNamespaces(ctx context.Context) (string, error) {
+	namespaces := u.home.Kube.CoreV1().Namespaces()
+	list, err := namespaces.List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelHasPeerSelector})
+	if err != nil {
+		return "", cluster.WrapError(u.home, "list namespaces", err)
+	}
+	patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:null}}}`, v1alpha1.LabelHasPeerSelector)
+	for _, ns := range list.Items {
+		if _, err := namespaces.Patch(ctx, ns.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil && !apierrors.IsNotFound(err) {
+			return "", cluster.WrapError(u.home, "remove the label of namespace "+ns.Name, err)
+		}
+		u.steps.Changed = true
+	}
+	return "", nil
 }
 
 // deleteNodesAndCSRs deletes orphaned virtual nodes, the gateway labels and the controller's

@@ -36,7 +36,8 @@ func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
 	knownLabels, knownAnnotations := []string{v1alpha1.LabelOffload, v1alpha1.LabelBench, v1alpha1.LabelHandover, v1alpha1.LabelHandoverLink}, []string(nil)
 	effect, usage := "it stays at home", "to keep it at home, use the label "+disable
 	if kind == Namespace {
-		knownLabels, knownAnnotations = append(knownLabels, v1alpha1.LabelIngressController), []string{Annotation, v1alpha1.AnnotationHandover}
+		knownLabels = append(knownLabels, v1alpha1.LabelIngressController, v1alpha1.LabelHasPeerSelector)
+		knownAnnotations = []string{Annotation, v1alpha1.AnnotationHandover, v1alpha1.AnnotationVirtualNodes}
 		effect, usage = "nothing new goes to any peer", "restrictions are the label "+v1alpha1.LabelOffload+" and the annotation "+Annotation
 	}
 	if IsMistyped(o) {

@@ -58,7 +58,7 @@ spec:
         apiVersions: [v1]
         operations: [CREATE]
         resources: [pods, pods/binding, bindings]
-  # This runs once per Peering for every new pod and binding. It cannot use namespaceObject or variables.
+  # This runs once for each Peering that a binding selects. It cannot use namespaceObject or variables.
   matchConditions:
     - name: targets-a-virtual-node
       expression: >-
@@ -118,8 +118,78 @@ metadata:
   name: spillway-residency-pods
 spec:
   policyName: spillway-residency-pods
+  # Peerings that the controller has not seen yet are evaluated in all namespaces.
   paramRef:
-    selector: {}
+    selector:
+      matchExpressions:
+        - {key: spillway.dev/nodes-listed, operator: DoesNotExist}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: spillway-residency-pods-listed
+spec:
+  policyName: spillway-residency-pods
+  # The others only in namespaces with a rule. The policy spillway-unlabeled-residency covers the rest.
+  matchResources:
+    namespaceSelector:
+      matchExpressions:
+        - {key: spillway.dev/has-peer-selector, operator: Exists}
+  paramRef:
+    selector:
+      matchExpressions:
+        - {key: spillway.dev/nodes-listed, operator: Exists}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# A namespace that got its rule while the controller was down may use no peer until it has its label. The same pods are
+# exempt.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: spillway-unlabeled-residency
+spec:
+  failurePolicy: Ignore
+  paramKind: {apiVersion: v1, kind: "Namespace"}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [CREATE]
+        resources: [pods, pods/binding, bindings]
+  matchConditions:
+    - name: targets-a-virtual-node
+      expression: >-
+        (request.kind.kind == 'Binding' ? object.?target.?name.orValue('') : object.?spec.?nodeName.orValue('')) in
+        params.metadata.?annotations[?'spillway.dev/virtual-nodes'].orValue('-').split(',')
+  variables:
+    - name: idle
+      expression: >-
+        request.kind.kind == 'Binding' ?
+        request.userInfo.?username.orValue('') == 'system:kube-scheduler' &&
+        object.metadata.?name.orValue('').matches('(-|^.{58})[bcdfghjklmnpqrstvwxz2456789]{5}$') &&
+        !object.metadata.name.matches('-[4-9bcdf]{8,10}-.{5}$') :
+        dyn(object).metadata.?labels[?'spillway.dev/guard'].hasValue() ||
+        dyn(object).metadata.?ownerReferences.orValue([]).exists(o, o.kind == 'DaemonSet' && o.?controller.orValue(false))
+  validations:
+    - expression: >-
+        !namespaceObject.metadata.?annotations[?'spillway.dev/peer-selector'].hasValue() ||
+        namespaceObject.metadata.?labels[?'spillway.dev/has-peer-selector'].hasValue() || variables.idle
+      message: >-
+        a namespace with the annotation spillway.dev/peer-selector may use no peer until it has the label
+        spillway.dev/has-peer-selector=true: wait for Spillway's controller, or add the label
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: spillway-unlabeled-residency
+spec:
+  policyName: spillway-unlabeled-residency
+  paramRef:
+    name: spillway-system
     parameterNotFoundAction: Allow
   validationActions: [Deny]
 ---
@@ -145,9 +215,9 @@ spec:
     - name: unknown
       expression: >-
         object.metadata.?labels.orValue({}).filter(k, k.matches('(?i)^spil+way([.][a-z]+)?/') &&
-        !(k in ['spillway.dev/offload', 'spillway.dev/ingress-controller', 'spillway.dev/bench'])).map(k, 'label ' + k) +
+        !(k in ['spillway.dev/offload', 'spillway.dev/ingress-controller', 'spillway.dev/bench', 'spillway.dev/has-peer-selector'])).map(k, 'label ' + k) +
         object.metadata.?annotations.orValue({}).filter(k, k.matches('(?i)^spil+way([.][a-z]+)?/') &&
-        k != 'spillway.dev/peer-selector').map(k, 'annotation ' + k)
+        !(k in ['spillway.dev/peer-selector', 'spillway.dev/virtual-nodes'])).map(k, 'annotation ' + k)
   validations:
     - expression: object.metadata.?labels[?'spillway.dev/offload'].orValue('enabled') in ['enabled', 'disabled', 'services']
       message: label spillway.dev/offload has an unknown value, so nothing new goes to any peer; use enabled, disabled or services
