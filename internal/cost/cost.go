@@ -31,7 +31,7 @@ const Unknown = "unknown"
 // maxAmount caps a request. The API server accepts quantities that overflow a float64.
 const maxAmount = 1e6
 
-// Resource is a resource that has a price.
+// Resource is one of the constants below, or the name of an extended resource that has no price.
 type Resource string
 
 // The resources that have a price, with their units.
@@ -41,7 +41,15 @@ const (
 	GPU    Resource = "gpu"    // devices
 )
 
-// Resources returns all resources, in the order in which reports list them.
+// Usage that cannot have a price.
+const (
+	// NoRequests counts the pods without requests. They use CPU and memory, and a provider may reserve some.
+	NoRequests Resource = "no-requests"
+	// Other stands for all extended resources but GPUs in the controller's counters.
+	Other Resource = "other"
+)
+
+// Resources returns the resources that can have a price, in the order in which reports list them.
 func Resources() []Resource { return []Resource{CPU, Memory, GPU} }
 
 // Amounts holds a number for each resource, in the resource's unit.
@@ -69,7 +77,14 @@ func Requests(pod *corev1.Pod) Amounts {
 			amounts[Memory] = min(value/(1<<30), maxAmount)
 		case strings.HasSuffix(string(name), "/gpu"), name == "gpu.intel.com/i915", name == "gpu.intel.com/xe":
 			amounts[GPU] += min(value, maxAmount)
+		case strings.HasPrefix(string(name), corev1.ResourceHugePagesPrefix):
+			amounts[Resource(name)] = min(value/(1<<30), maxAmount)
+		case strings.Contains(string(name), "/"):
+			amounts[Resource(name)] = min(value, maxAmount)
 		}
+	}
+	if len(amounts) == 0 {
+		amounts[NoRequests] = 1
 	}
 	return amounts
 }
@@ -176,13 +191,18 @@ func Rates(peerings []*v1alpha1.Peering, nodes []*corev1.Node, pods []*corev1.Po
 
 func (r *Rate) price(prices Prices) {
 	r.Currency = prices.Currency
-	for _, resource := range Resources() {
+	for _, resource := range append(Resources(), r.Requests.Unpriceable()...) {
 		price, known := prices.PerHour[resource]
 		r.PerHour += r.Requests[resource] * price
 		if r.Requests[resource] > 0 && !known {
 			r.Unpriced = append(r.Unpriced, resource)
 		}
 	}
+}
+
+// Unpriceable returns the sorted keys of a that are not among Resources.
+func (a Amounts) Unpriceable() []Resource {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(a)), func(r Resource) bool { return slices.Contains(Resources(), r) })
 }
 
 // NodesOf returns the virtual nodes that the statuses of Peerings name, for a caller that may not list nodes.

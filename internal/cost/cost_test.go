@@ -31,9 +31,10 @@ func TestRequests(t *testing.T) {
 		want Amounts
 	}{
 		"cores and GiB": {func(*corev1.Pod) {}, Amounts{CPU: 0.5, Memory: 2}},
-		"GPUs of all vendors, and no other resource": {func(p *corev1.Pod) {
+		"GPUs of all vendors, and another device": {func(p *corev1.Pod) {
 			p.Spec.Containers[0] = container("nvidia.com/gpu", "2", "gpu.intel.com/xe", "1", "example.com/fpga", "4", "cpu", "0")
-		}, Amounts{GPU: 3}},
+		}, Amounts{GPU: 3, "example.com/fpga": 4}},
+		"no requests": {func(p *corev1.Pod) { p.Spec.Containers[0] = container() }, Amounts{NoRequests: 1}},
 		"a larger init container": {func(p *corev1.Pod) { p.Spec.InitContainers = []corev1.Container{container("cpu", "4")} },
 			Amounts{CPU: 4, Memory: 2}},
 		"a quantity beyond a float64": {func(p *corev1.Pod) { p.Spec.Containers[0] = container("cpu", "1e400") }, Amounts{CPU: maxAmount}},
@@ -79,6 +80,19 @@ func TestPricesOf(t *testing.T) {
 		if diff := cmp.Diff(row.want, PricesOf(row.peering, row.pool)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
+	}
+}
+
+func TestRates_UsageThatCannotHaveAPrice(t *testing.T) {
+	peering := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}, Spec: v1alpha1.PeeringSpec{
+		Borrow: &v1alpha1.Borrow{Prices: &v1alpha1.Prices{Currency: "USD", CPUHour: "1", GiBHour: "1", GPUHour: "1"}}}}
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "cloud", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}}}
+	rates := Rates([]*v1alpha1.Peering{peering}, []*corev1.Node{node}, []*corev1.Pod{
+		newPod("ml", "cloud", "cpu", "1", "google.com/tpu", "4"), newPod("ml", "cloud", "nvidia.com/mig-3g.40gb", "2", "hugepages-2Mi", "1Gi"), newPod("ml", "cloud"),
+	})
+	want := []Resource{"google.com/tpu", "hugepages-2Mi", NoRequests, "nvidia.com/mig-3g.40gb"}
+	if len(rates) != 1 || rates[0].PerHour != 1 || !cmp.Equal(want, rates[0].Unpriced) {
+		t.Errorf("got %+v, want 1 per hour, and the unpriced resources %v", rates, want)
 	}
 }
 

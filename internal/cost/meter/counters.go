@@ -43,7 +43,7 @@ type counters map[cost.Key][]Counter
 
 // set records that from now on the pods of key request amounts at prices. It reports whether that is a change.
 func (all counters) set(key cost.Key, amounts cost.Amounts, prices cost.Prices, now time.Time) (changed bool) {
-	for _, resource := range cost.Resources() {
+	for _, resource := range append(cost.Resources(), cost.Other, cost.NoRequests) {
 		price, known := prices.PerHour[resource]
 		currency := ""
 		if known {

@@ -208,13 +208,13 @@ func (p *peer) update(key cost.Key, now time.Time) {
 			sum = sum.add(w.namespaces[key.Namespace], 1)
 		}
 	}
-	amounts := cost.Amounts{cost.CPU: sum.milliCPU / 1000, cost.Memory: sum.gib, cost.GPU: sum.gpus}
+	amounts := cost.Amounts{cost.CPU: sum.milliCPU / 1000, cost.Memory: sum.gib, cost.GPU: sum.gpus, cost.Other: sum.other, cost.NoRequests: sum.without}
 	p.dirty = p.counters.set(key, amounts, cost.PricesOf(p.peering, key.Pool), now) || p.dirty
 }
 
 // requests is the sum of the requests of some pods. Its units are exact in binary, so that the sum does not depend on
 // the order in which pods were added and removed.
-type requests struct{ pods, milliCPU, gib, gpus float64 }
+type requests struct{ pods, milliCPU, gib, gpus, other, without float64 }
 
 // requestsOf returns the requests of a pod, which may be nil.
 func requestsOf(pod *corev1.Pod) requests {
@@ -225,13 +225,21 @@ func requestsOf(pod *corev1.Pod) requests {
 	if len(amounts) == 0 {
 		return requests{}
 	}
-	return requests{pods: 1, milliCPU: math.Round(amounts[cost.CPU] * 1000), gib: amounts[cost.Memory], gpus: amounts[cost.GPU]}
+	r := requests{pods: 1, milliCPU: math.Round(amounts[cost.CPU] * 1000), gib: amounts[cost.Memory], gpus: amounts[cost.GPU],
+		without: amounts[cost.NoRequests]}
+	for _, resource := range amounts.Unpriceable() {
+		if resource != cost.NoRequests {
+			r.other += math.Ceil(amounts[resource])
+		}
+	}
+	return r
 }
 
 // add returns r + sign × other.
 func (r requests) add(other requests, sign float64) requests {
 	return requests{pods: r.pods + sign*other.pods, milliCPU: max(0, r.milliCPU+sign*other.milliCPU),
-		gib: max(0, r.gib+sign*other.gib), gpus: max(0, r.gpus+sign*other.gpus)}
+		gib: max(0, r.gib+sign*other.gib), gpus: max(0, r.gpus+sign*other.gpus),
+		other: max(0, r.other+sign*other.other), without: max(0, r.without+sign*other.without)}
 }
 
 // podWatch holds the requests on one virtual node, as one watch has seen them. Its fields are guarded by Meter.mu.

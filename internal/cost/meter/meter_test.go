@@ -231,6 +231,19 @@ func TestMeter_CountsMemoryAndGPUs(t *testing.T) {
 	})
 }
 
+func TestMeter_CountsUsageThatCannotHaveAPrice(t *testing.T) {
+	inBubble(t, func(f *fixture) {
+		f.podChanged(nil, &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{Resources: corev1.ResourceRequirements{
+			Requests: corev1.ResourceList{"google.com/tpu": resource.MustParse("4")},
+		}}}}})
+		bare := &corev1.Pod{}
+		bare.UID = "bare"
+		f.podChanged(nil, bare)
+		f.advance(time.Minute)
+		f.expect(cost.MetricSeconds, map[string]float64{"other unknown": 240, "no-requests unknown": 60}, "resource", "currency")
+	})
+}
+
 func TestMeter_PriceAppliesFromItsChange(t *testing.T) {
 	inBubble(t, func(f *fixture) {
 		f.run("web", "1")

@@ -14,7 +14,8 @@ var (
 	requestedSeconds = unregistered.Counter(metrics.Spec{
 		Name: cost.MetricSeconds, In: metrics.Controller,
 		Labels: []string{"namespace", "peer", "pool", "resource", "currency", "since", "term"},
-		Help: "Requests of the pods in peers multiplied by time. The resource is cpu (cores), memory (GiB) or gpu. The currency is " +
+		Help: "Requests of the pods in peers multiplied by time. The resource is cpu (cores), memory (GiB), gpu, other (further " +
+			"extended resources) or no-requests (pods without requests). The currency is " +
 			"unknown for usage without a price. The label since is the Unix time at which the counter started. The value " +
 			"continues across leaders; the label term is the Unix time at which this leader took over. " +
 			"A series ends an hour after its last pod.",
@@ -31,7 +32,7 @@ var (
 	})
 	unpricedRequests = unregistered.Gauge(metrics.Spec{
 		Name: "spillway_cost_unpriced_requests", In: metrics.Controller, Labels: []string{"namespace", "peer", "pool", "resource"},
-		Help: "Current requests that have no price, in cores, GiB or GPUs.",
+		Help: "Current requests that have no price, in cores, GiB, devices or pods.",
 	})
 	failingCheckpoints = unregistered.Gauge(metrics.Spec{
 		Name: cost.MetricFailing, In: metrics.Controller,
