@@ -14,6 +14,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/audit"
 	"github.com/spillway-dev/spillway/cmd/spillway/bench"
+	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/doctor"
 	"github.com/spillway-dev/spillway/cmd/spillway/explain"
@@ -46,6 +48,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/uninstall"
 	"github.com/spillway-dev/spillway/cmd/spillway/unpeer"
 	"github.com/spillway-dev/spillway/internal/runtime/clidoc"
+	"github.com/spillway-dev/spillway/internal/version"
 )
 
 // Exit codes.
@@ -67,7 +70,13 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 	out := &console.Output{Writer: term.Out}
 	term.Out, term.Err = out, &console.Output{Writer: term.Err}
 	root := rootCommand(args[0], term)
-	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) { out.Raw = machineFormat(cmd, args) != "" }
+	verbose := root.PersistentFlags().Bool("verbose", false, "log each API request to stderr")
+	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
+		if out.Raw = machineFormat(cmd, args) != ""; *verbose {
+			cmd.SetContext(cluster.WithRequestLog(cmd.Context(), term.Err))
+		}
+		login(cmd)
+	}
 	root.SetOut(term.Out)
 	root.SetErr(term.Err)
 	cmd, err := execute(ctx, root, args[1:])
@@ -84,6 +93,21 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 		return exitFailed
 	}
 	return exitUsage
+}
+
+// login gets the credentials of the clusters that cmd names, before any of its timeouts starts.
+func login(cmd *cobra.Command) {
+	// version does not need a cluster, and the dashboard shows the wait on its page.
+	if cmd.Flag("context") == nil || cmd.Name() == "version" || cmd.Name() == "dashboard" || flagValue(cmd, "prometheus") != "" && cmd.Name() == "cost" {
+		return
+	}
+	local := cluster.KubeconfigRef{Kubeconfig: flagValue(cmd, "kubeconfig"), Context: flagValue(cmd, "context")}
+	cluster.Login(local)
+	remote := cluster.KubeconfigRef{Kubeconfig: flagValue(cmd, "remote-kubeconfig"),
+		Context: cmp.Or(flagValue(cmd, "remote-context"), flagValue(cmd, "management-context"))}
+	if remote != (cluster.KubeconfigRef{}) {
+		cluster.Login(cluster.RemoteRef(local, remote))
+	}
 }
 
 // execute runs root, unless args contain an invitation, which the message about a wrong flag or argument would repeat.
@@ -118,59 +142,14 @@ func machineFormat(cmd *cobra.Command, args []string) string {
 	return ""
 }
 
-const rootExample = `  # install Spillway in both clusters
+const rootExample = `  # install Spillway in two clusters, and let home run pods in cloud
   spillway install --context home
   spillway install --context cloud
-
-  # let the cluster home run pods in the cluster cloud
   spillway peer --context home --remote-context cloud
 
-  # the same, if each administrator has access to one cluster only
-  spillway invite home --context cloud > invitation.txt
-  spillway join invitation.txt --context home
-
-  # let the pods of a namespace overflow to the peer
+  # let the pods of a namespace overflow to the peer, and see where they run
   spillway offload shop --when Burst
-
-  # move a Deployment to the peer and back
-  spillway migrate deployment/web -n shop --to cloud
-  spillway migrate deployment/web -n shop --to home
-
-  # show the peerings, their capacity and their problems
-  spillway status
-
-  # follow the same in a browser
-  spillway dashboard
-
-  # explain a pod's placement and its status in the provider
-  spillway explain pod/web-0 -n shop
-
-  # list the objects in each peer and data residency violations
-  spillway audit
-
-  # show what the pods in peers cost
-  spillway cost
-
-  # diagnose pod connectivity between the clusters
-  spillway doctor
-
-  # move a workload to a peer in steps
-  spillway migrate deployment/web -n shop --to cloud --steps 10,50,100
-
-  # export a Service to peers
-  spillway export web -n shop
-
-  # evict all pods from a peer
-  spillway drain cloud
-
-  # measure the tunnel's throughput and latency
-  spillway bench network
-
-  # bring the pods home and remove the peering
-  spillway unpeer cloud
-
-  # remove Spillway from a cluster
-  spillway uninstall --context home`
+  spillway status`
 
 func rootCommand(program string, term console.Terminal) *cobra.Command {
 	root := &cobra.Command{
@@ -181,6 +160,7 @@ the scheduler binds pods to it, and they run in the peer.
 
 The cluster whose pods run elsewhere is the consumer. The cluster that runs them is the provider.`,
 		Example:       rootExample,
+		Version:       version.Version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          console.NoArguments,
@@ -190,34 +170,50 @@ The cluster whose pods run elsewhere is the consumer. The cluster that runs them
 		root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl spillway"}
 	}
 	root.SetFlagErrorFunc(flagError)
-	root.AddCommand(subcommands(term)...)
+	root.SetVersionTemplate("spillway {{.Version}}\n")
+	root.Flags().Bool("version", false, "print the client version") // without cobra's -v, which is kubectl's log level
+	for _, group := range commandGroups(term) {
+		root.AddGroup(&cobra.Group{ID: group.title, Title: group.title + ":"})
+		for _, cmd := range group.commands {
+			cmd.GroupID = group.title
+			root.AddCommand(cmd)
+		}
+	}
+	root.AddCommand(versionCommand(term), clidoc.Command())
 	addCompletion(root)
-	rewriteExamples(root, root.DisplayName())
+	adjust(root, root.DisplayName())
 	return root
 }
 
-// subcommands returns all top-level commands, in no particular order.
-func subcommands(term console.Terminal) []*cobra.Command {
+// commandGroup is a section of the help.
+type commandGroup struct {
+	title    string
+	commands []*cobra.Command
+}
+
+// commandGroups returns the top-level commands by task.
+func commandGroups(term console.Terminal) []commandGroup {
 	statusCmd := status.Command(term)
 	statusCmd.AddCommand(services.StatusCommand(term))
-	return []*cobra.Command{
-		peer.InviteCommand(term), peer.JoinCommand(term),
-		peer.Command(term), unpeer.Command(term), statusCmd, status.CheckCommand(term), explain.Command(term),
-		doctor.Command(term), bench.Command(term),
-		install.Command(term), install.UpgradeCommand(term), install.RollbackCommand(term), uninstall.Command(term),
-		offload.Command(term), migrate.Command(term), migrate.SwitchCommand(term), handover.Command(term), repatriate.Command(term),
-		drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term),
-		access.RotateCommand(term), access.RevokeCommand(term),
-		services.ExportCommand(term), services.UnexportCommand(term),
-		audit.Command(term), costreport.Command(term), dashboard.Command(term), versionCommand(term), clidoc.Command(),
+	return []commandGroup{
+		{"Getting started", []*cobra.Command{install.Command(term), peer.Command(term), offload.Command(term), statusCmd}},
+		{"Observing and troubleshooting", []*cobra.Command{dashboard.Command(term), explain.Command(term), doctor.Command(term),
+			status.CheckCommand(term), audit.Command(term), costreport.Command(term), bench.Command(term)}},
+		{"Moving workloads", []*cobra.Command{migrate.Command(term), migrate.SwitchCommand(term), handover.Command(term), repatriate.Command(term),
+			drain.CordonCommand(term), drain.UncordonCommand(term), drain.Command(term)}},
+		{"Exporting Services", []*cobra.Command{services.ExportCommand(term), services.UnexportCommand(term)}},
+		{"Managing peers and access", []*cobra.Command{peer.InviteCommand(term), peer.JoinCommand(term),
+			access.RotateCommand(term), access.RevokeCommand(term), unpeer.Command(term)}},
+		{"Managing the installation", []*cobra.Command{install.UpgradeCommand(term), install.RollbackCommand(term), uninstall.Command(term)}},
 	}
 }
 
-// rewriteExamples replaces the program name in the examples of cmd and its subcommands.
-func rewriteExamples(cmd *cobra.Command, name string) {
+// adjust replaces the program name in the examples of cmd and its subcommands, and lets their durations have days.
+func adjust(cmd *cobra.Command, name string) {
 	cmd.Example = strings.ReplaceAll(cmd.Example, "  spillway ", "  "+name+" ")
+	console.AcceptDays(cmd.Flags())
 	for _, sub := range cmd.Commands() {
-		rewriteExamples(sub, name)
+		adjust(sub, name)
 	}
 }
 
@@ -228,7 +224,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	}
 	var value *pflag.InvalidValueError
 	if errors.As(err, &value) && value.GetFlag().Value.Type() == "duration" {
-		return console.Usagef("Use a duration like 90s or 2m.", "--%s %q is not a duration", value.GetFlag().Name, value.GetValue())
+		return console.Usagef("Use a duration like 90s, 2m or 7d.", "--%s %q is not a duration", value.GetFlag().Name, value.GetValue())
 	}
 	return console.Usagef(fmt.Sprintf("'%s --help' lists the flags.", cmd.CommandPath()), "%s", err)
 }

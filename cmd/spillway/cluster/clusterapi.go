@@ -45,7 +45,7 @@ func OpenRemote(ctx context.Context, ref KubeconfigRef, role string) (*Cluster, 
 	if err != nil {
 		return nil, err
 	}
-	management, namespace, err := OpenWithNamespace(KubeconfigRef{Kubeconfig: ref.Kubeconfig, Context: ref.ManagementContext}, namespace)
+	management, namespace, err := OpenWithNamespace(KubeconfigRef{Kubeconfig: ref.Kubeconfig, Context: ref.ManagementContext, As: ref.As}, namespace)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -64,10 +65,11 @@ func (c *Cluster) Title() string {
 	return fmt.Sprintf("the %s (context %q)", c.Role, c.Context)
 }
 
-// AddFlags registers --context and --kubeconfig and, unless remote is nil, their --remote- counterparts.
+// AddFlags registers --context, --kubeconfig and impersonation and, unless remote is nil, the flags of the other cluster.
 func AddFlags(flags *pflag.FlagSet, local, remote *KubeconfigRef) {
 	flags.StringVar(&local.Context, "context", "", "kubeconfig context of this cluster (default: the current one)")
 	flags.StringVar(&local.Kubeconfig, "kubeconfig", "", "kubeconfig file (default: $KUBECONFIG or ~/.kube/config)")
+	defer local.As.addFlags(flags)
 	if remote == nil {
 		return
 	}
@@ -75,12 +77,13 @@ func AddFlags(flags *pflag.FlagSet, local, remote *KubeconfigRef) {
 	flags.StringVar(&remote.Kubeconfig, "remote-kubeconfig", "", "kubeconfig file of the other cluster (default: the same as --kubeconfig)")
 }
 
-// RemoteRef returns remote with its kubeconfig and management cluster defaulted to those of local.
+// RemoteRef returns remote with its kubeconfig and management cluster defaulted to those of local, and with local's
+// impersonation.
 func RemoteRef(local, remote KubeconfigRef) KubeconfigRef {
 	if remote.Cluster != "" && (remote.Kubeconfig == "" || remote.Kubeconfig == local.Kubeconfig) {
 		remote.ManagementContext = cmp.Or(remote.ManagementContext, local.Context)
 	}
-	remote.Kubeconfig = cmp.Or(remote.Kubeconfig, local.Kubeconfig)
+	remote.Kubeconfig, remote.As = cmp.Or(remote.Kubeconfig, local.Kubeconfig), local.As
 	return remote
 }
 
@@ -159,7 +162,9 @@ func OpenContext(raw *clientcmdapi.Config, ref KubeconfigRef, role string) (*Clu
 	if err != nil {
 		return nil, err
 	}
-	config, err := clientcmd.NewNonInteractiveClientConfig(*raw, name, &clientcmd.ConfigOverrides{}, nil).ClientConfig()
+	files := clientcmd.NewDefaultClientConfigLoadingRules() // where an auth provider saves a refreshed token
+	files.ExplicitPath = ref.Kubeconfig
+	config, err := clientcmd.NewNonInteractiveClientConfig(*raw, name, &clientcmd.ConfigOverrides{AuthInfo: ref.As.authInfo()}, files).ClientConfig()
 	if err != nil {
 		return nil, console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
@@ -168,6 +173,7 @@ func OpenContext(raw *clientcmdapi.Config, ref KubeconfigRef, role string) (*Clu
 	if err != nil {
 		return nil, console.Problemf("Fix that context in the kubeconfig, or use another.", "the context %q cannot be used: %s", name, err)
 	}
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return loggingTransport{next} })
 	c := &Cluster{Role: role, Context: name, Flags: ref, Server: entry.Server, CABundle: ca,
 		Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
 	c.LoginProxyReason, c.TLSServerName, c.HasProxyURL = detectLoginProxy(entry), entry.TLSServerName, entry.ProxyURL != ""

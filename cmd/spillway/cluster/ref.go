@@ -17,6 +17,8 @@ type KubeconfigRef struct {
 	// Cluster is the [NAMESPACE/]NAME of a Cluster API Cluster. If it is set, it selects the cluster instead of Context,
 	// and ManagementContext is the context of Kubeconfig in which that object is read.
 	Cluster, ManagementContext string
+	// As is the identity to impersonate.
+	As Identity
 }
 
 // WithContext returns a reference to another context of the same kubeconfig.
@@ -62,6 +64,9 @@ func (r KubeconfigRef) flags(prefix string) []string {
 	}
 	if r.Kubeconfig != "" {
 		flags = append(flags, prefix+"kubeconfig", shellQuote(r.Kubeconfig))
+	}
+	if prefix == "--" { // it applies to both clusters
+		flags = append(flags, r.As.flags()...)
 	}
 	return flags
 }

@@ -34,7 +34,7 @@ func New(t *testing.T) *Clusters {
 	for name, s := range map[string]*Server{"home": p.Home, "cloud": p.Cloud, "Cloud_2": p.Cloud} {
 		config.Clusters[name] = &clientcmdapi.Cluster{Server: s.URL,
 			CertificateAuthorityData: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})}
-		config.AuthInfos[name] = &clientcmdapi.AuthInfo{Token: token}
+		config.AuthInfos[name] = &clientcmdapi.AuthInfo{Token: Token}
 		config.Contexts[name] = &clientcmdapi.Context{Cluster: name, AuthInfo: name}
 	}
 	config.AuthInfos["expired"] = &clientcmdapi.AuthInfo{Token: "old"}

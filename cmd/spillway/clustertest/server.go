@@ -31,8 +31,8 @@ import (
 	"github.com/spillway-dev/spillway/tunnel/report"
 )
 
-// token is the bearer token that Server accepts.
-const token = "let-me-in"
+// Token is the bearer token that Server accepts, also as the signature of a JSON Web Token.
+const Token = "let-me-in"
 
 // Server is a schemaless in-memory API server. It supports objects of any kind, list, watch, patch and finalizers.
 type Server struct {
@@ -117,7 +117,7 @@ func (s *Server) Paths() []string {
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	if r.Header.Get("Authorization") != "Bearer "+token {
+	if header := r.Header.Get("Authorization"); header != "Bearer "+Token && !strings.HasSuffix(header, "."+Token) {
 		writeError(w, http.StatusUnauthorized, metav1.StatusReasonUnauthorized, "Unauthorized")
 		return
 	}

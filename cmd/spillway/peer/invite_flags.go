@@ -83,7 +83,7 @@ func (o *inviteOptions) register(f *peerFlags, flags *pflag.FlagSet) {
 	flags.SortFlags = false
 	cluster.AddFlags(flags, &f.local, nil)
 	flags.StringVar(&o.clusterID, "cluster-id", "", "ID of the only cluster that may join (default: the first that redeems the invitation)")
-	flags.DurationVar(&o.ttl, "ttl", defaultTTL, "how long the invitation is valid, 10m to 168h")
+	flags.DurationVar(&o.ttl, "ttl", defaultTTL, "how long the invitation is valid, 10m to 7d")
 	flags.StringVar(&f.remoteServer, "server", "",
 		"address of this cluster's API server for pods of the consumer (default: the one in the kubeconfig)")
 	f.registerShare(flags)

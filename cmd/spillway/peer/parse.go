@@ -58,7 +58,7 @@ func parseGrace(text string) (int64, error) {
 	if text == "" {
 		return 0, nil
 	}
-	d, err := time.ParseDuration(text)
+	d, err := console.ParseDuration(text)
 	if err != nil || d < time.Second || d%time.Second != 0 {
 		return 0, console.Usagef("Use a positive duration in whole seconds, for example 90s or 10m, or \"\" for no limit.",
 			"--share-max-grace %q is not a valid grace period", text)

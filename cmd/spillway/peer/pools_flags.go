@@ -3,7 +3,6 @@ package peer
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 	corev1 "k8s.io/api/core/v1"
@@ -108,7 +107,7 @@ func (f poolFlags) parse() ([]poolOptions, error) {
 }
 
 func parseStartsWithin(o *poolOptions, flag, text string) error {
-	d, err := time.ParseDuration(text)
+	d, err := console.ParseDuration(text)
 	if err != nil {
 		return console.Usagef("Use a duration like 90s or 10m.", "%s: %q is not a duration", flag, text)
 	}
