@@ -28,6 +28,7 @@ type options struct {
 	image         string
 	timeout       time.Duration
 	format        string
+	bundle        string // path of the archive to write
 }
 
 // Diagnosis is the output of doctor.
@@ -40,6 +41,7 @@ type Diagnosis struct {
 	Failed   *hop               `json:"failed,omitempty"`   // the first failed hop
 	Capacity []console.Finding  `json:"capacity,omitempty"` // virtual nodes, pools and autoscalers
 	Error    *console.JSONError `json:"error,omitempty"`    // why the checks could not run, or a problem in Capacity
+	Bundle   string             `json:"bundle,omitempty"`   // path of the archive that was written
 	Seconds  float64            `json:"seconds"`
 }
 
@@ -57,12 +59,18 @@ It also checks each virtual node and pool, and whether a provider's pools suit i
 change the exit status.
 
 Specify the other cluster too (--remote-context): both ends are needed to find in which direction packets are lost. You
-can omit NAME if there is only one Peering, or if --remote-context identifies it.`,
+can omit NAME if there is only one Peering, or if --remote-context identifies it.
+
+--bundle also writes an archive for a bug report, even if the checks fail: the result, versions, Spillway's objects,
+Events and logs. It has no Secret, token, key or value of an environment variable. It does have names and addresses.`,
 		Example: `  spillway doctor
   spillway doctor cloud --context home --remote-context cloud
 
   # also from pod to pod, both ways (in a temporary namespace)
-  spillway doctor cloud --remote-context cloud --pods`,
+  spillway doctor cloud --remote-context cloud --pods
+
+  # for a bug report
+  spillway doctor --remote-context cloud --bundle spillway.tar.gz`,
 		Args: console.AtMostOneName,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -81,6 +89,7 @@ can omit NAME if there is only one Peering, or if --remote-context identifies it
 	flags.BoolVar(&opts.pods, "pods", false, "also start a small pod here and one in the peer, and test the connection between them")
 	flags.StringVar(&opts.image, "image", "",
 		"image of those pods; must accept the arguments of spillwayd (default: this cluster's spillwayd image)")
+	flags.StringVar(&opts.bundle, "bundle", "", "also write a tar.gz `file` for a bug report")
 	flags.DurationVar(&opts.timeout, "timeout", 2*time.Minute, "time limit for all checks")
 	flags.StringVarP(&opts.format, "output", "o", "", "print json or yaml")
 	return cmd
@@ -111,12 +120,12 @@ type runner struct {
 }
 
 func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
-	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
+	checkCtx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
 	d := &runner{opts: opts, steps: console.NewSteps(term, opts.format)}
 	d.steps.W = term.Err // progress goes to stderr, results to stdout
 	d.steps.Style = console.StyleFor(term.Err)
-	snap, err := d.gather(ctx)
+	snap, err := d.gather(checkCtx)
 	result := Diagnosis{Command: "doctor", Hops: []hop{}}
 	if d.homePeering != nil {
 		result.Local = cluster.SideOf(d.home, d.homePeering.Name)
@@ -128,6 +137,13 @@ func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 		result.Hops, result.Failed = runChecks(snap)
 		result.Capacity = checkCapacity(snap)
 		err = result.err()
+	}
+	if opts.bundle != "" {
+		if bundleErr := d.writeBundle(ctx, term.Err, result, err); bundleErr != nil {
+			result.Failed, err = nil, bundleErr
+		} else {
+			result.Bundle = opts.bundle
+		}
 	}
 	if opts.format == "" {
 		d.steps.Clear()
