@@ -102,7 +102,7 @@ func TestExplain_PartialAccess(t *testing.T) {
 		"unknown context":      {[]string{"--remote-context", "nowhere"}, nil, []string{`no context "nowhere"`}},
 		"few permissions at home": {nil, []string{"get nodes", "get events", "get namespaces", "get secrets", "get leases"},
 			[]string{"(no permission to read it)", "could not be read; follows"}},
-		"Peerings forbidden": {nil, []string{"get peerings", "get nodes"}, []string{"which you have no permission to read"}},
+		"Peerings forbidden": {nil, []string{"get peerings", "get nodes"}, []string{"unknown whether the peer is reachable"}},
 		"plural kind":        {[]string{"-o", "yaml"}, nil, []string{"verdict: Pod shop/web-0 runs in the peer cloud."}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -127,7 +127,7 @@ func TestExplain_BadInput(t *testing.T) {
 		want []string
 	}{
 		"no pod":               {nil, exitUsage, []string{"there is no pod or Service to explain", "pod/NAME"}},
-		"another kind":         {[]string{"deployment/web"}, exitUsage, []string{"supports only pods and Services"}},
+		"another kind":         {[]string{"configmap/web"}, exitUsage, []string{"supports only pods, workloads and Services"}},
 		"two pods":             {[]string{"pod/a", "pod/b"}, exitUsage, []string{"takes one pod or Service"}},
 		"no name":              {[]string{"pod/"}, exitUsage, []string{`"" cannot be the name of a pod`}},
 		"invalid Service name": {[]string{"svc", "A b"}, exitUsage, []string{`"A b" cannot be the name of a Service`}},

@@ -118,6 +118,7 @@ func TestDashboard(t *testing.T) {
 	}{
 		{"a new peer", (*scenario).testPeer},
 		{"a burst and its cost", (*scenario).testBurst},
+		{"a stalled burst, in a narrow window", (*scenario).testStalledBurst},
 		{"a Migration", (*scenario).testMigration},
 		{"an exported Service", (*scenario).testService},
 		{"explain by keyboard shows HTML as text", (*scenario).testExplain},
@@ -127,6 +128,9 @@ func TestDashboard(t *testing.T) {
 		{"the CLI exits", (*scenario).testExit},
 		{"no reload", func(s *scenario) { s.expectTrue("window.marker === true") }},
 		{"a user with one namespace", (*scenario).testOneNamespace},
+		{"the provider", (*scenario).testProvider},
+		{"the commands of a namespace's owner", (*scenario).testOwner},
+		{"a bundle has no secret", (*scenario).testBundle},
 	} {
 		passed := t.Run(step.name, func(t *testing.T) {
 			parent := s.TB
@@ -178,6 +182,41 @@ func (s *scenario) testBurst() {
 	s.expectNone(cost)
 }
 
+// testStalledBurst scales to 50 pods, of which 44 fit.
+func (s *scenario) testStalledBurst() {
+	const warning = `#problems .problem[data-severity="warning"]`
+	s.must(s.Scale(s.ctx, "shop", "web", 50))
+	s.expect(warning, "OffloadPolicy shop/web", "The burst is stalled", "6 pending")
+	s.expect(`#policies [data-policy="shop/web"]`, "Burst", "6 pending")
+	out, err := s.Spillway(s.ctx, "status", "-o", "json")
+	if s.must(err); !strings.Contains(string(out), `"stalled": true`) {
+		s.Errorf("spillway status does not report the burst:\n%s", out)
+	}
+
+	s.must(s.browser.DevTools(s.ctx, "Emulation.setDeviceMetricsOverride",
+		map[string]any{"width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true}, nil))
+	s.expect(`#cost tr[data-cost="shop/cloud"]`, "10.00 USD")
+	framework.Eventually(s, Timeout, "the page fits the window, and no name is broken", func(ctx context.Context) error {
+		var faults []string
+		err := s.browser.Run(ctx, &faults, `
+			const lines = (node) => { const r = new Range(); r.selectNode(node); return r.getClientRects().length; };
+			return [
+				...[document.documentElement, ...document.querySelectorAll(".card")].filter(e => e.scrollWidth > Math.min(e.clientWidth, 390)),
+				...[...document.querySelectorAll("#cost td:not(.number)")].filter(e => lines(e.lastChild) > 1),
+			].map(e => e.id || e.textContent.slice(0, 40))`)
+		if err == nil && len(faults) > 0 {
+			err = fmt.Errorf("these do not: %q", faults)
+		}
+		return err
+	})
+	s.must(s.browser.DevTools(s.ctx, "Emulation.clearDeviceMetricsOverride", map[string]any{}, nil))
+
+	s.must(s.Scale(s.ctx, "shop", "web", 3))
+	s.expect(Legend("peer/cloud") + `[data-pods="0"]`)
+	s.expect(WorkloadRow("shop/Deployment/web"), "3/3", "home 3")
+	s.expectNone(warning)
+}
+
 // testMigration holds the first step with a long soak, and then shortens it.
 func (s *scenario) testMigration() {
 	const migration = `#migrations [data-migration="shop/api-to-cloud"]`
@@ -205,6 +244,12 @@ spec:
 	s.must(s.Apply(s.ctx, Home, manifest(time.Second)))
 	s.expect(Legend("peer/cloud") + `[data-pods="2"]`)
 	s.expect(migration + `[data-phase="Completed"]`)
+
+	const first = "#workloads tbody tr:first-child"
+	for _, want := range []string{"api", "web"} { // ascending, then descending
+		s.must(s.browser.Activate(s.ctx, "#workloads th:first-child button"))
+		s.expect(first, want)
+	}
 }
 
 // testService exports a Service. Simulated nodes have no tunnel, so only home imports it, and the Peering has a problem
@@ -259,6 +304,11 @@ func (s *scenario) testLostPeer() {
 		trouble, plain := status.Peerings[0].Troubles[0], strings.NewReplacer("`", "") // the page shows `x` as code
 		return s.browser.Check(ctx, errorProblem, plain.Replace(trouble.Message), plain.Replace(trouble.Action))
 	})
+	s.expect(cloudPeer, "2 pods of ours, status unknown")
+	s.expect(WorkloadRow("shop/Deployment/api"), "0/2", "2 unknown")
+	if out, _ := s.Spillway(s.ctx, "status"); !strings.Contains(string(out), "2 unknown") {
+		s.Errorf("spillway status counts the pods of the lost peer:\n%s", out)
+	}
 	s.must(link.Restore())
 	s.expect(cloudPeer + `[data-ready="True"]`)
 	s.expectNone(errorProblem)
@@ -370,4 +420,17 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: developer}]`)
 	s.expect(WorkloadRow("payroll/Deployment/ledger"))
 	s.expectTrue(`!document.body.textContent.includes("shop")`)
 	s.testLogs()
+}
+
+// testProvider gives the context home the cluster of the provider.
+func (s *scenario) testProvider() {
+	config, err := clientcmd.LoadFromFile(s.Lab.Kubeconfig())
+	s.must(err)
+	config.Contexts[Home] = config.Contexts[Cloud]
+	kubeconfig := filepath.Join(s.TempDir(), "kubeconfig")
+	s.must(clientcmd.WriteToFile(*config, kubeconfig))
+	s.open("dashboard-provider", kubeconfig)
+	s.expect(`#tenants [data-tenant="home"]`, "shop", "/2")
+	s.expect("#hosted", "2")
+	s.expect("#workloads", "no pods of its own")
 }

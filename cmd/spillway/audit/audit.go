@@ -42,7 +42,10 @@ objects that a data residency rule forbids there, and how to remove them. Then c
 annotations that are misspelled or misplaced.
 
 The numbers come from an inventory that the controller keeps for each peer. The command reads only the metadata of Secrets, and
-contacts no peer. The exit status is 1 if there is a violation or such a mistake, or if an inventory is missing or may be stale.`,
+contacts no peer. The exit status is 1 if there is a violation or such a mistake, or if an inventory is missing or may be stale.
+
+A user who may not read the inventories gets, with --namespace, its pods in each peer, its rule and its mistakes. That audit is
+incomplete, so its exit status is 1.`,
 		Example: `  # everything in every peer
   spillway audit
 
@@ -78,6 +81,9 @@ contacts no peer. The exit status is 1 if there is a violation or such a mistake
 
 func run(ctx context.Context, term console.Terminal, opts options) error {
 	r, err := gather(ctx, opts)
+	if apierrors.IsForbidden(err) && opts.namespace != "" {
+		r, err = gatherAsOwner(ctx, opts, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -27,6 +28,9 @@ type report struct {
 	Rules     []namespaceRule    `json:"rules,omitempty"`
 	Mistakes  []peerings.Mistake `json:"mistakes,omitempty"`
 	Unchecked []residency.Kind   `json:"unchecked,omitempty"` // kinds whose labels and annotations the user may not list
+	// Forbidden is true if the user may not read the inventories. Places then replaces Peers.
+	Forbidden bool               `json:"inventoriesForbidden,omitempty"`
+	Places    []podview.Place    `json:"places,omitempty"`
 	Error     *console.JSONError `json:"error,omitempty"`
 
 	peerings int // selected Peerings, including those that only share
@@ -238,6 +242,9 @@ func (r report) failure() error {
 	}
 	if len(r.Mistakes) > 0 {
 		problems = append(problems, "labels or annotations do not restrict as intended")
+	}
+	if r.Forbidden {
+		problems = append(problems, "the audit is incomplete, because you may not read the inventories")
 	}
 	if len(unknown) > 0 {
 		problems = append(problems, "the audit is incomplete for "+console.JoinNames(unknown, 5))

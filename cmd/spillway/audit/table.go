@@ -17,6 +17,8 @@ import (
 // print writes the table, followed by the warnings and violations of each peer.
 func (r report) print(w io.Writer, opts options) error {
 	switch {
+	case r.Forbidden:
+		return r.printAsOwner(w)
 	case r.peerings == 0:
 		fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", r.Context, peerings.HowToPeer(r.ref))
 		return nil

@@ -27,7 +27,7 @@ type options struct {
 	local, remote cluster.KubeconfigRef
 	hasRemote     bool
 	namespace     string // defaults to the context's namespace
-	kind          string // kindPod or kindService
+	kind          string // kindPod, kindService or a result of workloadKind
 	name          string
 	format        string
 }
@@ -35,16 +35,19 @@ type options struct {
 // kindPod and kindService are the kinds that can be explained.
 const kindPod = "pod"
 
-const usageHint = "Specify it as for kubectl: pod/NAME or service/NAME, with -n NAMESPACE."
+const usageHint = "Specify it as for kubectl: pod/NAME, deployment/NAME or service/NAME, with -n NAMESPACE."
 
 func Command(term console.Terminal) *cobra.Command {
 	var opts options
 	cmd := &cobra.Command{
-		Use:   "explain pod/NAME|service/NAME",
+		Use:   "explain pod/NAME|WORKLOAD/NAME|service/NAME",
 		Short: "Explain why a pod is where it is, or which clusters use a Service",
 		Long: `Show where a pod runs and why: its node or why it is unscheduled, whether it may be offloaded, its twin
 in the peer, the ConfigMaps and Secrets that it uses, the state of the peering, and recent Events. If something is
 wrong, the command says what to do.
+
+For a Deployment, StatefulSet, DaemonSet, ReplicaSet or Job, show where its pods run, and explain one of them: one that is
+not Ready, or else one in a peer.
 
 With --remote-context you also see the twin itself, its node and which objects were copied for it.
 
@@ -55,6 +58,9 @@ exist only in other clusters.
 The command changes nothing and never reads the contents of Secrets.`,
 		Example: `  spillway explain pod/web-0 -n shop
   spillway explain pod/web-0 -n shop --context home --remote-context cloud
+
+  # where do the pods of a workload run, and why?
+  spillway explain deployment/web -n shop
 
   # which peers have this Service, and which clusters serve it?
   spillway explain service/web -n shop
@@ -96,7 +102,7 @@ func parseKind(word string) string {
 	case "service", "services", "svc":
 		return kindService
 	}
-	return ""
+	return workloadKind(strings.ToLower(word))
 }
 
 // complete parses the arguments, validates the flags and sets defaults.
@@ -106,7 +112,7 @@ func (o *options) complete(args []string) error {
 		kind, name = kindPod, kind
 	}
 	if o.kind, o.name = parseKind(kind), name; o.kind == "" {
-		return console.Usagef(usageHint, "explain supports only pods and Services, but got %q", kind+"/"+name)
+		return console.Usagef(usageHint, "explain supports only pods, workloads and Services, but got %q", kind+"/"+name)
 	}
 	if len(validation.IsDNS1123Subdomain(o.name)) > 0 {
 		return console.Usagef(usageHint, "%q cannot be the name of a %s", o.name, o.kind)
@@ -124,7 +130,7 @@ func (o *options) complete(args []string) error {
 	return console.CheckFormat(o.format, console.FormatJSON, console.FormatYAML)
 }
 
-// printer is a PodReport or a ServiceReport.
+// printer is the report about a pod, a workload or a Service.
 type printer interface{ print(io.Writer) error }
 
 func runExplain(ctx context.Context, term console.Terminal, opts options) error {
@@ -147,6 +153,9 @@ func explain(ctx context.Context, opts options) (printer, error) {
 			return nil, err
 		}
 		return newServiceReport(facts), nil
+	}
+	if opts.kind != kindPod {
+		return explainWorkload(ctx, opts)
 	}
 	facts, err := gatherPod(ctx, opts)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/internal/rules/portability"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/state"
@@ -125,10 +126,13 @@ func podDependencies(spec *corev1.PodSpec) []Dependency {
 }
 
 // peerName returns the name of the Peering of the pod's virtual node, or "" if the pod is unscheduled or on a real
-// node. If the node cannot be read, it falls back to the status of the Peerings.
+// node. If the node cannot be read, it falls back to the status of the Peerings, and then to the node's name.
 func (f podFacts) peerName() string {
 	if f.node != nil {
 		return f.node.Labels[v1alpha1.LabelPeer]
+	}
+	if !f.peeringsListed && !f.nodeGone {
+		return podview.Cluster{}.PeersByNode([]*corev1.Pod{f.pod})[f.pod.Spec.NodeName]
 	}
 	for i := range f.providers {
 		if slices.ContainsFunc(f.providers[i].Status.Nodes, func(n v1alpha1.VirtualNode) bool { return n.Name == f.pod.Spec.NodeName }) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -26,6 +27,14 @@ type verdict struct {
 
 // diagnosePod returns the verdict of the first rule that applies. Causes are ordered before their symptoms.
 func diagnosePod(f podFacts) verdict {
+	v := firstVerdict(f)
+	if f.peerName() != "" && f.node == nil && f.peering == nil && !f.peeringsListed {
+		v.advice = append(v.advice, "You may read neither the node nor the Peering, so it is unknown whether the peer is reachable. "+podview.ViewAction)
+	}
+	return v
+}
+
+func firstVerdict(f podFacts) verdict {
 	for _, rule := range []func(podFacts) *verdict{
 		diagnoseTerminal, diagnoseVolumes, diagnoseUnscheduled, diagnoseNodeGone, diagnoseLocal,
 		diagnoseResidencyBlocked, diagnoseNotAllowed, diagnosePeerLost, diagnoseTerminating, diagnoseControllerDown,
@@ -196,11 +205,11 @@ func diagnoseLocal(f podFacts) *verdict {
 	if f.peerName() != "" {
 		return nil
 	}
-	if f.node == nil {
+	if f.node == nil && slices.ContainsFunc(f.pod.Spec.Tolerations, podview.MayTolerateVirtualNode) {
 		return &verdict{text: fmt.Sprintf("is bound to node %s, which you have no permission to read", f.pod.Spec.NodeName),
 			advice: []string{"Ask an administrator for permission to get nodes and peerings.spillway.dev."}}
 	}
-	where := "in this cluster, on the real node " + f.node.Name
+	where := "in this cluster, on the real node " + f.pod.Spec.NodeName
 	if isPodReady(f.pod) {
 		v := &verdict{text: "runs " + where + ": " + f.localReason(), ok: true}
 		if f.keptByObject() != "" {

@@ -62,7 +62,7 @@ func diagnosePeerLost(f podFacts) *verdict {
 			since = fmt.Sprintf(" (node %s has not been Ready for %s)", f.node.Name,
 				duration.HumanDuration(f.now.Sub(ready.LastTransitionTime.Time)))
 		}
-	} else if f.peering != nil && peerings.IsConditionTrue(f.peering, v1alpha1.ConditionNodeReady) {
+	} else if f.peering == nil || peerings.IsConditionTrue(f.peering, v1alpha1.ConditionNodeReady) {
 		return nil
 	}
 	v := &verdict{text: prefix + "the peer is unreachable" + since + "; the pod keeps its last known status and may still be running"}

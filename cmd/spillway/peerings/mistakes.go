@@ -66,6 +66,12 @@ func ListMetadata(ctx context.Context, c *cluster.Cluster, kind residency.Kind, 
 func ReadRestrictions(ctx context.Context, c *cluster.Cluster, namespace string) (r Restrictions, _ error) {
 	for _, kind := range []residency.Kind{residency.Namespace, residency.Secret, residency.ConfigMap} {
 		items, err := ListMetadata(ctx, c, kind, namespace)
+		if apierrors.IsForbidden(err) && kind == residency.Namespace && namespace != "" { // a RoleBinding can allow only get
+			var ns *corev1.Namespace
+			if ns, err = c.Kube.CoreV1().Namespaces().Get(ctx, namespace, metav1.GetOptions{}); err == nil {
+				items = []metav1.PartialObjectMetadata{{ObjectMeta: ns.ObjectMeta}}
+			}
+		}
 		if apierrors.IsForbidden(err) {
 			r.Unchecked = append(r.Unchecked, kind)
 		} else if err != nil {

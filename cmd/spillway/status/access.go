@@ -80,8 +80,8 @@ func (a *accessRow) notes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note
 	var out []note
 	if a.ClusterIDUnverified {
 		out = append(out, note{
-			Message: "the cluster ID " + p.Spec.ClusterID + " is what the invited cluster claimed, so this tenant gets no shortcuts " +
-				"to other providers",
+			Message: "the cluster ID " + p.Spec.ClusterID + " is what the invited cluster claimed, so its pods here reach those in " +
+				"its other providers only through its own cluster",
 			Action: "Compare it with status.clusterID of that cluster's Peering, and then: " +
 				ref.Kubectl("annotate peering", p.Name, v1alpha1.AnnotationClusterIDUnverified+"-"),
 		})

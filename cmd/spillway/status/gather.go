@@ -9,7 +9,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/internal/state"
@@ -28,6 +30,10 @@ func gather(ctx context.Context, opts options) (Overview, *cluster.Cluster, erro
 		return Overview{}, nil, err
 	}
 	objects := Objects{Context: c.Context, Flags: c.Flags}
+	if opts.namespace != "" {
+		overview, err := gatherNamespace(ctx, c, opts.namespace)
+		return overview, c, err
+	}
 	if err := objects.read(ctx, c, opts.name); err != nil {
 		return Overview{}, nil, err
 	}
@@ -38,6 +44,12 @@ func gather(ctx context.Context, opts options) (Overview, *cluster.Cluster, erro
 // the user may not read.
 func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) error {
 	selected, err := peerings.List(ctx, c, name)
+	if apierrors.IsForbidden(err) {
+		p := console.Problemf("To see one of your namespaces: "+c.Ref().Spillway("status -n NAMESPACE")+". "+podview.ViewAction,
+			"you may not list Peerings in %s: %s", c.Title(), cluster.StatusMessage(err))
+		p.Cause = err
+		return p
+	}
 	if o.Peerings = selected; err == nil && name != "" {
 		o.Peerings, err = peerings.List(ctx, c, "")
 	}

@@ -22,6 +22,7 @@ type burstRow struct {
 	Remote    int32  `json:"remotePods"`
 	Bursting  string `json:"bursting,omitempty"`   // message of the Bursting condition
 	Returning string `json:"comingHome,omitempty"` // message of the ComingHome condition
+	Stalled   bool   `json:"stalled,omitempty"`    // pods are pending, and cannot overflow
 
 	Unreachable string `json:"unreachable,omitempty"` // message of the Reachable condition
 }
@@ -86,7 +87,7 @@ func mayUsePeer(p *v1alpha1.OffloadPolicy, peer string) bool {
 func newBurstRow(p *v1alpha1.OffloadPolicy) burstRow {
 	r := burstRow{Namespace: p.Namespace, Name: p.Name, Remote: p.Status.RemotePods}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionBursting); c != nil {
-		r.Bursting = c.Message
+		r.Bursting, r.Stalled = c.Message, strings.Contains(c.Message, " pending: ") // only such pods get a reason
 	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionComingHome); c != nil {
 		r.Returning = c.Message

@@ -40,6 +40,10 @@ func newProblem(severity, subject, message, action string) Problem {
 func (o Overview) Problems() []Problem {
 	all := slices.Concat(o.controllerProblems(), o.objectProblems(), o.failures, o.serviceProblems())
 	for _, b := range o.Bursts {
+		if b.Stalled {
+			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name, "The burst is stalled: "+console.Sentence(b.Bursting),
+				"For the reasons of one pod: "+o.flags.Spillway("explain", "pod/NAME", "-n", b.Namespace)))
+		}
 		if b.Unreachable != "" {
 			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name, console.Sentence(b.Unreachable), ""))
 		}
@@ -72,7 +76,7 @@ func (o Overview) controllerProblems() (all []Problem) {
 
 // objectProblems returns the problems that end the text output.
 func (o Overview) objectProblems() (all []Problem) {
-	all = slices.Clone(o.DownPods)
+	all = slices.Concat(o.DownPods, o.FailingPods)
 	for _, r := range o.Policies {
 		all = append(all, newProblem(SeverityError, "OffloadPolicy "+r.Namespace+"/"+r.Name, console.Sentence(r.Message), r.Action))
 	}

@@ -19,11 +19,12 @@ import (
 
 // options holds the parsed command line.
 type options struct {
-	local   cluster.KubeconfigRef
-	name    string // Peering to show; empty means all
-	format  string
-	wait    bool
-	timeout time.Duration
+	local     cluster.KubeconfigRef
+	name      string // Peering to show; empty means all
+	namespace string // empty means the whole cluster
+	format    string
+	wait      bool
+	timeout   time.Duration
 }
 
 // CheckCommand returns `spillway check`, an alias for `spillway status --wait`.
@@ -34,6 +35,7 @@ func CheckCommand(term console.Terminal) *cobra.Command {
 		"be offloaded, and 1 on timeout. A tenant that is revoked or has not joined counts only if you name it."
 	cmd.Example = "  spillway check cloud --timeout 2m && kubectl apply -f shop.yaml"
 	_ = cmd.Flags().Set("wait", "true") // cannot fail: Command defines the flag
+	_ = cmd.Flags().MarkHidden("namespace")
 	return cmd
 }
 
@@ -50,10 +52,16 @@ For each tenant, show whether it has access and since when, and its invitation. 
 Exchanged Services, active Migrations, volume transfers, retained disks, bursting policies, and problems with suggested
 fixes are listed below the table.
 
+With --namespace, show where the pods of that namespace run, its Migrations, policies and problems. That needs no
+permission outside the namespace.
+
 --wait does not wait for a tenant that is revoked or has not joined, unless you name it.`,
 		Example: `  spillway status
   spillway status cloud -o yaml
   spillway status --context home -o wide
+
+  # as the owner of a namespace
+  spillway status -n shop
 
   # show a Peering named services ("status services" shows exported Services)
   spillway status peering/services
@@ -68,7 +76,10 @@ fixes are listed below the table.
 			if len(args) == 1 {
 				opts.name = peerings.ParseName(args[0])
 			}
-			if err := console.CheckTimeout(opts.timeout); err != nil {
+			if opts.namespace != "" && (opts.wait || opts.name != "") {
+				return console.Usagef("Use one of them.", "--namespace cannot be combined with --wait or the name of a Peering")
+			}
+			if err := cmp.Or(console.CheckTimeout(opts.timeout), cluster.CheckNamespace(opts.namespace)); err != nil {
 				return err
 			}
 			return console.AsFailure(runStatus(cmd.Context(), term, opts))
@@ -76,6 +87,7 @@ fixes are listed below the table.
 	}
 	cmd.Flags().SortFlags = false
 	cluster.AddFlags(cmd.Flags(), &opts.local, nil)
+	cmd.Flags().StringVarP(&opts.namespace, "namespace", "n", "", "show one namespace instead of the peerings")
 	cmd.Flags().StringVarP(&opts.format, "output", "o", "", "print json, yaml or a wide table")
 	cmd.Flags().BoolVar(&opts.wait, "wait", false, "wait until pods can be offloaded; the exit code is 1 on timeout")
 	cmd.Flags().DurationVar(&opts.timeout, "timeout", 5*time.Minute, "how long to wait, with --wait")

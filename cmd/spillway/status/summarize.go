@@ -26,13 +26,15 @@ type Objects struct {
 	Controller       *appsv1.Deployment
 	AgentNamespace   *corev1.Namespace
 
-	Peerings   []v1alpha1.Peering
-	Nodes      []corev1.Node            // virtual nodes
-	Offloaded  []*corev1.Pod            // the pods bound to Nodes, without guard pods
-	Twins      map[string][]*corev1.Pod // by the cluster ID of their origin
-	Migrations []v1alpha1.Migration
-	Policies   []v1alpha1.OffloadPolicy
-	Transfers  []v1alpha1.VolumeTransfer
+	Peerings  []v1alpha1.Peering
+	Nodes     []corev1.Node // virtual nodes
+	Offloaded []*corev1.Pod // the pods bound to Nodes, without guard pods
+	// PeersByNode has the peers of the virtual nodes that Nodes lacks.
+	PeersByNode map[string]string
+	Twins       map[string][]*corev1.Pod // by the cluster ID of their origin
+	Migrations  []v1alpha1.Migration
+	Policies    []v1alpha1.OffloadPolicy
+	Transfers   []v1alpha1.VolumeTransfer
 	// Pods has at least the pods of the namespaces whose PVs have migrated to a peer.
 	PVs       []*corev1.PersistentVolume
 	Pods      []*corev1.Pod
@@ -66,6 +68,7 @@ func Summarize(objects Objects, name string) Overview {
 	o.addMoves(objects.Migrations, objects.Policies, name)
 	o.addTransfers(objects.Transfers, objects.PVs, name)
 	o.addMigratedPods(objects, name)
+	o.addFailingPods(objects, name)
 	o.Notes = append(installationNotes(o.ref(), objects.Controller), clusterNotes(o.flags, objects.AgentNamespace)...)
 	o.Notes = append(o.Notes, mistakeNotes(o.flags, objects.Mistakes)...)
 	return o

@@ -18,6 +18,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/handover"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/migrate"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
@@ -41,6 +42,12 @@ type Overview struct {
 	Handovers []*handover.Summary `json:"handovers,omitempty"`
 	// DownPods are the pods that have migrated to a peer with their volumes, and are not Ready.
 	DownPods []Problem `json:"downPods,omitempty"`
+	// FailingPods has an entry for each workload whose pods a peer refuses or cannot start.
+	FailingPods []Problem `json:"failingPods,omitempty"`
+	// Namespace and Places are set with --namespace. Forbidden then lists the resources that the user may not list.
+	Namespace string          `json:"namespace,omitempty"`
+	Places    []podview.Place `json:"places,omitempty"`
+	Forbidden []string        `json:"forbidden,omitempty"`
 	// Policies are the OffloadPolicies that are not ready, for example because they name an unknown peer.
 	Policies []policyRow `json:"policies,omitempty"`
 	// ServiceProblems are conditions of ServiceExports and ServiceImports that report a fault.
@@ -100,6 +107,8 @@ type usage struct {
 	Running int                 `json:"running"`
 	Offered corev1.ResourceList `json:"offered"`
 	Used    corev1.ResourceList `json:"used"` // sum of pod requests
+	// Stale is true while the peer is unreachable. Running is then the last known number.
+	Stale bool `json:"stale,omitempty"`
 }
 
 // conditionProblem is a condition that is not True, with the suggested action.
@@ -138,7 +147,7 @@ func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev
 		if p.Spec.API != nil {
 			r.Server = p.Spec.API.Server
 		}
-		r.BorrowedPools = borrowedPools(nodes, byNode)
+		r.BorrowedPools, r.Borrowed.Stale = borrowedPools(nodes, byNode), podview.IsUnreachable(p)
 	}
 	if p.Spec.Share != nil {
 		r.Shared, r.SharedPools = newUsage(twins, totalOffer(p)), sharedPools(p.Status.Pools, twins)
@@ -217,6 +226,9 @@ func (o Overview) print(w io.Writer, wide bool) error {
 	for _, p := range o.controllerProblems() {
 		fmt.Fprintf(w, "%s\n\n", p.Message)
 	}
+	if o.Namespace != "" {
+		return o.printNamespace(w)
+	}
 	if len(o.Peerings) == 0 {
 		_, err := fmt.Fprintf(w, "The cluster of context %s is not peered with any other. %s\n", o.Context, peerings.HowToPeer(o.ref()))
 		o.printTransfers(w, time.Now())
@@ -269,7 +281,7 @@ func (r PeeringRow) cells(showTunnel, wide bool) []string {
 		since = duration.HumanDuration(time.Since(*r.Since))
 	}
 	cells := []string{r.Name, r.Role, ready, console.OrDash(strings.Join(r.Nodes, ",")),
-		r.formatUsage(func(u *usage) string { return fmt.Sprintf("%d/%d running", u.Running, u.Pods) }),
+		r.formatUsage(formatPods),
 		r.formatUsage(func(u *usage) string { return formatCPU(u.Used) + "/" + formatCPU(u.Offered) }),
 		r.formatUsage(func(u *usage) string { return formatMemory(u.Used) + "/" + formatMemory(u.Offered) }),
 		since}
@@ -293,6 +305,13 @@ func (r PeeringRow) formatUsage(format func(*usage) string) string {
 		return format(r.Borrowed)
 	}
 	return format(r.Borrowed) + " (" + format(r.Shared) + ")"
+}
+
+func formatPods(u *usage) string {
+	if u.Stale && u.Pods > 0 {
+		return fmt.Sprintf("%d unknown", u.Pods)
+	}
+	return fmt.Sprintf("%d/%d running", u.Running, u.Pods)
 }
 
 // formatCPU formats the CPU of list in cores, with at most one decimal.

@@ -38,8 +38,8 @@ func TestOverview_Print(t *testing.T) {
 	if err := o.print(&text, false); err != nil {
 		t.Fatal(err)
 	}
-	want := `NAME    ROLE     READY   NODES            PODS          CPU USED/OFFERED   MEMORY USED/OFFERED   SINCE
-cloud   borrow   False   spillway-cloud   1/1 running   0.5/7.5            512Mi/16.0Gi          -
+	want := `NAME    ROLE     READY   NODES            PODS        CPU USED/OFFERED   MEMORY USED/OFFERED   SINCE
+cloud   borrow   False   spillway-cloud   1 unknown   0.5/7.5            512Mi/16.0Gi          -
 
 cloud: NodeReady is False (Unreachable): no answer for 12 s.
   → Check that the peer is running and that this cluster's spillwayd can reach https://127.0.0.1:6443; inside a pod a loopback address refers to the pod itself, so set an address that pods can reach: spillway peer --remote-server https://ADDRESS:PORT.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/internal/cost"
 	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -25,7 +26,7 @@ func currentRates(ctx context.Context, ref cluster.KubeconfigRef, namespace stri
 	if err := cluster.Probe(ctx, c); err != nil {
 		return report{}, err
 	}
-	peerings, nodes, warnings, err := listPeers(ctx, c)
+	peerings, nodes, warnings, err := listPeers(ctx, c, namespace)
 	if err != nil {
 		return report{}, err
 	}
@@ -53,22 +54,29 @@ func currentRates(ctx context.Context, ref cluster.KubeconfigRef, namespace stri
 	return newReport(nil, rows, warnings), nil
 }
 
-// listPeers returns the Peerings and the virtual nodes. The permission to list either is enough.
-func listPeers(ctx context.Context, c *cluster.Cluster) (peerings []*v1alpha1.Peering, nodes []*corev1.Node, warnings []string, err error) {
+// listPeers returns the Peerings and the virtual nodes. The permission to list either is enough, and so is that to list
+// the pods of namespace.
+func listPeers(ctx context.Context, c *cluster.Cluster, namespace string) (peerings []*v1alpha1.Peering, nodes []*corev1.Node, warnings []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	live := c.Read(ctx)
 	peerings, peeringsKnown := live.Peerings()
 	nodes, nodesKnown := live.VirtualNodes()
+	if !peeringsKnown && !nodesKnown && namespace != "" {
+		var pods []*corev1.Pod
+		pods, nodesKnown = live.Pods(namespace)
+		nodes = podview.VirtualNodes(podview.Cluster{}.PeersByNode(pods))
+		warnings = []string{"You may not list nodes, so pods on a virtual node with a custom name are missing."}
+	}
 	const action = "Ask an administrator to bind the ClusterRole spillway-view to you with a ClusterRoleBinding, or use --prometheus."
 	switch {
 	case live.Err() != nil:
 		return nil, nil, nil, live.Err()
 	case !peeringsKnown && !nodesKnown:
-		return nil, nil, nil, console.Problemf(action,
+		return nil, nil, nil, console.Problemf("Name one of your namespaces with -n. "+action,
 			"you may list neither Peerings nor nodes in %s, so the prices and the virtual nodes are unknown", c.Title())
 	case !peeringsKnown:
-		return nil, nodes, []string{"You may not list Peerings, so all prices are unknown. " + action}, nil
+		return nil, nodes, append(warnings, "You may not list Peerings, so all prices are unknown. "+action), nil
 	case !nodesKnown:
 		return peerings, cost.NodesOf(state.Values(peerings)), nil, nil
 	}

@@ -120,7 +120,7 @@ func (r report) printTable(w io.Writer) error {
 	if len(r.Rows) == 0 {
 		text := "No pods are in peers."
 		if r.Period != nil {
-			text = fmt.Sprintf("No pods with requests were in peers %s.", r.Period)
+			text = fmt.Sprintf("No pods were in peers %s.", r.Period)
 		}
 		_, err := fmt.Fprintln(w, text)
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/exchanged"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/cmd/spillway/services"
 	"github.com/spillway-dev/spillway/cmd/spillway/status"
@@ -37,7 +38,7 @@ func buildState(s *snapshot) state {
 			out.Forbidden = append(out.Forbidden, resource)
 		}
 	}
-	out.Problems = sortProblems(slices.Concat(overview.Problems(), accessProblems(s, inv), podProblems(s, inv)), s.flags)
+	out.Problems = sortProblems(slices.Concat(overview.Problems(), accessProblems(s, inv)), s.flags)
 	out.Workloads = inv.workloads()
 	out.Home, out.Peers = buildHome(s.nodes, out.Workloads), buildPeers(s, overview, out.Workloads)
 	if s.has(resourcePeerings) && len(out.Peers) == 0 {
@@ -45,12 +46,31 @@ func buildState(s *snapshot) state {
 	}
 	out.Pools = buildPools(overview, s.scope.namespaces != nil || !s.has(resourcePods))
 	out.Migrations, out.Services, out.Cost = buildMigrations(s.migrations), buildServices(s), buildCost(s, inv)
+	out.Tenants, out.Policies = inv.tenantNamespaces(s.peerings), buildPolicies(s.policies)
+	for _, h := range overview.Handovers {
+		out.Handovers = append(out.Handovers, h.Lines()...)
+	}
 	return out
+}
+
+func buildPolicies(policies []v1alpha1.OffloadPolicy) (all []policy) {
+	for _, p := range cluster.Pointers(policies) {
+		row := policy{Namespace: p.Namespace, Name: p.Name, When: string(p.Spec.When), RemotePods: p.Status.RemotePods, Ready: string(metav1.ConditionUnknown)}
+		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c != nil {
+			row.Ready, row.Message = string(c.Status), c.Message
+		}
+		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionBursting); c != nil && row.Ready == string(metav1.ConditionTrue) {
+			row.Message = c.Message
+		}
+		all = append(all, row)
+	}
+	return all
 }
 
 func statusObjects(s *snapshot, inv inventory) status.Objects {
 	o := status.Objects{Context: s.context, Flags: s.flags, Now: s.now, Controller: s.controller, AgentNamespace: s.agentNamespace,
-		Peerings: s.peerings, Offloaded: inv.offloaded, Twins: inv.twins, Migrations: s.migrations, Policies: s.policies, Transfers: s.transfers}
+		Peerings: s.peerings, Offloaded: inv.offloaded, Twins: inv.twins, Migrations: s.migrations, Policies: s.policies, Transfers: s.transfers,
+		PeersByNode: inv.peerOf, PVs: s.pvs, Pods: inv.own, Mistakes: s.polled.mistakes, Handovers: s.polled.handovers}
 	if s.has(resourceLeases) && s.availability[resourcePeerings] != notServed {
 		o.ControllerAlive, o.ControllerReason = cluster.CheckLease(s.lease, s.now)
 	}
@@ -99,6 +119,7 @@ func buildPeers(s *snapshot, overview status.Overview, workloads []workload) []p
 		if c := meta.FindStatusCondition(s.peerings[i].Status.Conditions, v1alpha1.ConditionReady); c != nil && c.Status != metav1.ConditionTrue {
 			p.Reason = c.Reason
 		}
+		p.Unreachable = r.Borrowed != nil && r.Borrowed.Stale
 		if r.Shared != nil {
 			p.Hosted = r.Shared.Pods
 		}
@@ -207,9 +228,5 @@ func buildCost(s *snapshot, inv inventory) []cost.Rate {
 	if s.has(resourcePeerings) {
 		return cost.Rates(cluster.Pointers(s.peerings), cost.NodesOf(s.peerings), inv.offloaded)
 	}
-	var nodes []*corev1.Node
-	for name, peer := range inv.peerOf {
-		nodes = append(nodes, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1alpha1.LabelPeer: peer}}})
-	}
-	return cost.Rates(nil, nodes, inv.offloaded)
+	return cost.Rates(nil, podview.VirtualNodes(inv.peerOf), inv.offloaded)
 }

@@ -171,6 +171,22 @@ func TestBuildCost(t *testing.T) {
 	}
 }
 
+func TestBuildState_MigratedPodIsDown(t *testing.T) {
+	const virtual = "spillway-cloud"
+	pv := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{Namespace: "shop", Name: "data"}}}
+	pv.Labels, pv.Annotations = map[string]string{v1alpha1.LabelPeer: "cloud"}, map[string]string{v1alpha1.AnnotationTransferredBy: "t"}
+	s := newSnapshot(cloudPeering(), poolNode(virtual, "spot"), pv, webPod("shop", "db-0", virtual, func(p *corev1.Pod) {
+		p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
+		p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse, Message: "the probe fails"}}
+	}))
+	problems := buildState(s).Problems
+	if !slices.ContainsFunc(problems, func(p status.Problem) bool {
+		return p.Subject == "Pod shop/db-0" && strings.Contains(p.Message, "migrated to cloud") && strings.Contains(p.Message, "the probe fails")
+	}) {
+		t.Errorf("the problems are %+v", problems)
+	}
+}
+
 func TestPodProblems(t *testing.T) {
 	const virtual = "spillway-cloud"
 	notOffloaded := func(reason string) func(*corev1.Pod) {
@@ -186,7 +202,7 @@ func TestPodProblems(t *testing.T) {
 		webPod("refused", "web-1", virtual, notOffloaded(v1alpha1.ReasonTwinRefused)),
 		webPod("waits", "web-1", virtual, notOffloaded(v1alpha1.ReasonTwinUnschedulable)), webPod("at-home", "web-1", "a", crashes))
 	var got []string
-	for _, p := range podProblems(s, newInventory(s)) {
+	for _, p := range status.Summarize(statusObjects(s, newInventory(s)), "").FailingPods {
 		got = append(got, p.Subject+": "+p.Message)
 	}
 	want := []string{

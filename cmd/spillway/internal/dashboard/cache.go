@@ -58,6 +58,7 @@ type cache struct {
 	mu          sync.Mutex
 	scope       scope
 	collections []*collection
+	polled      polled
 	err         error     // why the API server is unavailable
 	loaded      bool      // the first lists have returned
 	syncTime    time.Time // when the cache was last known to be current, on this machine's clock
@@ -163,13 +164,15 @@ type snapshot struct {
 	lease          *coordinationv1.Lease
 	controller     *appsv1.Deployment
 	agentNamespace *corev1.Namespace
+	pvs            []*corev1.PersistentVolume
+	polled         polled
 }
 
 func (c *cache) snapshot() *snapshot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &snapshot{context: c.context, flags: c.flags, now: c.now, loading: !c.loaded, stale: c.staleness(), scope: c.scope,
-		availability: map[string]availability{}}
+		availability: map[string]availability{}, polled: c.polled}
 	for _, col := range c.collections {
 		s.availability[col.resource] = max(s.availability[col.resource], col.availability)
 		if col.resource == resourcePods && col.availability == forbidden && col.namespace != "" {
@@ -197,6 +200,10 @@ func (s *snapshot) add(object runtime.Object) {
 	case *v1alpha1.VolumeTransfer:
 		if s.scope.includes(o.Spec.Namespace) {
 			s.transfers = append(s.transfers, *o)
+		}
+	case *corev1.PersistentVolume:
+		if claim := o.Spec.ClaimRef; s.scope.namespaces == nil || claim != nil && s.scope.includes(claim.Namespace) {
+			s.pvs = append(s.pvs, o)
 		}
 	case *mcs.ServiceExport:
 		s.exports = append(s.exports, *o)

@@ -52,8 +52,8 @@ func Command(term console.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dashboard",
 		Short: "Open a page that shows where pods run, the free capacity of peers, and the cost",
-		Long: `Serve a read-only page with the cluster's problems, peers, pools, workloads, Migrations, exported Services and cost.
-The page follows the cluster until you interrupt the command.
+		Long: `Serve a read-only page with the cluster's problems, peers, pools, workloads, tenants, policies, Migrations, handovers,
+exported Services and cost. The page follows the cluster until you interrupt the command.
 
 Nothing is installed in the cluster. The command uses your kubeconfig and your permissions: if you may see only some
 namespaces, the page shows those. If you also may not list namespaces, it shows your context's. It never reads the

@@ -98,6 +98,7 @@ func (m *monitor) watchScope(ctx context.Context, s scope) (next scope, err erro
 	for i, col := range m.cache.reset(s, sources) {
 		group.Go(func() { m.keepSynced(ctx, sources[i], col) })
 	}
+	group.Go(func() { m.poll(ctx, s) })
 	scopes := make(chan scope, 1)
 	group.Go(func() { m.pollScope(ctx, s, scopes) })
 	for {

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -17,15 +18,20 @@ import (
 // inventory classifies the pods of a snapshot.
 type inventory struct {
 	// peerOf has the peer of each virtual node, and "" for each node that is known to be real.
-	peerOf    map[string]string
-	own       []*corev1.Pod            // this cluster's pods, wherever they run
-	offloaded []*corev1.Pod            // own pods and twins that run in a peer
-	twins     map[string][]*corev1.Pod // by the cluster ID of their origin
+	peerOf      map[string]string
+	own         []*corev1.Pod            // this cluster's pods, wherever they run
+	offloaded   []*corev1.Pod            // own pods and twins that run in a peer
+	twins       map[string][]*corev1.Pod // by the cluster ID of their origin
+	unreachable map[string]bool          // by peer
 }
 
 // newInventory omits terminal pods, and the guard and DaemonSet pods of virtual nodes, which run nowhere.
 func newInventory(s *snapshot) inventory {
-	inv := inventory{peerOf: classifyNodes(s), twins: map[string][]*corev1.Pod{}}
+	known := podview.Cluster{Nodes: s.nodes, Peerings: cluster.Pointers(s.peerings), PeeringsKnown: s.availability[resourcePeerings] != forbidden}
+	inv := inventory{peerOf: known.PeersByNode(s.pods), twins: map[string][]*corev1.Pod{}, unreachable: map[string]bool{}}
+	for _, p := range known.Peerings {
+		inv.unreachable[p.Name] = podview.IsUnreachable(p)
+	}
 	for _, pod := range s.pods {
 		_, guard := pod.Labels[v1alpha1.LabelGuard]
 		offloaded := inv.peerOf[pod.Spec.NodeName] != ""
@@ -44,43 +50,6 @@ func newInventory(s *snapshot) inventory {
 	return inv
 }
 
-// classifyNodes returns inventory.peerOf. A node that cannot be read is classified by the node names in the Peerings.
-// If those cannot be read either, a node is real if one of its pods does not tolerate virtual nodes, and otherwise
-// virtual if it has a default name. Other nodes are omitted.
-func classifyNodes(s *snapshot) map[string]string {
-	peerOf, peerByName := map[string]string{}, map[string]string{}
-	for _, node := range s.nodes {
-		peerOf[node.Name] = node.Labels[v1alpha1.LabelPeer]
-	}
-	for _, p := range cluster.Pointers(s.peerings) {
-		if p.Spec.Borrow != nil {
-			peerByName[v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow)] = p.Name
-		}
-	}
-	mayBeVirtual := map[string]bool{}
-	for _, pod := range s.pods {
-		if _, known := peerOf[pod.Spec.NodeName]; !known && pod.Spec.NodeName != "" {
-			may, seen := mayBeVirtual[pod.Spec.NodeName]
-			mayBeVirtual[pod.Spec.NodeName] = (may || !seen) && slices.ContainsFunc(pod.Spec.Tolerations, mayTolerateVirtualNode)
-		}
-	}
-	for name, may := range mayBeVirtual {
-		withoutPool := name
-		if i := strings.LastIndex(name, "."); i >= 0 {
-			withoutPool = name[:i]
-		}
-		switch peer, hasDefaultName := strings.CutPrefix(withoutPool, v1alpha1.VirtualNodeOf("", nil)); {
-		case s.availability[resourcePeerings] != forbidden:
-			peerOf[name] = cmp.Or(peerByName[name], peerByName[withoutPool])
-		case !may:
-			peerOf[name] = ""
-		case hasDefaultName:
-			peerOf[name] = peer
-		}
-	}
-	return peerOf
-}
-
 // countUnclassified returns the number of own pods whose node may be real or virtual.
 func (inv inventory) countUnclassified() (count int) {
 	for _, pod := range inv.own {
@@ -89,6 +58,39 @@ func (inv inventory) countUnclassified() (count int) {
 		}
 	}
 	return count
+}
+
+// isUnknown reports whether a pod is in an unreachable peer.
+func (inv inventory) isUnknown(pod *corev1.Pod) bool {
+	return inv.unreachable[inv.peerOf[pod.Spec.NodeName]]
+}
+
+// tenantNamespaces counts the pods that other clusters run here.
+func (inv inventory) tenantNamespaces(peerings []v1alpha1.Peering) (all []tenantNamespace) {
+	for origin, twins := range inv.twins {
+		tenant, byName := origin, map[string]*tenantNamespace{}
+		if i := slices.IndexFunc(peerings, func(p v1alpha1.Peering) bool { return p.Spec.ClusterID == origin }); i >= 0 {
+			tenant = peerings[i].Name
+		}
+		for _, pod := range twins {
+			if byName[pod.Namespace] == nil {
+				byName[pod.Namespace] = &tenantNamespace{Tenant: tenant, Namespace: pod.Namespace, Origin: pod.Annotations[v1alpha1.AnnotationOriginNamespace]}
+			}
+			ns := byName[pod.Namespace]
+			if ns.Pods++; isReady(pod) {
+				ns.Ready++
+			}
+			requests := pod.Spec.Containers[0].Resources.Requests
+			ns.CPU, ns.Memory = ns.CPU+amount(requests, corev1.ResourceCPU), ns.Memory+amount(requests, corev1.ResourceMemory)
+		}
+		for _, ns := range byName {
+			all = append(all, *ns)
+		}
+	}
+	slices.SortFunc(all, func(a, b tenantNamespace) int {
+		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Namespace, b.Namespace))
+	})
+	return all
 }
 
 type workloadKey struct{ namespace, kind, name string }
@@ -107,7 +109,9 @@ func (inv inventory) workloads() []workload {
 		key := workloadOf(pod)
 		w := byKey[key]
 		w.Namespace, w.Kind, w.Name = key.namespace, key.kind, key.name
-		if w.Pods++; isReady(pod) {
+		if w.Pods++; inv.isUnknown(pod) {
+			w.Unknown++
+		} else if isReady(pod) {
 			w.Ready++
 		}
 		switch peer := inv.peerOf[pod.Spec.NodeName]; {
@@ -136,6 +140,9 @@ func listPods(s *snapshot, key workloadKey, filter string, limit int) podList {
 			continue
 		}
 		row := podRow{Name: pod.Name, Node: pod.Spec.NodeName, Peer: inv.peerOf[pod.Spec.NodeName], Ready: isReady(pod), Status: pod.Status.Reason}
+		if inv.isUnknown(pod) {
+			row.Ready, row.Status = false, "Unknown"
+		}
 		if row.Ready {
 			ready = append(ready, row)
 		} else {

@@ -5,12 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/status"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
 const maxProblems = 100
@@ -48,44 +45,4 @@ func sortProblems(all []status.Problem, ref cluster.KubeconfigRef) []status.Prob
 			Message: "Not shown: " + console.Plural(more, "more problem") + ".", Action: "For details: " + ref.Spillway("status")})
 	}
 	return all
-}
-
-// podProblems returns a warning for each workload that has failing pods in a peer.
-func podProblems(s *snapshot, inv inventory) (all []status.Problem) {
-	var keys []workloadKey
-	failing := map[workloadKey][]*corev1.Pod{}
-	for _, pod := range inv.offloaded {
-		if !isFailing(pod) {
-			continue
-		}
-		key := workloadOf(pod)
-		if failing[key] = append(failing[key], pod); len(failing[key]) == 1 {
-			keys = append(keys, key)
-		}
-	}
-	for _, key := range keys {
-		pod := failing[key][0]
-		message := fmt.Sprintf("Pod %s does not run in %s: %s.", pod.Name, inv.peerOf[pod.Spec.NodeName], pod.Status.Reason)
-		if count := len(failing[key]); count > 1 {
-			message += fmt.Sprintf(" In total, %d pods of this workload fail in peers.", count)
-		}
-		all = append(all, status.Problem{Severity: status.SeverityWarning,
-			Subject: key.kind + " " + key.namespace + "/" + cmp.Or(key.name, pod.Name), Message: message,
-			Action: "For details, select it under Workloads, or run `" + s.flags.Spillway("explain", "pod/"+pod.Name, "-n", pod.Namespace) + "`."})
-	}
-	return all
-}
-
-// isFailing reports whether a stripped pod is refused by its peer, or its containers cannot start. Waiting for a node
-// is normal while a pool grows.
-func isFailing(pod *corev1.Pod) bool {
-	switch pod.Status.Reason {
-	case "CrashLoopBackOff", "ImagePullBackOff", "ErrImagePull", "InvalidImageName", "CreateContainerConfigError", "CreateContainerError":
-		return true
-	case v1alpha1.ReasonTwinUnschedulable, "Terminating":
-		return false
-	}
-	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == v1alpha1.PodConditionOffloaded && c.Status == corev1.ConditionFalse
-	})
 }

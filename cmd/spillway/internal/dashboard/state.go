@@ -19,15 +19,18 @@ type state struct {
 	// Forbidden lists the resources that the user may not watch at all, such as "nodes" or "peerings".
 	Forbidden []string `json:"forbidden,omitempty"`
 
-	Problems    []status.Problem `json:"problems,omitempty"` // errors first
-	Home        home             `json:"home"`
-	Peers       []peer           `json:"peers,omitempty"`
-	PeerCommand string           `json:"peerCommand,omitempty"` // set if there are no peers
-	Pools       []pool           `json:"pools,omitempty"`
-	Workloads   []workload       `json:"workloads,omitempty"`  // sorted by namespace and name
-	Migrations  []migration      `json:"migrations,omitempty"` // active ones first, then the latest finished ones
-	Services    []service        `json:"services,omitempty"`
-	Cost        []cost.Rate      `json:"cost,omitempty"`
+	Problems    []status.Problem  `json:"problems,omitempty"` // errors first
+	Home        home              `json:"home"`
+	Peers       []peer            `json:"peers,omitempty"`
+	PeerCommand string            `json:"peerCommand,omitempty"` // set if there are no peers
+	Pools       []pool            `json:"pools,omitempty"`
+	Workloads   []workload        `json:"workloads,omitempty"`  // sorted by namespace and name
+	Migrations  []migration       `json:"migrations,omitempty"` // active ones first, then the latest finished ones
+	Services    []service         `json:"services,omitempty"`
+	Tenants     []tenantNamespace `json:"tenants,omitempty"`
+	Policies    []policy          `json:"policies,omitempty"`
+	Handovers   []string          `json:"handovers,omitempty"` // sentences, as in `spillway status`
+	Cost        []cost.Rate       `json:"cost,omitempty"`
 }
 
 // staleness describes why the state may no longer match the cluster.
@@ -53,6 +56,28 @@ type peer struct {
 	Pods     int     `json:"pods"`   // this cluster's pods in the peer
 	Hosted   int     `json:"hosted"` // the peer's pods in this cluster
 	Tunnel   *tunnel `json:"tunnel,omitempty"`
+	// Unreachable is true if it is unknown whether Pods run.
+	Unreachable bool `json:"unreachable,omitempty"`
+}
+
+// tenantNamespace counts the pods that another cluster runs in one namespace of this one.
+type tenantNamespace struct {
+	Tenant    string  `json:"tenant"`
+	Namespace string  `json:"namespace"`
+	Origin    string  `json:"origin,omitempty"` // the namespace in the tenant's cluster
+	Pods      int     `json:"pods"`
+	Ready     int     `json:"ready"`
+	CPU       float64 `json:"cpu"`    // requested cores
+	Memory    float64 `json:"memory"` // requested bytes
+}
+
+type policy struct {
+	Namespace  string `json:"namespace"`
+	Name       string `json:"name"`
+	When       string `json:"when"`
+	RemotePods int32  `json:"remotePods"`
+	Ready      string `json:"ready"` // True, False or Unknown
+	Message    string `json:"message,omitempty"`
 }
 
 // tunnel sums up the paths of one Peering.
@@ -98,6 +123,7 @@ type workload struct {
 	Name        string         `json:"name,omitempty"`
 	Pods        int            `json:"pods"`
 	Ready       int            `json:"ready"`
+	Unknown     int            `json:"unknown,omitempty"` // in unreachable peers; these do not count as Ready
 	Home        int            `json:"home"`
 	Unscheduled int            `json:"unscheduled"`
 	Peers       map[string]int `json:"peers,omitempty"`

@@ -1,20 +1,16 @@
 package dashboard
 
 import (
-	"cmp"
-	"encoding/json"
 	"slices"
-	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	podresource "k8s.io/component-helpers/resource"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	"github.com/spillway-dev/spillway/provider/placement"
 )
 
 // strip returns the form in which the cache keeps object. It may modify object.
@@ -24,6 +20,8 @@ func strip(object runtime.Object) runtime.Object {
 		return stripPod(o)
 	case *corev1.Node:
 		return stripNode(o)
+	case *corev1.PersistentVolume:
+		o.Spec.NodeAffinity = nil
 	}
 	object.(metav1.Object).SetManagedFields(nil)
 	return object
@@ -34,69 +32,38 @@ func strip(object runtime.Object) runtime.Object {
 func stripPod(pod *corev1.Pod) *corev1.Pod {
 	out := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name,
 		Labels: onlyKeys(pod.Labels, v1alpha1.LabelGuard, v1alpha1.LabelOrigin, v1alpha1.LabelPool)}}
-	if kind, name := controllerOf(pod); kind != "" {
+	if kind, name := podview.Controller(pod); kind != "" {
 		out.OwnerReferences = []metav1.OwnerReference{{Kind: kind, Name: name, Controller: ptr.To(true)}}
 	}
 	out.Spec.NodeName = pod.Spec.NodeName
 	out.Spec.Containers = []corev1.Container{{
 		Resources: corev1.ResourceRequirements{Requests: podresource.PodRequests(pod, podresource.PodResourcesOptions{})}}}
-	if i := slices.IndexFunc(pod.Spec.Tolerations, mayTolerateVirtualNode); i >= 0 {
+	if i := slices.IndexFunc(pod.Spec.Tolerations, podview.MayTolerateVirtualNode); i >= 0 {
 		out.Spec.Tolerations = []corev1.Toleration{pod.Spec.Tolerations[i]}
 	}
-	out.Status.Phase, out.Status.Reason = pod.Status.Phase, displayStatus(pod)
+	out.Status.Phase, out.Status.Reason = pod.Status.Phase, podview.Status(pod)
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodReady || c.Type == v1alpha1.PodConditionOffloaded {
 			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: c.Type, Status: c.Status})
 		}
 	}
+	if origin := pod.Annotations[v1alpha1.AnnotationOriginNamespace]; origin != "" {
+		out.Annotations = map[string]string{v1alpha1.AnnotationOriginNamespace: origin}
+	}
+	if !isReady(pod) { // what the status reports about a migrated pod that is down
+		out.Spec.Volumes = slices.DeleteFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim == nil })
+		if len(out.Spec.Volumes) > 0 {
+			out.CreationTimestamp, out.DeletionTimestamp, out.Status.Conditions = pod.CreationTimestamp, pod.DeletionTimestamp, pod.Status.Conditions
+		} else {
+			out.Spec.Volumes = nil
+		}
+	}
 	return out
-}
-
-func mayTolerateVirtualNode(t corev1.Toleration) bool {
-	return t.Key == v1alpha1.TaintVirtualNode || t.Key == "" && t.Effect != corev1.TaintEffectNoExecute
 }
 
 func isReady(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Status.Conditions,
 		func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue })
-}
-
-// controllerOf returns the pod's Deployment, or else its controller, or else empty strings.
-func controllerOf(pod *corev1.Pod) (kind, name string) {
-	hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
-	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
-		kind, name = owner.Kind, owner.Name
-	}
-	var moving placement.Moving // a pod that is being replaced is detached from its ReplicaSet
-	if text := pod.Annotations[v1alpha1.AnnotationMoving]; text != "" && json.Unmarshal([]byte(text), &moving) == nil && moving.Controller != "" {
-		kind, name, hash = "ReplicaSet", moving.Controller, moving.Hash
-	}
-	if deployment, found := strings.CutSuffix(name, "-"+hash); found && kind == "ReplicaSet" {
-		return "Deployment", deployment
-	}
-	return kind, name
-}
-
-// displayStatus returns the pod's phase, or a more specific reason.
-func displayStatus(pod *corev1.Pod) string {
-	if pod.DeletionTimestamp != nil {
-		return "Terminating"
-	}
-	for _, c := range pod.Status.Conditions {
-		if (c.Type == corev1.PodScheduled || c.Type == v1alpha1.PodConditionOffloaded) && c.Status == corev1.ConditionFalse && c.Reason != "" {
-			if c.Reason == v1alpha1.ReasonTwinCannotStart {
-				reason, _, _ := strings.Cut(c.Message, ":") // that of the kubelet
-				return reason
-			}
-			return c.Reason
-		}
-	}
-	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
-		if waiting := c.State.Waiting; waiting != nil && waiting.Reason != "" {
-			return waiting.Reason
-		}
-	}
-	return cmp.Or(pod.Status.Reason, string(pod.Status.Phase), string(corev1.PodPending))
 }
 
 func stripNode(node *corev1.Node) *corev1.Node {

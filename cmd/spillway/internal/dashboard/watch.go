@@ -54,6 +54,7 @@ func (m *monitor) sources(s scope) []source {
 		newSource(resourcePeerings, "", c.Peerings, everything),
 		newSource(resourceNodes, "", core.Nodes(), everything),
 		newSource("volumetransfers", "", c.VolumeTransfers, everything),
+		newSource("persistentvolumes", "", core.PersistentVolumes(), everything),
 		newSource("namespaces", "", core.Namespaces(), cluster.ByName(cluster.NodeNamespace)),
 		newSource(resourceLeases, "", c.Kube.CoordinationV1().Leases(system), cluster.ByName(v1alpha1.ControllerLease)),
 		newSource("deployments", "", c.Kube.AppsV1().Deployments(system), cluster.ByName(cluster.ControllerName)),

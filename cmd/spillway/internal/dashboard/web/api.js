@@ -3,7 +3,7 @@
 // The server sends an event at least every two seconds.
 const silenceTimeout = 7000;
 
-const emptyLists = { forbidden: [], problems: [], peers: [], pools: [], workloads: [], migrations: [], services: [], cost: [] };
+const emptyLists = { forbidden: [], problems: [], peers: [], pools: [], workloads: [], migrations: [], services: [], cost: [], tenants: [], policies: [], handovers: [] };
 
 // Connection follows the state. It calls onChange for each new state and once a second, so that silence is noticed.
 export class Connection {

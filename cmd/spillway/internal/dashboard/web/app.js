@@ -5,9 +5,11 @@ import { age, capitalize, clock, count, plural, sum } from "./format.js";
 import { History, HistoryChart } from "./history.js";
 import { ClusterMap } from "./map.js";
 import { Migrations } from "./migrations.js";
+import { Handovers, Policies } from "./policies.js";
 import { Pools } from "./pools.js";
 import { Problems } from "./problems.js";
 import { Services } from "./services.js";
+import { isProvider, Tenants } from "./tenants.js";
 import { html, isForbidden, Prose } from "./ui.js";
 import { Workloads } from "./workloads.js";
 
@@ -61,11 +63,14 @@ const Page = ({ state, stale, theme }) => html`
       <div class="columns">
         <div class="stack">
           <${Section} of=${Pools} state=${state} />
+          <${Section} of=${Policies} state=${state} />
           <${Section} of=${Cost} state=${state} />
           <${Section} of=${Services} state=${state} />
         </div>
         <div class="stack">
+          <${Section} of=${Tenants} state=${state} />
           <${Section} of=${Migrations} state=${state} />
+          <${Section} of=${Handovers} state=${state} />
           <${Section} of=${Workloads} state=${state} />
         </div>
       </div>`}
@@ -109,6 +114,7 @@ function Scope({ state: { namespaces, forbidden } }) {
 
 function Totals({ state }) {
   const used = state.peers.filter((p) => p.pods > 0);
+  const unknown = sum(used, (p) => (p.unreachable ? p.pods : 0));
   const rate = totalRate(state);
   const pods = (n) => (isForbidden(state, "pods") ? "unknown" : count(n));
   const total = (label, value, detail, id) => html`
@@ -116,7 +122,8 @@ function Totals({ state }) {
   return html`
     <dl class="totals">
       ${total("Pods at home", pods(state.home.pods))}
-      ${total("Pods in peers", pods(sum(used, (p) => p.pods)), used.length > 0 && `in ${plural(used.length, "peer")}`)}
+      ${total("Pods in peers", pods(sum(used, (p) => p.pods)), unknown > 0 ? `${count(unknown)} unknown` : used.length > 0 && `in ${plural(used.length, "peer")}`)}
+      ${isProvider(state) && total("Pods of tenants", pods(sum(state.tenants, (t) => t.pods)), undefined, "hosted")}
       ${total("Unscheduled pods", pods(state.home.unscheduled))}
       ${total("Cost per hour", rate.text, rate.detail, "rate")}
     </dl>`;

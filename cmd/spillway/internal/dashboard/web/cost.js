@@ -1,5 +1,5 @@
 import { bytes, count, money, sum } from "./format.js";
-import { Card, colorOf, Empty, html, isForbidden, Limited, Swatch } from "./ui.js";
+import { Card, colorOf, Empty, html, isForbidden, Swatch, Table } from "./ui.js";
 
 const isComplete = (rate) => rate.currency && !rate.unpriced;
 
@@ -19,6 +19,17 @@ export function totalRate(state) {
   return isForbidden(state, "pods") ? { text: "unknown" } : { text: "0", detail: "nothing runs in peers" };
 }
 
+const requested = (rates, resource) => sum(rates, (r) => r.requests?.[resource] ?? 0);
+
+const columns = [
+  { title: "Namespace", value: (row) => row.rates[0].namespace },
+  { title: "Peer", value: (row) => row.rates[0].peer },
+  { title: "CPU", value: (row) => requested(row.rates, "cpu"), number: true },
+  { title: "Memory", value: (row) => requested(row.rates, "memory"), number: true },
+  { title: "GPU", value: (row) => requested(row.rates, "gpu"), number: true },
+  { title: "Per hour", value: (row) => row.perHour, number: true },
+];
+
 export function Cost({ state }) {
   const groups = new Map();
   for (const rate of state.cost) {
@@ -28,29 +39,23 @@ export function Cost({ state }) {
   }
   const rows = [...groups].map(([id, rates]) => ({ id, rates, perHour: sum(rates, (r) => r.perHour) }));
   rows.sort((a, b) => b.perHour - a.perHour);
-  const table = (items) => html`
-    <table>
-      <thead><tr><th>Namespace</th><th>Peer</th><th class="number">CPU</th><th class="number">Memory</th><th class="number">GPU</th><th class="number">Per hour</th></tr></thead>
-      <tbody>${items.map(Row)}</tbody>
-    </table>`;
   return html`
     <${Card} id="cost" title="Cost" aside=${rows.length > 0 && html`<span class="muted">requests × price</span>`}>
-      ${rows.length ? html`<${Limited} items=${rows} limit=${8} render=${table} />` : html`<${Empty}>Pods that run in a peer appear here with their hourly cost.<//>`}
-      ${!state.cost.every(isComplete) && html`<p class="hint">Prices come from <code>spec.borrow.prices</code> of the Peering.</p>`}
+      ${rows.length ? html`<${Table} columns=${columns} items=${rows} limit=${8} row=${Row} />` : html`<${Empty}>Pods that run in a peer appear here with their hourly cost.<//>`}
+      ${!state.cost.every(isComplete) && html`<p class="hint">Without a price: ${[...new Set(state.cost.flatMap((r) => r.unpriced ?? []))].join(", ")}. Prices come from <code>spec.borrow.prices</code> of the Peering.</p>`}
     <//>`;
 }
 
 function Row({ id, rates }) {
   const { namespace, peer } = rates[0];
-  const requested = (resource) => sum(rates, (r) => r.requests?.[resource] ?? 0);
   const { text, detail } = add(rates);
   return html`
     <tr key=${id} data-cost=${id}>
       <td>${namespace}</td>
       <td><${Swatch} color=${colorOf(`peer/${peer}`)} />${peer}</td>
-      <td class="number">${count(requested("cpu"))}</td>
-      <td class="number">${bytes(requested("memory") * 2 ** 30)}</td>
-      <td class="number">${requested("gpu") ? count(requested("gpu")) : "–"}</td>
-      <td class="number"><strong>${text}</strong>${detail && text !== "unknown" && html` <span class="muted">${detail}</span>`}</td>
+      <td class="number">${count(requested(rates, "cpu"))}</td>
+      <td class="number">${bytes(requested(rates, "memory") * 2 ** 30)}</td>
+      <td class="number">${requested(rates, "gpu") ? count(requested(rates, "gpu")) : "–"}</td>
+      <td class="number"><strong>${text}</strong>${detail && text !== "unknown" && html` <span class="muted detail">${detail}</span>`}</td>
     </tr>`;
 }

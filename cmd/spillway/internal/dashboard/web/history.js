@@ -124,7 +124,7 @@ export class HistoryChart extends Component {
       return html`
         <button key=${place} data-place=${place} data-pods=${pods} data-peak=${peak} aria-pressed=${String(!hidden.includes(place))}
           onClick=${() => this.#toggle(place)}>
-          <${Swatch} color=${colorOf(place)} />${placeName(place)}
+          <${Swatch} color=${colorOf(place)} />${place === "home" ? "this cluster" : placeName(place)}
           <strong>${pods === null ? "–" : count(pods)}</strong><span class="muted">peak ${count(peak)}</span>
         </button>`;
     };

@@ -1,4 +1,4 @@
-import { bytes, count, milliseconds, plural } from "./format.js";
+import { bytes, count, milliseconds, plural, sum } from "./format.js";
 import { Badge, Card, colorOf, Empty, html, isForbidden, Limited, Swatch } from "./ui.js";
 
 export const ClusterMap = ({ state }) => html`
@@ -8,7 +8,7 @@ export const ClusterMap = ({ state }) => html`
       <div class="cluster home">
         <h3><${Swatch} color=${colorOf("home")} />${state.context}</h3>
         <span class="muted">this cluster</span>
-        <span>${plural(state.home.pods, "pod")}</span>
+        <span>${plural(state.home.pods, "pod")}${state.tenants.length > 0 && `, and ${count(sum(state.tenants, (t) => t.pods))} of tenants`}</span>
         ${!isForbidden(state, "nodes") && html`<span>${count(state.home.readyNodes)} of ${plural(state.home.nodes, "node")} ready</span>`}
       </div>
       <div class="peers">
@@ -33,7 +33,7 @@ function Peer({ peer }) {
           ${peer.cordoned && html`<${Badge} tone="warning">cordoned<//>`}
           ${peer.removing && html`<${Badge} tone="warning">removing<//>`}
         </span>
-        ${peer.role !== "share" && html`<span>runs ${plural(peer.pods, "pod")} of ours</span>`}
+        ${peer.role !== "share" && html`<span>${peer.unreachable && peer.pods > 0 ? `${plural(peer.pods, "pod")} of ours, status unknown` : `runs ${plural(peer.pods, "pod")} of ours`}</span>`}
         ${(peer.role === "share" || peer.role === "both") && html`<span>has ${plural(peer.hosted, "pod")} here</span>`}
       </div>
     </div>`;

@@ -1,18 +1,20 @@
-import { count } from "./format.js";
-import { Card, Empty, html, isForbidden, Limited } from "./ui.js";
+import { count, sum } from "./format.js";
+import { Card, Empty, html, isForbidden, Table } from "./ui.js";
+
+const columns = [
+  { title: "Service", value: (s) => s.name },
+  { title: "Export", value: (s) => s.exported ?? "imported" },
+  { title: "Ready endpoints", value: (s) => sum(Object.values(s.endpoints ?? {}), (n) => n) },
+];
 
 export function Services({ state }) {
-  const table = (items) => html`
-    <table>
-      <thead><tr><th>Service</th><th>Export</th><th>Ready endpoints</th></tr></thead>
-      <tbody>${items.map((service) => Row(service, isForbidden(state, "endpointslices") ? "unknown" : "none"))}</tbody>
-    </table>`;
+  const row = (service) => Row(service, isForbidden(state, "endpointslices") ? "unknown" : "none");
   const empty = isForbidden(state, "serviceexports")
     ? "You have no permission to watch ServiceExports."
     : html`No Service is exported or imported. To export one: <code>spillway export NAME</code>`;
   return html`
     <${Card} id="services" title="Exported Services">
-      ${state.services.length ? html`<${Limited} items=${state.services} limit=${8} render=${table} />` : html`<${Empty}>${empty}<//>`}
+      ${state.services.length ? html`<${Table} columns=${columns} items=${state.services} limit=${8} row=${row} />` : html`<${Empty}>${empty}<//>`}
     <//>`;
 }
 

@@ -44,6 +44,23 @@ export class Limited extends Component {
   }
 }
 
+// Table shows items in sortable columns, each {title, value, number, class}. Until the user sorts, it keeps their order.
+export class Table extends Component {
+  state = { by: null, descending: false };
+
+  render({ columns, items, limit, row }, { by, descending }) {
+    const value = columns.find((c) => c.title === by)?.value;
+    const compare = (a, b) => (typeof a === "number" ? a - b : a.localeCompare(b, "en", { numeric: true }));
+    const sorted = value ? [...items].sort((a, b) => (descending ? -1 : 1) * compare(value(a), value(b))) : items;
+    const heading = (c) => html`
+      <th class=${c.number ? "number" : c.class} aria-sort=${c.title === by ? (descending ? "descending" : "ascending") : undefined}>
+        <button onClick=${() => this.setState({ by: c.title, descending: c.title === by ? !descending : Boolean(c.number) })}>${c.title}</button>
+      </th>`;
+    const table = (shown) => html`<table><thead><tr>${columns.map(heading)}</tr></thead><tbody>${shown.map(row)}</tbody></table>`;
+    return html`<${Limited} items=${sorted} limit=${limit} render=${table} />`;
+  }
+}
+
 // A place is "home", "unscheduled" or "peer/NAME". A peer keeps its color while the page is open.
 const peerColors = new Map();
 

@@ -1,11 +1,18 @@
 import { Component } from "./lib/preact.js";
 import { Details } from "./details.js";
 import { count } from "./format.js";
-import { Bar, Card, colorOf, Empty, html, isForbidden, Limited, placeName, Swatch } from "./ui.js";
+import { Bar, Card, colorOf, Empty, html, isForbidden, placeName, Swatch, Table } from "./ui.js";
 
 const idOf = (w) => `${w.namespace}/${w.kind}/${w.name ?? ""}`;
 
 const titleOf = (w) => w.name ?? "Pods without a controller";
+
+const columns = [
+  { title: "Workload", value: titleOf },
+  { title: "Namespace", value: (w) => w.namespace },
+  { title: "Ready", value: (w) => w.pods - w.ready, number: true },
+  { title: "Where its pods run", value: (w) => w.home + w.unscheduled - w.pods, class: "places" },
+];
 
 export class Workloads extends Component {
   state = { filter: "", selected: null };
@@ -18,15 +25,11 @@ export class Workloads extends Component {
     const search = html`
       <input type="search" aria-label="Filter workloads" placeholder="Filter by name, namespace or peer" value=${filter}
         onInput=${(event) => this.setState({ filter: event.target.value })} />`;
-    const table = (items) => html`
-      <table>
-        <thead><tr><th>Workload</th><th>Namespace</th><th class="number">Ready</th><th class="places">Where its pods run</th></tr></thead>
-        <tbody>${items.map((w) => Row(w, () => this.setState({ selected: w })))}</tbody>
-      </table>`;
-    const empty = isForbidden(state, "pods") ? "You have no permission to watch pods." : words.length ? "No workload matches the filter." : "There are no pods.";
+    const row = (w) => Row(w, () => this.setState({ selected: w }));
+    const empty = isForbidden(state, "pods") ? "You have no permission to watch pods." : words.length ? "No workload matches the filter." : state.tenants.length ? "This cluster has no pods of its own." : "There are no pods.";
     return html`
       <${Card} id="workloads" title="Workloads" aside=${search}>
-        ${workloads.length ? html`<${Limited} items=${workloads} limit=${12} render=${table} />` : html`<${Empty}>${empty}<//>`}
+        ${workloads.length ? html`<${Table} columns=${columns} items=${workloads} limit=${12} row=${row} />` : html`<${Empty}>${empty}<//>`}
         ${selected && html`
           <${Details} key=${idOf(selected)} workload=${selected} title=${titleOf(selected)} state=${state} onClose=${() => this.setState({ selected: null })} />`}
       <//>`;
@@ -40,7 +43,9 @@ function Row(workload, open) {
     <tr key=${idOf(workload)} data-workload=${idOf(workload)}>
       <td><button class="name" aria-haspopup="dialog" onClick=${open}>${titleOf(workload)}</button><div class="muted">${workload.kind}</div></td>
       <td>${workload.namespace}</td>
-      <td class="number ${workload.ready < workload.pods ? "incomplete" : ""}">${count(workload.ready)}/${count(workload.pods)}</td>
+      <td class="number ${workload.ready < workload.pods ? "incomplete" : ""}">
+        ${count(workload.ready)}/${count(workload.pods)}${workload.unknown > 0 && html`<div class="muted">${count(workload.unknown)} unknown</div>`}
+      </td>
       <td>
         <${Bar} total=${workload.pods} parts=${places.map(([place, value]) => ({ value, color: colorOf(place) }))} />
         <div class="counts">
