@@ -31,7 +31,7 @@ const (
 )
 
 // TestRollBackToSecondRelease upgrades from the second release, through the previous one, under an open connection. It
-// then rolls home back both steps as docs/operate/upgrade.md describes.
+// then rolls home back both steps as docs/operate/upgrade-0.2.md describes.
 func TestRollBackToSecondRelease(t *testing.T) {
 	env := sharedEnv(t)
 	previousCLI := env.loadRelease(t, lab.PreviousRelease())
