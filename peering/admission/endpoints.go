@@ -58,8 +58,7 @@ func newPeeringCache(client peeringclient.Peerings, changed func()) *informer.Ca
 			p.ManagedFields, p.Status = nil, v1alpha1.PeeringStatus{Nodes: p.Status.Nodes}
 		},
 		Changed: func(oldPeering, newPeering *v1alpha1.Peering) {
-			if oldPeering == nil || newPeering == nil || borrows(oldPeering) != borrows(newPeering) ||
-				!reflect.DeepEqual(aliasesByNode(oldPeering), aliasesByNode(newPeering)) {
+			if oldPeering == nil || newPeering == nil || !reflect.DeepEqual(aliasesByNode(oldPeering), aliasesByNode(newPeering)) {
 				changed()
 			}
 		},

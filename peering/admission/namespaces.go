@@ -17,8 +17,6 @@ import (
 // the label in the write that sets the rule, so that no pod is refused in between. It fails open: package
 // residencylabels then adds the label later.
 
-func borrows(p *v1alpha1.Peering) bool { return p.Spec.Borrow != nil }
-
 // namespaceWebhook matches only the writes that set or change the rule of a namespace without the label.
 func (s *Server) namespaceWebhook(ca []byte) *registrationac.MutatingWebhookApplyConfiguration {
 	setsRule := fmt.Sprintf("object.metadata.?annotations[?%[1]q].hasValue() && !object.metadata.?labels[?%[2]q].hasValue() && "+

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,7 +52,8 @@ const ServiceHost = v1alpha1.WebhookName + "." + v1alpha1.SystemNamespace + ".sv
 type Config struct {
 	Client   kubernetes.Interface
 	Policies Policies
-	// Peerings provides the aliases for the endpoints that offloaded pods write. If nil, endpoints are not translated.
+	// Peerings provides the aliases for the endpoints that offloaded pods write. If nil, endpoints are not translated, and
+	// namespaces are not labeled.
 	Peerings peeringclient.Peerings
 	// Address is the listen address, for example 127.0.0.1:0. It is ignored if Listener is set.
 	Address  string
@@ -206,8 +206,7 @@ func (s *Server) applyConfig(ctx context.Context, last appliedConfig) (appliedCo
 		return appliedConfig{}, nil
 	}
 	matches, pvcNamespaces := s.podMatches(time.Now()), s.pvcNamespaces()
-	hasPeers := s.peerings != nil && slices.ContainsFunc(s.peerings.List(), borrows)
-	inputs := fmt.Sprintf("%+v %v %v %t %s", matches, pvcNamespaces, aliases, hasPeers, cert.ca)
+	inputs := fmt.Sprintf("%+v %v %v %s", matches, pvcNamespaces, aliases, cert.ca)
 	if inputs == last.inputs {
 		return last, nil
 	}
@@ -222,7 +221,7 @@ func (s *Server) applyConfig(ctx context.Context, last appliedConfig) (appliedCo
 	if len(aliases) > 0 {
 		want.WithWebhooks(s.endpointsWebhook(aliases, cert.ca))
 	}
-	if hasPeers {
+	if s.peerings != nil {
 		want.WithWebhooks(s.namespaceWebhook(cert.ca))
 	}
 	applied, err := configs.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})
