@@ -77,7 +77,7 @@ func (s *scenario) expectPriceChange(pods int) {
 	s.must(err)
 	home, err := atConsumer.read(s.ctx)
 	s.must(err)
-	s.expectWrites(withoutResync(remote), "provider", nil)
+	s.expectWrites(s.withoutHeartbeats(withoutResync(remote), atProvider.start), "provider", nil)
 	s.expectWritesAtMost(home, "consumer", map[string]int64{"patch configmaps": 1})
 }
 

@@ -54,6 +54,9 @@ func (s *scenario) expectNoReflectionWrites(when string, counted ...*writeCounte
 	for _, w := range counted {
 		got, err := w.read(s.ctx)
 		s.must(err)
+		if w.cluster == s.provider {
+			got = s.withoutHeartbeats(got, w.start)
+		}
 		s.Logf("writes %s, cluster %s: %v", when, w.cluster.Name(), got)
 		for name, n := range got {
 			verb, resource, _ := strings.Cut(name, " ")

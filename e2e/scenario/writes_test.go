@@ -34,13 +34,15 @@ type writeCounter struct {
 	cluster *testCluster
 	client  string
 	since   []lab.RequestCount
+	start   time.Time
 }
 
 func (s *scenario) countWrites(cluster *testCluster, client string) *writeCounter {
 	s.Helper()
+	start := time.Now()
 	current, err := cluster.Requests(s.ctx)
 	s.must(err)
-	return &writeCounter{cluster: cluster, client: client, since: current}
+	return &writeCounter{cluster: cluster, client: client, since: current, start: start}
 }
 
 // read returns the write counts by "verb resource[/subresource]". It omits access reviews and token requests, which
@@ -151,7 +153,7 @@ func (s *scenario) expectPodLifecycleWrites(pods int64) {
 	home, err := atConsumer.read(s.ctx)
 	s.must(err)
 	s.Logf("writes for %d pods: provider %v, consumer %v", pods, remote, home)
-	s.expectWrites(withoutResync(remote), "provider", map[string]int64{"create pods": pods, "delete pods": pods})
+	s.expectWrites(s.withoutHeartbeats(withoutResync(remote), atProvider.start), "provider", map[string]int64{"create pods": pods, "delete pods": pods})
 	s.expectWritesAtMost(home, "consumer",
 		map[string]int64{"patch pods/status": 2 * pods, "delete pods": pods, "apply configmaps": maxInventoryWrites(start),
 			"create configmaps": 1, "patch configmaps": int64(time.Since(start)/(5*time.Second)) + 1}) // the cost checkpoint
@@ -216,6 +218,29 @@ func withoutResync(writes map[string]int64) map[string]int64 {
 	return out
 }
 
+// withoutHeartbeats removes the heartbeats that the consumer has sent since a time. It sends one a minute, regardless
+// of the number of pods, and the ConfigMap has the time of the last one.
+func (s *scenario) withoutHeartbeats(writes map[string]int64, since time.Time) map[string]int64 {
+	s.Helper()
+	list, err := s.provider.Kube.CoreV1().ConfigMaps(metav1.NamespaceAll).List(s.ctx, metav1.ListOptions{
+		FieldSelector: fields.OneTermEqualSelector("metadata.name", v1alpha1.RequestsConfigMap).String(),
+	})
+	s.must(err)
+	const patch = "patch configmaps"
+	out := maps.Clone(writes)
+	for _, requests := range list.Items {
+		last, err := time.Parse(time.RFC3339, requests.Annotations[v1alpha1.AnnotationHeartbeat])
+		// The time is rounded down to a second, and taken before the request is sent.
+		if elapsed := last.Sub(since) + 2*time.Second; err == nil && elapsed >= 0 {
+			out[patch] -= int64(elapsed/time.Minute) + 1
+		}
+	}
+	if out[patch] <= 0 {
+		delete(out, patch)
+	}
+	return out
+}
+
 // expectWrites fails the test unless the pod-related writes are exactly want.
 func (s *scenario) expectWrites(got map[string]int64, cluster string, want map[string]int64) {
 	s.Helper()
@@ -260,7 +285,7 @@ func (s *scenario) expectNoWritesOnRestart(pods int32) {
 	home, err := atConsumer.read(s.ctx)
 	s.must(err)
 	s.Logf("writes of a restart and one new pod: provider %v, consumer %v", remote, home)
-	s.expectWrites(withoutResync(remote), "provider", map[string]int64{"create pods": 1})
+	s.expectWrites(s.withoutHeartbeats(withoutResync(remote), atProvider.start), "provider", map[string]int64{"create pods": 1})
 	s.expectWritesAtMost(home, "consumer", map[string]int64{"patch pods/status": 2, "apply configmaps": 1, "patch configmaps": 1})
 	s.eventually(shortTimeout, "the new process has registered its webhook", func(ctx context.Context) error {
 		home, err := atConsumer.read(ctx)
@@ -314,7 +339,7 @@ func (s *scenario) expectIdleWrites(duration time.Duration) {
 			s.Errorf("consumer: %d × %s in idle time, want none", n, name)
 		}
 	}
-	for name, n := range withoutResync(remote) {
+	for name, n := range s.withoutHeartbeats(withoutResync(remote), atProvider.start) {
 		if name != "update leases" {
 			s.Errorf("provider: %d × %s in idle time, want none", n, name)
 		}
