@@ -10,7 +10,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// Identity is a user to impersonate. The zero value is nobody. It is comparable, like KubeconfigRef.
+// Identity is a user to impersonate. The zero value disables impersonation. It is comparable, like KubeconfigRef.
 type Identity struct {
 	user   string
 	groups groupList

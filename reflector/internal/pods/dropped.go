@@ -26,7 +26,7 @@ const (
 // prunedAdvice ends the messages about fields that the peer drops.
 const prunedAdvice = "ask the provider to check its Kubernetes version, feature gates and admission, or exclude the pod from its OffloadPolicy"
 
-// intactTTL is how long the twins of a template are not compared with what was sent, after the peer has stored one whole.
+// intactTTL is how long the check for dropped fields is skipped for a template, after one of its twins has passed it.
 const intactTTL = 10 * time.Second
 
 // MaxReportedFields is how many fields one Event names.

@@ -34,7 +34,7 @@ func templateOf(pod *corev1.Pod) (nodeTemplate, bool) {
 	return nodeTemplate{}, false
 }
 
-// templateSet has the templates of nodes, with their expiry times. The zero value is ready to use. It is
+// templateSet is a set of pod templates, each for one node and with an expiry time. The zero value is ready to use. It is
 // safe for concurrent use.
 type templateSet struct {
 	mu    sync.Mutex
