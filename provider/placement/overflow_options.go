@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 )
 
 // batch is a pod, or the pods of a group, that must go to one place together. The policy of the first pod chooses it.
@@ -172,16 +174,22 @@ func (p *pass) explainRefusals(b *batch) string {
 	return message + spreadAdvice(c)
 }
 
-// exclusions explains, for each place of the policy that cannot run a batch regardless of capacity, why not.
+// exclusions explains, for each place of the policy that cannot run a batch regardless of capacity, why not. Places
+// that the pods do not select come last.
 func (p *pass) exclusions(b *batch) (out []string) {
-	r := b.pods[0].policy
-	for _, o := range r.places {
-		if why := p.exclusion(b, o.node); why != "" && (b.only == nil || b.only == o.node) {
+	c := b.pods[0]
+	var unselected []string
+	for _, o := range c.policy.places {
+		switch why := p.exclusion(b, o.node); {
+		case why == "" || b.only != nil && b.only != o.node:
+		case c.shape.requirements.Check(o.node.Node).Cause == fit.Selector:
+			unselected = append(unselected, o.node.place+" "+why)
+		default:
 			out = append(out, o.node.place+" "+why)
 		}
 	}
 	if b.only == nil {
-		out = append(out, r.missing...)
+		out = append(out, c.policy.missing...)
 	}
-	return out
+	return append(out, unselected...)
 }

@@ -210,6 +210,9 @@ func TestDecide_SendsOnlyWhatFits(t *testing.T) {
 	daemon := func(p *Pod) { p.OwnerReferences[0].Kind, p.Policy = "DaemonSet", -1 }
 	reported, named := withFree(2, "3"), cloud(withFree(6, "8"))
 	reported.ScheduledPods, named[0].Labels[corev1.LabelHostname] = 1, "cloud"
+	many, selectsE := cloud(slices.Repeat([]v1alpha1.PoolCapacity{growing("8")}, 5)...), func(p *Pod) {
+		p.Spec.NodeSelector = map[string]string{v1alpha1.LabelPool: "e"}
+	}
 	const gap = "it needs cpu 20, and the largest node of pool a of cloud has 8"
 	runPoolRows(t, map[string]poolRow{
 		"a pool at zero grows up to its offer": {nodes: cloud(growing("16")), pods: replicas("web", 4, pending, cpu("12")),
@@ -259,7 +262,9 @@ func TestDecide_SendsOnlyWhatFits(t *testing.T) {
 			want: "1 Wait", says: "request the DeviceClass's extended resource"},
 		"a hard spread over zones": {nodes: cloud(growing("8")), pods: replicas("web", 1, pending, withZoneSpread),
 			want: "1 Wait", says: "set burst.zoneSpread: Prefer"},
-		"the same over the threshold": {nodes: cloud(growing("8")), burst: threshold(0), pods: replicas("web", 1, withGate, withZoneSpread),
+		"the selected pool is explained first": {nodes: many, pods: replicas("web", 1, pending, selectsE, withZoneSpread),
+			want: "1 Wait", says: "No peer accepts it: pool e of cloud lacks the label"},
+		"a hard spread over the threshold": {nodes: cloud(growing("8")), burst: threshold(0), pods: replicas("web", 1, withGate, withZoneSpread),
 			want: "1 Admit", says: "set burst.zoneSpread: Prefer"},
 	})
 }
