@@ -26,6 +26,7 @@ type tableBuilder struct {
 	conn    *nftables.Conn
 	table   *nftables.Table
 	packets Packets
+	stale   map[string]*nftables.Chain // the chains of the installed table that have not been added again
 	err     error
 }
 
@@ -41,7 +42,34 @@ func replaceTable(conn *nftables.Conn, p Packets) error {
 	if len(p.Peers) == 0 {
 		return nil
 	}
-	b.table = conn.AddTable(tunnelTable())
+	return b.addTable()
+}
+
+// refillTable is replaceTable for an installed table, whose chains it keeps. When a base chain is deleted, the kernel
+// drops all packets that wait in an NFQUEUE, which is where some network plug-ins decide about new connections.
+func refillTable(conn *nftables.Conn, installed tableContents, p Packets) error {
+	b := &tableBuilder{conn: conn, table: tunnelTable(), packets: p, stale: map[string]*nftables.Chain{}}
+	conn.FlushTable(b.table)
+	for _, set := range installed.sets {
+		if !set.Anonymous {
+			conn.DelSet(set)
+		}
+	}
+	for _, object := range installed.objects {
+		conn.DeleteObject(object)
+	}
+	for _, c := range installed.chains {
+		b.stale[c.Name] = c
+	}
+	err := b.addTable()
+	for _, c := range b.stale {
+		conn.DelChain(c)
+	}
+	return err
+}
+
+func (b *tableBuilder) addTable() error {
+	b.conn.AddTable(b.table)
 	b.addSharedSets()
 	b.addPeerChains()
 	b.addIngressFilter()
@@ -58,7 +86,9 @@ func (b *tableBuilder) addChain(name string, kind nftables.ChainType, hook *nfta
 	c := &nftables.Chain{Name: name, Table: b.table}
 	if hook != nil {
 		c.Type, c.Hooknum, c.Priority = kind, hook, nftables.ChainPriorityRef(nftables.ChainPriority(priority))
+		c.Policy = new(nftables.ChainPolicyAccept)
 	}
+	delete(b.stale, name)
 	return b.conn.AddChain(c)
 }
 

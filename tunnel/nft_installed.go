@@ -4,6 +4,7 @@ package tunnel
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -11,6 +12,31 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/network/address"
 )
+
+// tableContents lists what the installed table holds, other than rules and set elements.
+type tableContents struct {
+	chains  []*nftables.Chain
+	sets    []*nftables.Set
+	objects []nftables.Obj
+}
+
+// listTable returns the contents of the installed table. They are empty if there is none.
+func listTable(conn *nftables.Conn) (t tableContents, err error) {
+	if table, err := conn.ListTableOfFamily(tableName, nftables.TableFamilyINet); err != nil || table == nil {
+		return t, nil
+	}
+	if t.chains, err = conn.ListChainsOfTableFamily(nftables.TableFamilyINet); err != nil {
+		return t, fmt.Errorf("list nftables chains: %w", err)
+	}
+	t.chains = slices.DeleteFunc(t.chains, func(c *nftables.Chain) bool { return c.Table.Name != tableName })
+	if t.sets, err = conn.GetSets(tunnelTable()); err != nil {
+		return t, fmt.Errorf("list nftables sets: %w", err)
+	}
+	if t.objects, err = conn.GetObjects(tunnelTable()); err != nil {
+		return t, fmt.Errorf("list nftables objects: %w", err)
+	}
+	return t, nil
+}
 
 // installedNAT reads the NAT rules that an earlier agent left in the kernel. The table does not name peers, so the
 // result has one PacketPeer for each remote CIDR. It is empty if the table cannot be read.

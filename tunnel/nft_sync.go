@@ -29,7 +29,17 @@ type tableSyncer struct {
 	peers       []string          // guarded by mu; peer names by chain index
 }
 
+// writeTable writes the table in one transaction. It deletes the installed one only if the kernel refuses to refill it,
+// for example because a chain has another priority.
 func writeTable(conn *nftables.Conn, p Packets) error {
+	if installed, err := listTable(conn); err == nil && len(installed.chains) > 0 && len(p.Peers) > 0 {
+		if err := refillTable(conn, installed, p); err != nil {
+			return err
+		}
+		if conn.Flush() == nil {
+			return nil
+		}
+	}
 	if err := replaceTable(conn, p); err != nil {
 		return err
 	}
@@ -108,29 +118,19 @@ func (s *tableSyncer) recordWrite(conn *nftables.Conn, want Packets) error {
 
 // tableFingerprint summarizes the table: its chains, rule handles, sets and the number of elements in each set.
 func tableFingerprint(conn *nftables.Conn) (string, error) {
-	table, err := conn.ListTableOfFamily(tableName, nftables.TableFamilyINet)
-	if err != nil || table == nil {
-		return "", nil // no table
-	}
-	chains, err := conn.ListChainsOfTableFamily(nftables.TableFamilyINet)
-	if err != nil {
-		return "", fmt.Errorf("list nftables chains: %w", err)
+	installed, err := listTable(conn)
+	if err != nil || len(installed.chains) == 0 {
+		return "", err
 	}
 	rules, err := ruleHandles()
 	if err != nil {
 		return "", err
 	}
 	var parts []string
-	for _, c := range chains {
-		if c.Table.Name == tableName {
-			parts = append(parts, fmt.Sprint("chain ", c.Name, rules[c.Name]))
-		}
+	for _, c := range installed.chains {
+		parts = append(parts, fmt.Sprint("chain ", c.Name, rules[c.Name]))
 	}
-	sets, err := conn.GetSets(tunnelTable())
-	if err != nil {
-		return "", fmt.Errorf("list nftables sets: %w", err)
-	}
-	for _, set := range sets {
+	for _, set := range installed.sets {
 		elements, err := conn.GetSetElements(set)
 		if err != nil {
 			return "", fmt.Errorf("list nftables set %s: %w", set.Name, err)
