@@ -43,6 +43,7 @@ type guardReconciler struct {
 	podCount     atomic.Int32 // the number of guards, which count against the node's allocatable pods
 
 	lastLabels map[string]string // the result of nodeLabels in the last reconcile
+	deleted    []*corev1.Pod     // cached guards that were deleted
 }
 
 // enqueue triggers a reconcile. It does not block.
@@ -136,7 +137,7 @@ func (g *guardReconciler) createBeforeNode(ctx context.Context) error {
 	return nil
 }
 
-// reconcile makes at most one successful write, whose event triggers the next reconcile.
+// reconcile creates and deletes guards, or else makes one update. The events of its writes trigger the next reconcile.
 func (g *guardReconciler) reconcile(ctx context.Context, rejected []reflector.Template) error {
 	podsSynced := g.manager.boundPods.HasSynced()
 	in, err := g.input(rejected)
@@ -150,20 +151,38 @@ func (g *guardReconciler) reconcile(ctx context.Context, rejected []reflector.Te
 		err = errNoTopologyKey
 	}
 	have := g.manager.pods.Index(indexByNode, g.node)
+	g.deleted = slices.DeleteFunc(g.deleted, func(pod *corev1.Pod) bool { return !slices.Contains(have, pod) })
 	g.revision.Store(nextRevision(g.revision.Load(), have, g.needsRenewal.Swap(false)))
-	want := g.desiredPods(in)
-	for {
-		step := planGuards(want, have)
-		stepErr := g.execute(ctx, step)
-		if err = cmp.Or(err, stepErr); step.action != guardCreate || !isDenied(stepErr) {
-			break
-		}
-		want = withoutDenied(want, have, step.pod)
-	}
-	if count := int32(len(want)); g.podCount.Swap(count) != count {
+	count, applyErr := g.apply(ctx, g.desiredPods(in), have)
+	if g.podCount.Swap(count) != count {
 		g.owner.requestUpdate()
 	}
-	return err
+	return cmp.Or(err, applyErr)
+}
+
+// apply executes the steps of planGuards, and returns the number of desired guards that were not denied. It completes a
+// replacement before the input is read again: while namespaces keep being opened, each reconcile would otherwise only
+// create a guard, and the old ones would block them all.
+func (g *guardReconciler) apply(ctx context.Context, want, have []*corev1.Pod) (count int32, err error) {
+	for wrote := false; ; {
+		have = slices.DeleteFunc(have, func(pod *corev1.Pod) bool { return slices.Contains(g.deleted, pod) })
+		step := planGuards(want, have)
+		replaces := step.action == guardCreate || step.action == guardDelete
+		if wrote && !replaces {
+			return int32(len(want)), err
+		}
+		stepErr := g.execute(ctx, step)
+		switch err = cmp.Or(err, stepErr); {
+		case step.action == guardCreate && isDenied(stepErr):
+			want = withoutDenied(want, have, step.pod)
+		case stepErr != nil || !replaces:
+			return int32(len(want)), err
+		case step.action == guardCreate:
+			have, wrote = append(have, step.pod), true
+		default:
+			g.deleted, wrote = append(g.deleted, step.pod), true
+		}
+	}
 }
 
 // syncNodeLabels requests an update of the Node if the guards need other labels. It returns false while the Node lacks

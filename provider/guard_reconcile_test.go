@@ -3,6 +3,7 @@ package provider
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -31,7 +32,8 @@ func runWithGuards(t *testing.T, client *fake.Clientset) *Nodes {
 		return action.GetNamespace() == metav1.NamespaceAll, watch.NewFake(), nil
 	})
 	n := NewNodes(Config{
-		Client: client, ClusterID: "id-1", Rules: &openRules{}, VolumeNamespace: "spillway-system", PodName: "controller",
+		Client: client, ClusterID: "id-1", Rules: &openRules{open: map[string]bool{}},
+		VolumeNamespace: "spillway-system", PodName: "controller",
 		Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 	})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -168,6 +170,42 @@ func TestGuard_QuotaConflict(t *testing.T) {
 		conflicts.Store(false)
 		if guardedDomains(t, client); onlyGuard(t, client).Name == old.Name {
 			t.Error("the creation was not retried")
+		}
+	})
+}
+
+// A namespace is opened during each creation of a guard, so the desired guard never stays the same.
+func TestGuard_ReplacedWhileNamespacesOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var namespaces []runtime.Object
+		for i := range 10 {
+			namespaces = append(namespaces, namespaceWith(fmt.Sprint("team-", i), ""))
+		}
+		client := informertest.NewClientset(namespaces...)
+		n := runWithGuards(t, client)
+		guardedDomains(t, client)
+		rules := n.cfg.Rules.(*openRules)
+		openNext := func() {
+			rules.mu.Lock()
+			name := fmt.Sprint("team-", len(rules.open))
+			rules.open[name] = true
+			rules.mu.Unlock()
+			n.RulesChanged(name)
+		}
+		first := onlyGuard(t, client)
+		var creates, withFirst atomic.Int32
+		client.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+			creates.Add(1)
+			if _, err := client.Tracker().Get(a.GetResource(), first.Namespace, first.Name); err == nil {
+				withFirst.Add(1)
+			}
+			openNext()
+			return false, nil, nil
+		})
+		openNext()
+		guardedDomains(t, client)
+		if onlyGuard(t, client); int(creates.Load()) < len(namespaces) || withFirst.Load() != 1 {
+			t.Errorf("the first guard existed during %d of %d creations, want 1 of at least %d", withFirst.Load(), creates.Load(), len(namespaces))
 		}
 	})
 }
