@@ -12,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/rand"
 	"sigs.k8s.io/yaml"
 
@@ -108,7 +109,7 @@ func (s *scenario) apply(c *cluster, format string, args ...any) {
 	s.must(c.Apply(s.ctx, fmt.Appendf(nil, "---\n"+format, args...)))
 }
 
-// policy applies an OffloadPolicy for all pods, and waits until the webhook uses it.
+// policy applies an OffloadPolicy for all pods, and waits until the webhook and the guards use it.
 func (s *scenario) policy(spec string) {
 	s.Helper()
 	s.apply(s.consumer, "{apiVersion: spillway.dev/v1alpha1, kind: OffloadPolicy, metadata: {name: all, namespace: %s}, spec: {%s}}",
@@ -130,6 +131,28 @@ func (s *scenario) policy(spec string) {
 		}
 		return err
 	})
+	s.eventually("the guards admit the namespace", s.checkGuards)
+}
+
+// checkGuards fails while a guard still repels the namespace. A pod that the scheduler cannot bind to the pool that it
+// was sent to is sent to the next one.
+func (s *scenario) checkGuards(ctx context.Context) error {
+	guards, err := s.consumer.Kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelGuard})
+	if err != nil {
+		return err
+	}
+	for _, guard := range guards.Items {
+		for _, term := range guard.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution {
+			closed, err := metav1.LabelSelectorAsSelector(term.NamespaceSelector)
+			if err != nil {
+				return err
+			}
+			if closed.Matches(labels.Set{corev1.LabelMetadataName: s.ns}) {
+				return fmt.Errorf("%s on %s repels it", guard.Name, guard.Spec.NodeName)
+			}
+		}
+	}
+	return nil
 }
 
 // burst lets pods overflow to the provider after a second. fields are further fields of spec.burst.
