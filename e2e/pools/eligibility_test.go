@@ -3,7 +3,6 @@
 package pools
 
 import (
-	"context"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -53,20 +52,11 @@ func testMigrateOnePerHost(s *scenario) {
 	s.await("quorum", counts{atHome: 3})
 	migrate := []string{"migrate", "deployment/quorum", "-n", s.ns, "--to", s.provider.Name(), "--steps", "100", "--soak", "1s"}
 	s.scale("quorum", 4)
-	run := func(args ...string) (out string, err error) {
-		s.eventually("no other scenario is adding a pool to the peer", func(ctx context.Context) error {
-			if out, err = s.consumer.spillway(ctx, args...); err != nil && strings.Contains(out+err.Error(), "the virtual node is being registered") {
-				return err
-			}
-			return nil
-		})
-		return out, err
-	}
-	if out, err := run(append(migrate, "--dry-run")...); err == nil || !strings.Contains(out+err.Error(), "shares 3 node(s)") {
-		s.Errorf("four pods on three nodes: %v\n%s", err, out)
+	if out, err := s.consumer.spillway(s.ctx, append(migrate, "--dry-run")...); err == nil || !strings.Contains(out, "shares 3 node(s)") {
+		s.Errorf("four pods on three nodes: %s", out)
 	}
 	s.scale("quorum", 3)
-	_, err := run(migrate...)
+	_, err := s.consumer.spillway(s.ctx, migrate...)
 	s.must(err)
 	s.await("quorum", counts{at.node: 3})
 }

@@ -86,6 +86,16 @@ func withPodSpec(change func(*corev1.PodSpec)) func(*Input) {
 	return func(in *Input) { change(&in.Deployments[0].Spec.Template.Spec) }
 }
 
+// withSelectedPool adds a pool of three nodes to west, and restricts the Deployment to it.
+func withSelectedPool(in *Input) {
+	pool := newNode("spillway-west.ssd", "west", "8")
+	delete(pool.Labels, corev1.LabelHostname)
+	pool.Labels["disk"] = "ssd"
+	pool.Annotations = map[string]string{v1alpha1.AnnotationCapacity: `{"nodes":3,"largestNode":{"cpu":"4","pods":"110"}}`}
+	in.Nodes = append(in.Nodes, pool)
+	in.Deployments[0].Spec.Template.Spec.NodeSelector = map[string]string{"disk": "ssd"}
+}
+
 // withRecreateAndPDB sets the strategy Recreate and adds a PodDisruptionBudget.
 func withRecreateAndPDB(b policyv1.PodDisruptionBudget) func(*Input) {
 	return func(in *Input) {
@@ -212,6 +222,17 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 		}, "", ""},
 		"a hostPort of ten": {withPodSpec(func(s *corev1.PodSpec) { s.Containers[0].Ports = []corev1.ContainerPort{{HostPort: 80}} }),
 			"hostPort 80", ""},
+		"one per host, beside a pool that it does not select": {func(in *Input) {
+			withSelectedPool(in)
+			in.Deployments[0].Spec.Template.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
+				RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{
+					{TopologyKey: corev1.LabelHostname, LabelSelector: in.Deployments[0].Spec.Selector}}}}
+		}, "peer west shares 3 node(s)", ""},
+		"a hostPort, beside a pool that it does not select": {func(in *Input) {
+			withSelectedPool(in)
+			*in.Deployments[0].Spec.Replicas = 2
+			in.Deployments[0].Spec.Template.Spec.Containers[0].Ports = []corev1.ContainerPort{{HostPort: 80}}
+		}, "peer west has 1 virtual node(s)", ""},
 		"a gate's CronJob that is missing": {func(in *Input) {
 			in.Spec.Gate.Job = &v1alpha1.JobGate{FromCronJob: "smoke"}
 		}, "the gate's CronJob smoke is not in namespace shop", ""},

@@ -16,19 +16,18 @@ import (
 
 // checkOnePerNode refuses a workload that allows one pod per node and has more replicas than the peer has nodes.
 func (c *checker) checkOnePerNode(s *workloadInfo) {
-	nodes := c.schedulableNodes()
-	if c.to == placement.Home || len(nodes) == 0 {
+	if c.to == placement.Home {
 		return
 	}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.in.Namespace.Name, Labels: s.template.Labels}, Spec: s.template.Spec}
+	requirements := fit.RequirementsOf(pod)
+	nodes := slices.DeleteFunc(c.schedulableNodes(), func(n *corev1.Node) bool { return requirements.Check(n).Cause != fit.None })
 	var constraint string
 	var hosts int64
 	if len(fit.SelfAntiAffinity(pod)) > 0 {
 		constraint = "required podAntiAffinity by " + corev1.LabelHostname
 		for _, n := range nodes {
-			if fit.RequirementsOf(pod).Check(n).Cause == fit.None {
-				hosts += fit.Hosts(n, nodepool.InfoOf(n))
-			}
+			hosts += fit.Hosts(n, nodepool.InfoOf(n))
 		}
 	}
 	countsVirtual := slices.ContainsFunc(nodes, func(n *corev1.Node) bool {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
@@ -97,5 +98,31 @@ func TestPrintProgress_SkipsTheStatusFromBeforeARollback(t *testing.T) {
 	m.Status.Phase, m.Status.ObservedGeneration = v1alpha1.MigrationRollingBack, m.Generation
 	if w.printProgress(m); out.Len() == 0 {
 		t.Error("it does not print the progress of the rollback")
+	}
+}
+
+func TestAcceptsPods(t *testing.T) {
+	for name, row := range map[string]struct {
+		condition metav1.ConditionStatus
+		edited    bool
+		node      corev1.ConditionStatus
+		want      bool
+	}{
+		"ready":                        {metav1.ConditionTrue, false, corev1.ConditionTrue, true},
+		"another pool is registered":   {metav1.ConditionUnknown, false, corev1.ConditionTrue, true},
+		"the Peering was just edited":  {metav1.ConditionTrue, true, corev1.ConditionTrue, true},
+		"the first node is registered": {metav1.ConditionUnknown, false, corev1.ConditionUnknown, false},
+		"unreachable":                  {metav1.ConditionFalse, false, corev1.ConditionTrue, false},
+		"unreachable, and edited":      {metav1.ConditionFalse, true, corev1.ConditionTrue, false},
+	} {
+		p := &v1alpha1.Peering{}
+		p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionNodeReady, Status: row.condition}}
+		if row.edited {
+			p.Generation++
+		}
+		node := &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: row.node}}}}
+		if got := acceptsPods(p, []*corev1.Node{node}); got != row.want {
+			t.Errorf("%s: got %t, want %t", name, got, row.want)
+		}
 	}
 }

@@ -6,11 +6,13 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
+	"github.com/spillway-dev/spillway/provider/placement"
 )
 
 // validateMigration checks the workloads, the destination and the Job gate against the snapshot. It returns the names
@@ -82,6 +84,7 @@ func (s snapshot) validateDestination(c *cluster.Cluster) error {
 	}
 	slices.Sort(names)
 	p := peerings.Find(s.peerings, to)
+	peerNodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })
 	switch {
 	case p == nil && len(names) == 0:
 		return console.Problemf(peerings.HowToPeer(c.Ref()), "there is no peer %q, and this cluster borrows from no other", to)
@@ -92,15 +95,22 @@ func (s snapshot) validateDestination(c *cluster.Cluster) error {
 			"the Peering %q only shares: this cluster borrows nothing from that peer", to)
 	case p.DeletionTimestamp != nil:
 		return console.Problemf("Choose another destination.", "the Peering %q is being removed", to)
-	case !peerings.IsConditionTrue(p, v1alpha1.ConditionNodeReady):
+	case !acceptsPods(p, peerNodes):
 		reason, action := peerings.ExplainNotReady(c.Flags, p, []string{v1alpha1.ConditionAuthenticated, v1alpha1.ConditionNodeReady})
 		return console.Problemf(action, "the peer %s accepts no pods: %s", to, reason)
 	}
-	peerNodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] != to })
 	if len(peerNodes) > 0 && !slices.ContainsFunc(peerNodes, func(n *corev1.Node) bool { return !n.Spec.Unschedulable }) {
 		return console.Problemf("Uncordon it: "+c.Flags.Spillway("uncordon", to), "the peer %s is cordoned", to)
 	}
 	return nil
+}
+
+// acceptsPods reports whether a peer can be a destination. NodeReady is unknown while an edit of the Peering is
+// reconciled or a new pool is registered, which does not affect the nodes that are Ready.
+func acceptsPods(p *v1alpha1.Peering, nodes []*corev1.Node) bool {
+	return peerings.IsConditionTrue(p, v1alpha1.ConditionNodeReady) ||
+		!meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionNodeReady) &&
+			slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return placement.NodeReady(n) != nil })
 }
 
 // checkConflicts fails if an unfinished Migration covers one of the selected workloads. It returns the finished
