@@ -232,7 +232,7 @@ func checkUsable(node *corev1.Node) error {
 	return nil
 }
 
-// dump logs what a reader of a failure needs.
+// dump prints what a reader of a failure needs. It does not use Logf, so that the failure stays the last message.
 func (s *scenario) dump() {
 	events, err := s.consumer.Kube.CoreV1().Events(s.ns).List(s.ctx, metav1.ListOptions{FieldSelector: "involvedObject.kind=Pod"})
 	s.must(err)
@@ -240,14 +240,14 @@ func (s *scenario) dump() {
 	for _, e := range slices.Backward(events.Items) {
 		if key := e.Reason + ": " + strings.ReplaceAll(e.Message, e.InvolvedObject.Name, "NAME"); !seen[key] {
 			seen[key] = true
-			s.Logf("Event %s %s", e.InvolvedObject.Name, key)
+			fmt.Fprintf(s.Output(), "Event %s %s\n", e.InvolvedObject.Name, key)
 		}
 	}
 	for _, node := range s.virtualNodes() {
-		s.Logf("node %s: %s CPUs, taints %v, %s", node.Name, node.Status.Allocatable.Cpu(), node.Spec.Taints,
+		fmt.Fprintf(s.Output(), "node %s: %s CPUs, taints %v, %s\n", node.Name, node.Status.Allocatable.Cpu(), node.Spec.Taints,
 			node.Annotations[v1alpha1.AnnotationCapacity])
 	}
 	for _, c := range []*cluster{s.consumer, s.provider} {
-		s.Logf("the log of spillwayd in %s ends with:\n%s", c.Name(), c.logTail(15))
+		fmt.Fprintf(s.Output(), "the log of spillwayd in %s ends with:\n%s\n", c.Name(), c.logTail(15))
 	}
 }

@@ -72,8 +72,11 @@ func (o *testResult) lastMessage(name string) string {
 
 // summary returns the first lines of the test's last few log messages.
 func (o *testResult) summary() string {
-	const maxMessages = 6
-	messages := regexp.MustCompile(`(?m)^    \w+\.go:\d+: .{0,400}`).FindAllString(o.output(), -1)
+	const maxMessages, maxBytes = 6, 600
+	messages := regexp.MustCompile(`(?m)^    \w+\.go:\d+: .*(\n {8}.*){0,3}`).FindAllString(o.output(), -1)
+	for i, message := range messages {
+		messages[i] = message[:min(len(message), maxBytes)]
+	}
 	return strings.Join(append(messages[max(0, len(messages)-maxMessages):], ""), "\n")
 }
 

@@ -206,6 +206,7 @@ const sampleEvents = `{"Action":"start"}
 {"Action":"pass","Test":"TestA/part","Elapsed":1.5}
 {"Action":"pass","Test":"TestA","Elapsed":3}
 {"Action":"output","Test":"TestB","Output":"    b_test.go:7: it is wrong\n"}
+{"Action":"output","Test":"TestB","Output":"        because\n"}
 {"Action":"fail","Test":"TestB","Elapsed":0.1}
 {"Action":"output","Test":"TestC","Output":"    c_test.go:7: needs root\n"}
 {"Action":"output","Test":"TestC","Output":"--- SKIP: TestC (0.00s)\n"}
@@ -226,7 +227,7 @@ func TestRead(t *testing.T) {
 	for _, o := range r.tests {
 		got = append(got, strings.TrimSpace(o.name+" "+o.action+" "+o.waited.String()+" "+strings.TrimSpace(o.output())))
 	}
-	want := []string{"TestA pass 2s", "TestB fail 0s b_test.go:7: it is wrong", "TestC skip 0s", "TestD fail 0s last words"}
+	want := []string{"TestA pass 2s", "TestB fail 0s b_test.go:7: it is wrong\n        because", "TestC skip 0s", "TestD fail 0s last words"}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("tests (-want +got):\n%s", d)
 	}
@@ -243,7 +244,7 @@ func TestRead(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, out.String())
 		}
 	}
-	if _, end, _ := strings.Cut(out.String(), "the slowest tests"); !strings.Contains(end, "b_test.go:7: it is wrong\nTestD failed") {
+	if _, end, _ := strings.Cut(out.String(), "the slowest tests"); !strings.Contains(end, "b_test.go:7: it is wrong\n        because\nTestD failed") {
 		t.Errorf("the summary lacks the failed tests and their reasons:\n%s", end)
 	}
 	if err == nil || !strings.Contains(err.Error(), "not reached: e2e/y") {
