@@ -186,10 +186,10 @@ func (s *scenario) testBurst() {
 func (s *scenario) testStalledBurst() {
 	const warning = `#problems .problem[data-severity="warning"]`
 	s.must(s.Scale(s.ctx, "shop", "web", 50))
-	s.expect(warning, "OffloadPolicy shop/web", "The burst is stalled", "6 pending")
+	s.expect(warning, "OffloadPolicy shop/web", "The burst is stalled: 6 pods cannot start")
 	s.expect(`#policies [data-policy="shop/web"]`, "Burst", "6 pending")
-	out, err := s.Spillway(s.ctx, "status", "-o", "json")
-	if s.must(err); !strings.Contains(string(out), `"stalled": true`) {
+	out, err := s.Spillway(s.ctx, "status")
+	if s.must(err); !strings.Contains(string(out), "OffloadPolicy shop/web: The burst is stalled") {
 		s.Errorf("spillway status does not report the burst:\n%s", out)
 	}
 

@@ -190,16 +190,21 @@ const (
 //
 // ConditionComingHome is True (Returning) while pods return home. False: NothingToReturn, or Held (the message names
 // the obstacle).
+//
+// ConditionPodsPlaced is present only while it is False (BurstStalled): pods have found no capacity anywhere, or do not
+// start in their peer.
 const (
 	ConditionBursting   = "Bursting"
 	ConditionComingHome = "ComingHome"
+	ConditionPodsPlaced = "PodsPlaced"
 )
 
-// Reasons of ConditionBursting and ConditionComingHome.
+// Reasons of ConditionBursting, ConditionComingHome and ConditionPodsPlaced.
 const (
 	ReasonOverflowed      = "Overflowed"
 	ReasonAtHome          = "AtHome"
 	ReasonReturning       = "Returning"
 	ReasonHeld            = "Held"
 	ReasonNothingToReturn = "NothingToReturn"
+	ReasonBurstStalled    = "BurstStalled"
 )

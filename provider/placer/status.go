@@ -25,8 +25,8 @@ import (
 // minStatusInterval rate limits the status writes of one policy. During a burst, the counts change with every pod.
 const minStatusInterval = time.Second
 
-// statusWriter writes the conditions Bursting, ComingHome and Reachable. It uses server-side apply with its own field
-// manager, because another controller writes to the same list of conditions.
+// statusWriter writes the conditions Bursting, ComingHome, PodsPlaced and Reachable. It uses server-side apply with its
+// own field manager, because another controller writes to the same list of conditions.
 type statusWriter struct {
 	client       func(namespace string) client.Policies
 	written      map[types.UID]appliedStatus
@@ -62,6 +62,9 @@ func (s *statusWriter) write(ctx context.Context, p *v1alpha1.OffloadPolicy, des
 	for _, c := range desired {
 		c.ObservedGeneration, c.LastTransitionTime = p.Generation, metav1.NewTime(now.Truncate(time.Second))
 		meta.SetStatusCondition(&next, c)
+	}
+	if meta.FindStatusCondition(desired, v1alpha1.ConditionPodsPlaced) == nil {
+		meta.RemoveStatusCondition(&next, v1alpha1.ConditionPodsPlaced)
 	}
 	s.reachability.updateCondition(&next, p)
 	if apiequality.Semantic.DeepEqual(last.conditions, next) {
@@ -126,15 +129,16 @@ func (s *statusWriter) retain(policies ...[]*v1alpha1.OffloadPolicy) {
 func ownedConditions(all []metav1.Condition) []metav1.Condition {
 	var out []metav1.Condition
 	for _, c := range all {
-		if c.Type == v1alpha1.ConditionBursting || c.Type == v1alpha1.ConditionComingHome || c.Type == v1alpha1.ConditionReachable {
+		switch c.Type {
+		case v1alpha1.ConditionBursting, v1alpha1.ConditionComingHome, v1alpha1.ConditionPodsPlaced, v1alpha1.ConditionReachable:
 			out = append(out, c)
 		}
 	}
 	return out
 }
 
-// burstConditions returns the Bursting and ComingHome conditions. closed explains why the namespace is closed, if it
-// is.
+// burstConditions returns Bursting, ComingHome and, if the burst is stalled, PodsPlaced. closed explains why the
+// namespace is closed, if it is.
 func burstConditions(s placement.State, closed string) []metav1.Condition {
 	bursting := metav1.Condition{
 		Type: v1alpha1.ConditionBursting, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonAtHome,
@@ -158,7 +162,14 @@ func burstConditions(s placement.State, closed string) []metav1.Condition {
 	if why := cmp.Or(closed, s.Waiting); why != "" && (s.Pending > 0 || closed != "") {
 		bursting.Message += ": " + why
 	}
-	return []metav1.Condition{bursting, comingHomeCondition(s, inPeers)}
+	conditions := []metav1.Condition{bursting, comingHomeCondition(s, inPeers)}
+	if s.Stalled > 0 {
+		conditions = append(conditions, metav1.Condition{
+			Type: v1alpha1.ConditionPodsPlaced, Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonBurstStalled,
+			Message: formatPodCount(s.Stalled) + " cannot start at home or in a peer",
+		})
+	}
+	return conditions
 }
 
 func comingHomeCondition(s placement.State, inPeers int) metav1.Condition {

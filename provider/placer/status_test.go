@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -105,5 +106,32 @@ func TestStatusWriter_WritesOnlyChanges(t *testing.T) {
 	server.err = errRefused
 	if _, err := s.write(t.Context(), p, burstConditions(placement.State{Home: 9}, ""), now); err == nil {
 		t.Error("no error for a failed write")
+	}
+}
+
+// Each write has a new writer, as after a change of the leader.
+func TestStatusWriter_ReportsAStallWhileItLasts(t *testing.T) {
+	server := &fakeStatus{}
+	for _, step := range []struct {
+		state placement.State
+		want  string
+	}{
+		{placement.State{Pending: 2, Waiting: "west is full", Stalled: 2}, "False BurstStalled: 2 pods cannot start at home or in a peer"},
+		{placement.State{Peers: map[string]int{"west": 2}, Stalled: 1}, "False BurstStalled: 1 pod cannot start at home or in a peer"},
+		{placement.State{Peers: map[string]int{"west": 2}}, ""},
+		{placement.State{Pending: 1, Waiting: "Pod train-0 waits: its group is incomplete"}, ""},
+	} {
+		s := newStatusWriter(func(string) client.Policies { return server })
+		if _, err := s.write(t.Context(), burstPolicy(), burstConditions(step.state, ""), time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		server.conditions = server.applied[len(server.applied)-1]
+		var got string
+		if c := meta.FindStatusCondition(server.conditions, v1alpha1.ConditionPodsPlaced); c != nil {
+			got = string(c.Status) + " " + c.Reason + ": " + c.Message
+		}
+		if got != step.want {
+			t.Errorf("%+v: PodsPlaced is %q, want %q", step.state, got, step.want)
+		}
 	}
 }

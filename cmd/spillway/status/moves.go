@@ -22,7 +22,7 @@ type burstRow struct {
 	Remote    int32  `json:"remotePods"`
 	Bursting  string `json:"bursting,omitempty"`   // message of the Bursting condition
 	Returning string `json:"comingHome,omitempty"` // message of the ComingHome condition
-	Stalled   bool   `json:"stalled,omitempty"`    // pods are pending, and cannot overflow
+	Stalled   string `json:"stalled,omitempty"`    // message of the PodsPlaced condition
 
 	Unreachable string `json:"unreachable,omitempty"` // message of the Reachable condition
 }
@@ -67,7 +67,7 @@ func (o *Overview) addMigrationFailure(m *v1alpha1.Migration) {
 	default:
 		severity = SeverityWarning
 	}
-	o.failures = append(o.failures, newProblem(severity, "Migration "+m.Namespace+"/"+m.Name,
+	o.Failures = append(o.Failures, newProblem(severity, "Migration "+m.Namespace+"/"+m.Name,
 		console.Sentence(cmp.Or(m.Status.Message, string(m.Status.Phase))), action))
 }
 
@@ -87,7 +87,10 @@ func mayUsePeer(p *v1alpha1.OffloadPolicy, peer string) bool {
 func newBurstRow(p *v1alpha1.OffloadPolicy) burstRow {
 	r := burstRow{Namespace: p.Namespace, Name: p.Name, Remote: p.Status.RemotePods}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionBursting); c != nil {
-		r.Bursting, r.Stalled = c.Message, strings.Contains(c.Message, " pending: ") // only such pods get a reason
+		r.Bursting = c.Message
+	}
+	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionPodsPlaced); c != nil {
+		r.Stalled = c.Message
 	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionComingHome); c != nil {
 		r.Returning = c.Message

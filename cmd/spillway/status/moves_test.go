@@ -3,6 +3,7 @@ package status
 import (
 	"strings"
 	"testing"
+	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -24,4 +25,33 @@ func TestOverview_PrintMoves(t *testing.T) {
 		Bursts: []burstRow{newBurstRow(burst),
 			newBurstRow(&v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "quiet"}})}}.printMoves(&text)
 	golden.Compare(t, "moves", map[string]string{"overview": text.String()})
+}
+
+// The dashboard shows the result of Problems.
+func TestOverview_PrintsTheProblemsOfTheDashboard(t *testing.T) {
+	now := metav1.NewTime(time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC))
+	stalled := v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
+	stalled.Spec.When = v1alpha1.OffloadBurst
+	stalled.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionPodsPlaced, Message: "3 pods cannot start"}}
+	refused := clustertest.Migrated(func(m *v1alpha1.Migration) {
+		m.Status.Phase, m.Status.Message, m.Status.CompletionTime = v1alpha1.MigrationRefused, "the peer is cordoned", &now
+	})
+	aborted := v1alpha1.VolumeTransfer{ObjectMeta: metav1.ObjectMeta{Name: "db-0"}}
+	aborted.Status.Phase, aborted.Status.ProgressTime = v1alpha1.TransferAborted, &now
+	o := Summarize(Objects{Now: now.Time, Policies: []v1alpha1.OffloadPolicy{stalled}, Migrations: []v1alpha1.Migration{*refused},
+		Transfers: []v1alpha1.VolumeTransfer{aborted}}, "")
+	if len(o.Problems()) != 3 {
+		t.Fatalf("want three problems, got %+v", o.Problems())
+	}
+	for _, o.Namespace = range []string{"", "shop"} {
+		var text strings.Builder
+		if err := o.print(&text, false); err != nil {
+			t.Fatal(err)
+		}
+		for _, p := range o.Problems() {
+			if !strings.Contains(text.String(), p.Subject+": "+p.Message) || !strings.Contains(text.String(), p.Action) {
+				t.Errorf("with namespace %q, the output lacks %+v:\n%s", o.Namespace, p, &text)
+			}
+		}
+	}
 }

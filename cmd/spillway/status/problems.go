@@ -38,12 +38,8 @@ func newProblem(severity, subject, message, action string) Problem {
 
 // Problems returns all problems of o.
 func (o Overview) Problems() []Problem {
-	all := slices.Concat(o.controllerProblems(), o.objectProblems(), o.failures, o.serviceProblems())
+	all := slices.Concat(o.controllerProblems(), o.objectProblems(), o.serviceProblems())
 	for _, b := range o.Bursts {
-		if b.Stalled {
-			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name, "The burst is stalled: "+console.Sentence(b.Bursting),
-				"For the reasons of one pod: "+o.flags.Spillway("explain", "pod/NAME", "-n", b.Namespace)))
-		}
 		if b.Unreachable != "" {
 			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name, console.Sentence(b.Unreachable), ""))
 		}
@@ -77,6 +73,13 @@ func (o Overview) controllerProblems() (all []Problem) {
 // objectProblems returns the problems that end the text output.
 func (o Overview) objectProblems() (all []Problem) {
 	all = slices.Concat(o.DownPods, o.FailingPods)
+	for _, b := range o.Bursts {
+		if b.Stalled != "" {
+			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name,
+				"The burst is stalled: "+console.Sentence(b.Stalled),
+				"For the reasons of one pod: "+o.flags.Spillway("explain", "pod/NAME", "-n", b.Namespace)))
+		}
+	}
 	for _, r := range o.Policies {
 		all = append(all, newProblem(SeverityError, "OffloadPolicy "+r.Namespace+"/"+r.Name, console.Sentence(r.Message), r.Action))
 	}
@@ -89,7 +92,7 @@ func (o Overview) objectProblems() (all []Problem) {
 	for _, n := range o.Notes {
 		all = append(all, newProblem(SeverityWarning, o.installation(), console.Sentence(n.Message), console.Sentence(n.Action)))
 	}
-	return all
+	return append(all, o.Failures...)
 }
 
 // problems returns the conditions of r that are not True, its violations and its notes.

@@ -40,6 +40,8 @@ type Overview struct {
 	RetainedDisks []transfers.RetainedDisk `json:"retainedDisks,omitempty"`
 	// Handovers are the namespaces that peers run natively, and what they still get from this cluster.
 	Handovers []*handover.Summary `json:"handovers,omitempty"`
+	// Failures are the Migrations and transfers that wait for the user, or have failed within failureTTL.
+	Failures []Problem `json:"failures,omitempty"`
 	// DownPods are the pods that have migrated to a peer with their volumes, and are not Ready.
 	DownPods []Problem `json:"downPods,omitempty"`
 	// FailingPods has an entry for each workload whose pods a peer refuses or cannot start.
@@ -58,9 +60,6 @@ type Overview struct {
 	Notes []note `json:"notes,omitempty"`
 	// Error is the reason why --wait failed.
 	Error *console.JSONError `json:"error,omitempty"`
-
-	// failures are the Migrations and transfers that need attention. The text output shows their progress instead.
-	failures []Problem
 
 	flags cluster.KubeconfigRef // for suggested commands
 	now   time.Time             // by the cluster's clock
