@@ -278,7 +278,7 @@ func countOffloaded(all []podPair) int {
 
 func (d *demo) heal(ctx context.Context) error {
 	d.out.heading("Somebody deletes a pod in the cloud",
-		"The pod at home stays the same one. Spillway creates a new twin for it in the cloud.")
+		"As on one cluster, the pod at home is deleted too, and its ReplicaSet replaces it.")
 	all, err := d.listWebPods(ctx)
 	if err != nil {
 		return err
@@ -295,30 +295,15 @@ func (d *demo) heal(ctx context.Context) error {
 	if err := d.runCommand(ctx, "kubectl", "--context", cloud, "-n", victim.twin.Namespace, "delete", "pod", victim.twin.Name); err != nil {
 		return err
 	}
-	var now podPair
 	err = d.poll(ctx, func(ctx context.Context) (bool, error) {
-		now = podPair{}
 		found, err := d.listWebPods(ctx)
-		for _, w := range found {
-			if w.pod.UID == victim.pod.UID {
-				now = w
-			}
-		}
-		return now.twin != nil && now.twin.UID != victim.twin.UID && isReady(now.twin) && isReady(&now.pod), err
+		return !slices.ContainsFunc(found, func(w podPair) bool { return w.pod.UID == victim.pod.UID }), err
 	})
-	if now.pod.UID != victim.pod.UID {
-		return fmt.Errorf("pod %s at home was replaced, it should have stayed", victim.pod.Name)
-	}
 	if err != nil {
-		return fmt.Errorf("pod %s did not get a new twin: %w", victim.pod.Name, err)
+		return fmt.Errorf("pod %s at home was not deleted with its twin: %w", victim.pod.Name, err)
 	}
-	d.out.ok("pod %s is still the same at home, and has a new twin", victim.pod.Name)
-	d.out.table([]string{
-		"\tBEFORE\tNOW",
-		fmt.Sprintf("pod at home, uid\t%s\t%s", victim.pod.UID, now.pod.UID),
-		fmt.Sprintf("twin, uid\t%s\t%s", victim.twin.UID, now.twin.UID),
-	})
-	return nil
+	d.out.ok("pod %s is gone at home", victim.pod.Name)
+	return d.expectReady(ctx, len(all))
 }
 
 func (d *demo) status(ctx context.Context) error {
