@@ -22,9 +22,11 @@ type burstRow struct {
 	Remote    int32  `json:"remotePods"`
 	Bursting  string `json:"bursting,omitempty"`   // message of the Bursting condition
 	Returning string `json:"comingHome,omitempty"` // message of the ComingHome condition
-	Stalled   string `json:"stalled,omitempty"`    // message of the PodsPlaced condition
+	Stalled   bool   `json:"stalled,omitempty"`    // pods cannot start at home or in a peer
 
 	Unreachable string `json:"unreachable,omitempty"` // message of the Reachable condition
+
+	stalledMessage string // message of the PodsPlaced condition
 }
 
 // addMoves adds the active Migrations and the OffloadPolicies, filtered by peer unless it is empty.
@@ -90,7 +92,7 @@ func newBurstRow(p *v1alpha1.OffloadPolicy) burstRow {
 		r.Bursting = c.Message
 	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionPodsPlaced); c != nil {
-		r.Stalled = c.Message
+		r.Stalled, r.stalledMessage = true, c.Message
 	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionComingHome); c != nil {
 		r.Returning = c.Message

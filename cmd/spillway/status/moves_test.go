@@ -1,6 +1,7 @@
 package status
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +43,9 @@ func TestOverview_PrintsTheProblemsOfTheDashboard(t *testing.T) {
 		Transfers: []v1alpha1.VolumeTransfer{aborted}}, "")
 	if len(o.Problems()) != 3 {
 		t.Fatalf("want three problems, got %+v", o.Problems())
+	}
+	if data, err := json.Marshal(o); err != nil || !strings.Contains(string(data), `"stalled":true`) {
+		t.Errorf("the JSON output does not report the stall: %s, %v", data, err)
 	}
 	for _, o.Namespace = range []string{"", "shop"} {
 		var text strings.Builder

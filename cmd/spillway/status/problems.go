@@ -74,9 +74,9 @@ func (o Overview) controllerProblems() (all []Problem) {
 func (o Overview) objectProblems() (all []Problem) {
 	all = slices.Concat(o.DownPods, o.FailingPods)
 	for _, b := range o.Bursts {
-		if b.Stalled != "" {
+		if b.Stalled {
 			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name,
-				"The burst is stalled: "+console.Sentence(b.Stalled),
+				"The burst is stalled: "+console.Sentence(b.stalledMessage),
 				"For the reasons of one pod: "+o.flags.Spillway("explain", "pod/NAME", "-n", b.Namespace)))
 		}
 	}
