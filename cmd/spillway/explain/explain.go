@@ -46,8 +46,8 @@ func Command(term console.Terminal) *cobra.Command {
 in the peer, the ConfigMaps and Secrets that it uses, the state of the peering, and recent Events. If something is
 wrong, the command says what to do.
 
-For a Deployment, StatefulSet, DaemonSet, ReplicaSet or Job, show where its pods run, and explain one of them: one that is
-not Ready, or else one in a peer.
+For a Deployment, StatefulSet, DaemonSet, ReplicaSet, Job or CronJob, show where its pods run, and explain one of them: one
+that is not Ready, or else one in a peer.
 
 With --remote-context you also see the twin itself, its node and which objects were copied for it.
 

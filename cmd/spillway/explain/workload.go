@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -22,7 +23,9 @@ import (
 // workloadKind returns the kind for a lower-case resource name or short name, or "".
 func workloadKind(word string) string {
 	word = strings.TrimSuffix(strings.TrimSuffix(word, ".apps"), ".batch")
-	for kind, short := range map[string]string{"Deployment": "deploy", "StatefulSet": "sts", "DaemonSet": "ds", "ReplicaSet": "rs", "Job": "job"} {
+	for kind, short := range map[string]string{
+		"Deployment": "deploy", "StatefulSet": "sts", "DaemonSet": "ds", "ReplicaSet": "rs", "Job": "job", "CronJob": "cj",
+	} {
 		if word == short || strings.TrimSuffix(word, "s") == strings.ToLower(kind) {
 			return kind
 		}
@@ -73,7 +76,7 @@ func explainWorkload(ctx context.Context, opts options) (printer, error) {
 // readPods returns the pods of the workload, and sets Failure.
 func (r *workloadReport) readPods(ctx context.Context, c *cluster.Cluster) ([]*corev1.Pod, error) {
 	client := c.Kube.AppsV1().RESTClient()
-	if r.Kind == "Job" {
+	if r.Kind == "Job" || r.Kind == "CronJob" {
 		client = c.Kube.BatchV1().RESTClient()
 	}
 	resource := strings.ToLower(r.Kind) + "s"
@@ -82,12 +85,15 @@ func (r *workloadReport) readPods(ctx context.Context, c *cluster.Cluster) ([]*c
 		return nil, console.Problemf("To list them: "+c.Ref().Kubectl("get", resource, "-n", r.Namespace),
 			"there is no %s %q in namespace %q of %s", r.Kind, r.Name, r.Namespace, c.Title())
 	}
-	var workload appsv1.ReplicaSet // all kinds have its selector and conditions
+	var workload appsv1.ReplicaSet // all kinds but CronJob have its selector and conditions
 	if err == nil {
 		err = json.Unmarshal(data, &workload)
 	}
 	if err != nil {
 		return nil, cluster.WrapError(c, fmt.Sprintf("read %s %s/%s", r.Kind, r.Namespace, r.Name), err)
+	}
+	if r.Kind == "CronJob" {
+		return readCronJobPods(ctx, c, &workload)
 	}
 	for _, condition := range workload.Status.Conditions {
 		if condition.Type == appsv1.ReplicaSetReplicaFailure && condition.Status == corev1.ConditionTrue {
@@ -103,6 +109,23 @@ func (r *workloadReport) readPods(ctx context.Context, c *cluster.Cluster) ([]*c
 		kind, name := podview.Controller(pod)
 		return (kind != r.Kind || name != r.Name) && !metav1.IsControlledBy(pod, &workload)
 	}), nil
+}
+
+// readCronJobPods returns the pods of all Jobs of a CronJob.
+func readCronJobPods(ctx context.Context, c *cluster.Cluster, cronJob metav1.Object) ([]*corev1.Pod, error) {
+	jobs, err := c.Kube.BatchV1().Jobs(cronJob.GetNamespace()).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, cluster.WrapError(c, "list Jobs", err)
+	}
+	owned := map[string]bool{}
+	for _, job := range cluster.Pointers(jobs.Items) {
+		owned[string(job.UID)] = metav1.IsControlledBy(job, cronJob)
+	}
+	pods, err := c.Kube.CoreV1().Pods(cronJob.GetNamespace()).List(ctx, metav1.ListOptions{LabelSelector: batchv1.ControllerUidLabel})
+	if err != nil {
+		return nil, cluster.WrapError(c, "list pods", err)
+	}
+	return slices.DeleteFunc(cluster.Pointers(pods.Items), func(pod *corev1.Pod) bool { return !owned[pod.Labels[batchv1.ControllerUidLabel]] }), nil
 }
 
 // choosePod returns the pod that most needs an explanation. If all have terminated, that is the newest.
