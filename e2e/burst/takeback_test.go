@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -37,6 +38,9 @@ func TestCannotStart(t *testing.T) {
 		}
 		return err
 	})
+	// The guard can admit the namespace later than the webhook, and a preference would not wait for it.
+	s.cordon(s.Node, true)
+	defer s.cordon(s.Node, false)
 	jobs := map[string]corev1.PodSpec{"pull": pull, "mount": mount}
 	for name, spec := range jobs {
 		spec.RestartPolicy = corev1.RestartPolicyNever
@@ -48,6 +52,14 @@ func TestCannotStart(t *testing.T) {
 		}}, metav1.CreateOptions{})
 		s.check(err)
 	}
+	s.eventually(shortTimeout, "the pods are bound to the virtual node", func(ctx context.Context) error {
+		pods, err := s.Home.CoreV1().Pods(s.ns).List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + framework.VirtualNode})
+		if err == nil && len(pods.Items) != len(jobs) {
+			err = fmt.Errorf("%d are", len(pods.Items))
+		}
+		return err
+	})
+	s.cordon(s.Node, false)
 	for name := range jobs {
 		s.eventually(longTimeout, "the pod of "+name+" is taken back, and its Job counts no failure", func(ctx context.Context) error {
 			return s.checkTakenBack(ctx, name)
