@@ -96,7 +96,7 @@ type MigrationSpec struct {
 	AllowUnreachable bool `json:"allowUnreachable,omitempty"`
 
 	// paused suspends the Migration: pods that are already moving finish, and no others start to move. A volume
-	// transfer keeps copying, but does not stop its pod. To retry a step after the Migration has paused itself, set
+	// transfer stops reading, and does not stop its pod. To retry a step after the Migration has paused itself, set
 	// paused to true and back to false. Defaults to false.
 	// +optional
 	Paused bool `json:"paused,omitempty"`
