@@ -7,6 +7,10 @@
 // ([SharedFixture]) or use in turn ([Pool]), and the short and long form of a test ([ShortOrLong]). Scenarios shorten
 // every duration that users can set, so the defaults are tested in virtual time.
 //
+// Any failed request fails a scenario. In TestUpgrade, TestStagedMigration, TestHandover and the demo, so does one that
+// takes more than 5 s, unless a control request to a pod at home waited for at least half of that time. So do a pod that
+// misses a Ready OffloadPolicy, and a leader that cannot stop after it lost its Lease, which the lab reports at teardown.
+//
 //	d, err := framework.Start(ctx, framework.Options{Tunnel: true})
 //	if err != nil { … }
 //	defer d.Down(context.WithoutCancel(ctx))

@@ -13,6 +13,9 @@
 // nor the permissions that it grants. Revoking access deletes "consumer" and "invited", and disables the credential
 // reversibly.
 //
+// The offer does not depend on the tenant's own usage: as that usage plus a percentage of the rest, it would grow with each
+// pod. The provider declares how far a pool grows, because an autoscaler's limits do not say what a cloud has in stock.
+//
 // By default the name of a tenant namespace has a suffix, so that a tenant cannot take names that the provider needs.
 // Each namespace's quota is what the tenant's other namespaces leave of the offer. Partitioning the offer instead would
 // slow down every namespace.

@@ -4,7 +4,7 @@
 //
 // Streams are not decoded. An upgraded connection is proxied byte for byte, as an API server does for its kubelets, so
 // every protocol that both ends support works (SPDY, WebSocket, remotecommand v1 to v5), including half-closes and exit
-// codes.
+// codes. Only the start of a command's Status is sent early; see statusPrefix.
 //
 // By default each virtual node has its own port, because a request for metrics names no node.
 package kubelet

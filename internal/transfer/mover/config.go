@@ -6,6 +6,8 @@
 // that it has. The sender reads all data, and sends the blocks that differ. The receiver then sets the metadata, and
 // syncs its disks. The receiver keeps hashes between rounds, which it can read from the target again. With
 // Settings.SkipUnchanged, the sender keeps proofs that files are unchanged; see tracker.
+//
+// rsync would need a second image, and would either trust sizes and times, or read both disks while the pod is down.
 package mover
 
 import (
