@@ -46,12 +46,15 @@ type fixture struct {
 	kubelet *httptest.Server
 }
 
-func newFixture(t testing.TB) *fixture {
+func newFixture(t testing.TB, configure ...func(*http.Server)) *fixture {
 	t.Helper()
 	f := &fixture{peer: newFakePeer(t)}
 	f.node = &fakeNode{pods: []*corev1.Pod{webPod()}, remote: f.peer.config()}
 	f.kubelet = httptest.NewUnstartedServer(NewHandler(HandlerConfig{Node: f.node, Auth: allowAll{}, Log: zap.NewNop()}))
 	f.kubelet.EnableHTTP2 = true
+	for _, apply := range configure {
+		apply(f.kubelet.Config)
+	}
 	f.kubelet.StartTLS()
 	t.Cleanup(f.kubelet.Close)
 	f.caller = &rest.Config{Host: f.kubelet.URL, BearerToken: "caller-token", TLSClientConfig: rest.TLSClientConfig{Insecure: true}}

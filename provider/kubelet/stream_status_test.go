@@ -17,13 +17,14 @@ import (
 
 // A command whose connection is cut fails, although nothing more can be sent.
 func TestStreams_CutCommandFails(t *testing.T) {
-	f := newFixture(t)
 	hijacked := make(chan net.Conn, 1)
-	f.kubelet.Config.ConnState = func(conn net.Conn, state http.ConnState) {
-		if state == http.StateHijacked {
-			hijacked <- conn
+	f := newFixture(t, func(s *http.Server) {
+		s.ConnState = func(conn net.Conn, state http.ConnState) {
+			if state == http.StateHijacked {
+				hijacked <- conn
+			}
 		}
-	}
+	})
 	for _, path := range []string{"/exec/shop/web/main?command=cat&input=1&output=1", "/attach/shop/web/main?input=1&output=1"} {
 		executor, err := remotecommand.NewSPDYExecutor(f.caller, http.MethodPost, f.url(t, path))
 		if err != nil {
