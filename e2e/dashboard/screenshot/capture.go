@@ -19,12 +19,13 @@ const (
 	pagesDir = "bin/screenshots"
 
 	windowWidth, windowHeight = 1440, 1000
+	phoneWidth                = 390
 )
 
 // resize sets the height of the window and the preferred theme, and waits until the page has rendered them.
 func (s *session) resize(ctx context.Context, theme string, height int) error {
 	err := s.browser.DevTools(ctx, "Emulation.setDeviceMetricsOverride",
-		map[string]any{"width": windowWidth, "height": height, "deviceScaleFactor": 1, "mobile": false}, nil)
+		map[string]any{"width": s.width, "height": height, "deviceScaleFactor": 1, "mobile": false}, nil)
 	if err != nil {
 		return err
 	}

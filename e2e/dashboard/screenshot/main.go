@@ -38,6 +38,7 @@ type session struct {
 	*dashboard.Testbed
 	browser *dashboard.Browser
 	server  dashboard.Server
+	width   int // of the window
 }
 
 // step is a part of the session.
@@ -53,7 +54,7 @@ func run(ctx context.Context, keep bool) (err error) {
 	if err := errors.Join(dashboard.MissingPrerequisites(), os.MkdirAll(pagesDir, 0o755)); err != nil {
 		return err
 	}
-	s := &session{}
+	s := &session{width: windowWidth}
 	if s.Testbed, err = dashboard.Start(ctx, lab.Options{InCluster: true, Clusters: clusters()}); err != nil {
 		return err
 	}
@@ -113,6 +114,18 @@ func (s *session) captureBusy(ctx context.Context) error {
 			return err
 		}
 	}
+	// A policy's count of pods follows its message within seconds.
+	err := framework.PollUntil(ctx, dashboard.Timeout, func(ctx context.Context) error {
+		const row = `[data-policy="batch/reports"]`
+		var count string
+		if err := s.browser.Run(ctx, &count, "return document.querySelector(arguments[0]).textContent", row+" .number"); err != nil {
+			return err
+		}
+		return s.browser.Check(ctx, row, count+" in peers")
+	})
+	if err != nil {
+		return err
+	}
 	if err := s.captureForDocs(ctx); err != nil {
 		return err
 	}
@@ -146,6 +159,11 @@ func (s *session) captureBroken(ctx context.Context) error {
 		},
 		func() error { return s.browser.WaitFor(ctx, "#problems .problem", "Unreachable") },
 		func() error { return s.capturePage(ctx, "broken") },
+		func() error {
+			phone := *s
+			phone.width = phoneWidth
+			return errors.Join(phone.capturePage(ctx, "phone"), s.resize(ctx, "light", windowHeight))
+		},
 		func() error { return s.browser.Explain(ctx, "ml/Deployment/inference", pod) },
 		func() error { return s.captureThemes(ctx, "explain", windowHeight) },
 		func() error { return s.browser.Press(ctx, dashboard.KeyEscape) },
