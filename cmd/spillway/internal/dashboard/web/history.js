@@ -93,7 +93,7 @@ export class HistoryChart extends Component {
       cursor: { y: false, drag: { x: false }, points: { show: false } },
       hooks: { setCursor: [onCursor] },
       scales: {
-        x: { range: (_, min, max) => [min, Math.max(max, min + 30)] },
+        x: { range: (_, min) => [min, Math.max(this.props.history.now, min + 30)] }, // for one sample, uPlot proposes years
         y: { range: (_, __, max) => [0, Math.max(4, Math.ceil(max * 1.1))] },
       },
       axes: [
