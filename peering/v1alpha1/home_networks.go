@@ -16,7 +16,7 @@ type HomeNetwork struct {
 	// /16).
 	// +required
 	// +kubebuilder:validation:MaxLength=49
-	// +kubebuilder:validation:XValidation:rule="isCIDR(self) && cidr(self) == cidr(self).masked()",message="cidr must be a CIDR without host bits, such as 192.168.77.0/24, or 192.168.77.10/32 for one host"
+	// +kubebuilder:validation:XValidation:rule="isCIDR(self) && cidr(self) in [cidr(self).masked()]",message="cidr must be a CIDR without host bits, such as 192.168.77.0/24, or 192.168.77.10/32 for one host"
 	CIDR string `json:"cidr"`
 
 	// ports lists the ports that twins may connect to. 1 to 16 entries.

@@ -223,7 +223,7 @@ spec:
                           x-kubernetes-validations:
                           - message: cidr must be a CIDR without host bits, such as
                               192.168.77.0/24, or 192.168.77.10/32 for one host
-                            rule: isCIDR(self) && cidr(self) == cidr(self).masked()
+                            rule: isCIDR(self) && cidr(self) in [cidr(self).masked()]
                         ports:
                           description: ports lists the ports that twins may connect
                             to. 1 to 16 entries.
