@@ -2,6 +2,7 @@ package v1alpha1
 
 import (
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,20 @@ func TestCRD_AcceptedByAPIServer(t *testing.T) {
 		crd.Status.StoredVersions = []string{"v1alpha1"} // the API server fills this before it validates
 		for _, err := range crdvalidation.ValidateCustomResourceDefinition(t.Context(), crd) {
 			t.Errorf("an API server would reject %s: %v", file, err)
+		}
+	}
+}
+
+// Kubernetes 1.31 estimates an unbounded cost for comparing the types of its CEL libraries, and refuses such a CRD.
+func TestCRD_NoEqualityOfLibraryTypes(t *testing.T) {
+	equality := regexp.MustCompile(`\b(cidr|ip|masked|url|quantity)\([^()]*\)\s*[=!]=`)
+	for _, file := range []string{peeringCRD, policyCRD, migrationCRD, transferCRD} {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range equality.FindAll(data, -1) {
+			t.Errorf("%s has %q: write a in [b] instead of a == b", file, match)
 		}
 	}
 }
