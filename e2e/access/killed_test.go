@@ -122,7 +122,7 @@ func (k *killer) afterWrite(w write) {
 // resultOf returns what a write has stored, and whether the write is part of the handover.
 func (k *killer) resultOf(w write) (string, bool) {
 	switch {
-	case strings.HasSuffix(w.path, "/token"): // stores nothing
+	case strings.HasSuffix(w.path, "/token"), strings.HasSuffix(w.path, "reviews"): // store nothing, but their responses vary
 		return "", false
 	case strings.HasSuffix(w.path, "/peerings/"+cloud+"/status"), strings.HasSuffix(w.path, "/peerings/"+k.tenant+"/status"):
 		// Every restart changes the conditions.
