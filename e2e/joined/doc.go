@@ -9,4 +9,5 @@
 //suite:needs presubmit name=core cores=0.65 memory=5GiB takes=8m30s only=TestHomeNetworks,TestOpenPods,TestMatrix,TestIsolation,TestServices,TestOpenByPolicy,TestHomeDNS,TestHomeAPI,TestNonTenantPods,TestExchange,TestFailover,TestOverTLS
 //suite:needs cores=0.6 memory=4GiB takes=2m15s only=TestNetworks
 //suite:needs cores=0.6 memory=3GiB takes=1m only=TestIPTables
+//suite:needs cores=0.6 memory=5GiB takes=1m only=TestManyExports
 package joined

@@ -22,7 +22,8 @@ import (
 )
 
 // TestManyExports checks that each of many exports is imported as one EndpointSlice, and that an endpoint change
-// propagates.
+// propagates. It is a part of its own: after the 20,000 endpoints of the long form, kube-proxy needs minutes to program
+// the Services of another test.
 func TestManyExports(t *testing.T) {
 	newExchange(t, sharedEnv(t)).changeOneOfMany(t)
 }
