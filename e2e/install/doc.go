@@ -11,7 +11,7 @@
 //suite:needs presubmit cores=0.65 memory=4GiB takes=2m45s only=TestUpgradeFromPreviousRelease
 //suite:needs cores=0.6 memory=1GiB takes=3m only=TestCommand
 //suite:needs cores=2 memory=4GiB takes=100s only=TestUpgrade
-//suite:needs cores=0.6 memory=4GiB takes=7m only=TestUpgradeFromFirstRelease
+//suite:needs cores=2 memory=4GiB takes=7m only=TestUpgradeFromFirstRelease
 //suite:needs cores=0.6 memory=4GiB takes=5m only=TestRollBackToSecondRelease
 //suite:needs name=second-release cores=0.65 memory=4GiB takes=3m only=TestUpgradeFromSecondRelease,TestUpgradeRemovesCopies
 //suite:needs cores=2 memory=4GiB takes=7m only=TestOrdinaryDay
