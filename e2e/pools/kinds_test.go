@@ -10,6 +10,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -80,18 +81,34 @@ func testGrow(s *scenario) {
 	}
 }
 
-// testSlowNode has a node that takes longer than a pod usually may take to start, and a second pool with capacity.
+// testSlowNode has a node that takes longer than a pod usually may take to start, and a second pool with capacity. The
+// autoscaler's Event about one twin makes all pods wait for that node.
 func testSlowNode(s *scenario) {
 	at := s.addPool(s.provider, pool{name: "slow", grows: "upTo: {cpu: 8, memory: 64Gi}, nodeSize: {cpu: 4, memory: 16Gi}"})
 	s.addPool(s.provider, pool{name: "warm", nodes: nodes{count: 1, cpu: 16}})
 	s.burst()
 	history := s.record()
 	s.deploy(workload{name: "web", pods: 4, cpu: 1})
+	s.awaitTwin("web", "needs a node", needsNode)
+	s.reportScaleUp(s.twins("web")[0])
 	s.await("web", counts{hanging: 4})
 	framework.Consistently(s, 70*time.Second, "the pods wait for their node", s.placed("web", counts{hanging: 4}))
 	s.addPoolNodes(s.provider, "slow", nodes{count: 1, cpu: 4})
 	s.await("web", counts{at.node: 4})
 	s.expectNoneReplaced(history, "web", 4)
+}
+
+// reportScaleUp creates the Event with which the cluster autoscaler says that it adds a node for a twin.
+func (s *scenario) reportScaleUp(twin corev1.Pod) {
+	s.Helper()
+	_, err := s.provider.Kube.CoreV1().Events(twin.Namespace).Create(s.ctx, &corev1.Event{
+		ObjectMeta:     metav1.ObjectMeta{GenerateName: twin.Name + "-"},
+		InvolvedObject: corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: twin.Namespace, Name: twin.Name, UID: twin.UID},
+		Source:         corev1.EventSource{Component: "cluster-autoscaler"},
+		Type:           corev1.EventTypeNormal, Reason: "TriggeredScaleUp", Message: "pod triggered scale-up",
+		FirstTimestamp: metav1.Now(), LastTimestamp: metav1.Now(), Count: 1,
+	}, metav1.CreateOptions{})
+	s.must(err)
 }
 
 func testGPUTaint(s *scenario) {
