@@ -122,8 +122,9 @@ func TestKarpenterOneMisfit(t *testing.T) {
 		if e.bursts() {
 			e.createNamespace(e.cloud)
 		}
+		// Without its priority, the DaemonSet loses a new node to the pod if that is scheduled first.
 		e.apply(e.cloud, `{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: agent, namespace: %[1]s}, spec: {selector: {matchLabels: {app: agent}},
-			template: {metadata: {labels: {app: agent}}, spec: {nodeSelector: {case: %[1]s, pool: web},
+			template: {metadata: {labels: {app: agent}}, spec: {nodeSelector: {case: %[1]s, pool: web}, priorityClassName: system-node-critical,
 			containers: [{name: app, image: app, resources: {requests: {cpu: 1200m}}}]}}}}`, e.ns)
 		e.addNodePool("web", "small", 200)
 		at := e.share("web", 200, "startsWithin: 20s", nil)
