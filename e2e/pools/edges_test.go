@@ -143,8 +143,9 @@ func TestKarpenterOneMisfit(t *testing.T) {
 				return nil
 			})
 		}
-		e.deployIn(e.owner, workload{name: "web", pods: 6, cpu: 1})
-		e.awaitRunning("web", 6, 0)
+		// A node fits one of these with or without the DaemonSet's pod, which therefore preempts none.
+		e.deployIn(e.owner, workload{name: "web", pods: 3, cpu: 2})
+		e.awaitRunning("web", 3, 0)
 		e.awaitRunning("report", 0, 1)
 	})
 }
