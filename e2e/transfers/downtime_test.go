@@ -11,8 +11,10 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/e2e/framework"
 	"github.com/spillway-dev/spillway/e2e/lab"
@@ -82,12 +84,19 @@ func TestRestartsDuringTheCopy(t *testing.T) {
 	w := f.newWriter("db-0")
 	f.expectServing(home, w)
 	f.migrateUntilStop(statefulSet, peer)
-	for range framework.ShortOrLong(3, 6) {
+	for i := range framework.ShortOrLong(3, 6) {
 		pod := f.awaitPod(home, w.name)
 		f.awaitTransfer("tracks the pod", func(t v1alpha1.VolumeTransfer) bool {
 			return len(t.Status.Pods) == 1 && t.Status.Pods[0].UID == pod.UID
 		})
 		f.check(f.Home.CoreV1().Pods(f.namespace).Delete(t.Context(), w.name, metav1.DeleteOptions{}))
+		if i%2 == 0 { // as if the pod had been deleted before it got the finalizer
+			_, err := f.Home.CoreV1().Pods(f.namespace).Patch(t.Context(), w.name, types.MergePatchType,
+				[]byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
+			if !apierrors.IsNotFound(err) {
+				f.check(err)
+			}
+		}
 		f.eventually("the pod is replaced", func(context.Context) error {
 			if next, err := f.ReadyPod(home, f.namespace, w.name); err != nil || next.UID == pod.UID {
 				return errors.Join(errors.New("not yet"), err)

@@ -35,6 +35,9 @@ type Facts struct {
 	Volumes map[string]*corev1.PersistentVolume
 	// Pods has at least those pods of the namespace that mount one of PVCNames.
 	Pods []*corev1.Pod
+	// DeletedPods has the last state, if known, of those status.pods that are missing from Pods. A pod that was already
+	// terminating when the transfer found it has no finalizer, and can stop and disappear between two passes.
+	DeletedPods []*corev1.Pod
 	// Nodes has the existing nodes of those status.pods that have a goneTime.
 	Nodes map[string]*corev1.Node
 	// Workload is nil if it does not exist.

@@ -95,6 +95,7 @@ func (p *planner) trackPods() {
 	var tracked []v1alpha1.TransferPod
 	for _, t := range p.status.Pods {
 		if slices.ContainsFunc(p.facts.Pods, func(pod *corev1.Pod) bool { return pod.UID == t.UID }) ||
+			slices.ContainsFunc(p.facts.DeletedPods, func(pod *corev1.Pod) bool { return pod.UID == t.UID && hasStopped(pod) }) ||
 			t.Node == "" || p.spec.From != "" { // in a peer, the twins are the trace
 			continue
 		}

@@ -1,7 +1,7 @@
 // Package controller runs VolumeTransfers in the leader. It reads the facts of package transfer, and makes the request
 // that Plan returns.
 //
-// It watches only VolumeTransfers. Everything else is read live and polled, because a stale cache must never count as
+// It caches only VolumeTransfers. Everything else is read live and polled, because a stale cache must never count as
 // proof, and because a cluster without transfers should not pay for watches.
 package controller
 
@@ -62,6 +62,13 @@ type pace struct {
 	step       string    // describes the last step
 	stepTime   time.Time // of the last write that was not optional
 	statusTime time.Time // of the last status write
+	// podsVersion is the resourceVersion of the last list of pods that status.pods accounts for.
+	podsVersion string
+}
+
+func (c *Controller) paceOf(name string) *pace {
+	stored, _ := c.paces.LoadOrStore(name, &pace{stepTime: time.Now()})
+	return stored.(*pace)
 }
 
 // New returns a Controller. Call Run to start it.
@@ -144,8 +151,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) error {
 		c.queue.Forget(name)
 		return nil
 	}
-	stored, _ := c.paces.LoadOrStore(name, &pace{stepTime: time.Now()})
-	p := stored.(*pace)
+	p := c.paceOf(name)
 	step, err := c.plan(getCtx, t)
 	if err == nil {
 		err = c.take(ctx, step, p)

@@ -103,22 +103,6 @@ func (c *Controller) readVolumes(ctx context.Context, t *v1alpha1.VolumeTransfer
 	return err
 }
 
-func (c *Controller) readPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f *transfer.Facts) (err error) {
-	core, pvcs := c.cfg.Client.CoreV1(), transfer.PVCNames(t)
-	f.Pods, err = listAll(ctx, core.Pods(t.Spec.Namespace).List, func(pod *corev1.Pod) bool { return transfer.Mounts(&pod.Spec, pvcs...) })
-	if err != nil {
-		return fmt.Errorf("list pods of namespace %s: %w", t.Spec.Namespace, err)
-	}
-	var nodes []string
-	for _, pod := range t.Status.Pods {
-		if pod.GoneTime != nil {
-			nodes = append(nodes, pod.Node)
-		}
-	}
-	f.Nodes, err = getAll(ctx, "node", core.Nodes().Get, nodes)
-	return err
-}
-
 func (c *Controller) readWorkload(ctx context.Context, t *v1alpha1.VolumeTransfer, f *transfer.Facts) error {
 	apps, name := c.cfg.Client.AppsV1(), t.Spec.Workload.Name
 	if t.Spec.Workload.Kind == v1alpha1.WorkloadDeployment {
