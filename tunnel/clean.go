@@ -36,7 +36,7 @@ func removeTable() error {
 	if err != nil {
 		return err
 	}
-	if err := writeTable(conn, Packets{}); err != nil {
+	if err := errors.Join(replaceTable(conn, Packets{}), conn.Flush()); err != nil {
 		return fmt.Errorf("remove nftables table %s: %w", tableName, err)
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/spillway-dev/spillway/internal/network/address"
+	"github.com/spillway-dev/spillway/tunnel/internal/nfqueue"
 )
 
 // tableName is the name of the tunnel's nftables table, in family inet.
@@ -45,9 +46,9 @@ func replaceTable(conn *nftables.Conn, p Packets) error {
 	return b.addTable()
 }
 
-// refillTable is replaceTable for an installed table, whose chains it keeps. When a base chain is deleted, the kernel
-// drops all packets that wait in an NFQUEUE, which is where some network plug-ins decide about new connections.
-func refillTable(conn *nftables.Conn, installed tableContents, p Packets) error {
+// refillTable is replaceTable for an installed table, whose chains it reuses. Package nfqueue explains why base chains
+// must stay.
+func refillTable(conn *nftables.Conn, installed tableContents, p Packets) (err error) {
 	b := &tableBuilder{conn: conn, table: tunnelTable(), packets: p, stale: map[string]*nftables.Chain{}}
 	conn.FlushTable(b.table)
 	for _, set := range installed.sets {
@@ -61,9 +62,16 @@ func refillTable(conn *nftables.Conn, installed tableContents, p Packets) error 
 	for _, c := range installed.chains {
 		b.stale[c.Name] = c
 	}
-	err := b.addTable()
+	if len(p.Peers) > 0 {
+		err = b.addTable()
+	}
 	for _, c := range b.stale {
-		conn.DelChain(c)
+		if c.Policy == nil || *c.Policy != nftables.ChainPolicyAccept || !nfqueue.InUse() { // only base chains have a policy
+			conn.DelChain(c)
+		} else {
+			// This decides nothing. Conntrack would unregister its own hooks with the last rule of a family that uses it.
+			b.addRule(c, matchEstablished())
+		}
 	}
 	return err
 }

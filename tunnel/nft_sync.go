@@ -13,6 +13,8 @@ import (
 
 	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
+
+	"github.com/spillway-dev/spillway/tunnel/internal/nfqueue"
 )
 
 // tableSyncer keeps the nftables table up to date, and carries its drop counters across replacements of the table.
@@ -29,10 +31,10 @@ type tableSyncer struct {
 	peers       []string          // guarded by mu; peer names by chain index
 }
 
-// writeTable writes the table in one transaction. It deletes the installed one only if the kernel refuses to refill it,
-// for example because a chain has another priority.
+// writeTable writes the table in one transaction. It deletes the installed one if the kernel refuses to refill it, for
+// example because a chain has another priority, and if there is neither a peer nor an NFQUEUE.
 func writeTable(conn *nftables.Conn, p Packets) error {
-	if installed, err := listTable(conn); err == nil && len(installed.chains) > 0 && len(p.Peers) > 0 {
+	if installed, err := listTable(conn); err == nil && len(installed.chains) > 0 && (len(p.Peers) > 0 || nfqueue.InUse()) {
 		if err := refillTable(conn, installed, p); err != nil {
 			return err
 		}

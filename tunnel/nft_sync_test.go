@@ -4,9 +4,15 @@ package tunnel
 
 import (
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/nftables"
+	"github.com/vishvananda/netns"
+
+	"github.com/spillway-dev/spillway/tunnel/internal/nfqueue/nfqueuetest"
 )
 
 // TestTableIsRefilled checks that a change of the topology keeps the table's hooks, and leaves nothing of the old rules.
@@ -44,5 +50,54 @@ func TestTableIsRefilled(t *testing.T) {
 	w.join(aliasAll, 2)
 	if got := strings.Join(list(hooks), "\n"); strings.Contains(got, "priority filter + 7") {
 		t.Errorf("a chain with another priority was kept:\n%s", got)
+	}
+}
+
+// TestQueuedPacketsSurvive removes a slot and then the last peer, while a packet waits for a NetworkPolicy engine.
+func TestQueuedPacketsSurvive(t *testing.T) {
+	t.Parallel()
+	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
+	c := w.clusters[0]
+	w.join(aliasAll, 2)
+	ns, err := netns.GetFromPid(c.nodes[0].cmd.Process.Pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ns.Close()
+	runtime.LockOSThread() // the thread ends with the test
+	if err := netns.Set(ns); err != nil {
+		t.Fatal(err)
+	}
+	isQueued := nfqueuetest.HoldPacket(t)
+	if w.join(aliasAll, 1); !isQueued() {
+		t.Fatal("the removal of a slot has dropped the packet")
+	}
+	c.topo.Peers = nil
+	for j, n := range c.nodes {
+		n.setTopology(c.nodeTopology(j))
+	}
+	if !isQueued() {
+		t.Fatal("the removal of the last peer has dropped the packet")
+	}
+	idleChains := regexp.MustCompile(`^table inet \S+ \{(\s+chain \S+ \{\s+type .* policy accept;\s+ct state \S+\s+\})+\s+\}\s+$`)
+	if out := c.nodes[0].command("nft", "list table inet "+tableName); !idleChains.MatchString(out) {
+		t.Errorf("more than idle base chains are left:\n%s", out)
+	}
+	if out := c.nodes[1].command("nft", "list tables"); strings.Contains(out, tableName) {
+		t.Errorf("a node without an NFQUEUE keeps the table:\n%s", out)
+	}
+
+	if w.join(aliasAll, 1); !isQueued() {
+		t.Error("a new peer has dropped the packet")
+	}
+	if err := c.nodes[0].cmd.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	_ = c.nodes[0].cmd.Wait()
+	if err := removeTable(); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := listTable(&nftables.Conn{}); err != nil || len(left.chains) > 0 {
+		t.Errorf("cleaning the node leaves %d chains: %v", len(left.chains), err)
 	}
 }

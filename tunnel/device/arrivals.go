@@ -13,6 +13,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/device"
+
+	"github.com/spillway-dev/spillway/tunnel/internal/nfqueue"
 )
 
 // arrivalCounter counts the packets that arrive at the UDP port of a kernel device. The kernel drops most invalid
@@ -23,7 +25,8 @@ type arrivalCounter struct {
 }
 
 // CountingTable returns the name of the nftables table, in family inet, that counts the packets for a kernel device.
-// Close deletes it. A caller that removes a device left by an earlier process must delete the table too.
+// Close deletes it, or empties it if the node has an NFQUEUE. A caller that cleans up after an earlier process must
+// delete the table too.
 func CountingTable(device string) string { return "spillway-count-" + device }
 
 // CountArrivals starts counting the packets that arrive at a kernel device's UDP port. Without it, Refused knows only
@@ -111,15 +114,24 @@ func (d *Device) chain(table *nftables.Table) *nftables.Chain {
 		Hooknum: nftables.ChainHookInput, Priority: &priority}
 }
 
+// clearTable queues the deletion of the counting table, or only of its rule if its base chain must stay.
+func (d *Device) clearTable(conn *nftables.Conn) {
+	table := conn.AddTable(d.table()) // deleting a table that does not exist is an error
+	if nfqueue.InUse() {
+		conn.FlushTable(table)
+	} else {
+		conn.DelTable(table)
+	}
+}
+
 // replaceTable recreates the counting table, which resets the counter.
 func (d *Device) replaceTable(port uint16) error {
 	conn, err := nftables.New()
 	if err != nil {
 		return err
 	}
-	table := conn.AddTable(d.table()) // deleting a table that does not exist is an error
-	conn.DelTable(table)
-	table = conn.AddTable(d.table())
+	d.clearTable(conn)
+	table := conn.AddTable(d.table())
 	chain := conn.AddChain(d.chain(table))
 	toPort := []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
@@ -157,7 +169,7 @@ func (d *Device) readArrivals() (uint64, error) {
 	return 0, errors.New("the counting table has no counter")
 }
 
-// stopCounting deletes the counting table.
+// stopCounting clears the counting table.
 func (d *Device) stopCounting() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -169,7 +181,7 @@ func (d *Device) stopCounting() error {
 	if err != nil {
 		return err
 	}
-	conn.DelTable(conn.AddTable(d.table()))
+	d.clearTable(conn)
 	if err := conn.Flush(); err != nil {
 		return fmt.Errorf("remove nftables table %s: %w", CountingTable(d.name), err)
 	}
