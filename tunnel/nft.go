@@ -69,7 +69,7 @@ func refillTable(conn *nftables.Conn, installed tableContents, p Packets) (err e
 		if c.Policy == nil || *c.Policy != nftables.ChainPolicyAccept || !nfqueue.InUse() { // only base chains have a policy
 			conn.DelChain(c)
 		} else {
-			// This decides nothing. Conntrack would unregister its own hooks with the last rule of a family that uses it.
+			// A rule without a verdict keeps conntrack's hooks registered, even if no other table of the family uses it.
 			b.addRule(c, matchEstablished())
 		}
 	}

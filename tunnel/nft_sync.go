@@ -32,7 +32,7 @@ type tableSyncer struct {
 }
 
 // writeTable writes the table in one transaction. It deletes the installed one if the kernel refuses to refill it, for
-// example because a chain has another priority, and if there is neither a peer nor an NFQUEUE.
+// example because a chain has another priority, or if there is neither a peer nor an NFQUEUE.
 func writeTable(conn *nftables.Conn, p Packets) error {
 	if installed, err := listTable(conn); err == nil && len(installed.chains) > 0 && (len(p.Peers) > 0 || nfqueue.InUse()) {
 		if err := refillTable(conn, installed, p); err != nil {

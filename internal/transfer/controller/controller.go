@@ -62,8 +62,8 @@ type pace struct {
 	step       string    // describes the last step
 	stepTime   time.Time // of the last write that was not optional
 	statusTime time.Time // of the last status write
-	// podsVersion is the resourceVersion of the last list of pods that status.pods accounts for.
-	podsVersion string
+	// podsResourceVersion is that of the last list of pods that status.pods accounts for.
+	podsResourceVersion string
 }
 
 func (c *Controller) paceOf(name string) *pace {

@@ -18,11 +18,11 @@ import (
 
 func (c *Controller) readPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f *transfer.Facts) (err error) {
 	core, pvcs := c.cfg.Client.CoreV1(), transfer.PVCNames(t)
-	var version string
+	var resourceVersion string
 	list := func(ctx context.Context, options metav1.ListOptions) (*corev1.PodList, error) {
 		page, err := core.Pods(t.Spec.Namespace).List(ctx, options)
 		if err == nil {
-			version = page.ResourceVersion
+			resourceVersion = page.ResourceVersion
 		}
 		return page, err
 	}
@@ -31,7 +31,7 @@ func (c *Controller) readPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f
 		return fmt.Errorf("list pods of namespace %s: %w", t.Spec.Namespace, err)
 	}
 	if phase := t.Status.Phase; t.Spec.From == "" && !phase.IsCommitted() && phase != v1alpha1.TransferAborting {
-		c.readDeletedPods(ctx, t, f, version)
+		c.readDeletedPods(ctx, t, f, resourceVersion)
 	}
 	var nodes []string
 	for _, pod := range t.Status.Pods {
@@ -45,22 +45,22 @@ func (c *Controller) readPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f
 
 // readDeletedPods sets f.DeletedPods, given the resourceVersion of f.Pods. A pod whose last state cannot be read is left
 // out, and so counts as force-deleted.
-func (c *Controller) readDeletedPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f *transfer.Facts, version string) {
+func (c *Controller) readDeletedPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f *transfer.Facts, resourceVersion string) {
 	p := c.paceOf(t.Name)
 	deleted := slices.DeleteFunc(slices.Clone(t.Status.Pods), func(tracked v1alpha1.TransferPod) bool {
 		return tracked.GoneTime != nil || tracked.Node == "" ||
 			slices.ContainsFunc(f.Pods, func(pod *corev1.Pod) bool { return pod.UID == tracked.UID })
 	})
 	if len(deleted) == 0 {
-		p.podsVersion = version
+		p.podsResourceVersion = resourceVersion
 	}
-	if p.podsVersion == "" {
+	if p.podsResourceVersion == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	for _, tracked := range deleted {
-		pod, err := c.lastState(ctx, t.Spec.Namespace, tracked, p.podsVersion)
+		pod, err := c.lastState(ctx, t.Spec.Namespace, tracked, p.podsResourceVersion)
 		if err != nil {
 			c.cfg.Log.Warn("cannot read the last state of a deleted pod", zap.String("name", t.Name), zap.String("pod", tracked.Name), zap.Error(err))
 			continue
@@ -71,8 +71,9 @@ func (c *Controller) readDeletedPods(ctx context.Context, t *v1alpha1.VolumeTran
 
 // lastState replays the watch events of a pod from a resourceVersion until its deletion. The API server keeps them for
 // about a minute or longer.
-func (c *Controller) lastState(ctx context.Context, namespace string, tracked v1alpha1.TransferPod, version string) (*corev1.Pod, error) {
-	w, err := c.cfg.Client.CoreV1().Pods(namespace).Watch(ctx, metav1.SingleObject(metav1.ObjectMeta{Name: tracked.Name, ResourceVersion: version}))
+func (c *Controller) lastState(ctx context.Context, namespace string, tracked v1alpha1.TransferPod, resourceVersion string) (*corev1.Pod, error) {
+	options := metav1.SingleObject(metav1.ObjectMeta{Name: tracked.Name, ResourceVersion: resourceVersion})
+	w, err := c.cfg.Client.CoreV1().Pods(namespace).Watch(ctx, options)
 	if err != nil {
 		return nil, err
 	}

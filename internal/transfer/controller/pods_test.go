@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/watch"
 	clienttesting "k8s.io/client-go/testing"
 )
@@ -46,7 +47,19 @@ func TestController_ReadsTheLastStateOfADeletedPod(t *testing.T) {
 				for _, e := range tc.events {
 					w.Action(e.Type, e.Object)
 				}
-				f.home.PrependWatchReactor("pods", clienttesting.DefaultWatchReactor(w, nil))
+				f.home.PrependReactor("list", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
+					_, list, err := clienttesting.ObjectReaction(f.home.Tracker())(a)
+					if pods, ok := list.(*corev1.PodList); ok && len(pods.Items) > 0 {
+						pods.ResourceVersion = "before the deletion"
+					}
+					return true, list, err
+				})
+				f.home.PrependWatchReactor("pods", func(a clienttesting.Action) (bool, watch.Interface, error) {
+					if got := a.(clienttesting.WatchAction).GetWatchRestrictions().ResourceVersion; got != "before the deletion" {
+						t.Errorf("the watch starts at resourceVersion %q, and misses the deletion", got)
+					}
+					return true, w, nil
+				})
 				f.addTransfer("data")
 				f.start()
 				f.pass(5 * time.Second)
