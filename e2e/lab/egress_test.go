@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -32,7 +31,8 @@ func connect(t *testing.T, socket, address string) (net.Conn, *http.Response) {
 }
 
 func TestEgress(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "egress.sock")
+	t.Chdir(t.TempDir()) // an absolute path can be too long for a Unix socket
+	const socket = "egress.sock"
 	far, end := net.Pipe()
 	asked := make(chan string, 1)
 	e, err := serveEgress(t.Context(), socket, func(_ context.Context, address string) (net.Conn, error) {

@@ -136,7 +136,10 @@ func writeImage(t *testing.T, path, version string) string {
 // startRegistry starts a registry behind a TLS proxy that child processes trust, and returns its address.
 func startRegistry(t *testing.T) string {
 	t.Helper()
-	dir := t.TempDir()
+	dir, err := os.MkdirTemp("/tmp", "registry-") // a path below TMPDIR can be too long for a Unix socket
+	check(t, err)
+	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
+
 	socket, config, ca := filepath.Join(dir, "socket"), filepath.Join(dir, "config.yml"), filepath.Join(dir, "ca.crt")
 	check(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nlog: {level: error, accesslog: {disabled: true}}\n"+
 		"storage: {inmemory: {}}\nhttp: {net: unix, addr: %s, relativeurls: true}\n", socket), 0o600))

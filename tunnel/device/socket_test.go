@@ -10,7 +10,8 @@ import (
 )
 
 func TestRemoveSocket_OnlyIfStale(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "wireguard")
+	t.Chdir(t.TempDir()) // an absolute path can be too long for a Unix socket
+	const dir = "wireguard"
 	if err := removeSocket(dir, "spillway0"); err != nil {
 		t.Errorf("missing socket: %v", err)
 	}

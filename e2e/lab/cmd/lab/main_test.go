@@ -40,6 +40,7 @@ func TestCommand(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
+	t.Setenv("TMPDIR", "/var/tmp")            // the user's own can be too long for the lab's Unix sockets
 	t.Setenv("SPILLWAY_LAB_DIR", t.TempDir()) // hides the user's other labs
 	mustRun := func(args ...string) string {
 		t.Helper()
