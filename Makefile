@@ -118,6 +118,16 @@ SUITE := bin/suite $(if $(RUN),-run '$(RUN)')
 test: test-unit bin/suite ## Run the unit tests, and the main scenarios on real control planes with simulated nodes (no root)
 	$(SUITE) -tier main -strict $(ARGS)
 
+.PHONY: unprivileged-test unprivileged-demo unprivileged-images
+unprivileged-test: ## Run make test as an unprivileged user with long paths (root; also unprivileged-demo and unprivileged-images)
+	.ci/unprivileged make test
+
+unprivileged-demo:
+	.ci/unprivileged make demo
+
+unprivileged-images:
+	.ci/unprivileged make build images
+
 .PHONY: test-presubmit
 test-presubmit: bin/lab bin/suite ## Run the scenarios that .ci/run adds to make test; a skipped one fails (root)
 	$(SUITE) -tier presubmit -strict $(ARGS)

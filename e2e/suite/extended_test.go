@@ -95,8 +95,9 @@ func TestExtended_ResumesUntilCurrent(t *testing.T) {
 	f.expectPiece(nil, "make test-race", "make test-versions VERSIONS=1.31")
 	f.commit() // of the record
 	f.expectPiece(nil, "make test-versions VERSIONS=1.31,1.37", "make test-versions VERSIONS=1.37,1.31")
+	f.expectPiece(nil, "make unprivileged-demo", "make unprivileged-images")
 	f.expectPiece([]string{"-piece", "1m"}, "long a")
-	if _, out, err := f.run("-check"); err == nil || !strings.Contains(out, "2 of 9 parts") {
+	if _, out, err := f.run("-check"); err == nil || !strings.Contains(out, "2 of 11 parts") {
 		t.Errorf("-check with two parts left: %v\n%s", err, out)
 	}
 	f.expectPiece([]string{"-piece", "5h"}, "long b", "long c")

@@ -39,6 +39,7 @@ func extendedParts(packages []testPackage, passes record, age func(commit string
 	}
 	for _, args := range []string{
 		"test-race", "test-versions VERSIONS=1.31", "test-versions VERSIONS=1.31,1.37", "test-versions VERSIONS=1.37,1.31",
+		"unprivileged-demo", "unprivileged-images",
 	} {
 		parts = append(parts, extendedPart{form: formMake,
 			testPackage: testPackage{path: args, requirements: requirements{takes: 15 * time.Minute}}})
