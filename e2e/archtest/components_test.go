@@ -83,7 +83,7 @@ func components() []component {
 		},
 			"gateways labels nodes, and does not read Peerings"},
 		{"internal/handover", []string{
-			"internal/rules/fit", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
+			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
 			"internal/rules/volumes", "peering/clusterset", "peering/policy", "peering/v1alpha1", "reflector/translate",
 		}, "handover is pure: it plans the next step of a handover"},
 		{"internal/testing/golden", nil, library},

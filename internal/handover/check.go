@@ -51,8 +51,9 @@ type Refusal struct {
 
 // Options are the user's choices for a new handover.
 type Options struct {
-	Leave        []string // KIND/NAME as NameOf returns it
-	GitOpsPaused bool
+	Leave          []string // KIND/NAME as NameOf returns it
+	ReplaceSecrets []string // the Secrets that get the data of their manifests
+	GitOpsPaused   bool
 }
 
 // Verdict is the result of Check.
@@ -72,11 +73,11 @@ type checker struct {
 }
 
 // Check decides whether a namespace can be handed over. Without f.Cloud.Objects, it checks only what home knows. It
-// needs the nodes and all pods of the cloud, which Plan does not.
+// needs all pods of the cloud, which Plan does not.
 func Check(f Facts, options Options) Verdict {
 	r := &Record{ID: f.Home.Now.Unix(), Namespace: f.Namespace, Peering: f.Home.Peering.Name, Phase: Starting, Leave: options.Leave,
-		Manifests: f.Manifests != nil}
-	c := &checker{planner: &planner{Facts: f, record: r}, options: options, verdict: Verdict{Record: r}, seen: map[string]bool{}}
+		Manifests: f.Manifests != nil, ReplaceSecrets: options.ReplaceSecrets}
+	c := &checker{planner: newPlanner(f, r, Start), options: options, verdict: Verdict{Record: r}, seen: map[string]bool{}}
 	ns := Get[corev1.Namespace](f.Home.Objects, "", f.Namespace)
 	if ns == nil || ns.DeletionTimestamp != nil || IsSystem(ns.Name) || ns.Labels[v1alpha1.LabelTenant] != "" {
 		c.refuse(CauseOptions, "", "Name the namespace of an application.", "home has no namespace %s that can be handed over", f.Namespace)
@@ -92,13 +93,14 @@ func Check(f Facts, options Options) Verdict {
 	c.checkWorkloads()
 	c.checkOtherPods()
 	c.checkConfiguration()
+	c.checkReplaceSecrets()
 	c.checkPVCs()
 	c.checkMoves()
 	c.checkServices()
 	c.checkNetworkPolicies()
 	if f.Cloud.Objects != nil {
 		c.checkConflicts()
-		c.checkCapacity()
+		c.checkNativePods()
 	}
 	for _, o := range f.Home.list(f.Namespace, CopiedKinds()...) {
 		c.seen[NameOf(o)] = true
@@ -223,17 +225,17 @@ func (c *checker) hasRole(t *corev1.PodTemplateSpec) bool {
 
 func (c *checker) checkGitOps(o Object) {
 	tool := ""
-	for key, name := range map[string]string{"argocd.argoproj.io/tracking-id": "Argo CD", "argocd.argoproj.io/instance": "Argo CD",
+	for key, name := range map[string]string{argoTrackingID: "Argo CD", "argocd.argoproj.io/instance": "Argo CD",
 		"kustomize.toolkit.fluxcd.io/name": "Flux", "helm.toolkit.fluxcd.io/name": "Flux"} {
 		if o.GetLabels()[key]+o.GetAnnotations()[key] != "" {
 			tool = max(tool, name)
 		}
 	}
-	if slices.ContainsFunc(o.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return strings.HasPrefix(e.Manager, "argocd-") }) {
+	if isManagedByArgoCD(o) {
 		tool = "Argo CD"
 	}
 	if tool != "" && !c.options.GitOpsPaused {
-		c.refuse(CauseGitOps, NameOf(o), "Turn off syncing and pruning for the application, and add --gitops-paused.",
+		c.refuse(CauseGitOps, NameOf(o), "Turn off syncing and pruning for the application, in Git if a parent application manages it, and add --gitops-paused.",
 			"%s manages %s, and would start it at home again", tool, NameOf(o))
 	}
 }

@@ -30,7 +30,7 @@ func (c *checker) checkServices() {
 			c.refuse(CausePeering, "", "Add the peer to its annotation "+v1alpha1.AnnotationExportTo+".",
 				"the ServiceExport %s/%s excludes %s", s.Namespace, s.Name, c.record.Peering)
 		}
-		if have := c.Cloud.Find(s); have != nil && !isLink(have) && s.Namespace != c.Namespace {
+		if have := c.Cloud.Find(s); have != nil && !isLink(have) && !isCopy(have) && s.Namespace != c.Namespace {
 			c.warn("the cloud has its own Service %s/%s: native pods reach that one, and not home's", s.Namespace, s.Name)
 		}
 	}

@@ -65,7 +65,7 @@ func TestCheck(t *testing.T) {
 		"policy with a block":  {arrange: policy(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "0.0.0.0/1"}})},
 		"data at home": {want: "the data of persistentvolumeclaim/files is not in cloud",
 			arrange: add(Home, &corev1.PersistentVolume{ObjectMeta: named("", "proxy-files"),
-				Spec: corev1.PersistentVolumeSpec{ClaimRef: fence()}})},
+				Spec: corev1.PersistentVolumeSpec{ClaimRef: parkingRef()}})},
 		"shared PVC":        {want: "persistentvolumeclaim/files is shared", arrange: web(func(d *appsv1.Deployment) { d.Spec.Template = template("web", "files") })},
 		"PVC of a transfer": {arrange: add(Home, &corev1.PersistentVolumeClaim{ObjectMeta: with("transfer-source", v1alpha1.LabelVolumeTransfer, "t")})},
 		"retained disk": {want: "spillway migrate release", arrange: add(Home, &v1alpha1.VolumeTransfer{ObjectMeta: named("", "t"),

@@ -23,6 +23,7 @@ func (c *checker) checkPVCs() {
 		}
 		users, moves, stays := c.usersOf(pvc.Name)
 		name, pv := NameOf(pvc), Get[corev1.PersistentVolume](c.Home.Objects, "", pvc.Spec.VolumeName)
+		pods := podsMounting(c.Home.Objects, c.Namespace, pvc.Name)
 		switch {
 		case c.leaves(pvc) && moves:
 			c.refuse(CauseOptions, name, remedyLeave, "%s stays at home, but its workload does not", name)
@@ -31,12 +32,23 @@ func (c *checker) checkPVCs() {
 		case stays || len(users) > 1:
 			c.refuse(CauseVolume, name, "Keep its workloads at home with --leave, and copy its data by other means.",
 				"%s is shared, but a disk passes to one workload or ordinal at a time", name)
+		case !moves && len(pods) > 0:
+			owner := ownerName(pods[0])
+			c.refuse(CauseVolume, name, "Keep both at home with --leave "+owner+".", "%s is mounted by %s, which cannot be handed over", name, owner)
 		case pv == nil:
-			c.refuse(CauseVolume, name, "Delete it, or keep it at home with --leave.", "%s is not bound", name)
+			c.refuse(CauseVolume, name, "See its events, or keep it and its workload at home with --leave.", "%s is not bound", name)
 		default:
 			c.checkDisk(pvc, pv, strings.Join(users, ""))
 		}
 	}
+}
+
+// ownerName returns the controller of a pod, or the pod itself, as --leave names it.
+func ownerName(pod *corev1.Pod) string {
+	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
+		return strings.ToLower(owner.Kind) + "/" + owner.Name
+	}
+	return NameOf(pod)
 }
 
 // usersOf returns the values for Disk.User of a PVC, and whether workloads that move, and pods that stay, refer to it.
@@ -89,7 +101,7 @@ func (c *checker) checkDisk(pvc *corev1.PersistentVolumeClaim, pv *corev1.Persis
 			_, refers := ordinalUsers(set, pvc.Name, false)
 			return refers
 		}) {
-			cause, remedy = CauseVolume, "No workload mounts it. Delete it, or keep it at home with --leave."
+			cause, remedy = CauseVolume, "No pod mounts it. Keep it at home with --leave "+name+"."
 		}
 		c.refuse(cause, name, remedy, "the data of %s is not in %s", name, c.record.Peering)
 		return
@@ -103,7 +115,7 @@ func (c *checker) checkDisk(pvc *corev1.PersistentVolumeClaim, pv *corev1.Persis
 		d.Volume = twin.Spec.VolumeName
 	}
 	if !c.owns(Home, d) {
-		c.refuse(CauseVolume, name, "See its events, or delete it.", "the twin of %s is not bound in the cloud", name)
+		c.refuse(CauseVolume, name, "See its events.", "the twin of %s is not bound in the cloud", name)
 		return
 	}
 	d.ReclaimPolicy = c.volume(d).Spec.PersistentVolumeReclaimPolicy

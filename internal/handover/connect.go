@@ -2,6 +2,7 @@ package handover
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,17 +18,41 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// propagationDelay is how long a new endpoint may take from its EndpointSlice to kube-proxy, and to twin Services.
+// propagationDelay is how long a new endpoint may take from its EndpointSlice to kube-proxy and to twin Services, and a
+// new admission policy to every API server.
 const propagationDelay = 3 * time.Second
 
 // isLink reports whether a handover has created a ServiceExport or a mirror Service to connect the clusters.
 func isLink(o Object) bool { return o != nil && o.GetLabels()[v1alpha1.LabelHandoverLink] != "" }
 
-// openServices returns the Services of other namespaces that twins reach. Namespaces with a handover connect their own.
+// isMirror reports whether an object is a mirror Service that no user has adopted. A user who deploys the application in
+// the cloud applies its Service over the mirror, which keeps its label.
+func isMirror(o Object) bool {
+	s, ok := o.(*corev1.Service)
+	if !ok || !isLink(s) || len(s.Spec.Selector) > 0 || s.Annotations[corev1.LastAppliedConfigAnnotation] != "" {
+		return false
+	}
+	return !slices.ContainsFunc(s.ManagedFields, isForeignSpecManager)
+}
+
+func isForeignSpecManager(e metav1.ManagedFieldsEntry) bool {
+	return e.Manager != FieldManager && e.FieldsV1 != nil && strings.Contains(e.FieldsV1.GetRawString(), `"f:spec"`)
+}
+
+// openServices returns the Services of other namespaces that twins reach. A namespace that was handed over has connected
+// its own, but one whose handover is under way or interrupted may not have.
 func (p *planner) openServices() []*corev1.Service {
+	underWay := map[string]bool{}
+	for _, r := range Records(p.Home.Objects, p.record.Peering) {
+		underWay[r.Namespace] = r.Phase == Starting || r.Phase == RollingBack
+	}
+
 	return slices.DeleteFunc(List[corev1.Service](p.Home.Objects, metav1.NamespaceAll), func(s *corev1.Service) bool {
-		return s.Namespace == p.Namespace || isGenerated(s) || IsSystem(s.Namespace) || p.Hidden(s.Name, s.Namespace) ||
-			Get[corev1.ConfigMap](p.Home.Objects, v1alpha1.SystemNamespace, RecordName(s.Namespace)) != nil
+		hasRecord := Get[corev1.ConfigMap](p.Home.Objects, v1alpha1.SystemNamespace, RecordName(s.Namespace)) != nil
+		if hasRecord && !underWay[s.Namespace] {
+			return true
+		}
+		return s.Namespace == p.Namespace || isGenerated(s) || IsSystem(s.Namespace) || p.Hidden(s.Name, s.Namespace)
 	})
 }
 
@@ -105,9 +130,19 @@ func internalSpec(from *corev1.ServiceSpec) corev1.ServiceSpec {
 func (p *planner) mirrorService(home *corev1.Service) *corev1.Service {
 	s := &corev1.Service{ObjectMeta: named(home.Namespace, home.Name), Spec: internalSpec(&home.Spec)}
 	s.Spec.Selector = nil
+	makeSingleStack(s)
 	set(&s.Labels, v1alpha1.LabelHandoverLink, p.Cloud.Peering.Name)
 	set(&s.Annotations, v1alpha1.AnnotationJoin, v1alpha1.JoinAlways)
 	return s
+}
+
+// makeSingleStack gives a headless Service one IP family. Without a selector, it would default to RequireDualStack even in
+// a single-stack cluster, which then rejects the update that adds a selector.
+func makeSingleStack(s *corev1.Service) {
+	if s.Spec.ClusterIP == corev1.ClusterIPNone {
+		s.Spec.IPFamilyPolicy = new(corev1.IPFamilyPolicySingleStack)
+		s.Spec.IPFamilies = s.Spec.IPFamilies[:min(1, len(s.Spec.IPFamilies))]
+	}
 }
 
 func (p *planner) linkService(home *corev1.Service) *Step {
@@ -118,7 +153,7 @@ func (p *planner) linkService(home *corev1.Service) *Step {
 		return create(Cloud, ns)
 	case have == nil:
 		return create(Cloud, p.mirrorService(home))
-	case !isLink(have):
+	case !isLink(have) && !isCopy(have):
 		return nil // Check has warned
 	}
 	return p.export(Home, home)
@@ -135,6 +170,15 @@ func (p *planner) export(side Side, s *corev1.Service) *Step {
 	return create(side, o)
 }
 
+// checkNativeService stops a handover if a user has created a Service in the cloud that leads to other pods than home's.
+func (p *planner) checkNativeService(s *corev1.Service) *Step {
+	have := Get[corev1.Service](p.Cloud.Objects, s.Namespace, s.Name)
+	if have == nil || isCopy(have) || isMirror(have) || maps.Equal(have.Spec.Selector, p.copyOf(s).(*corev1.Service).Spec.Selector) {
+		return nil
+	}
+	return stop(remedyAppliedEarly, "service/%s in the cloud was not created by the handover", s.Name)
+}
+
 // joinService makes a Service of the namespace lead to the pods of both clusters, in both.
 func (p *planner) joinService(s *corev1.Service) *Step {
 	want := p.copyOf(s).(*corev1.Service)
@@ -143,13 +187,14 @@ func (p *planner) joinService(s *corev1.Service) *Step {
 	switch have := Get[corev1.Service](p.Cloud.Objects, s.Namespace, s.Name); {
 	case have == nil:
 		return create(Cloud, want)
-	case isLink(have): // its callers keep the cluster IP
+	case isMirror(have): // its callers keep the cluster IP
 		return patch(Cloud, have, func(o *corev1.Service) {
-			o.Labels, o.Annotations, o.Spec.Selector, o.Spec.Ports = want.Labels, want.Annotations, want.Spec.Selector, want.Spec.Ports
+			o.Labels = want.Labels
+			o.Annotations = want.Annotations
+			o.Spec.Selector = want.Spec.Selector
+			o.Spec.Ports = want.Spec.Ports
+			makeSingleStack(o) // version 0.4 created mirrors with the default
 		})
-	case !isCopy(have):
-		return stop("Delete it there. Apply the manifests to the cloud only after spillway handover finish.",
-			"service/%s in the cloud was not created by the handover", s.Name)
 	}
 	return first(func() *Step { return p.export(Home, s) }, func() *Step { return p.export(Cloud, s) }, func() *Step {
 		return each([]Side{Cloud, Home}, func(side Side) *Step {
@@ -206,6 +251,10 @@ func (p *planner) awaitEndpoints(pods []*corev1.Pod) *Step {
 		if len(selected) == 0 || caller == nil || p.leaves(s) || caller.Annotations[v1alpha1.AnnotationJoin] != v1alpha1.JoinAlways {
 			continue
 		}
+		if p.record.Phase == RollingBack && p.Home.get(&mcs.ServiceExport{}, s.Namespace, s.Name) == nil {
+			continue // start was interrupted before it had connected the Service
+		}
+
 		own, joined := p.slicesOf(p.to, s, ""), p.slicesOf(p.from, s, v1alpha1.ExchangeJoined)
 		listed := clusterset.CountReady(own) >= len(selected)
 		own = slices.DeleteFunc(own, func(slice *discoveryv1.EndpointSlice) bool { return len(slice.Ports) == 0 && len(s.Spec.Ports) > 0 })

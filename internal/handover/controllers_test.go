@@ -38,13 +38,14 @@ func (w *world) tick() {
 			controller()
 		}
 	}
+	w.checkRequests()
 	running := map[string]string{}
 	for _, pod := range List[corev1.Pod](w.cloud, "") {
 		key := pod.Labels["app"]
 		if key == "db" {
 			key = pod.Name
 		}
-		if pod.Status.Phase == corev1.PodRunning && key != "web" && key != "api" {
+		if pod.Status.Phase == corev1.PodRunning && key != "web" && key != "api" && !w.isEmpty(Cloud, pod) {
 			if other := running[key]; other != "" && other != pod.Namespace {
 				w.Fatalf("%s runs in both %s and %s", key, other, pod.Namespace)
 			}
@@ -71,7 +72,7 @@ func (w *world) syncWorkloads(side Side) {
 			}
 			wanted[pod.Namespace+"/"+pod.Name] = true
 			if have := objects.Find(pod); have == nil {
-				w.put(side, pod)
+				w.create(side, pod)
 			} else if count++; isReady(have.(*corev1.Pod)) {
 				ready++
 			}
@@ -98,12 +99,12 @@ func (w *world) syncWorkloads(side Side) {
 		w.delete(side, pod)
 		set, pvc := Get[appsv1.StatefulSet](objects, shop, name.Name), objects.get(&corev1.PersistentVolumeClaim{}, shop, "data-"+pod.Name)
 		if set != nil && pvc != nil && set.Spec.PersistentVolumeClaimRetentionPolicy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType {
-			objects.Remove(pvc)
+			w.delete(side, pvc)
 		}
 	}
 }
 
-// newPod returns a pod of a workload, and creates its PVC. It returns nil if a quota forbids that.
+// newPod returns a pod of a workload, and creates its PVC. It returns nil if admission forbids that.
 func (w *world) newPod(side Side, o Object, n int32) *corev1.Pod {
 	t := TemplateOf(o).DeepCopy()
 	pod := &corev1.Pod{ObjectMeta: t.ObjectMeta, Spec: t.Spec}
@@ -113,39 +114,52 @@ func (w *world) newPod(side Side, o Object, n int32) *corev1.Pod {
 	if _, ok := o.(*appsv1.StatefulSet); ok {
 		owner.Kind, owner.Name, pod.Spec.Volumes = "StatefulSet", o.GetName(), template("", "data-"+pod.Name).Spec.Volumes
 		if pvc := (&corev1.PersistentVolumeClaim{ObjectMeta: named(shop, "data-"+pod.Name)}); w.objects(side).Find(pvc) == nil {
-			if side == Home || len(List[corev1.ResourceQuota](w.cloud, shop)) > 0 {
+			if !w.createEmptyPVC(side, pvc) {
 				return nil
 			}
-			pvc.Spec.VolumeName = "empty-" + pod.Name
-			w.put(Cloud, pvc)
-			w.provision(pvc)
 		}
 	}
 	pod.OwnerReferences = []metav1.OwnerReference{owner}
 	return pod
 }
 
-// reflect runs all pods of home as twins, and deletes the twins of deleted PVCs.
+// isSchedulable reports whether the node of a cluster takes a pod, and its PVCs exist.
+func (w *world) isSchedulable(side Side, pod *corev1.Pod) bool {
+	return !List[corev1.Node](w.objects(side), "")[0].Spec.Unschedulable && !slices.ContainsFunc(translate.Claims(&pod.Spec), func(name string) bool {
+		pvc := Get[corev1.PersistentVolumeClaim](w.objects(side), pod.Namespace, name)
+		return pvc == nil || pvc.DeletionTimestamp != nil
+	})
+}
+
+// reflect runs the pods of home as twins, unless they have a new disk at home, and deletes the twins of deleted PVCs.
 func (w *world) reflect() {
+	revoked := w.facts(shop).Cloud.Peering.Spec.Share.Revoked
 	for _, pod := range List[corev1.Pod](w.home, "") {
 		switch twin := Get[corev1.Pod](w.cloud, pod.Namespace+"-1234", pod.Name); {
 		case pod.DeletionTimestamp != nil && twin == nil:
 			w.home.Remove(pod)
+		case revoked:
 		case pod.DeletionTimestamp != nil:
 			w.delete(Cloud, twin)
+		case w.isEmpty(Home, pod):
+			edit(w, Home, pod, func(o *corev1.Pod) {
+				o.Status = corev1.PodStatus{Phase: corev1.PodRunning, Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}
+			})
+		case pod.Spec.NodeName == "" && !w.isSchedulable(Home, pod):
 		case twin == nil:
 			twin = &corev1.Pod{ObjectMeta: labelled(pod.Namespace+"-1234", pod.Name, pod.Labels["app"])}
 			for _, name := range translate.Claims(&pod.Spec) {
 				twin.Spec.Volumes = template("", "transfer-"+name).Spec.Volumes
 			}
-			w.put(Cloud, twin)
+			edit(w, Home, pod, func(o *corev1.Pod) { o.Spec.NodeName = "spillway-cloud" })
+			w.create(Cloud, twin)
 		case pod.Status.Phase != twin.Status.Phase:
 			edit(w, Home, pod, func(o *corev1.Pod) { o.Status = twin.Status })
 		}
 	}
 	for _, pv := range List[corev1.PersistentVolume](w.home, "") {
-		if w.home.get(&corev1.PersistentVolumeClaim{}, shop, pv.Spec.ClaimRef.Name) == nil &&
-			pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+		pvc := Get[corev1.PersistentVolumeClaim](w.home, shop, pv.Spec.ClaimRef.Name)
+		if !revoked && (pvc == nil || pvc.Spec.VolumeName != pv.Name) && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 			w.home.Remove(pv)
 			w.cloud.Remove(&corev1.PersistentVolumeClaim{ObjectMeta: named(tenant, pv.Annotations[v1alpha1.AnnotationTwinName])})
 		}
@@ -153,6 +167,13 @@ func (w *world) reflect() {
 }
 
 func (w *world) syncVolumes() {
+	for _, side := range []Side{Home, Cloud} {
+		for _, pvc := range List[corev1.PersistentVolumeClaim](w.objects(side), "") {
+			if pvc.DeletionTimestamp != nil {
+				w.delete(side, pvc)
+			}
+		}
+	}
 	for _, pvc := range List[corev1.PersistentVolumeClaim](w.cloud, "") {
 		phase := pvc.Status.Phase
 		if pv := Get[corev1.PersistentVolume](w.cloud, "", pvc.Spec.VolumeName); pv != nil && pv.Spec.ClaimRef.UID == pvc.UID {
@@ -167,8 +188,11 @@ func (w *world) syncVolumes() {
 	for _, pv := range List[corev1.PersistentVolume](w.cloud, "") {
 		ref := pv.Spec.ClaimRef
 		if pvc := Get[corev1.PersistentVolumeClaim](w.cloud, ref.Namespace, ref.Name); ref.UID != "" && (pvc == nil || pvc.UID != ref.UID) &&
-			pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && w.data[pv.Name] {
-			w.Fatalf("the data of %s is destroyed", pv.Name)
+			pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
+			if w.data[pv.Name] && !w.givenUp[pv.Name] {
+				w.Fatalf("the data of %s is destroyed", pv.Name)
+			}
+			w.cloud.Remove(pv)
 		}
 	}
 }
@@ -195,11 +219,11 @@ func (w *world) runPods() {
 					delete(w.mounts, volume)
 				}
 			}
-		case pod.Spec.NodeName == "" && bound:
+		case pod.Spec.NodeName == "" && bound && w.isSchedulable(Cloud, pod):
 			edit(w, Cloud, pod, func(o *corev1.Pod) { o.Spec.NodeName = "node" })
 		case pod.Spec.NodeName != "" && mountable && pod.Status.Phase == "":
 			if pv != nil {
-				if other := w.mounts[pv.Name]; other != "" || !w.data[pv.Name] && w.record(shop).Phase == Starting {
+				if other := w.mounts[pv.Name]; other != "" || !w.data[pv.Name] && !w.userDeploys && w.record(shop).Phase == Starting {
 					w.Fatalf("%s mounts %s, which is empty or mounted by %q", key, pv.Name, other)
 				}
 				w.mounts[pv.Name] = key

@@ -1,8 +1,8 @@
 package handover
 
 import (
+	"cmp"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -75,32 +75,55 @@ func (p *planner) originals(kinds ...Object) (out []Object) {
 	})
 }
 
-func (p *planner) manifestOf(o Object) Object {
-	if p.Manifests == nil {
-		return nil
+// argoTrackingID is the annotation by which Argo CD recognizes the objects of an application.
+const argoTrackingID = "argocd.argoproj.io/tracking-id"
+
+// dropTracking removes the annotations by which the cloud's Argo CD would take a copy for part of an application of the
+// same name, and prune it. Adoption does not need them.
+func dropTracking(annotations map[string]string) {
+	delete(annotations, argoTrackingID)
+	delete(annotations, "argocd.argoproj.io/installation-id")
+}
+
+func isManagedByArgoCD(o Object) bool {
+	return slices.ContainsFunc(o.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return strings.HasPrefix(e.Manager, "argocd-") })
+}
+
+// unmarkCopy makes a copy an ordinary object of the cloud.
+func unmarkCopy(o Object) {
+	delete(o.GetLabels(), v1alpha1.LabelHandover)
+	delete(o.GetAnnotations(), v1alpha1.AnnotationHandoverHold)
+	delete(o.GetAnnotations(), v1alpha1.AnnotationHandoverSource)
+	if !isManagedByArgoCD(o) {
+		dropTracking(o.GetAnnotations()) // version 0.4 copied them
 	}
-	return p.Manifests.Find(o)
+}
+
+// copiedMetadata returns the metadata of a copy, with the labels and annotations of base and then those of overlay.
+func (p *planner) copiedMetadata(base, overlay Object) metav1.ObjectMeta {
+	meta := named(base.GetNamespace(), base.GetName())
+	meta.Labels = map[string]string{}
+	meta.Annotations = map[string]string{}
+	for _, o := range []Object{base, overlay} {
+		maps.Copy(meta.Labels, o.GetLabels())
+		maps.Copy(meta.Annotations, o.GetAnnotations())
+	}
+
+	meta.Labels[v1alpha1.LabelHandover] = copied
+	delete(meta.Annotations, "deployment.kubernetes.io/revision")
+	dropTracking(meta.Annotations)
+	if home := p.Home.Find(base); home != nil {
+		meta.Annotations[v1alpha1.AnnotationHandoverSource] = p.sourceAnnotation(home)
+	}
+	return meta
 }
 
 // copyOf returns the native copy of an object. It keeps the labels and annotations by which Helm and kubectl adopt it.
 func (p *planner) copyOf(original Object) Object {
-	source, meta := original, named(original.GetNamespace(), original.GetName())
-	if m := p.manifestOf(original); m != nil {
-		source = m
-	}
-	meta.Labels, meta.Annotations = map[string]string{}, map[string]string{}
-	for _, o := range []Object{original, source} {
-		maps.Copy(meta.Labels, o.GetLabels())
-		maps.Copy(meta.Annotations, o.GetAnnotations())
-	}
-	meta.Labels[v1alpha1.LabelHandover] = copied
-	delete(meta.Annotations, "deployment.kubernetes.io/revision")
-	o := source.DeepCopyObject().(Object)
-	fields := reflect.ValueOf(o).Elem()
-	fields.FieldByName("ObjectMeta").Set(reflect.ValueOf(meta))
-	if status := fields.FieldByName("Status"); status.IsValid() {
-		status.SetZero()
-	}
+	manifest := p.manifestOf(original)
+	source := cmp.Or(manifest, original)
+	o := withMetadata(source, p.copiedMetadata(original, source))
+
 	switch o := o.(type) {
 	case *corev1.ServiceAccount:
 		o.Secrets = nil // tokens of home
@@ -109,7 +132,7 @@ func (p *planner) copyOf(original Object) Object {
 	case *appsv1.StatefulSet:
 		o.Spec.PersistentVolumeClaimRetentionPolicy = retainPVCs()
 		for i := range o.Spec.VolumeClaimTemplates {
-			if source == original {
+			if manifest == nil {
 				p.adaptClass(o, &o.Spec.VolumeClaimTemplates[i])
 			}
 		}
@@ -139,6 +162,7 @@ func (p *planner) adaptClass(set *appsv1.StatefulSet, template *corev1.Persisten
 // userKeys returns the labels or annotations that no controller has set for one cluster.
 func userKeys(m map[string]string) map[string]string {
 	m = maps.Clone(m)
+	dropTracking(m)
 	maps.DeleteFunc(m, func(key, _ string) bool {
 		return key == corev1.LabelMetadataName || slices.ContainsFunc([]string{v1alpha1.KeyPrefix, "pv.kubernetes.io/", "volume.kubernetes.io/",
 			"volume.beta.kubernetes.io/", "openshift.io/sa.scc."}, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
@@ -167,7 +191,7 @@ func (p *planner) createNamespace() *Step {
 	return nil
 }
 
-// copyAll copies the objects of some kinds. Those that exist in the cloud stay unchanged.
+// copyAll copies the objects of some kinds. Those that exist in the cloud stay unchanged, unless they can be refreshed.
 func (p *planner) copyAll(kinds ...Object) func() *Step {
 	return func() *Step {
 		return each(p.originals(kinds...), func(o Object) *Step {
@@ -182,38 +206,32 @@ func (p *planner) copyAll(kinds ...Object) func() *Step {
 					o.ImagePullSecrets, o.AutomountServiceAccountToken = want.ImagePullSecrets, want.AutomountServiceAccountToken
 				})
 			}
-			return nil
+			return p.refresh(have)
 		})
 	}
 }
 
-// isPristine reports whether a ServiceAccount is the default one, as Kubernetes creates it.
-func isPristine(o *corev1.ServiceAccount) bool {
-	return o.Name == "default" && len(o.Labels)+len(o.Annotations)+len(o.ImagePullSecrets) == 0 && o.AutomountServiceAccountToken == nil
+// isPristine reports whether an object is the default ServiceAccount, as Kubernetes creates it.
+func isPristine(object Object) bool {
+	o, ok := object.(*corev1.ServiceAccount)
+	return ok && o.Name == "default" && len(o.Labels)+len(o.Annotations)+len(o.ImagePullSecrets) == 0 && o.AutomountServiceAccountToken == nil
 }
 
 // copyWorkloads creates the native workloads, stopped.
 func (p *planner) copyWorkloads() *Step {
-	return each(p.record.Workloads, func(w Workload) *Step {
-		switch original, have := p.workload(Home, w), p.workload(Cloud, w); {
-		case isCopy(have):
-			return nil
-		case have != nil:
-			return stop("Delete it there. Apply the manifests to the cloud only after spillway handover finish.",
-				"%s in the cloud was not created by the handover", w)
-		case original == nil:
-			return stop("Create it again. Its disks are retained.", "%s was deleted at home", w)
-		default:
-			return create(Cloud, p.copyOf(original))
+	for _, w := range p.record.Workloads {
+		if p.workload(Cloud, w) == nil {
+			return create(Cloud, p.nativeOf(w))
 		}
-	})
+	}
+	return nil
 }
 
 // Copies returns the objects that a handover with this Record creates in the native namespace.
 func Copies(f Facts, r *Record) (out []Object) {
 	p := &planner{Facts: f, record: r}
 	for _, o := range p.originals(append(configKinds(), autoscalerKind(), &corev1.Service{})...) {
-		if have := p.Cloud.Find(o); have == nil || isLink(have) {
+		if have := p.Cloud.Find(o); have == nil || isMirror(have) {
 			out = append(out, p.copyOf(o))
 		}
 	}

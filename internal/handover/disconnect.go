@@ -28,13 +28,19 @@ func (p *planner) disconnect() *Step {
 			return remove(Cloud, s)
 		}
 		want := p.mirrorService(home)
-		return patch(Cloud, s, func(o *corev1.Service) { o.Labels, o.Annotations, o.Spec.Selector = want.Labels, want.Annotations, nil })
+		return patch(Cloud, s, func(o *corev1.Service) {
+			o.Labels = want.Labels
+			o.Annotations = want.Annotations
+			o.Spec.Selector = nil
+			makeSingleStack(o)
+			o.ManagedFields = slices.DeleteFunc(o.ManagedFields, isForeignSpecManager) // or it would count as adopted
+		})
 	}); s != nil {
 		return s
 	}
 	for _, s := range slices.Concat(unlink(Cloud, p.Cloud), unlink(Home, p.Home)) {
 		_, isExport := s.Object.(*mcs.ServiceExport)
-		leadsHome := s.Side == Home && isExport || s.Side == Cloud && isLink(s.Object) && !isExport
+		leadsHome := (s.Side == Home && isExport) || (s.Side == Cloud && !isExport)
 		if own(s.Object) && !(leadsHome && isLinked(s.Object)) {
 			return s
 		}
@@ -64,8 +70,14 @@ func (p *planner) endExchange(o *v1alpha1.Peering, last bool) {
 func unlink(side Side, c Cluster) (steps []*Step) {
 	for _, o := range c.list(metav1.NamespaceAll, &mcs.ServiceExport{}, &corev1.Service{}) {
 		service, _ := o.(*corev1.Service)
+		linked := o.GetLabels()[v1alpha1.LabelHandoverLink] == c.Peering.Name
 		switch {
-		case o.GetLabels()[v1alpha1.LabelHandoverLink] == c.Peering.Name:
+		case linked && service != nil && !isMirror(service):
+			steps = append(steps, patch(side, service, func(o *corev1.Service) {
+				delete(o.Labels, v1alpha1.LabelHandoverLink)
+				delete(o.Annotations, v1alpha1.AnnotationJoin)
+			}))
+		case linked:
 			steps = append(steps, remove(side, o))
 		case service != nil && strings.HasPrefix(service.Annotations[v1alpha1.AnnotationHandoverJoin], c.Peering.Name+"="):
 			steps = append(steps, patch(side, service, unjoin))
@@ -75,10 +87,22 @@ func unlink(side Side, c Cluster) (steps []*Step) {
 }
 
 // Unlink returns the writes that remove what handovers have added to a cluster for a Peering that ends. The namespaces
-// stay, because users may have put objects into them.
+// stay, because users may have put objects into them. So do the fences of finished handovers.
 func Unlink(c Cluster) []*Step {
 	steps := unlink(Home, c)
+	for _, o := range c.list(metav1.NamespaceAll, fenceKinds()...) {
+		if o.GetLabels()[v1alpha1.LabelHandoverLink] == c.Peering.Name {
+			steps = append(steps, remove(Home, o))
+		}
+	}
+
 	for _, r := range Records(c.Objects, c.Peering.Name) {
+		if !r.Phase.isFinal() {
+			for _, o := range r.initialFence() {
+				steps = append(steps, remove(Home, c.Find(o)))
+			}
+		}
+
 		p := &planner{Facts: Facts{Namespace: r.Namespace, Home: c}}
 		steps = append(steps, p.markNamespace("")(), remove(Home, c.Find(r.configMap())))
 	}

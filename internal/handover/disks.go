@@ -7,13 +7,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// fence is the claimRef of a disk that no pod can mount. Without a UID, the volume counts as reserved, not as released.
-func fence() *corev1.ObjectReference {
+// parkingRef is the claimRef of a disk that no pod can mount. Without a UID, the volume counts as reserved, not as released.
+func parkingRef() *corev1.ObjectReference {
 	return &corev1.ObjectReference{APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: v1alpha1.SystemNamespace, Name: "handover-fence"}
 }
 
@@ -50,14 +48,14 @@ func isClaimedBy(pv *corev1.PersistentVolume, namespace, name string) bool {
 	return pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Namespace == namespace && pv.Spec.ClaimRef.Name == name
 }
 
-func isFenced(pv *corev1.PersistentVolume) bool {
-	return isClaimedBy(pv, fence().Namespace, fence().Name)
+func isParked(pv *corev1.PersistentVolume) bool {
+	return isClaimedBy(pv, parkingRef().Namespace, parkingRef().Name)
 }
 
-// owns reports whether the pods of one side can mount a disk.
+// owns reports whether new pods of one side can mount a disk.
 func (p *planner) owns(side Side, d Disk) bool {
 	pv, pvc := p.volume(d), p.pvc(side, d)
-	return pvc != nil && isClaimedBy(pv, pvc.Namespace, pvc.Name) && pv.Spec.ClaimRef.UID == pvc.UID
+	return pvc != nil && pvc.DeletionTimestamp == nil && isClaimedBy(pv, pvc.Namespace, pvc.Name) && pv.Spec.ClaimRef.UID == pvc.UID
 }
 
 func (p *planner) setReclaimPolicy(d Disk, policy corev1.PersistentVolumeReclaimPolicy) *Step {
@@ -78,29 +76,49 @@ func (p *planner) setRetention(side Side, w Workload, policy *appsv1.StatefulSet
 	return patch(side, set, func(o *appsv1.StatefulSet) { o.Spec.PersistentVolumeClaimRetentionPolicy = policy })
 }
 
-// reserveDisks makes sure that no deletion destroys data, and that no native pod starts on an empty disk.
-func (p *planner) reserveDisks() *Step {
+// deletesPVCs reports whether o is a StatefulSet that deletes PVCs when it is scaled down or deleted.
+func deletesPVCs(o Object) bool {
+	set, ok := o.(*appsv1.StatefulSet)
+	if !ok {
+		return false
+	}
+	policy := set.Spec.PersistentVolumeClaimRetentionPolicy
+	return policy != nil && *policy != *retainPVCs()
+}
+
+// removeWithoutPVCs is remove, but first keeps a StatefulSet from taking its PVCs along.
+func (p *planner) removeWithoutPVCs(side Side, o Object) *Step {
+	if deletesPVCs(o) {
+		return patch(side, o, func(o Object) { p.hold(side, o, 0) })
+	}
+	return remove(side, o)
+}
+
+// retainDisks makes sure that no deletion destroys data.
+func (p *planner) retainDisks() *Step {
 	return first(
 		func() *Step {
 			return each(p.record.Disks, func(d Disk) *Step { return p.setReclaimPolicy(d, corev1.PersistentVolumeReclaimRetain) })
 		},
 		func() *Step {
 			return each(p.record.Workloads, func(w Workload) *Step { return p.setRetention(Home, w, retainPVCs()) })
-		},
-		func() *Step { return each(p.record.Disks, p.reserve) })
+		})
 }
 
+// reserveDisks creates the native PVCs, so that no native pod starts on an empty disk.
+func (p *planner) reserveDisks() *Step { return each(p.record.Disks, p.reserve) }
+
 func (p *planner) reserve(d Disk) *Step {
-	switch pvc := p.pvc(Cloud, d); {
-	case p.volume(d) == nil:
-		return stop("Restore the object: the disk itself is retained.", "the PersistentVolume %s of PVC %s was deleted in the cloud", d.Volume, d.PVC)
-	case pvc == nil:
+	pvc := p.pvc(Cloud, d)
+	if pvc == nil {
 		return create(Cloud, p.nativePVC(d))
-	case pvc.Spec.VolumeName != d.Volume:
-		return stop("Delete it, with the workloads that were applied to the cloud.",
-			"the PVC %s in the cloud was not created by the handover, and would not have the data", d.PVC)
 	}
-	return nil
+	if pvc.DeletionTimestamp != nil {
+		s := wait("the deleted PVC %s in the cloud to go away, so that it can be created again", d.PVC)
+		s.Remedy = "Restart the pods that mount it. Its disk is retained."
+		return s
+	}
+	return p.checkNativePVC(d)
 }
 
 // nativePVC returns a PVC that stays Pending until it is given the disk.
@@ -129,17 +147,25 @@ func (p *planner) quota() *corev1.ResourceQuota {
 	return q
 }
 
-// limitPVCs forbids other PVCs while a StatefulSet is split. Manifests that are applied too early would raise its replicas
-// above ordinals.start, and so start new ordinals on empty disks.
+// limitPVCs forbids other PVCs while a StatefulSet is split. Manifests that are applied in the cloud meanwhile would raise
+// its replicas above ordinals.start, and so start new ordinals on empty disks.
 func (p *planner) limitPVCs() *Step {
-	q := p.quota()
-	if p.Cloud.Find(q) != nil || !slices.ContainsFunc(p.record.Workloads, func(w Workload) bool {
+	willSplit := func(w Workload) bool {
 		native := p.workload(Cloud, w)
-		return w.Kind == v1alpha1.WorkloadStatefulSet && w.Replicas > 1 && (native == nil || p.isHeld(native))
-	}) || len(p.record.Disks) == 0 || slices.ContainsFunc(p.record.Workloads, p.hasEphemeralVolume) {
+		if w.Kind != v1alpha1.WorkloadStatefulSet || w.Replicas < 2 {
+			return false
+		}
+		if p.to == Home {
+			return (isCopy(native) && native.GetDeletionTimestamp() == nil) || replicasOf(native) > 0
+		}
+		return native == nil || p.isHeld(native)
+	}
+
+	needed := len(p.record.Disks) > 0 && slices.ContainsFunc(p.record.Workloads, willSplit)
+	if !needed || slices.ContainsFunc(p.record.Workloads, p.hasEphemeralVolume) {
 		return nil
 	}
-	return create(Cloud, q)
+	return p.createMissing(Cloud, []Object{p.quota()})
 }
 
 func (p *planner) hasEphemeralVolume(w Workload) bool {
@@ -176,39 +202,59 @@ func (p *planner) moveDisk(d Disk) *Step {
 			return s
 		}
 		return p.down(wait("PVC %s/%s to be bound", toNamespace, toName))
-	case pv == nil || target == nil && p.to == Home:
-		return stop("Restore it, or finish the handover.", "the PersistentVolume %s or its PVC %s/%s was deleted in the cloud", d.Volume, toNamespace, toName)
-	case target == nil || target.Spec.VolumeName != d.Volume:
+	case pv == nil:
+		return p.volumeDeleted(d)
+	case p.to == Home && !p.canReturn(d):
+		return p.checkWayBack()
+	case target == nil || target.DeletionTimestamp != nil || target.Spec.VolumeName != d.Volume:
 		return p.reserve(d)
 	case pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain:
 		return p.setReclaimPolicy(d, corev1.PersistentVolumeReclaimRetain)
-	case !isFenced(pv) && !isClaimedBy(pv, namespace, name) && !isClaimedBy(pv, toNamespace, toName):
+	case !isParked(pv) && !isClaimedBy(pv, namespace, name) && !isClaimedBy(pv, toNamespace, toName):
 		return stop("Find out who has changed its claimRef, and restore it.", "the PersistentVolume %s no longer belongs to PVC %s", d.Volume, d.PVC)
 	}
-	// A kubelet mounts a volume only if its claimRef names the pod's PVC. So after the fence, only pods that were bound to
-	// a node before it can have the disk, and Facts has all of those.
-	for _, pod := range List[corev1.Pod](p.Cloud.Objects, namespace) {
-		if pod.Spec.NodeName != "" && !podstatus.IsTerminal(pod) && slices.Contains(translate.Claims(&pod.Spec), name) {
-			return wait("pod %s/%s on node %s to release PVC %s", namespace, pod.Name, pod.Spec.NodeName, name)
-		}
+	// A kubelet mounts a volume only if its claimRef names the pod's PVC. So once the disk is parked, only pods that were
+	// bound to a node before can have it, and Facts has all of those.
+	if s := p.awaitUnmount(p.from, d); s != nil {
+		return s
 	}
-	if !isFenced(pv) {
-		return patch(Cloud, pv, func(o *corev1.PersistentVolume) { o.Spec.ClaimRef = fence() })
+	if !isParked(pv) {
+		return patch(Cloud, pv, func(o *corev1.PersistentVolume) { o.Spec.ClaimRef = parkingRef() })
 	}
 	return bind(pv, target)
 }
 
+// awaitUnmount waits until no pod of one side that is bound to a node refers to a disk.
+func (p *planner) awaitUnmount(side Side, d Disk) *Step {
+	namespace, name := p.pvcName(side, d)
+	for _, pod := range podsMounting(p.Cloud.Objects, namespace, name) {
+		if pod.Spec.NodeName != "" {
+			return wait("pod %s/%s on node %s to release PVC %s", namespace, pod.Name, pod.Spec.NodeName, name)
+		}
+	}
+	return nil
+}
+
 func bind(pv *corev1.PersistentVolume, pvc *corev1.PersistentVolumeClaim) *Step {
 	return patch(Cloud, pv, func(o *corev1.PersistentVolume) {
-		o.Spec.ClaimRef = fence()
+		o.Spec.ClaimRef = parkingRef()
 		o.Spec.ClaimRef.Namespace, o.Spec.ClaimRef.Name, o.Spec.ClaimRef.UID = pvc.Namespace, pvc.Name, pvc.UID
 	})
 }
 
-// unfence returns a fenced disk to its twin PVC. A handover that starts only fences disks that no native pod has had.
-func (p *planner) unfence(d Disk) *Step {
-	if pv, twin := p.volume(d), p.pvc(Home, d); isFenced(pv) && twin != nil {
-		return bind(pv, twin)
+// unparkIfScaledUp returns the parked disks of a workload to their twin PVCs if another client has scaled it. The
+// handover stops then, and the pods that were started at home need their disks.
+func (p *planner) unparkIfScaledUp(w Workload) *Step {
+	if p.checkHold(w) == nil {
+		return nil
+	}
+
+	for _, d := range p.record.Disks {
+		mayReturn := p.canReturn(d) && p.awaitUnmount(Cloud, d) == nil
+		isStranded := d.User == "" || slices.Contains(p.disksOf(w), d)
+		if pv := p.volume(d); isParked(pv) && mayReturn && isStranded {
+			return bind(pv, p.pvc(Home, d))
+		}
 	}
 	return nil
 }

@@ -12,31 +12,66 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// checkNative stops finish unless the cloud has all workloads and disks.
+// checkNative stops finish unless the cloud alone runs all workloads on their disks.
 func (p *planner) checkNative() *Step {
-	const remedy = "Run spillway handover rollback, and start again."
 	for _, w := range p.record.Workloads {
 		if p.workload(Cloud, w) == nil {
-			return stop(remedy, "%s was deleted in the cloud", w)
+			return redirect(Start, "%s was deleted in the cloud", w)
 		}
 		if !p.isStopped(p.workload(Home, w)) {
-			return stop("Pause what has replaced it. "+remedy, "%s runs at home again", w)
+			return redirect(Start, "%s was created at home again", w)
 		}
 	}
+
 	for _, d := range p.record.Disks {
 		if !p.owns(Cloud, d) {
-			return stop(remedy, "the PVC %s in the cloud no longer has the PersistentVolume %s", d.PVC, d.Volume)
+			return redirect(Start, "the PVC %s in the cloud no longer has the PersistentVolume %s", d.PVC, d.Volume)
 		}
 	}
 	return nil
 }
 
+// checkJoined stops finish if a Service was created again on either side, and so lacks the other side's endpoints.
+func (p *planner) checkJoined() *Step {
+	for _, s := range p.services() {
+		if p.Cloud.Find(s) != nil && p.joinService(s) != nil {
+			return redirect(Start, "service/%s no longer connects both clusters", s.Name)
+		}
+	}
+	return nil
+}
+
+func (p *planner) checkNativeMounts() *Step {
+	return each(p.record.Workloads, func(w Workload) *Step { return p.checkMounts(w, p.workload(Cloud, w), nil) })
+}
+
+func (p *planner) checkReady() *Step {
+	s := each(p.record.Workloads, p.awaitReady)
+	if s == nil {
+		return nil
+	}
+	return p.unlessSkipped(Readiness, stop("Repair the pods, or wait for their rollout.", "finish requires %s", s.Message))
+}
+
+// restoreDisk gives a disk a new native PVC if its own was deleted after the point of no return. Otherwise, the next
+// deployment would get an empty one.
+func (p *planner) restoreDisk(d Disk) *Step {
+	pv := p.volume(d)
+	if pv == nil || pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain {
+		return nil
+	}
+	return p.moveDisk(d)
+}
+
 func (p *planner) finish() *Step {
 	return first(
-		stage("the copies belong to their users", p.adoptCopies),
+		stage(stageFence, p.fenceWorkloads),
+		stage("the copies belong to their users", p.adoptCopies, p.untrackNamespace),
 		stage("the workloads are deleted at home", p.keepServicesOpen, p.deleteWorkloads, p.deleteExports),
 		stage("the PVCs are deleted at home", func() *Step { return each(p.record.Disks, p.deletePVC) }),
-		p.deleteMigrations, p.restorePolicies(Cloud), p.markNamespace(""), p.setPhase(Finished))
+		p.deleteMigrations,
+		func() *Step { return each(p.record.Disks, p.restoreDisk) },
+		p.restorePolicies(Cloud), p.liftFence(Cloud), p.markNamespace(""), p.setPhase(Finished))
 }
 
 // adoptCopies gives the fields of the copies to their managers at home, so that server-side apply has no conflicts.
@@ -58,11 +93,19 @@ func (p *planner) adoptCopies() *Step {
 			entries = []metav1.ManagedFieldsEntry{{}} // an empty list would leave them unchanged
 		}
 		return patch(Cloud, o, func(o Object) {
-			delete(o.GetLabels(), v1alpha1.LabelHandover)
-			delete(o.GetAnnotations(), v1alpha1.AnnotationHandoverHold)
+			unmarkCopy(o)
 			o.SetManagedFields(entries)
 		})
 	})
+}
+
+// untrackNamespace removes Argo CD's annotation from a namespace that version 0.4 has created with it.
+func (p *planner) untrackNamespace() *Step {
+	ns := Get[corev1.Namespace](p.Cloud.Objects, "", p.Namespace)
+	if ns == nil || isManagedByArgoCD(ns) {
+		return nil
+	}
+	return patch(Cloud, ns, func(o *corev1.Namespace) { dropTracking(o.Annotations) })
 }
 
 // keepServicesOpen labels the namespace, so that twins of other namespaces keep its Services when its Migrations are gone.
@@ -95,7 +138,12 @@ func (p *planner) deleteWorkloads() *Step {
 				return remove(Home, a)
 			}
 		}
-		return remove(Home, p.workload(Home, w))
+
+		home := p.workload(Home, w)
+		if !p.isHeld(home) && len(p.pods(Home, w)) == 0 {
+			return nil // a tool has created it behind the fence, and would do so again
+		}
+		return p.removeWithoutPVCs(Home, home)
 	})
 }
 

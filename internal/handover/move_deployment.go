@@ -29,7 +29,13 @@ func (p *planner) moveDeployment(w Workload) *Step {
 		return patch(p.to, target, func(o Object) { release(o, replicas) })
 	}
 	if w.StopsFirst != "" {
-		return first(stopSource, awaitStop, p.moveDisks(w.String()), startTarget, p.awaitNative(w))
+		awaitReplacement := func() *Step {
+			if p.isStopped(source) {
+				return nil
+			}
+			return p.awaitReplacement(w)
+		}
+		return first(awaitReplacement, stopSource, awaitStop, p.moveDisks(w.String()), startTarget, p.awaitNative(w))
 	}
 	return first(startTarget, func() *Step {
 		if p.isStopped(source) || p.to == Home && !slices.ContainsFunc(p.pods(Cloud, w), isReady) {

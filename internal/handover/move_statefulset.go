@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -53,7 +54,7 @@ func (p *planner) moveOrdinal(w Workload, n int32) *Step {
 	source, target, name := p.workload(p.from, w), p.workload(p.to, w), podName(w, n)
 	pod := Get[corev1.Pod](p.cluster(p.from).Objects, p.Namespace, name)
 	if start, end := ordinalsOf(source); start <= n && n < end {
-		if s := p.awaitOthers(w, pod); s != nil {
+		if s := p.awaitSafeStop(w, n, pod); s != nil {
 			return s
 		}
 		if p.from == Home {
@@ -84,25 +85,36 @@ func (p *planner) moveOrdinal(w Workload, n int32) *Step {
 	return patch(p.to, target, func(o Object) { p.holdOrdinals(p.to, o, start, end) })
 }
 
-// awaitOthers waits until a pod can stop without being the second one that is down.
-func (p *planner) awaitOthers(w Workload, pod *corev1.Pod) *Step {
-	if p.to == Home && !isReady(pod) {
-		return nil // the others may need it to become Ready
+// awaitSafeStop waits until the pod with ordinal n can be replaced, and would not be the second one that is down.
+func (p *planner) awaitSafeStop(w Workload, n int32, pod *corev1.Pod) *Step {
+	if !isRunning(pod) {
+		return nil
 	}
+	if p.to == Home && !isReady(pod) {
+		return p.awaitReplacement(w) // the others may need this pod to become Ready
+	}
+
 	return first(
-		func() *Step { return p.down(p.awaitOrdinals(p.to, w)) },
-		func() *Step { return p.awaitEndpoints(p.pods(p.to, w)) },
 		func() *Step {
 			if p.to == Home {
-				return nil // a rollback is the remedy for pods that fail in the cloud
+				// The other native pods need not be Ready: a rollback is the remedy for pods that fail in the cloud.
+				return p.awaitRange(Home, w, w.FirstOrdinal, n)
 			}
-			return p.awaitOrdinals(Home, w)
-		})
+			return cmp.Or(p.down(p.awaitRange(Cloud, w, n+1, w.FirstOrdinal+w.Replicas)), p.awaitOrdinals(Home, w))
+		},
+		func() *Step { return p.awaitEndpoints(p.pods(p.to, w)) },
+		func() *Step { return p.awaitReplacement(w) })
 }
 
 // awaitOrdinals waits until all pods of a StatefulSet are Ready in one cluster.
 func (p *planner) awaitOrdinals(side Side, w Workload) *Step {
-	for n, end := ordinalsOf(p.workload(side, w)); n < end; n++ {
+	start, end := ordinalsOf(p.workload(side, w))
+	return p.awaitRange(side, w, start, end)
+}
+
+// awaitRange waits until the pods of a half-open range of ordinals are Ready in one cluster.
+func (p *planner) awaitRange(side Side, w Workload, start, end int32) *Step {
+	for n := start; n < end; n++ {
 		if pod := Get[corev1.Pod](p.cluster(side).Objects, p.Namespace, podName(w, n)); !isReady(pod) {
 			return wait("pod %s to be Ready %s%s", podName(w, n), locative(side), whyNotReady(pod))
 		}

@@ -4,20 +4,26 @@
 //
 // The steps keep these invariants:
 //   - A Service leads to the ready pods of both clusters, from either one.
-//   - The claimRef of a PersistentVolume alone decides who mounts a disk. It passes through a fence, at which no pod may
-//     use the disk.
+//   - The claimRef of a PersistentVolume alone decides who mounts a disk. Between two owners the disk is parked, so
+//     that no pod can mount it.
 //   - Disks are retained, and native PVCs name them, before any workload is copied.
 //   - An ordinal, a Deployment that stops first, and a scheduled time of a CronJob run in at most one cluster.
+//   - A running pod is stopped only if its replacement can start, and mounts the same disks.
+//   - Admission policies, the fences, keep other tools from starting the application on empty PVCs.
+//   - Until finish, start and rollback can each follow the other. A refusal names a command only with what it needs.
 package handover
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -48,6 +54,12 @@ type Facts struct {
 	Hidden func(service, namespace string) bool
 	// Manifests replace the objects of the same name at home. May be nil.
 	Manifests *Objects
+	// CheckHomeNode returns why a new pod of the namespace cannot run on a node of home. Only Plan needs it.
+	CheckHomeNode func(*corev1.Pod, *corev1.Node) fit.Obstacle
+	// ControllerDown says why no controller is running at home. It is empty if one is.
+	ControllerDown string
+	// Skip are the checks that the user overrides.
+	Skip []Precondition
 }
 
 // Goal is what a command wants.
@@ -84,79 +96,113 @@ type Step struct {
 	Message, Remedy string
 	// Down is true if a pod was stopped, and Wait is for its native replacement. A timeout calls for a rollback.
 	Down bool
+
+	next Goal // the command that resolves a Stop, if it is another one
 }
 
 // planner is the state of one call of Plan or Check. Its methods return nil if they have nothing to do.
 type planner struct {
 	Facts
-	record   *Record
-	from, to Side
+	record    *Record
+	from, to  Side
+	abandoned bool // see isAbandoned
+}
+
+func newPlanner(f Facts, r *Record, goal Goal) *planner {
+	if goal != Rollback {
+		return &planner{Facts: f, record: r, from: Home, to: Cloud}
+	}
+
+	p := &planner{Facts: f, record: r, from: Cloud, to: Home}
+	if p.isAbandoned() {
+		p.abandoned = true
+		p.record = p.remainingAtHome()
+	}
+	return p
 }
 
 // Plan returns the next step towards a goal. r is the Record at home or, if there is none, that of Check or nil.
 func Plan(f Facts, r *Record, goal Goal) Step {
-	p := &planner{Facts: f, record: r, from: Home, to: Cloud}
-	if goal == Rollback {
-		p.from, p.to = Cloud, Home
+	if r == nil && goal == Rollback {
+		return Step{Action: Done}
 	}
-	if s := p.plan(goal); s != nil {
-		return *s
+	if r == nil {
+		return *stop("A handover begins with spillway handover start.", "namespace %s is not being handed over", f.Namespace)
 	}
-	return Step{Action: Done}
+
+	s := newPlanner(f, r, goal).plan(goal)
+	if s == nil {
+		return Step{Action: Done}
+	}
+	if s.next != "" {
+		s.Remedy = joinSentences(adviceFor(f, r, s.next), s.Remedy)
+	}
+	return *s
 }
 
 func (p *planner) plan(goal Goal) *Step {
-	if p.record == nil {
-		if goal == Rollback {
-			return nil
-		}
-		return stop("Run spillway handover start first.", "namespace %s is not being handed over", p.Namespace)
-	}
-	switch phase := p.record.Phase; {
-	case goal == Start && phase == Starting:
+	// A command that resumes its own phase first protects the disks, and completes the move of a pod that is down.
+	phase := p.record.Phase
+	if goal == Start && phase == Starting {
 		return p.start()
-	case goal == Start && phase == Started:
-		return first(p.checkHolds, stage(stageConnect, p.connect))
-	case goal == Rollback && (phase == Starting || phase == Started):
-		return first(p.checkWayBack, p.setPhase(RollingBack))
-	case goal == Rollback && phase == RollingBack:
-		return p.rollBack()
-	case goal == Finish && phase == Started:
-		return first(p.checkHolds, p.checkNative, p.setPhase(Finishing))
-	case goal == Finish && phase == Finishing:
-		return p.finish()
-	case goal == Finish && phase == Finished:
-		return nil
-	case phase == Finished:
-		return stop("The cloud's API server manages it now.", "the handover of namespace %s is finished, which cannot be undone", p.Namespace)
 	}
-	next := map[Phase]Goal{Starting: Start, RollingBack: Rollback, Finishing: Finish}[p.record.Phase]
-	return stop(fmt.Sprintf("Complete that first, with spillway handover %s.", next),
-		"the handover of namespace %s is in the phase %s", p.Namespace, p.record.Phase)
+	if goal == Rollback && phase == RollingBack {
+		return p.rollBack()
+	}
+
+	if s := p.refusal(goal); s != nil {
+		return s
+	}
+
+	switch {
+	case goal == Rollback:
+		return p.setPhase(RollingBack)()
+	case goal == Start && (phase == RollingBack || p.checkNative() != nil):
+		return p.setPhase(Starting)()
+	case goal == Start:
+		return first(p.fencePVCs, stage(stageConnect, p.connect), stage(stageCopy, p.copyAll(configKinds()...), p.copyAll(autoscalerKind())))
+	case phase == Started:
+		return p.setPhase(Finishing)()
+	case phase == Finishing:
+		return p.finish()
+	}
+	return stage(stageFence, p.fenceWorkloads)() // version 0.4 finished without a fence
 }
 
-const stageConnect = "Services are connected"
+const (
+	stageConnect = "Services are connected"
+	stageCopy    = "the configuration is copied"
+	stageFence   = "the workloads cannot start at home again"
+)
 
 func (p *planner) start() *Step {
 	return first(
-		p.createRecord, p.markNamespace(p.record.Peering), p.completeStopped, p.checkHolds,
+		p.createRecord, p.fencePVCs, p.retainDisks, p.markNamespace(p.record.Peering), p.completeStopped,
+		func() *Step { return each(p.record.Workloads, p.unparkIfScaledUp) },
+		func() *Step { return p.refusal(Start) },
 		stage("the namespace and its PVCs exist", p.createNamespace, p.reserveDisks, p.limitPVCs),
 		stage(stageConnect, p.connect, p.awaitImports),
-		stage("the configuration is copied", p.copyAll(configKinds()...), p.copyWorkloads),
+		stage(stageCopy, p.copyAll(configKinds()...), p.copyWorkloads),
 		p.moveWorkloads,
 		stage("unused disks have moved", p.moveDisks("")),
+		func() *Step { return each(p.record.Workloads, p.awaitReady) },
 		p.copyAll(autoscalerKind()), p.unlimitPVCs, p.setPhase(Started))
 }
 
 func (p *planner) rollBack() *Step {
 	return first(
-		p.completeStopped, p.moveWorkloads,
+		p.completeStopped, p.checkWayBack, p.limitPVCs, p.moveWorkloads,
 		stage("unused disks have moved", p.moveDisks("")),
-		stage("the pods are Ready at home", func() *Step { return each(p.record.Workloads, p.awaitReady) }),
-		p.checkWayBack, // a PVC may have been created meanwhile
+		stage("the pods are Ready at home", p.awaitReadyAtHome),
 		stage("the copies are removed", p.deleteCopies, p.restorePolicies(Home)),
 		stage("Services are disconnected", p.disconnect),
+		p.liftFence(Cloud), p.liftFence(Home),
 		p.markNamespace(""), func() *Step { return remove(Home, p.Home.Find(p.record.configMap())) })
+}
+
+// storedRecord returns the ConfigMap of the Record, or nil.
+func (p *planner) storedRecord() *corev1.ConfigMap {
+	return Get[corev1.ConfigMap](p.Home.Objects, v1alpha1.SystemNamespace, RecordName(p.Namespace))
 }
 
 func (p *planner) createRecord() *Step {
@@ -168,10 +214,14 @@ func (p *planner) createRecord() *Step {
 
 func (p *planner) setPhase(phase Phase) func() *Step {
 	return func() *Step {
-		r := *p.record
+		r, err := decodeRecord(p.storedRecord()) // p.record may be a subset
+		if err != nil {
+			return stop("Restore it.", "%s", err)
+		}
+
 		r.Phase = phase
 		want := r.configMap()
-		return patch(Home, Get[corev1.ConfigMap](p.Home.Objects, want.Namespace, want.Name), func(o *corev1.ConfigMap) { o.Data = want.Data })
+		return patch(Home, p.storedRecord(), func(o *corev1.ConfigMap) { o.Data = want.Data })
 	}
 }
 
@@ -248,6 +298,11 @@ func wait(format string, args ...any) *Step {
 
 func stop(remedy, format string, args ...any) *Step {
 	return &Step{Action: Stop, Message: fmt.Sprintf(format, args...), Remedy: remedy}
+}
+
+// joinSentences joins those that are not empty.
+func joinSentences(sentences ...string) string {
+	return strings.Join(slices.DeleteFunc(sentences, func(s string) bool { return s == "" }), " ")
 }
 
 // set sets a label or an annotation, or removes it if value is empty.

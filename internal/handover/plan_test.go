@@ -113,7 +113,6 @@ func TestStart_StoppedAndRolledBack(t *testing.T) {
 func TestRollback_StoppedAndResumed(t *testing.T) {
 	afterEveryWrite(t, Rollback, func(w *world, before []string) {
 		if w.record(shop) != nil {
-			w.expectStop(Start, "RollingBack")
 			w.expectStop(Finish, "RollingBack")
 		}
 		w.expectRollback(before)
@@ -148,7 +147,7 @@ func TestHomeIsScaledUp(t *testing.T) {
 		}
 		native := func() (disks int) {
 			for _, pv := range List[corev1.PersistentVolume](w.cloud, "") {
-				if strings.Contains(pv.Name, "db") && (pv.Spec.ClaimRef.Namespace == shop || isFenced(pv)) {
+				if strings.Contains(pv.Name, "db") && (pv.Spec.ClaimRef.Namespace == shop || isParked(pv)) {
 					disks++
 				}
 			}
@@ -158,8 +157,8 @@ func TestHomeIsScaledUp(t *testing.T) {
 		w.scale(Home, db(), 2)
 		w.settle()
 		w.expectStop(Start, `the field manager "gitops" has changed spec.replicas of statefulset/db at home`)
-		if native() > had || slices.ContainsFunc(List[corev1.PersistentVolume](w.cloud, ""), isFenced) {
-			w.Error("a disk has moved on, or stays fenced")
+		if native() > had || slices.ContainsFunc(List[corev1.PersistentVolume](w.cloud, ""), isParked) {
+			w.Error("a disk has moved on, or stays parked")
 		}
 		if w.rand.IntN(2) == 0 {
 			w.expectRollback(before)
@@ -367,13 +366,11 @@ func TestDependenciesAndUnlink(t *testing.T) {
 	if label := Get[corev1.Namespace](w.home, "", shop).Labels[v1alpha1.LabelOffload]; label != v1alpha1.OffloadServices {
 		t.Errorf("home's namespace has the label %q", label)
 	}
-	for side, c := range map[Side]Cluster{Home: w.facts(shop).Home, Cloud: w.facts(shop).Cloud} {
-		for _, s := range Unlink(c) {
-			s.Side = side
-			w.apply(*s)
-		}
-	}
+	w.unpeer()
 	for _, line := range w.dump() {
+		if strings.Contains(line, v1alpha1.LabelHandoverFence) {
+			continue // see TestFence
+		}
 		if strings.Contains(line, "spillway.dev/handover") && !strings.Contains(line, "peering/") || strings.Contains(line, v1alpha1.JoinAlways) {
 			t.Errorf("left: %s", line)
 		}

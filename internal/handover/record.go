@@ -25,21 +25,27 @@ const (
 	Finished    Phase = "Finished"
 )
 
+// isFinal reports whether the handover has passed the point of no return.
+func (p Phase) isFinal() bool { return p == Finishing || p == Finished }
+
 const recordKey = "handover.json"
 
 // Record has the decisions of a handover, and the values that it overwrites. It is stored in a ConfigMap at home, outside
 // the namespace so that it survives the namespace's deletion. Progress is read from the objects.
 type Record struct {
-	// ID distinguishes the annotations of this handover from stale ones, which kubectl rollout undo can restore.
+	// ID is the Unix time at which the handover began. It distinguishes the annotations of this handover from stale
+	// ones, which kubectl rollout undo can restore.
 	ID        int64    `json:"id"`
 	Namespace string   `json:"namespace"`
 	Peering   string   `json:"peering"`
 	Phase     Phase    `json:"phase"`
 	Leave     []string `json:"leave,omitempty"` // KIND/NAME
 	// Manifests is true if the handover was started with manifests, which a resumed one needs too.
-	Manifests bool       `json:"manifests,omitempty"`
-	Workloads []Workload `json:"workloads,omitempty"` // in the order in which they move
-	Disks     []Disk     `json:"disks,omitempty"`
+	Manifests bool `json:"manifests,omitempty"`
+	// ReplaceSecrets are the Secrets that get the data of their manifests.
+	ReplaceSecrets []string   `json:"replaceSecrets,omitempty"`
+	Workloads      []Workload `json:"workloads,omitempty"` // in the order in which they move
+	Disks          []Disk     `json:"disks,omitempty"`
 }
 
 // Workload is a workload as it was before the handover.

@@ -1,7 +1,10 @@
 package handover
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,24 +16,76 @@ import (
 
 // checkWayBack stops a rollback that could not bring everything back.
 func (p *planner) checkWayBack() *Step {
-	const finish = "Complete the handover instead, with spillway handover start and finish."
-	for _, w := range p.record.Workloads {
-		if p.workload(Home, w) == nil {
-			return stop("Create it again. "+finish, "%s was deleted at home", w)
-		}
-	}
-	known := map[string]bool{}
 	for _, d := range p.record.Disks {
-		if known[d.PVC] = true; p.pvc(Home, d) == nil || p.Home.get(&corev1.PersistentVolumeClaim{}, p.Namespace, d.PVC) == nil {
-			return stop(finish, "the PVC %s was deleted at home; the PersistentVolume %s of the cloud has its data", d.PVC, d.Volume)
+		if p.volume(d) == nil {
+			return p.volumeDeleted(d)
+		}
+		if !p.canReturn(d) {
+			return redirect(Start, "the PVC %s was deleted at home, or its twin in the cloud, so the handover can only be completed; "+
+				"the PersistentVolume %s of the cloud has its data", d.PVC, d.Volume)
 		}
 	}
-	for _, pvc := range List[corev1.PersistentVolumeClaim](p.Cloud.Objects, p.Namespace) {
-		if !known[pvc.Name] && !isEphemeral(pvc) && pvc.Spec.VolumeName != "" && pvc.DeletionTimestamp == nil {
-			return stop("Scale its workload down, and delete it. "+finish, "the PVC %s was created in the cloud, so its data cannot return", pvc.Name)
+
+	for _, w := range p.record.Workloads {
+		home := p.workload(Home, w)
+		if home == nil {
+			return stop("Create it again.", "%s was deleted at home", w)
+		}
+		if s := cmp.Or(p.checkMounts(w, home, nil), p.checkNewPVCs(w)); s != nil {
+			return s
 		}
 	}
 	return nil
+}
+
+// canReturn reports whether the PVC at home and its twin can still take a disk back.
+func (p *planner) canReturn(d Disk) bool {
+	isIntact := func(pvc *corev1.PersistentVolumeClaim, volume string) bool {
+		return pvc != nil && pvc.DeletionTimestamp == nil && pvc.Spec.VolumeName == volume
+	}
+	return isIntact(Get[corev1.PersistentVolumeClaim](p.Home.Objects, p.Namespace, d.PVC), d.HomeVolume) && isIntact(p.pvc(Home, d), d.Volume)
+}
+
+// checkNewPVCs stops a rollback if a native workload has got another PVC, as it does when a StatefulSet is scaled up.
+func (p *planner) checkNewPVCs(w Workload) *Step {
+	native := p.workload(Cloud, w)
+	if native == nil || p.abandoned {
+		return nil
+	}
+
+	known := p.record.pvcNames()
+	for _, pvc := range List[corev1.PersistentVolumeClaim](p.Cloud.Objects, p.Namespace) {
+		hasData := pvc.Spec.VolumeName != "" && pvc.DeletionTimestamp == nil
+		if hasData && !slices.Contains(known, pvc.Name) && len(volumesFor(native, pvc.Name)) > 0 {
+			return stop(p.remedyForForeignPVC(pvc), "the PVC %s was created in the cloud, so its data cannot return", pvc.Name)
+		}
+	}
+	return nil
+}
+
+// isAbandoned reports whether a disk is gone while the cloud runs nothing, as when the application is uninstalled
+// before its disks are retained. The handover cannot be completed then, so a rollback accepts what is missing at home.
+func (p *planner) isAbandoned() bool {
+	lacksDisk := slices.ContainsFunc(p.record.Disks, func(d Disk) bool { return p.volume(d) == nil })
+	return lacksDisk && !slices.ContainsFunc(p.record.Workloads, func(w Workload) bool {
+		native := p.workload(Cloud, w)
+		return isCopy(native) && replicasOf(native) > 0
+	})
+}
+
+// remainingAtHome returns the Record without the workloads and disks that were deleted. Such a disk stays retained.
+func (p *planner) remainingAtHome() *Record {
+	r := *p.record
+	r.Disks = slices.DeleteFunc(slices.Clone(r.Disks), func(d Disk) bool { return p.volume(d) == nil || !p.canReturn(d) })
+	r.Workloads = slices.DeleteFunc(slices.Clone(r.Workloads), func(w Workload) bool { return p.workload(Home, w) == nil })
+	return &r
+}
+
+func (p *planner) awaitReadyAtHome() *Step {
+	if p.abandoned {
+		return nil // a pod without its PVC cannot start before the fence is lifted
+	}
+	return each(p.record.Workloads, p.awaitReady)
 }
 
 func isEphemeral(pvc *corev1.PersistentVolumeClaim) bool {
@@ -38,16 +93,17 @@ func isEphemeral(pvc *corev1.PersistentVolumeClaim) bool {
 	return owner != nil && owner.Kind == "Pod"
 }
 
-// deleteCopies deletes the copies other than Services, once nothing runs in the cloud. It keeps edited data.
+// deleteCopies deletes the copies other than Services, once nothing runs in the cloud. It keeps data that
+// home lacks.
 func (p *planner) deleteCopies() *Step {
 	return each(p.Cloud.list(p.Namespace, CopiedKinds()...), func(o Object) *Step {
 		switch _, isService := o.(*corev1.Service); {
 		case !isCopy(o) || isService:
 			return nil
-		case p.hasOtherData(o) && isEdited(o):
-			return patch(Cloud, o, func(o Object) { delete(o.GetLabels(), v1alpha1.LabelHandover) })
+		case p.hasOtherData(o) && (isEdited(o) || p.hasLostOriginal(o)):
+			return patch(Cloud, o, unmarkCopy)
 		}
-		return remove(Cloud, o)
+		return p.removeWithoutPVCs(Cloud, o)
 	})
 }
 
@@ -55,38 +111,47 @@ func isEdited(o Object) bool {
 	return slices.ContainsFunc(o.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Manager != FieldManager })
 }
 
-// hasOtherData reports whether a Secret or ConfigMap of the cloud differs from the one at home.
+// hasOtherData reports whether a Secret or ConfigMap of the cloud differs from the one at home, or home has none.
 func (p *planner) hasOtherData(o Object) bool {
-	data := func(o Object) []any {
-		switch o := o.(type) {
-		case *corev1.Secret:
-			return []any{o.Data}
-		case *corev1.ConfigMap:
-			return []any{o.Data, o.BinaryData}
-		}
-		return nil
+	switch o := o.(type) {
+	case *corev1.Secret:
+		home := Get[corev1.Secret](p.Home.Objects, o.Namespace, o.Name)
+		return home == nil || !maps.EqualFunc(o.Data, home.Data, bytes.Equal)
+	case *corev1.ConfigMap:
+		home := Get[corev1.ConfigMap](p.Home.Objects, o.Namespace, o.Name)
+		return home == nil || !maps.Equal(o.Data, home.Data) || !maps.EqualFunc(o.BinaryData, home.BinaryData, bytes.Equal)
 	}
-	return data(o) != nil && !equality.Semantic.DeepEqual(data(o), data(p.Home.Find(o)))
+	return false
 }
 
 // Differences lists in what the cloud's namespace differs from home's. A rollback and finish each give up one of them.
-func Differences(f Facts, r *Record) (out []string) {
+func Differences(f Facts, r *Record) []string {
 	p := &planner{Facts: f, record: r}
+	return slices.Concat(p.dataDifferences(), p.workloadDifferences())
+}
+
+func (p *planner) dataDifferences() (out []string) {
 	for _, o := range p.Cloud.list(p.Namespace, &corev1.Secret{}, &corev1.ConfigMap{}) {
 		switch {
 		case isGenerated(o) || !p.hasOtherData(o):
 		case p.Home.Find(o) == nil:
 			out = append(out, NameOf(o)+" exists only in the cloud")
+		case p.hasChangedAtHome(p.Home.Find(o), o):
+			out = append(out, NameOf(o)+" has changed at home")
 		default:
 			out = append(out, NameOf(o)+" has other data in the cloud")
 		}
 	}
 	for _, o := range p.originals(&corev1.Secret{}, &corev1.ConfigMap{}) {
-		if r.Phase == Started && p.Cloud.Find(o) == nil {
+		if p.record.Phase == Started && p.Cloud.Find(o) == nil {
 			out = append(out, NameOf(o)+" exists only at home")
 		}
 	}
-	for _, w := range r.Workloads {
+	return out
+}
+
+func (p *planner) workloadDifferences() (out []string) {
+	for _, w := range p.record.Workloads {
 		home, native := p.workload(Home, w), p.workload(Cloud, w)
 		if home == nil || native == nil {
 			continue
@@ -100,6 +165,11 @@ func Differences(f Facts, r *Record) (out []string) {
 		}
 		if !equality.Semantic.DeepEqual(TemplateOf(home).Spec.Containers, TemplateOf(native).Spec.Containers) {
 			out = append(out, w.String()+" has other containers in the cloud")
+		}
+		for _, d := range p.disksOf(w) {
+			if len(volumesFor(native, d.PVC)) == 0 {
+				out = append(out, fmt.Sprintf("%s does not mount the PVC %s in the cloud, so the disk lacks what it has written there", w, d.PVC))
+			}
 		}
 	}
 	return out

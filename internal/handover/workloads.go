@@ -23,16 +23,39 @@ func workloadKinds() []Object {
 	return []Object{&appsv1.StatefulSet{}, &appsv1.Deployment{}, &batchv1.CronJob{}}
 }
 
-// workload returns a workload of one cluster, or nil.
-func (p *planner) workload(side Side, w Workload) Object {
-	var kind Object = &batchv1.CronJob{}
+// kindOf returns an empty object of a workload's kind.
+func kindOf(w Workload) Object {
 	switch w.Kind {
 	case v1alpha1.WorkloadDeployment:
-		kind = &appsv1.Deployment{}
+		return &appsv1.Deployment{}
 	case v1alpha1.WorkloadStatefulSet:
-		kind = &appsv1.StatefulSet{}
+		return &appsv1.StatefulSet{}
 	}
-	return p.cluster(side).get(kind, p.Namespace, w.Name)
+	return &batchv1.CronJob{}
+}
+
+// workload returns a workload of one cluster, or nil.
+func (p *planner) workload(side Side, w Workload) Object {
+	return p.cluster(side).get(kindOf(w), p.Namespace, w.Name)
+}
+
+// originalOf returns what the native workload is copied from: the one at home, or else its manifest, or nil.
+func (p *planner) originalOf(w Workload) Object {
+	if home := p.workload(Home, w); home != nil || p.Manifests == nil {
+		return home
+	}
+	return p.Manifests.get(kindOf(w), p.Namespace, w.Name)
+}
+
+// nativeOf returns a workload as the cloud has it or will get it, or nil.
+func (p *planner) nativeOf(w Workload) Object {
+	if native := p.workload(Cloud, w); native != nil {
+		return native
+	}
+	if original := p.originalOf(w); original != nil {
+		return p.copyOf(original)
+	}
+	return nil
 }
 
 // TemplateOf returns the pod template of a workload, or nil for another object.
@@ -79,6 +102,10 @@ func release(o Object, replicas int32) {
 // hold sets the replicas of a workload, and records them in the same write, so that a later change can be detected.
 func (p *planner) hold(side Side, o Object, replicas int32) {
 	release(o, replicas)
+	if deletesPVCs(o) { // applying the manifests restores the policy that retainDisks has replaced
+		o.(*appsv1.StatefulSet).Spec.PersistentVolumeClaimRetentionPolicy = retainPVCs()
+	}
+
 	annotations := o.GetAnnotations()
 	set(&annotations, v1alpha1.AnnotationHandoverHold, fmt.Sprintf("%d/%d/%d", p.record.ID, replicas, p.cluster(side).Now.Unix()))
 	o.SetAnnotations(annotations)
@@ -125,15 +152,16 @@ func (p *planner) checkHold(w Workload) *Step {
 		if !held || replicasOf(o) == want {
 			return nil
 		}
-		if s := each(p.record.Disks, p.unfence); s != nil {
-			return s
-		}
+
 		value := fmt.Sprint(want)
 		if w.Kind == v1alpha1.WorkloadCronJob {
 			field, value = "suspend", "true"
 		}
-		return stop(fmt.Sprintf("Pause it, and set spec.%s back to %s. Or run spillway handover rollback.", field, value),
-			"%s has changed spec.%s of %s %s", managerOf(o, field), field, w, locative(side))
+		remedy := fmt.Sprintf("Pause it, and set spec.%s back to %s.", field, value)
+		if deletesPVCs(o) {
+			remedy = "First set spec.persistentVolumeClaimRetentionPolicy.whenScaled to Retain. " + remedy
+		}
+		return stop(remedy, "%s has changed spec.%s of %s %s", managerOf(o, field), field, w, locative(side))
 	})
 }
 
@@ -161,7 +189,10 @@ func (p *planner) completeStopped() *Step {
 		if !p.isHeld(target) || source != nil && !p.isHeld(source) || replicasOf(source)+replicasOf(target) >= w.Replicas {
 			return nil
 		}
-		if p.to == Cloud && p.checkHold(w) != nil {
+		if p.to == Cloud && (p.checkHold(w) != nil || p.checkCopy(w) != nil) {
+			return nil
+		}
+		if p.to == Home && p.checkMounts(w, target, nil) != nil {
 			return nil
 		}
 		return p.move(w)
@@ -171,13 +202,16 @@ func (p *planner) completeStopped() *Step {
 func (p *planner) moveWorkloads() *Step { return each(p.record.Workloads, p.move) }
 
 func (p *planner) move(w Workload) *Step {
-	return stage(w.String()+" runs "+locative(p.to), func() *Step {
-		switch {
-		case p.workload(p.to, w) == nil:
-			return stop("Create it again.", "%s was deleted %s", w, locative(p.to))
-		case w.Kind == v1alpha1.WorkloadCronJob:
+	name := w.String() + " runs in the cloud"
+	if p.to == Home {
+		name = w.String() + " is scaled up at home" // a rollback waits for the pods at its end
+	}
+
+	return stage(name, func() *Step {
+		switch w.Kind {
+		case v1alpha1.WorkloadCronJob:
 			return p.moveCronJob(w)
-		case w.Kind == v1alpha1.WorkloadDeployment:
+		case v1alpha1.WorkloadDeployment:
 			return p.moveDeployment(w)
 		}
 		return p.moveStatefulSet(w)

@@ -16,10 +16,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-const shop, tenant = "shop", "shop-1234"
+const (
+	shop    = "shop"
+	tenant  = "shop-1234"
+	billing = "billing"
+)
 
 // world is two simulated clusters, with the namespaces shop and billing as twins, and legacy at home.
 type world struct {
@@ -28,9 +33,16 @@ type world struct {
 	home, cloud *Objects
 	now         time.Time
 	version     int
-	manifests   *Objects
+
+	// The input of the commands.
+	manifests      *Objects
+	options        Options
+	skip           []Precondition
+	controllerDown string
+	beforeWrite    func() // called between a read and its write; may be nil
 
 	data     map[string]bool   // by PersistentVolume of the cloud: whether it has the application's data
+	givenUp  map[string]bool   // by PersistentVolume: whether the user has deleted its PVC while it was not retained
 	mounts   map[string]string // the pod, by PersistentVolume
 	runs     map[string]int    // by Job name
 	cronJobs map[Side]cachedCronJob
@@ -39,6 +51,8 @@ type world struct {
 	tunnelDown, nativeNeverReady, twinsNeverStop bool
 	// disturbed is true once a user has started pods that the handover had stopped, or removed some.
 	disturbed bool
+	// userDeploys is true if a user may deploy the application in the cloud, on empty disks, while there is no fence.
+	userDeploys bool
 }
 
 func labelled(namespace, name, app string) metav1.ObjectMeta {
@@ -66,7 +80,7 @@ func deployment(namespace, name string, replicas int32, pvcs ...string) *appsv1.
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{T: t, rand: rand.New(rand.NewPCG(seed, 0)), home: &Objects{}, cloud: &Objects{}, data: map[string]bool{}, mounts: map[string]string{},
 		runs: map[string]int{}, cronJobs: map[Side]cachedCronJob{}, statuses: map[types.UID][3]int32{},
-		now: time.Unix(1_800_000_000+int64(seed%60), 0)}
+		givenUp: map[string]bool{}, now: time.Unix(1_800_000_000+int64(seed%60), 0)}
 	tenants := &v1alpha1.Tenant{Namespaces: []v1alpha1.TenantNamespace{{Name: shop, RemoteName: tenant}, {Name: "billing", RemoteName: "billing-1234"}}}
 	tunnel := &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Aliases: []v1alpha1.Alias{{Range: "10.1.0.0/16", As: "100.64.0.0/16"}},
 		Remote: &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{{CIDR: "10.1.0.0/16", Kind: v1alpha1.RangePods}}}}
@@ -74,8 +88,11 @@ func newWorld(t *testing.T, seed uint64) *world {
 		Status: v1alpha1.PeeringStatus{Tenant: tenants, Tunnel: &v1alpha1.TunnelStatus{Local: &v1alpha1.ClusterNetwork{
 			SampleNodes: []string{"10.3.0.1"}, Ranges: []v1alpha1.NetworkRange{{CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods},
 				{CIDR: "10.3.0.0/24", Kind: v1alpha1.RangeNodes}, {CIDR: "10.0.0.9/32", Kind: v1alpha1.RangeNodes}}}}}})
+	ready := []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
+	w.put(Home, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}},
+		Status: corev1.NodeStatus{Conditions: ready}})
 	w.put(Cloud, &v1alpha1.Peering{ObjectMeta: named("", "home"), Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{}}, Status: v1alpha1.PeeringStatus{Tenant: tenants}},
-		&corev1.Node{ObjectMeta: named("", "node"), Status: corev1.NodeStatus{Allocatable: corev1.ResourceList{
+		&corev1.Node{ObjectMeta: named("", "node"), Status: corev1.NodeStatus{Conditions: ready, Allocatable: corev1.ResourceList{
 			corev1.ResourcePods: resource.MustParse("110"), corev1.ResourceCPU: resource.MustParse("4")}}})
 	const deletePVC = appsv1.DeletePersistentVolumeClaimRetentionPolicyType
 	w.put(Home,
@@ -112,6 +129,20 @@ func (w *world) addDisk(name string) {
 	w.data[twin.Spec.VolumeName] = true
 }
 
+// createEmptyPVC creates a PVC with a new disk, unless admission refuses it.
+func (w *world) createEmptyPVC(side Side, pvc *corev1.PersistentVolumeClaim) bool {
+	hasQuota := Get[corev1.ResourceQuota](w.objects(side), pvc.Namespace, "spillway-handover") != nil
+	if hasQuota || !w.create(side, pvc) {
+		return false
+	}
+
+	pvc.Spec.VolumeName = "empty-" + pvc.Name
+	if side == Cloud {
+		w.provision(pvc)
+	}
+	return true
+}
+
 func (w *world) provision(pvc *corev1.PersistentVolumeClaim) {
 	w.put(Cloud, &corev1.PersistentVolume{ObjectMeta: named("", pvc.Spec.VolumeName), Spec: corev1.PersistentVolumeSpec{
 		StorageClassName: "fast", PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete,
@@ -128,6 +159,10 @@ func (w *world) objects(side Side) *Objects {
 // put stores objects as the API server would.
 func (w *world) put(side Side, objects ...Object) {
 	for _, o := range objects {
+		if s, ok := o.(*corev1.Service); ok {
+			w.defaultService(s)
+		}
+
 		w.version++
 		o.SetResourceVersion(strconv.Itoa(w.version))
 		if old := w.objects(side).Find(o); old == nil {
@@ -155,8 +190,10 @@ func edit[O interface {
 
 func (w *world) facts(namespace string) Facts {
 	return Facts{Namespace: namespace, Manifests: w.manifests, Hidden: func(_, namespace string) bool { return namespace == "private" },
-		Home:  Cluster{Objects: w.home, Now: w.now, Peering: Get[v1alpha1.Peering](w.home, "", "cloud")},
-		Cloud: Cluster{Objects: w.cloud, Now: w.now, Peering: Get[v1alpha1.Peering](w.cloud, "", "home")}}
+		Skip: w.skip, ControllerDown: w.controllerDown,
+		CheckHomeNode: func(_ *corev1.Pod, node *corev1.Node) fit.Obstacle { return fit.CheckAvailable(node) },
+		Home:          Cluster{Objects: w.home, Now: w.now, Peering: Get[v1alpha1.Peering](w.home, "", "cloud")},
+		Cloud:         Cluster{Objects: w.cloud, Now: w.now, Peering: Get[v1alpha1.Peering](w.cloud, "", "home")}}
 }
 
 func (w *world) record(namespace string) *Record {
@@ -176,24 +213,33 @@ const (
 func (w *world) run(namespace string, goal Goal, writes int) (step Step) {
 	w.Helper()
 	for waited := 0; writes > 0 && waited < timeout; {
-		r := w.record(namespace)
-		if r == nil && goal == Start {
-			verdict := Check(w.facts(namespace), Options{})
-			if r = verdict.Record; len(verdict.Refusals) > 0 {
-				w.Fatalf("refused: %+v", verdict.Refusals)
-			}
-		}
-		if step = Plan(w.facts(namespace), r, goal); step.Action == Done || step.Action == Stop {
+		if step = w.nextStep(namespace, goal); step.Action == Done || step.Action == Stop {
 			break
 		}
 		if step.Action == Wait || w.rand.IntN(3) == 0 {
 			w.tick()
+		}
+		if w.beforeWrite != nil {
+			w.beforeWrite()
 		}
 		if waited++; step.Action != Wait && w.apply(step) {
 			writes, waited = writes-1, 0
 		}
 	}
 	return step
+}
+
+// nextStep is Plan, after Check for a new handover. It returns a refusal as a Stop.
+func (w *world) nextStep(namespace string, goal Goal) Step {
+	r := w.record(namespace)
+	if r == nil && goal == Start {
+		verdict := Check(w.facts(namespace), w.options)
+		if len(verdict.Refusals) > 0 {
+			return *stop(verdict.Refusals[0].Remedy, "%s", verdict.Refusals[0].Message)
+		}
+		r = verdict.Record
+	}
+	return Plan(w.facts(namespace), r, goal)
 }
 
 func (w *world) complete(namespace string, goal Goal) {
@@ -206,9 +252,11 @@ func (w *world) complete(namespace string, goal Goal) {
 func (w *world) apply(s Step) (ok bool) {
 	have := w.objects(s.Side).Find(s.Object)
 	switch {
-	case s.Action == Create && have == nil, s.Action == Patch && have != nil && have.GetResourceVersion() == s.Old.GetResourceVersion():
+	case s.Action == Create && have == nil:
+		return w.create(s.Side, s.Object)
+	case s.Action == Patch && have != nil && have.GetResourceVersion() == s.Old.GetResourceVersion():
 		w.put(s.Side, s.Object)
-	case s.Action == Delete && have != nil:
+	case s.Action == Delete && have != nil && have.GetUID() == s.Object.GetUID():
 		w.delete(s.Side, have)
 	default:
 		return false
@@ -223,8 +271,15 @@ func (w *world) delete(side Side, o Object) {
 			edit(w, side, o, func(o *corev1.Pod) { o.DeletionTimestamp = &metav1.Time{Time: w.now} })
 		}
 		return
+	case *corev1.PersistentVolumeClaim:
+		if slices.ContainsFunc(podsMounting(w.objects(side), o.Namespace, o.Name), func(pod *corev1.Pod) bool { return pod.Spec.NodeName != "" }) {
+			if o.DeletionTimestamp == nil {
+				edit(w, side, o, func(o *corev1.PersistentVolumeClaim) { o.DeletionTimestamp = &metav1.Time{Time: w.now} })
+			}
+			return
+		}
 	case *appsv1.StatefulSet:
-		if o.Spec.PersistentVolumeClaimRetentionPolicy.WhenDeleted == appsv1.DeletePersistentVolumeClaimRetentionPolicyType {
+		if deletesPVCs(o) {
 			w.Errorf("%s is deleted with its PVCs %s", NameOf(o), locative(side))
 		}
 	}
@@ -240,7 +295,7 @@ func (w *world) settle() {
 // dump returns the objects that a handover may write, without what controllers and the API server set.
 func (w *world) dump() (out []string) {
 	for _, side := range []Side{Home, Cloud} {
-		for _, o := range w.objects(side).list("", append(CopiedKinds(), &corev1.PersistentVolume{}, &v1alpha1.Peering{}, exportKind())...) {
+		for _, o := range w.objects(side).list("", append(slices.Concat(CopiedKinds(), fenceKinds()), &corev1.PersistentVolume{}, &v1alpha1.Peering{}, exportKind())...) {
 			line := fmt.Sprint(side, " ", o.GetNamespace(), " ", NameOf(o), o.GetLabels(), " ", replicasOf(o))
 			switch o := o.(type) {
 			case *corev1.PersistentVolume:

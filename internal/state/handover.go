@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	admissionv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	batchv1 "k8s.io/api/batch/v1"
@@ -80,6 +81,38 @@ func HandoverLinks(l *Live) *handover.Objects {
 	add[*corev1.Namespace](s)(l.Namespaces())
 	add[*corev1.Service](s)(l.Services(metav1.NamespaceAll))
 	read[mcs.ServiceExport](s, "ServiceExports", "", listMCS[mcs.ServiceExportList](l, "serviceexports"))
+	s.readFences()
+	return s.objects
+}
+
+// HandoverFences returns the admission policies of all handovers with their bindings, and whether the user may read them.
+func HandoverFences(l *Live) (_ *handover.Objects, known bool) {
+	s := snapshot{l, &handover.Objects{}}
+	return s.objects, s.readFences()
+}
+
+func (s snapshot) readFences() (known bool) {
+	client := s.clients.Kube.AdmissionregistrationV1()
+	options := metav1.ListOptions{LabelSelector: v1alpha1.LabelHandoverFence}
+
+	policies, policiesKnown := List[admissionv1.ValidatingAdmissionPolicy](s.Live, "ValidatingAdmissionPolicies", "",
+		client.ValidatingAdmissionPolicies().List, options)
+	for _, o := range policies {
+		s.objects.Add(o)
+	}
+
+	bindings, bindingsKnown := List[admissionv1.ValidatingAdmissionPolicyBinding](s.Live, "ValidatingAdmissionPolicyBindings", "",
+		client.ValidatingAdmissionPolicyBindings().List, options)
+	for _, o := range bindings {
+		s.objects.Add(o)
+	}
+	return policiesKnown && bindingsKnown
+}
+
+// HandoverWorkloads returns the input of handover.Recreated for all namespaces.
+func HandoverWorkloads(l *Live) *handover.Objects {
+	s := snapshot{l, &handover.Objects{}}
+	s.readWorkloads(metav1.NamespaceAll)
 	return s.objects
 }
 
@@ -93,8 +126,9 @@ func HandoverHome(l *Live, namespace string, forCheck bool) *handover.Objects {
 	add[*v1alpha1.OffloadPolicy](s)(l.Policies(namespace))
 	if forCheck {
 		add[*v1alpha1.VolumeTransfer](s)(l.VolumeTransfers())
-		read[appsv1.DaemonSet](s, "the DaemonSets", namespace, kube.AppsV1().DaemonSets(namespace).List)
 		read[rbacv1.ClusterRoleBinding](s, "ClusterRoleBindings", "", kube.RbacV1().ClusterRoleBindings().List)
+	} else {
+		add[*corev1.Node](s)(l.Nodes())
 	}
 	return s.objects
 }
@@ -105,9 +139,9 @@ func HandoverCloud(l *Live, namespace string, p *v1alpha1.Peering, r *handover.R
 	add[*corev1.PersistentVolume](s)(l.PVs()) // before the pods, as handover.Facts requires
 	add[*storagev1.StorageClass](s)(l.StorageClasses())
 	read[mcs.ServiceImport](s, "ServiceImports", "", listMCS[mcs.ServiceImportList](l, "serviceimports"))
+	add[*corev1.Node](s)(l.Nodes())
 	tenant := []string{handover.TenantNamespace(p, namespace)}
 	if r == nil { // for handover.Check
-		add[*corev1.Node](s)(l.Nodes())
 		add[*corev1.Pod](s)(l.Pods(metav1.NamespaceAll))
 		add[*corev1.PersistentVolumeClaim](s)(l.PVCs(metav1.NamespaceAll))
 	} else {
@@ -118,6 +152,7 @@ func HandoverCloud(l *Live, namespace string, p *v1alpha1.Peering, r *handover.R
 	for _, name := range slices.DeleteFunc(tenant, func(name string) bool { return name == "" }) {
 		add[*corev1.Pod](s)(l.Pods(name))
 		add[*corev1.PersistentVolumeClaim](s)(l.PVCs(name))
+		read[corev1.ResourceQuota](s, "the ResourceQuotas", name, l.clients.Kube.CoreV1().ResourceQuotas(name).List)
 	}
 	s.readNamespace(namespace)
 	return s.objects
@@ -137,12 +172,18 @@ func (s snapshot) readNamespace(ns string) {
 	add[*corev1.ServiceAccount](s)(s.ServiceAccounts(ns))
 	add[*corev1.PersistentVolumeClaim](s)(s.PVCs(ns))
 	// Workloads are read before pods, so that the pods are at least as recent as an observedGeneration.
-	read[appsv1.Deployment](s, "the Deployments", ns, apps.Deployments(ns).List)
-	read[appsv1.StatefulSet](s, "the StatefulSets", ns, apps.StatefulSets(ns).List)
-	read[batchv1.CronJob](s, "the CronJobs", ns, batch.CronJobs(ns).List)
+	s.readWorkloads(ns)
+	read[appsv1.DaemonSet](s, "the DaemonSets", ns, apps.DaemonSets(ns).List)
 	read[batchv1.Job](s, "the Jobs", ns, batch.Jobs(ns).List)
 	add[*corev1.Pod](s)(s.Pods(ns))
 	read[discoveryv1.EndpointSlice](s, "the EndpointSlices", ns, kube.DiscoveryV1().EndpointSlices(ns).List)
+}
+
+func (s snapshot) readWorkloads(ns string) {
+	kube := s.clients.Kube
+	read[appsv1.Deployment](s, "the Deployments", ns, kube.AppsV1().Deployments(ns).List)
+	read[appsv1.StatefulSet](s, "the StatefulSets", ns, kube.AppsV1().StatefulSets(ns).List)
+	read[batchv1.CronJob](s, "the CronJobs", ns, kube.BatchV1().CronJobs(ns).List)
 }
 
 // HiddenFrom returns the Services that are hidden from one peer, or nil like HiddenServices.

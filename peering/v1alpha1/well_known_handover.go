@@ -9,6 +9,14 @@ const (
 	// of a handover. Its value is the name of the Peering.
 	LabelHandoverLink = "spillway.dev/handover-link"
 
+	// LabelHandoverFence is on the ValidatingAdmissionPolicy and the bindings that keep a handed-over application from
+	// starting without its data. Its value is the namespace.
+	LabelHandoverFence = "spillway.dev/handover-fence"
+
+	// AnnotationHandoverSource on a copy has the UID of its original, and a digest of the content that the original had
+	// when it was copied.
+	AnnotationHandoverSource = "spillway.dev/handover-source"
+
 	// AnnotationHandover on a namespace of the consumer names the Peering to which it is being handed over. Migrations
 	// refuse such a namespace.
 	AnnotationHandover = "spillway.dev/handover-to"

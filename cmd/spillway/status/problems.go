@@ -70,9 +70,25 @@ func (o Overview) controllerProblems() (all []Problem) {
 	return all
 }
 
+// handoverProblems returns the handed-over workloads that exist at home again.
+func (o Overview) handoverProblems() (all []Problem) {
+	for _, summary := range o.Handovers {
+		for _, w := range summary.Recreated {
+			severity := SeverityWarning
+			if w.Replicas > 0 && slices.Contains(summary.Unfenced, w.Namespace) {
+				severity = SeverityError
+			}
+
+			message, action := w.Describe(summary.Peering, o.ref())
+			all = append(all, newProblem(severity, string(w.Kind)+" "+w.Namespace+"/"+w.Name, message, action))
+		}
+	}
+	return all
+}
+
 // objectProblems returns the problems that end the text output.
 func (o Overview) objectProblems() (all []Problem) {
-	all = slices.Concat(o.DownPods, o.FailingPods)
+	all = slices.Concat(o.DownPods, o.FailingPods, o.handoverProblems())
 	for _, b := range o.Bursts {
 		if b.Stalled {
 			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name,

@@ -33,7 +33,8 @@ func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
 		return nil
 	}
 	disable := v1alpha1.LabelOffload + "=" + v1alpha1.OffloadDisabled
-	knownLabels, knownAnnotations := []string{v1alpha1.LabelOffload, v1alpha1.LabelBench, v1alpha1.LabelHandover, v1alpha1.LabelHandoverLink}, []string(nil)
+	knownLabels := []string{v1alpha1.LabelOffload, v1alpha1.LabelBench, v1alpha1.LabelHandover, v1alpha1.LabelHandoverLink}
+	knownAnnotations := []string{v1alpha1.AnnotationHandoverSource}
 	effect, usage := "it stays at home", "to keep it at home, use the label "+disable
 	if kind == Namespace {
 		knownLabels = append(knownLabels, v1alpha1.LabelIngressController, v1alpha1.LabelHasPeerSelector)

@@ -103,7 +103,7 @@ func (c *checker) schedulableNodes() []*corev1.Node {
 
 func (c *checker) checkNamespace() {
 	if peer := c.in.Namespace.Annotations[v1alpha1.AnnotationHandover]; peer != "" {
-		c.refuse("namespace %s is being handed over to %s: run spillway handover finish or rollback first", c.in.Namespace.Name, peer)
+		c.refuse("namespace %s is being handed over to %s: that has to be finished or rolled back first", c.in.Namespace.Name, peer)
 	}
 	value := c.in.Namespace.Labels[v1alpha1.LabelOffload]
 	if c.to != placement.Home && (value == v1alpha1.OffloadDisabled || value == v1alpha1.OffloadServices) {

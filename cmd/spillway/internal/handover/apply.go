@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"sync"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -54,7 +55,7 @@ func apply(ctx context.Context, c *cluster.Cluster, step handover.Step, dryRun b
 	default:
 		request = client.Delete().Name(o.GetName()).SetHeader("Content-Type", runtime.ContentTypeJSON)
 		body, err = json.Marshal(metav1.DeleteOptions{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "DeleteOptions"},
-			Preconditions: metav1.NewUIDPreconditions(string(o.GetUID())), PropagationPolicy: new(metav1.DeletePropagationBackground)})
+			Preconditions: deletePreconditions(o), PropagationPolicy: new(metav1.DeletePropagationBackground)})
 	}
 	if err != nil {
 		return nil, err
@@ -82,6 +83,17 @@ func apply(ctx context.Context, c *cluster.Cluster, step handover.Step, dryRun b
 	body, _ = response.Raw() // its error was nil
 	created = reflect.New(reflect.TypeOf(o).Elem()).Interface().(handover.Object)
 	return created, json.Unmarshal(body, created)
+}
+
+// deletePreconditions makes a deletion fail if the object was replaced. Whether a Service, a Secret or a ConfigMap is
+// still ours depends on its content, so those must not have changed either.
+func deletePreconditions(o handover.Object) *metav1.Preconditions {
+	preconditions := metav1.NewUIDPreconditions(string(o.GetUID()))
+	switch o.(type) {
+	case *corev1.Service, *corev1.Secret, *corev1.ConfigMap:
+		preconditions.ResourceVersion = new(o.GetResourceVersion())
+	}
+	return preconditions
 }
 
 // mergePatch returns a patch that keeps fields which this program does not know, and fails if old is not current.

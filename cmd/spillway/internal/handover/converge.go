@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"time"
 
@@ -74,6 +73,13 @@ func (r *run) converge(ctx context.Context) error {
 	if !errors.Is(err, errDown) || !errors.As(err, &p) {
 		return err
 	}
+
+	r.facts.Skip = nil // the overrides were given for the way to the cloud
+	if step := handover.Plan(r.facts, r.record, handover.Rollback); step.Action == handover.Stop {
+		r.steps.Headline("Not rolling back: %s.", step.Message)
+		return err
+	}
+
 	r.steps.Headline("Rolling back: the command %s.", p.Message)
 	if err := r.reach(ctx, handover.Rollback); err != nil {
 		return err
@@ -94,7 +100,7 @@ func (r *run) reach(ctx context.Context, goal handover.Goal) error {
 		if stale = true; err == nil {
 			step = handover.Plan(r.facts, cmp.Or(r.record, r.checked), goal)
 			if step.Action == handover.Stop {
-				return stages.fail(problem(step))
+				return stages.fail(r.problem(step, goal))
 			}
 			if stages.enter(step); step.Action == handover.Done {
 				return nil
@@ -109,8 +115,8 @@ func (r *run) reach(ctx context.Context, goal handover.Goal) error {
 		}
 		switch {
 		case ctx.Err() != nil:
-			return stages.fail(console.Problemf("A pod that was stopped stays down until then, or until "+r.command(handover.Rollback)+".",
-				"interrupted: repeat the command to continue"))
+			return stages.fail(r.problem(handover.Step{Message: "interrupted: repeat the command to continue",
+				Remedy: "A pod that was stopped stays down until then."}, goal))
 		case apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || apierrors.IsUnauthorized(err):
 			return stages.fail(err)
 		case time.Now().After(deadline):
@@ -128,10 +134,8 @@ func (r *run) reach(ctx context.Context, goal handover.Goal) error {
 }
 
 func (r *run) timeoutError(step handover.Step, goal handover.Goal) error {
-	p := console.Problemf("", "waited %s for %s", r.timeout, step.Message)
-	if goal == handover.Start {
-		p.Action = fmt.Sprintf("To go back: %s.", r.command(handover.Rollback))
-	}
+	step.Message = "waited " + r.timeout.String() + " for " + step.Message
+	p := r.problem(step, goal)
 	if step.Down {
 		p.Cause = errDown
 	}

@@ -24,6 +24,37 @@ type Summary struct {
 	Unfinished   map[string]handover.Phase `json:"unfinished,omitempty"`
 	Finished     []string                  `json:"finished,omitempty"`
 	Dependencies handover.Dependencies     `json:"dependencies"`
+	// Unfenced are those of Finished whose workloads could start at home again.
+	Unfenced []string `json:"unfenced,omitempty"`
+	// Recreated are the workloads of Finished that exist at home again.
+	Recreated []RecreatedWorkload `json:"recreated,omitempty"`
+
+	ref cluster.KubeconfigRef // for suggested commands
+}
+
+// RecreatedWorkload is a workload that was handed over, with the replicas that it has at home now.
+type RecreatedWorkload struct {
+	Namespace string `json:"namespace"`
+	handover.Workload
+}
+
+// Describe returns what is wrong and what to do. It does not suggest a deletion, because the workload's new PVC may have
+// writes that the cloud lacks.
+func (w RecreatedWorkload) Describe(peer string, ref cluster.KubeconfigRef) (message, action string) {
+	message = fmt.Sprintf("The %s %s/%s was handed over to %s, but exists at home again.", w.Kind, w.Namespace, w.Name, peer)
+	action = "Point whatever deploys it at " + peer + "."
+	if w.Replicas == 0 {
+		return message, action
+	}
+
+	switch w.Kind {
+	case v1alpha1.WorkloadCronJob:
+		return message, action + " Set its spec.suspend to true at home."
+	case v1alpha1.WorkloadStatefulSet:
+		action += " Make sure that its persistentVolumeClaimRetentionPolicy.whenScaled is Retain."
+	}
+	return message + " Any pod that it runs there gets a share of the requests, without the data.",
+		action + " To stop it at home: " + ref.Kubectl("-n", w.Namespace, "scale", w.String(), "--replicas 0")
 }
 
 // Summarize returns nil if there is no handover through p, or if the user may not read them.
@@ -36,7 +67,7 @@ func Summarize(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (*S
 	if len(records) == 0 {
 		return nil, live.Err()
 	}
-	s := &Summary{Peering: p.Name, Unfinished: map[string]handover.Phase{},
+	s := &Summary{ref: c.Ref(), Peering: p.Name, Unfinished: map[string]handover.Phase{},
 		Dependencies: handover.DependenciesOf(handover.Cluster{Objects: state.HandoverLinks(live), Peering: p})}
 	for _, r := range records {
 		if r.Phase == handover.Finished {
@@ -45,7 +76,29 @@ func Summarize(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (*S
 			s.Unfinished[r.Namespace] = r.Phase
 		}
 	}
+	s.checkFences(live, records)
 	return s, live.Err()
+}
+
+// checkFences sets Unfenced and Recreated, as far as the user may read what decides them.
+func (s *Summary) checkFences(live *state.Live, records []*handover.Record) {
+	if len(s.Finished) == 0 {
+		return
+	}
+
+	fences, known := state.HandoverFences(live)
+	workloads := state.HandoverWorkloads(live)
+	for _, r := range records {
+		if r.Phase != handover.Finished {
+			continue
+		}
+		if known && len(handover.MissingFence(fences, r)) > 0 {
+			s.Unfenced = append(s.Unfenced, r.Namespace)
+		}
+		for _, w := range handover.Recreated(workloads, r) {
+			s.Recreated = append(s.Recreated, RecreatedWorkload{Namespace: r.Namespace, Workload: w})
+		}
+	}
 }
 
 // RequireFinished returns an error if home still owns a namespace that is being handed over. s may be nil.
@@ -53,8 +106,17 @@ func (s *Summary) RequireFinished() error {
 	if s == nil || len(s.Unfinished) == 0 {
 		return nil
 	}
-	return console.Problemf("Run spillway handover finish or rollback first. If one of the clusters is lost, run spillway unpeer --force.",
-		"the handover of %s is not finished", console.JoinNames(slices.Sorted(maps.Keys(s.Unfinished)), 5))
+
+	namespaces := slices.Sorted(maps.Keys(s.Unfinished))
+	next := handover.Finish
+	switch s.Unfinished[namespaces[0]] {
+	case handover.Starting:
+		next = handover.Start
+	case handover.RollingBack:
+		next = handover.Rollback
+	}
+	action := fmt.Sprintf("Continue that of %s with spillway handover %s. If one of the clusters is lost, run spillway unpeer --force.", namespaces[0], next)
+	return console.Problemf(action, "the handover of %s is not finished", console.JoinNames(namespaces, 5))
 }
 
 // Lines returns s as text.
@@ -64,6 +126,10 @@ func (s *Summary) Lines() (lines []string) {
 	}
 	if len(s.Finished) > 0 {
 		lines = append(lines, fmt.Sprintf("Handed over to %s: %s.", s.Peering, console.JoinNames(s.Finished, 20)))
+	}
+	for _, namespace := range s.Unfenced {
+		lines = append(lines, fmt.Sprintf("A deployment at home could start the workloads of %s again, without their data. To prevent that: %s",
+			namespace, s.ref.Spillway("handover fence", namespace)))
 	}
 	if d := s.Dependencies; len(s.Unfinished) == 0 || len(d.Services)+len(d.Networks) > 0 {
 		lines = append(lines, DescribeDependencies(s.Peering, d)...)

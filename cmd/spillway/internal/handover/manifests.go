@@ -2,127 +2,208 @@ package handover
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/yaml"
-	"k8s.io/client-go/discovery"
-	"k8s.io/client-go/metadata"
-	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 
-	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/internal/handover"
-	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
+// maxManifestBytes limits all files together.
 const maxManifestBytes = 32 << 20
 
-func (r *run) readManifests(ctx context.Context) error {
-	text, err := console.ReadInput(ctx, r.term, console.Input{Name: "manifests", Path: r.manifests, MaxSize: maxManifestBytes,
-		IsComplete: func([]byte) bool { return false }})
-	if err != nil {
-		return err
-	}
-	if len(text) > maxManifestBytes {
-		return console.Problemf("Give only those that differ from home.", "the manifests exceed %s", console.ByteCount(maxManifestBytes))
-	}
-	if r.facts.Manifests, r.result.NotCopied, err = parseManifests(text, r.namespace); err != nil {
-		return console.Problemf("Give rendered YAML or JSON, as for kubectl apply.", "the manifests are invalid: %s", err)
-	}
-	return nil
+// manifests are the objects that the user gives with -f.
+type manifests struct {
+	namespace string
+	objects   handover.Objects  // those that a handover can copy into the namespace
+	foreign   []handover.Object // those of the same kinds in other namespaces, with only their names
+	notCopied []string          // KIND/NAME of all that objects lacks
+	count     int
 }
 
-// parseManifests returns the objects that a handover can copy into a namespace, and the names of the others.
-func parseManifests(text []byte, namespace string) (objects *handover.Objects, others []string, _ error) {
-	objects, count := &handover.Objects{}, 0
-	add := func(item runtime.Object) error {
-		u := item.(*unstructured.Unstructured)
-		count++
-		i := slices.IndexFunc(handover.CopiedKinds(), func(o handover.Object) bool { return kindOf(o) == u.GroupVersionKind() })
-		switch {
-		case u.GetKind() == "" || u.GetName() == "":
-			return errors.New("an object has no kind, or no name")
-		case u.GetKind() == "Namespace":
-			return nil
-		case i < 0 || u.GetNamespace() != "" && u.GetNamespace() != namespace:
-			others = append(others, strings.ToLower(u.GetKind())+"/"+u.GetName())
-			return nil
-		}
-		o := handover.CopiedKinds()[i]
-		u.SetNamespace(namespace)
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(u.Object, o, true); err != nil {
-			return errors.New(u.GetKind() + " " + u.GetName() + ": " + err.Error())
-		}
-		objects.Add(o)
-		return nil
+// readManifests reads files, directories and stdin as kubectl apply does. Of two objects with one name, the later wins.
+func readManifests(ctx context.Context, term console.Terminal, o *options) (*manifests, error) {
+	files, err := expandDirectories(o.filenames, o.recursive)
+	if err != nil {
+		return nil, err
 	}
-	decoder := yaml.NewYAMLOrJSONDecoder(bytes.NewReader(bytes.TrimPrefix(text, []byte("\ufeff"))), 4096)
+
+	const remedy = "Give rendered YAML or JSON, as for kubectl apply."
+	m := &manifests{namespace: o.namespace}
+	size := 0
+	for _, file := range files {
+		input := console.Input{Name: "manifests", Path: file, MaxSize: maxManifestBytes, IsComplete: func([]byte) bool { return false }}
+		text, err := console.ReadInput(ctx, term, input)
+		if err != nil {
+			return nil, err
+		}
+
+		size += len(text)
+		if size > maxManifestBytes {
+			return nil, console.Problemf("Give only those that differ from home.", "the manifests exceed %s", console.ByteCount(maxManifestBytes))
+		}
+		if err := m.parse(text); err != nil {
+			return nil, console.Problemf(remedy, "the manifests are invalid: -f %s: %s", file, err)
+		}
+	}
+
+	if m.count == 0 {
+		return nil, console.Problemf(remedy, "the manifests are invalid: there is no object")
+	}
+	return m, nil
+}
+
+// expandDirectories replaces each directory by its YAML and JSON files.
+func expandDirectories(paths []string, recursive bool) ([]string, error) {
+	const remedy = "Give a file, a directory with .yaml, .yml or .json files, or - for stdin."
+
+	var files []string
+	for _, path := range paths {
+		if path == "-" {
+			files = append(files, path)
+			continue
+		}
+
+		found, err := filesAt(path, recursive)
+		if err != nil {
+			return nil, console.Problemf(remedy, "cannot read the manifests: %s", err)
+		}
+		if len(found) == 0 {
+			return nil, console.Problemf(remedy+" For subdirectories, add -R.", "the directory %s has no manifests", path)
+		}
+		files = append(files, found...)
+	}
+	return files, nil
+}
+
+func filesAt(path string, recursive bool) ([]string, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !info.IsDir() {
+		return []string{path}, nil
+	}
+
+	var files []string
+	err = fs.WalkDir(os.DirFS(path), ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && name != "." && !recursive:
+			return fs.SkipDir
+		case !entry.IsDir() && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)):
+			files = append(files, filepath.Join(path, name))
+		}
+		return nil
+	})
+	return files, err
+}
+
+// parse adds the documents of one file. A byte order mark selects UTF-16, which Windows PowerShell writes.
+func (m *manifests) parse(text []byte) error {
+	decoded := transform.NewReader(bytes.NewReader(text), unicode.BOMOverride(transform.Nop))
+	decoder := yaml.NewYAMLOrJSONDecoder(decoded, 4096)
 	for {
 		var raw runtime.RawExtension
 		err := decoder.Decode(&raw)
-		switch u := (&unstructured.Unstructured{}); {
-		case errors.Is(err, io.EOF) && count == 0:
-			return nil, nil, errors.New("there is no object")
-		case errors.Is(err, io.EOF):
-			return objects, others, nil
-		case err != nil || len(raw.Raw) == 0:
-		case json.Unmarshal(raw.Raw, &u.Object) != nil:
-			err = errors.New("a document is not an object")
-		case u.IsList():
-			err = u.EachListItem(add)
-		default:
-			err = add(u)
+		if errors.Is(err, io.EOF) {
+			return nil
 		}
 		if err != nil {
-			return nil, nil, err
+			return err
+		}
+		if len(raw.Raw) == 0 {
+			continue
+		}
+
+		document := &unstructured.Unstructured{}
+		if json.Unmarshal(raw.Raw, &document.Object) != nil {
+			return errors.New("a document is not an object")
+		}
+		if err := m.add(document); err != nil {
+			return err
 		}
 	}
 }
 
-// listNotCopied names the objects of the namespace that the user has to create in the cloud. It reads only metadata.
-func (r *run) listNotCopied(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 6*cluster.RequestTimeout)
-	defer cancel()
-	handled := map[schema.GroupKind]bool{{Kind: "Pod"}: true, {Kind: "Endpoints"}: true}
-	for _, o := range handover.CopiedKinds() {
-		handled[kindOf(o).GroupKind()] = true
+func (m *manifests) add(item runtime.Object) error {
+	u := item.(*unstructured.Unstructured)
+	if u.IsList() {
+		return u.EachListItem(m.add)
 	}
-	client := metadata.NewForConfigOrDie(r.home.Config) // the same config has worked for other clients
-	lists, err := r.home.Kube.Discovery().ServerPreferredNamespacedResources()
-	for _, list := range discovery.FilteredBy(discovery.SupportsAllVerbs{Verbs: []string{"list", "create"}}, lists) {
-		version, _ := schema.ParseGroupVersion(list.GroupVersion) // discovery has parsed it
-		for _, resource := range list.APIResources {
-			if handled[version.WithKind(resource.Kind).GroupKind()] || resource.Kind == "Event" || version.Group == mcs.GroupName ||
-				version.Group == v1alpha1.GroupVersion.Group || resource.Kind == "Lease" {
-				continue
-			}
-			objects, listErr := client.Resource(version.WithResource(resource.Name)).Namespace(r.namespace).List(ctx, metav1.ListOptions{})
-			if err = cmp.Or(err, listErr); listErr != nil {
-				continue
-			}
-			for _, o := range objects.Items {
-				if len(o.OwnerReferences) == 0 && o.Labels[v1alpha1.LabelExchange] == "" {
-					r.result.NotCopied = append(r.result.NotCopied, strings.ToLower(resource.Kind)+"/"+o.Name)
-				}
-			}
+	if u.GetKind() == "" || u.GetName() == "" {
+		return errors.New("an object has no kind, or no name")
+	}
+
+	m.count++
+	if u.GetKind() == "Namespace" {
+		return nil
+	}
+
+	kinds := handover.CopiedKinds()
+	i := slices.IndexFunc(kinds, func(o handover.Object) bool { return kindOf(o) == u.GroupVersionKind() })
+	if i < 0 {
+		m.notCopied = append(m.notCopied, strings.ToLower(u.GetKind())+"/"+u.GetName())
+		return nil
+	}
+
+	o := kinds[i]
+	if u.GetNamespace() != "" && u.GetNamespace() != m.namespace {
+		o.SetNamespace(u.GetNamespace())
+		o.SetName(u.GetName())
+		m.foreign = append(m.foreign, o)
+		m.notCopied = append(m.notCopied, handover.NameOf(o))
+		return nil
+	}
+
+	u.SetNamespace(m.namespace)
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(u.Object, o, true); err != nil {
+		return fmt.Errorf("%s %s: %w", u.GetKind(), u.GetName(), err)
+	}
+	if secret, ok := o.(*corev1.Secret); ok {
+		mergeStringData(secret)
+	}
+	m.objects.Add(o)
+	return nil
+}
+
+// mergeStringData does what the API server would, so that the Secret can be compared with a stored one.
+func mergeStringData(secret *corev1.Secret) {
+	if secret.Data == nil {
+		secret.Data = map[string][]byte{}
+	}
+	for key, value := range secret.StringData {
+		secret.Data[key] = []byte(value)
+	}
+	secret.StringData = nil
+}
+
+// checkNamespaces refuses manifests that were rendered for another namespace. It accepts objects that belong in another
+// one, such as a chart's RoleBinding in kube-system: home's namespace has nothing that they were meant to replace.
+func (m *manifests) checkNamespaces(home *handover.Objects) error {
+	for _, o := range m.foreign {
+		meant := o.DeepCopyObject().(handover.Object)
+		meant.SetNamespace(m.namespace)
+		if home.Find(meant) != nil && m.objects.Find(meant) == nil {
+			return console.Problemf("Render them for that namespace, as with helm template --namespace "+m.namespace+".",
+				"the manifests have %s in namespace %s, and not in %s", handover.NameOf(o), o.GetNamespace(), m.namespace)
 		}
 	}
-	r.result.NotCopied = append(r.result.NotCopied, r.Leave...)
-	slices.Sort(r.result.NotCopied)
-	if r.result.NotCopied = slices.Compact(r.result.NotCopied); len(r.result.NotCopied) > 0 {
-		r.steps.Note("Not copied: %s", strings.Join(r.result.NotCopied, ", "))
-	}
-	if err != nil {
-		r.steps.Note("There may be more objects that are not copied: %s", err)
-	}
+	return nil
 }

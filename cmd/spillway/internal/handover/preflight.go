@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -39,6 +38,7 @@ func (r *run) prepareStart(ctx context.Context) error {
 		}
 		return console.Plural(len(r.checked.Workloads), "workload") + ", " + console.Plural(len(r.checked.Disks), "disk"), r.refusal()
 	})
+	r.describeManifests(r.checked)
 	if err != nil {
 		return err
 	}
@@ -57,14 +57,37 @@ func (r *run) prepareStart(ctx context.Context) error {
 func (r *run) checkResume() error {
 	switch step := handover.Plan(r.facts, r.record, r.goal); {
 	case step.Action == handover.Stop:
-		return problem(step)
+		return r.problem(step, r.goal)
 	case len(r.Leave) > 0 && !slices.Equal(r.Leave, r.record.Leave):
-		return console.Problemf("Omit it, or roll back first.", "--leave differs from when the handover was started")
-	case r.record.Phase == handover.Starting && r.record.Manifests && r.manifests == "":
-		return console.Problemf("Give them again, or roll back.", "the handover was started with manifests (-f)")
+		return console.Problemf("Omit it.", "--leave differs from when the handover was started")
+	case len(r.ReplaceSecrets) > 0 && !slices.Equal(r.ReplaceSecrets, r.record.ReplaceSecrets):
+		return console.Problemf("Omit it, and edit the Secret in the cloud.", "--replace-secret differs from when the handover was started")
+	case r.record.Phase == handover.Starting && r.record.Manifests && r.facts.Manifests == nil:
+		return console.Problemf("Give them again.", "the handover was started with manifests (-f)")
 	}
 	r.steps.Note("The handover is in the phase %s.", r.record.Phase)
+	r.describeManifests(r.record)
 	return nil
+}
+
+// describeManifests prints what the handover does with each object of -f.
+func (r *run) describeManifests(record *handover.Record) {
+	if r.facts.Manifests == nil {
+		return
+	}
+	use := handover.UseOfManifests(r.facts, record)
+	r.result.Manifests = &use
+
+	note := func(title string, names []string) {
+		if len(names) > 0 {
+			r.steps.Note("%s: %s", title, strings.Join(names, ", "))
+		}
+	}
+	note("Replaced by -f", use.Replaced)
+	note("Only in -f, and created", use.Added)
+	note("Only in -f, and not created, because they match nothing that is handed over", use.Unmatched)
+	note("Not taken from -f, because they are PVCs, stay at home or exist in the cloud", use.Ignored)
+	note("Secrets that keep home's data, unless you name them with --replace-secret", use.KeptSecrets)
 }
 
 func (r *run) refusal() error {
@@ -106,8 +129,8 @@ func (r *run) tryCopies(ctx context.Context) error {
 	}
 	for _, o := range handover.Copies(r.facts, r.checked) {
 		objects := []handover.Object{o}
-		if t := handover.TemplateOf(o); t != nil {
-			objects = append(objects, trialPod(o, t))
+		if handover.TemplateOf(o) != nil {
+			objects = append(objects, trialPod(o))
 		}
 		for _, trial := range objects {
 			trial.SetNamespace(namespace)
@@ -127,16 +150,10 @@ func (r *run) tryCopies(ctx context.Context) error {
 	return nil
 }
 
-// trialPod returns a pod of a workload, without what only exists after the handover.
-func trialPod(workload handover.Object, t *corev1.PodTemplateSpec) *corev1.Pod {
-	pod := &corev1.Pod{ObjectMeta: *t.ObjectMeta.DeepCopy(), Spec: *t.Spec.DeepCopy()}
-	pod.Name, pod.Spec.ServiceAccountName, pod.Spec.DeprecatedServiceAccount = "spillway-handover", "", ""
-	if set, ok := workload.(*appsv1.StatefulSet); ok {
-		for _, claim := range set.Spec.VolumeClaimTemplates {
-			pod.Spec.Volumes = append(slices.DeleteFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == claim.Name }), corev1.Volume{
-				Name: claim.Name, VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name}},
-			})
-		}
-	}
+// trialPod returns a pod of a workload without its ServiceAccount, which exists only after the handover.
+func trialPod(workload handover.Object) *corev1.Pod {
+	pod := handover.PodOf(workload, "spillway-handover")
+	pod.Spec.ServiceAccountName = ""
+	pod.Spec.DeprecatedServiceAccount = ""
 	return pod
 }

@@ -6,10 +6,13 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 	"github.com/spillway-dev/spillway/internal/handover"
+	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/state"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -29,15 +32,11 @@ type run struct {
 
 func (r *run) run(ctx context.Context) (err error) {
 	r.facts.Namespace = r.namespace
+	r.facts.Skip = r.skip
 	if err := r.steps.Run("both API servers answer", func() (string, error) { return "", r.open(ctx) }); err != nil {
 		return err
 	}
-	if r.manifests != "" {
-		if err := r.readManifests(ctx); err != nil {
-			return err
-		}
-	}
-	if err := r.read(ctx); err != nil {
+	if err := r.readInput(ctx); err != nil {
 		return err
 	}
 	if r.goal == handover.Start {
@@ -81,6 +80,25 @@ func (r *run) open(ctx context.Context) (err error) {
 	})
 }
 
+// readInput reads the manifests, if there are any, and then the clusters.
+func (r *run) readInput(ctx context.Context) error {
+	if len(r.filenames) == 0 {
+		return r.read(ctx)
+	}
+
+	m, err := readManifests(ctx, r.term, &r.options)
+	if err != nil {
+		return err
+	}
+	r.facts.Manifests = &m.objects
+	r.result.NotCopied = m.notCopied
+
+	if err := r.read(ctx); err != nil {
+		return err
+	}
+	return m.checkNamespaces(r.facts.Home.Objects)
+}
+
 // read reads the Facts and the Record.
 func (r *run) read(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 6*cluster.RequestTimeout)
@@ -117,6 +135,12 @@ func (r *run) read(ctx context.Context) error {
 			r.facts.Hidden = hidden.Has
 		}
 		r.facts.Home = handover.Cluster{Now: c.Clock.Now(), Peering: homePeering, Objects: state.HandoverHome(home, r.namespace, r.record == nil)}
+
+		policies := state.PolicySet(home, r.namespace)
+		namespace, _ := home.Namespace(r.namespace)
+		r.facts.CheckHomeNode = func(pod *corev1.Pod, node *corev1.Node) fit.Obstacle { return policies.Check(namespace, pod, node) }
+
+		_, r.facts.ControllerDown, _ = cluster.ControllerAlive(ctx, c, false) // an unknown state is no obstacle
 		return home.Err()
 	})
 }
@@ -136,7 +160,7 @@ func peeringWith(live *state.Live, c, other *cluster.Cluster) (*v1alpha1.Peering
 func (r *run) prepareEnd(ctx context.Context) error {
 	step := handover.Plan(r.facts, r.record, r.goal)
 	if step.Action == handover.Stop {
-		return problem(step)
+		return r.problem(step, r.goal)
 	}
 	if r.record == nil || r.record.Phase != handover.Starting && r.record.Phase != handover.Started {
 		return nil // confirmed before
@@ -157,7 +181,22 @@ func (r *run) prepareEnd(ctx context.Context) error {
 	return console.RequireConfirmation(ctx, r.term, r.steps, question)
 }
 
-func problem(s handover.Step) error { return console.Problemf(s.Remedy, "%s", s.Message) }
+// problem returns the error for a step that ends a command. It names the opposite command only if that would be accepted.
+func (r *run) problem(s handover.Step, goal handover.Goal) *console.Problem {
+	remedy := s.Remedy
+	for _, other := range []handover.Goal{handover.Start, handover.Rollback, handover.Finish} {
+		remedy = strings.ReplaceAll(remedy, "spillway handover "+string(other), r.command(other))
+	}
+
+	isRollingBack := r.record != nil && r.record.Phase == handover.RollingBack
+	switch {
+	case goal != handover.Rollback && handover.Allows(r.facts, r.record, handover.Rollback):
+		remedy += " To go back: " + r.command(handover.Rollback) + "."
+	case goal == handover.Rollback && isRollingBack && handover.Allows(r.facts, r.record, handover.Start):
+		remedy += " To run it in the cloud again: " + r.command(handover.Start) + "."
+	}
+	return console.Problemf(strings.TrimSpace(remedy), "%s", s.Message)
+}
 
 func (r *run) command(goal handover.Goal) string {
 	return r.local.SpillwayWithRemote(r.remote, "handover", string(goal), r.namespace)
@@ -168,7 +207,12 @@ func (r *run) summarize() {
 	switch r.goal {
 	case handover.Start:
 		r.steps.Headline("%s now runs %s.", peer, r.namespace)
-		r.steps.Headline("To go back: %s", r.command(handover.Rollback))
+		if handover.Allows(r.facts, r.record, handover.Rollback) {
+			r.steps.Headline("To go back: %s", r.command(handover.Rollback))
+		}
+		if step := handover.Plan(r.facts, r.record, handover.Finish); step.Action == handover.Stop {
+			r.steps.Headline("Before you finish: %s. %s", step.Message, step.Remedy)
+		}
 		r.steps.Headline("To delete the workloads at home: %s", r.command(handover.Finish))
 	case handover.Rollback:
 		r.steps.Headline("Home runs %s again.", r.namespace)
@@ -176,6 +220,7 @@ func (r *run) summarize() {
 		d := handover.DependenciesOf(r.facts.Home)
 		r.result.Dependencies = &d
 		r.steps.Headline("%s belongs to %s. Its Services stay at home for their callers.", r.namespace, peer)
+		r.describeFence()
 		r.steps.Headline("%s", strings.Join(DescribeDependencies(peer, d), "\n"))
 	}
 }

@@ -75,7 +75,7 @@ func (r *operationRunner) run(ctx context.Context, op operation) (err error) {
 		return err
 	}
 	if ns, _ := r.home.Read(ctx).Namespace(r.migration.Namespace); ns != nil && ns.Annotations[v1alpha1.AnnotationHandover] != "" {
-		return console.Problemf("Run spillway handover rollback first.", "namespace %s is being handed over to %s",
+		return console.Problemf("The handover has to be rolled back first: spillway status shows its phase.", "namespace %s is being handed over to %s",
 			ns.Name, ns.Annotations[v1alpha1.AnnotationHandover])
 	}
 	if err := cluster.RequireControllerIfVisible(ctx, r.home); err != nil {
