@@ -6,4 +6,6 @@
 //	go test -v -timeout 30m ./e2e/handover
 //
 //suite:needs cores=1.7 memory=5GiB takes=9m
+//suite:needs cores=0.8 memory=3GiB takes=5m only=TestMistakes
+//suite:needs cores=0.8 memory=3GiB takes=6m only=TestBegunByPreviousRelease
 package handover

@@ -31,7 +31,7 @@ type fixture struct {
 	kubectlPath string
 }
 
-func newFixture(t *testing.T) *fixture {
+func newFixture(t *testing.T, options framework.Options) *fixture {
 	t.Helper()
 	framework.SkipUnlessRealNodes(t)
 	missing := testbed.MissingPrerequisites()
@@ -45,8 +45,10 @@ func newFixture(t *testing.T) *fixture {
 	var err error
 	f.kubectlPath, err = lab.Binary(t.Context(), "kubectl", os.Stderr)
 	f.check(err)
-	f.Testbed, err = testbed.StartWith(t.Context(), framework.Options{Nodes: 2, Overlapping: true, Progress: os.Stderr,
-		Values: map[string]any{"services": map[string]any{"enabled": true}}})
+
+	options.Progress = os.Stderr
+	options.Values = map[string]any{"services": map[string]any{"enabled": true}}
+	f.Testbed, err = testbed.StartWith(t.Context(), options)
 	f.check(err)
 	t.Cleanup(func() { f.check(f.Down(context.Background())) })
 	return f

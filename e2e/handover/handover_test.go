@@ -23,7 +23,7 @@ const shopManifests = "../../docs/examples/shop.yaml"
 
 // TestHandover migrates, hands over, rolls back, hands over again, finishes, unpeers, and stops home.
 func TestHandover(t *testing.T) {
-	f := newFixture(t)
+	f := newFixture(t, framework.Options{Nodes: 2, Overlapping: true})
 	f.deploy()
 	checkHome, checkRows := f.startLoad(home, "legacy", "http://erp"), f.startWriter()
 
