@@ -87,13 +87,17 @@ func podSpec(cfg Config, e end, spec Spec, s *setup) corev1.PodSpec {
 		volumes = []corev1.Volume{{Name: keysVolume, VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: e.name()}}}}
 		mounts = []corev1.VolumeMount{{Name: keysVolume, MountPath: keysDir, ReadOnly: true}}
 	}
+
+	// The volume must be read-only too, and not only its mount. With SELinux, the kubelet has a writable volume relabeled for
+	// each new pod, which locks out the pod that already uses the disk.
+	readOnly := e.role != mover.Receiver
 	for i, pvc := range e.pvcs(spec) {
 		// The directory has the name of the workload's PVC, because the mover's errors contain it.
 		name, dir := "volume-"+strconv.Itoa(i), "/volumes/"+spec.Transfer.Spec.PVCs[i].Name
 		command.Volumes = append(command.Volumes, dir)
-		mounts = append(mounts, corev1.VolumeMount{Name: name, MountPath: dir, ReadOnly: e.role != mover.Receiver})
+		mounts = append(mounts, corev1.VolumeMount{Name: name, MountPath: dir, ReadOnly: readOnly})
 		volumes = append(volumes, corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc, ReadOnly: e.atSource()},
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc, ReadOnly: readOnly},
 		}})
 	}
 	out := corev1.PodSpec{

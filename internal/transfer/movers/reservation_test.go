@@ -64,6 +64,15 @@ func withHolder(t *testing.T) (*fixture, end) {
 	return f, holder
 }
 
+func TestSync_HolderDoesNotRelabelTheTarget(t *testing.T) {
+	f, holder := withHolder(t)
+
+	volumes := f.job(holder).Spec.Template.Spec.Volumes
+	if len(volumes) != 1 || !volumes[0].PersistentVolumeClaim.ReadOnly {
+		t.Errorf("the holder has the volumes %v, want only the target, read-only", volumes)
+	}
+}
+
 func TestSync_ReservesAgainForANewImage(t *testing.T) {
 	f, holder := withHolder(t)
 	f.run(holder)
