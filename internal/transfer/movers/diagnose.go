@@ -149,13 +149,27 @@ func diagnoseContainer(e end, in evidence) *obstacle {
 	}
 	// That the pod was unschedulable before it got its node is no longer a cause.
 	if event := latestEvent(in.events, func(e *corev1.Event) bool { return isWarning(e) && e.Reason != "FailedScheduling" }); event != nil {
-		if event.Reason == "FailedMount" && in.pod.Annotations[v1alpha1.AnnotationMoverHost] != "" {
+		if isPVCMountFailure(event, in.pod) && in.pod.Annotations[v1alpha1.AnnotationMoverHost] != "" {
 			return waitf("pod %s of %s cannot mount the source; if its driver cannot mount a disk twice, use --offline-copy: %s",
 				in.pod.Name, e, event.Message)
 		}
 		return waitf("pod %s of %s cannot start: %s", in.pod.Name, e, event.Message)
 	}
 	return progressf("waiting for pod %s of %s to start", in.pod.Name, e)
+}
+
+// isPVCMountFailure reports whether an Event says that a driver has failed to mount one of a pod's PVCs. The kubelet also
+// gives the reason FailedMount to failures of other volumes, of attachments, and of its own waits.
+func isPVCMountFailure(event *corev1.Event, pod *corev1.Pod) bool {
+	fromMount := strings.Contains(event.Message, "MountVolume.SetUp failed") ||
+		strings.Contains(event.Message, "MountVolume.MountDevice failed")
+
+	// For a PVC, the message names the PersistentVolume, which home does not know if it is in a peer.
+	namesOtherVolume := slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
+		return v.PersistentVolumeClaim == nil && strings.Contains(event.Message, fmt.Sprintf("for volume %q", v.Name))
+	})
+
+	return event.Reason == "FailedMount" && fromMount && !namesOtherVolume
 }
 
 // diagnoseRoute explains why two movers that are running have no session. cause is the error that the one at home reports.
