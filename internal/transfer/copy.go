@@ -54,7 +54,7 @@ func (p *planner) awaitReadyToStop() *Step {
 	if p.spec.Paused {
 		return waitPaused()
 	}
-	return first(p.awaitShortRound, p.awaitReceiver, func() *Step {
+	return first(p.awaitShortRound, p.awaitOfflineLimit, p.awaitReceiver, func() *Step {
 		if cause := p.sharing(); cause != "" {
 			return wait(v1alpha1.ReasonTransferPVCShared, "%s", cause)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/transfer/mover"
@@ -122,6 +123,33 @@ func TestPlan_CopiesOfflineForADriverThatMountsOnce(t *testing.T) {
 	w.offline = true // from now on only checks the mounts
 	w.settle()
 	w.expect(name, v1alpha1.TransferCompleted, "", "")
+}
+
+func TestPlan_DoesNotStopAPodForAnOfflineCopyThatCouldOverrun(t *testing.T) {
+	for title, s := range map[string]shape{"offlineCopy": {offline: true}, "ReadWriteOncePod": {exclusive: true}} {
+		t.Run(title, func(t *testing.T) {
+			w := newWorld(t, 1, s)
+			w.changePV(func(pv *simPV) { pv.Spec.Capacity[corev1.ResourceStorage] = resource.MustParse("100Gi") })
+			pod := w.pods.get("db-0")
+
+			name := w.begin(copyMethod)
+			w.run(120)
+			w.expect(name, v1alpha1.TransferCopying, v1alpha1.ReasonTransferDowntimeTooLong, "raise it to at least 13m40s")
+			w.expectRunning(pod)
+
+			advised := &metav1.Duration{Duration: 13*time.Minute + 40*time.Second}
+			w.transfers.update(name, func(t *simTransfer) { t.Spec.MaxDowntime = advised })
+			w.runTo(name, v1alpha1.TransferCompleted)
+		})
+	}
+}
+
+func TestPlan_FetchesAPodThatIsNotReadyWithAnOfflineCopy(t *testing.T) {
+	w := newWorld(t, 1, shape{offline: true})
+	w.move(copyMethod)
+	w.pods.update("db-0", func(pod *corev1.Pod) { pod.Status.Conditions = nil })
+
+	w.expect(w.move(copyMethod, noDowntime), v1alpha1.TransferCompleted, "", "")
 }
 
 func TestPlan_ObservesBeforeItReliesOnSkipping(t *testing.T) {

@@ -4,6 +4,9 @@ import (
 	"math"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/transfer/mover"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -42,6 +45,28 @@ func (p *planner) awaitShortRound() *Step {
 		return wait("", "observing for %s which files change, because reading all would exceed maxDowntime", minObservation)
 	}
 	return nil
+}
+
+// awaitOfflineLimit waits until maxDowntime covers an offline copy. No mover can measure the data while the pod runs, so the
+// volumes count as full.
+func (p *planner) awaitOfflineLimit() *Step {
+	if !p.copies() || !p.isOffline() || p.status.PodDown {
+		return nil
+	}
+
+	var capacity resource.Quantity
+	for _, v := range p.volumes() {
+		capacity.Add(v.Capacity)
+	}
+
+	estimate := volumes.EstimateCopy(capacity.Value())
+	if estimate <= p.maxDowntime() {
+		return nil
+	}
+
+	return wait(v1alpha1.ReasonTransferDowntimeTooLong, "an offline copy of up to %s would take %s at %d MiB/s, and maxDowntime is %s: "+
+		"raise it to at least %[2]s; the pod is down only for as long as its data takes",
+		capacity.String(), estimate, volumes.AssumedCopyRate, p.maxDowntime())
 }
 
 func (p *planner) downtimeAdvice() string {

@@ -331,6 +331,10 @@ func TestCheck_WarnsOfTransfers(t *testing.T) {
 		"a driver that mounts once": {all(withDriver("topolvm.io"), func(in *Input) {
 			in.Storage.Classes[0].Annotations[v1alpha1.AnnotationRehearsed] = "topolvm.io"
 		}), []string{"cannot mount a disk twice", "backups"}},
+		"an offline copy": {func(in *Input) {
+			in.Spec.Volumes.OfflineCopy = true
+			in.Storage.PVs[1].Spec.Capacity = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("100Gi")}
+		}, []string{"fsGroup checked. maxDowntime must be at least 13m40s", "backups"}},
 		"a source that retains": {func(in *Input) { in.Storage.PVs[0].Spec.PersistentVolumeReclaimPolicy = "Retain" },
 			[]string{"backups", "the reclaim policy Retain of PVC data-db-0"}},
 		"an unused target size": {func(in *Input) { in.Spec.Volumes.TargetSizes = map[string]resource.Quantity{"dta-*": {}} },

@@ -2,6 +2,7 @@ package migration
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -14,10 +15,10 @@ import (
 )
 
 // selectPVCs returns the names of the bound PVCs that match.
-func (c *checker) selectPVCs(plans []PVCPlan, match func(PVCPlan, *corev1.PersistentVolume) bool) (names []string) {
+func (c *checker) selectPVCs(plans []PVCPlan, match func(*corev1.PersistentVolume) bool) (names []string) {
 	for _, p := range plans {
 		if pvc := find(c.in.Storage.PVCs, p.Name); pvc != nil {
-			if pv := find(c.in.Storage.PVs, pvc.Spec.VolumeName); pv != nil && match(p, pv) {
+			if pv := find(c.in.Storage.PVs, pvc.Spec.VolumeName); pv != nil && match(pv) {
 				names = append(names, p.Name)
 			}
 		}
@@ -25,18 +26,53 @@ func (c *checker) selectPVCs(plans []PVCPlan, match func(PVCPlan, *corev1.Persis
 	return names
 }
 
+// warnOfOfflineCopies adds one warning for each cause of an offline copy.
 func (c *checker) warnOfOfflineCopies(pvcs []PVCPlan) {
-	const consequence = "allows no copy while the pod runs: everything is copied while it is stopped, so set maxDowntime accordingly"
-	if names := c.selectPVCs(pvcs, func(p PVCPlan, _ *corev1.PersistentVolume) bool {
-		return p.Pod != "" && slices.Contains(find(c.in.Storage.PVCs, p.Name).Spec.AccessModes, corev1.ReadWriteOncePod)
-	}); len(names) > 0 {
-		c.warn("the access mode ReadWriteOncePod of %s %s", listPVCs(names), consequence)
+	byCause := map[string][]PVCPlan{}
+	podBytes := map[string]int64{} // a pod's volumes are copied together
+	for _, p := range pvcs {
+		pvc := find(c.in.Storage.PVCs, p.Name)
+		if pvc == nil || p.Pod == "" {
+			continue
+		}
+
+		pv := find(c.in.Storage.PVs, pvc.Spec.VolumeName)
+		if pv == nil {
+			continue
+		}
+
+		podBytes[p.Pod] += pv.Spec.Capacity.Storage().Value()
+		if cause := c.offlineCause(pvc, pv); cause != "" {
+			byCause[cause] = append(byCause[cause], p)
+		}
 	}
-	if names := c.selectPVCs(pvcs, func(p PVCPlan, pv *corev1.PersistentVolume) bool {
-		return p.Pod != "" && volumes.MountsOnce(volumes.DriverOf(pv))
-	}); len(names) > 0 {
-		c.warn("the driver of %s cannot mount a disk twice, which %s", listPVCs(names), consequence)
+
+	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
+		var names []string
+		var largest int64
+		for _, p := range byCause[cause] {
+			names = append(names, p.Name)
+			largest = max(largest, podBytes[p.Pod])
+		}
+
+		c.warn("%s cannot be read while the pod runs, because %s: everything is copied while it is stopped, and only then are the "+
+			"target's space, the files and fsGroup checked. maxDowntime must be at least %s, which covers full volumes at %d MiB/s",
+			listPVCs(names), cause, volumes.EstimateCopy(largest), volumes.AssumedCopyRate)
 	}
+}
+
+// offlineCause returns why a PVC needs an offline copy, or "".
+func (c *checker) offlineCause(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) string {
+	switch {
+	case slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod):
+		return "the access mode is ReadWriteOncePod"
+	case volumes.MountsOnce(volumes.DriverOf(pv)):
+		return "the driver cannot mount a disk twice"
+	case c.in.Spec.Volumes.OfflineCopy:
+		return "offlineCopy is set"
+	}
+
+	return ""
 }
 
 func (c *checker) warnOfLeavingHome(pvcs []PVCPlan) {
@@ -56,7 +92,7 @@ func (c *checker) warnOfLeavingHome(pvcs []PVCPlan) {
 			strings.TrimSuffix(p.StorageClass+"="+p.TargetClass, "="))
 	}
 	c.warn("backups and snapshots of home's disks no longer cover %s after the move: back up the data in %s", listPVCs(all), c.to)
-	if names := c.selectPVCs(pvcs, func(_ PVCPlan, pv *corev1.PersistentVolume) bool {
+	if names := c.selectPVCs(pvcs, func(pv *corev1.PersistentVolume) bool {
 		policy := cmp.Or(pv.Annotations[v1alpha1.AnnotationReclaimPolicy], string(pv.Spec.PersistentVolumeReclaimPolicy))
 		return policy == string(corev1.PersistentVolumeReclaimRetain)
 	}); len(names) > 0 {

@@ -2,6 +2,7 @@ package rehearse
 
 import (
 	"cmp"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -117,6 +118,10 @@ func (o objects) transfer(back bool, pvc types.UID) *v1alpha1.VolumeTransfer {
 	}
 	spec.TransferOptions = o.opts.transfer
 	spec.SkipChecks = []v1alpha1.TransferCheck{v1alpha1.TransferCheckFSGroup} // the scratch data has no strict modes
+
+	// The scratch volume is nearly empty, but an offline copy counts it as full. The rehearsal has its own timeout.
+	spec.MaxDowntime = &metav1.Duration{Duration: 24 * time.Hour}
+
 	if back {
 		spec.From, spec.To, spec.PVCs[0].StorageClassName = o.opts.peer, "", o.opts.class
 	}
