@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
+	"github.com/spillway-dev/spillway/internal/rules/nodepool"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -48,6 +49,27 @@ func pendingProblem(reason string) string {
 
 // HasPendingTwin reports whether a pod's twin is unschedulable, was refused or cannot start.
 func HasPendingTwin(pod *corev1.Pod) bool { return pendingTwin(pod) != nil }
+
+// MayGetNewNode reports whether the provider's autoscaler may add a node for a pod's unschedulable twin. Autoscalers do
+// not report on every pod, so without a report the pool of its virtual node, which is one of nodes, decides.
+func MayGetNewNode(pod *corev1.Pod, nodes []*corev1.Node) bool {
+	cond := pendingTwin(pod)
+	if cond == nil {
+		return false
+	}
+
+	if report := autoscaler.ParseScaleUp(cond.Message); report != "" {
+		return report == autoscaler.ScaleUpTriggered
+	}
+
+	i := slices.IndexFunc(nodes, func(n *corev1.Node) bool { return n.Name == pod.Spec.NodeName })
+	if i < 0 {
+		return false
+	}
+
+	pool := nodepool.InfoOf(nodes[i])
+	return pool != nil && pool.Grows != nil
+}
 
 func (c *candidatePod) pendingTwin() *corev1.PodCondition { return pendingTwin(c.Pod.Pod) }
 

@@ -54,9 +54,10 @@ func (m *migrationController) pvcsByNamespace(all []*v1alpha1.Migration) map[str
 
 // volumeView collects the state of a Migration's volumes from the caches.
 func (m *migrationController) volumeView(mg *v1alpha1.Migration, pass migrationPass) migration.VolumeView {
+	nodes := m.caches.Nodes()
 	v := migration.VolumeView{
 		Mounts: map[v1alpha1.WorkloadName]migration.Mounts{}, PVCs: migration.Locate(pass.pvcs[mg.Namespace], m.cfg.Storage),
-		Transfers: transfersOf(mg, pass.transfers), ReadyPeers: migration.ReadyPeers(m.caches.Nodes()), Refused: map[string]string{},
+		Transfers: transfersOf(mg, pass.transfers), ReadyPeers: migration.ReadyPeers(nodes), Nodes: nodes, Refused: map[string]string{},
 	}
 	for _, w := range mg.Status.Workloads {
 		v.Mounts[w.WorkloadName] = m.caches.Mounts(mg.Namespace, w.WorkloadName)

@@ -231,6 +231,13 @@ func (a *stateMachine) syncStep() {
 	if !a.isStepSettled() {
 		a.status.ReadyTime = nil
 		a.reportMoving()
+
+		if why := a.lostReservation(); why != "" {
+			a.abandonTransfers()
+			a.fail(reasonStepFailed, a.inStep(why))
+			return
+		}
+
 		if limit := a.stepTimeout(); a.now.Sub(a.lastProgress()) >= limit {
 			timedOut := fmt.Sprintf("has taken longer than %s: %s%s", limit, a.progressMessage(), a.blockedSuffix())
 			a.abandonTransfers()

@@ -30,6 +30,8 @@ type VolumeView struct {
 	Transfers []*v1alpha1.VolumeTransfer
 	// ReadyPeers lists the peers that have a Ready virtual node.
 	ReadyPeers []string
+	// Nodes has at least the virtual nodes. They are shared and must not be modified.
+	Nodes []*corev1.Node
 	// Refused says, by name, why a transfer was not created.
 	Refused map[string]string
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -31,6 +32,8 @@ type statefulFixture struct {
 	away      bool           // west is not Ready
 	unused    bool           // no pod uses a transferred volume
 	deleted   bool           // the StatefulSet is not in the view
+	// whileBroken changes the pods in the peer broken. It may be nil.
+	whileBroken func(*corev1.Pod)
 	// copying decides what a transfer does for one second in the phase Copying, and reports whether the copy is done.
 	copying func(*v1alpha1.VolumeTransfer) bool
 }
@@ -77,6 +80,9 @@ func (x *statefulFixture) workload() placement.Workload {
 		if x.starting[pvc] > 0 || place != placement.Home && (x.away || place == x.broken) {
 			pod.Status.Conditions = nil
 		}
+		if x.whileBroken != nil && place == x.broken {
+			x.whileBroken(pod)
+		}
 		w.Members = append(w.Members, placement.Member{Pod: pod, Place: place})
 	}
 	return w
@@ -84,7 +90,7 @@ func (x *statefulFixture) workload() placement.Workload {
 
 func (x *statefulFixture) observe() View {
 	view := x.view
-	view.Volumes = VolumeView{PVCs: maps.Clone(x.pvcs),
+	view.Volumes = VolumeView{PVCs: maps.Clone(x.pvcs), Nodes: x.view.Volumes.Nodes,
 		Mounts: map[v1alpha1.WorkloadName]Mounts{view.Verdict.Workloads[0].WorkloadName: {Templates: []string{"data"}}}}
 	for _, t := range x.transfers {
 		if Owns(x.m, t) {
