@@ -2,8 +2,8 @@ apiVersion: v2
 name: spillway
 description: Independent Kubernetes clusters lend each other capacity.
 type: application
-version: 0.4.0
-appVersion: 0.4.0
+version: 0.5.0
+appVersion: 0.5.0
 kubeVersion: ">= 1.31.0-0"
 home: https://github.com/spillway-dev/spillway
 icon: https://raw.githubusercontent.com/spillway-dev/spillway/main/docs/overview.svg
@@ -15,7 +15,7 @@ annotations:
   artifacthub.io/category: networking
   artifacthub.io/images: |
     - name: spillwayd
-      image: ghcr.io/spillway-dev/spillwayd:0.4.0
+      image: ghcr.io/spillway-dev/spillwayd:0.5.0
   artifacthub.io/crds: |
     - kind: Peering
       version: v1alpha1

@@ -8,10 +8,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 value: 1000000000
 globalDefault: false
 description: "Spillway's controller. While it is down, no pods are created in or removed from peers."
@@ -25,10 +25,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 value: 1000000000
 globalDefault: false
 description: "Spillway's agents. While one is down, its node gets no updates about peers."
@@ -43,10 +43,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 value: -1000000
 preemptionPolicy: Never
 globalDefault: false
@@ -63,10 +63,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 value: -10
 preemptionPolicy: Never
 globalDefault: false
@@ -82,10 +82,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 value: 0
 preemptionPolicy: Never
 globalDefault: false
@@ -102,10 +102,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
     pod-security.kubernetes.io/enforce: privileged
     pod-security.kubernetes.io/audit: privileged
     pod-security.kubernetes.io/warn: privileged
@@ -121,10 +121,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 spec:
   podSelector:
     matchLabels:
@@ -161,10 +161,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 spec:
   hard: {pods: "1000"}
   scopeSelector:
@@ -182,10 +182,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -207,10 +207,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -224,10 +224,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -241,10 +241,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 automountServiceAccountToken: false
 ---
 # Source: templates/rbac.yaml
@@ -259,10 +259,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 automountServiceAccountToken: false
 ---
 # Source: templates/storageclass.yaml
@@ -276,10 +276,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 provisioner: spillway.dev/volumes
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
@@ -297,10 +297,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Reconcile Peerings and report their status.
   - apiGroups: [spillway.dev]
@@ -545,10 +545,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Read the tunnel configuration of Peerings, and report the gateways' path measurements.
   - apiGroups: [spillway.dev]
@@ -585,10 +585,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # `spillway doctor` reads the agents' reports with a ten-minute token.
   - nonResourceURLs: [/report]
@@ -604,10 +604,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Manage twins, including ephemeral containers and in-place resizes.
   - apiGroups: [""]
@@ -655,10 +655,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # For consumers with chart 0.2. The policy spillway-tenant-tokens refuses it unless share.tokenRenewal is Any.
   - apiGroups: [""]
@@ -686,10 +686,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   - apiGroups: [""]
     resources: [configmaps]
@@ -706,10 +706,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   - apiGroups: [""]
     resources: [serviceaccounts/token]
@@ -730,10 +730,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   - apiGroups: [""]
     resources: [services/proxy]
@@ -750,10 +750,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -772,10 +772,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   - apiGroups: [spillway.dev]
     resources: [offloadpolicies, migrations]
@@ -791,10 +791,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Create the VolumeTransfers of Migrations, run them, and delete those that have ended.
   - apiGroups: [spillway.dev]
@@ -843,10 +843,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -865,10 +865,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -887,10 +887,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -909,10 +909,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -934,10 +934,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Create the guard pods of virtual nodes. The cluster-wide pod permissions cover reading them, setting their status
   # and deleting them.
@@ -956,10 +956,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Manage the backing PVCs of volumes whose first pod runs at home.
   - apiGroups: [""]
@@ -1007,10 +1007,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Read the gossip key that all agents share. In installations from the first build of chart 0.2, this Secret also
   # holds the gateway keys.
@@ -1045,10 +1045,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Read the private keys of the gateways.
   - apiGroups: [""]
@@ -1066,10 +1066,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Renew the Leases of virtual nodes while no controller runs. The admission policy spillway-gateway-leases denies all
   # other changes.
@@ -1087,10 +1087,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   # Request a token to read the gateway keys. The admission policy spillway-gateway-tokens denies it to agents that are
   # not on a gateway.
@@ -1110,10 +1110,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 rules:
   - apiGroups: [""]
     resources: [services]
@@ -1130,10 +1130,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1154,10 +1154,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1177,10 +1177,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1200,10 +1200,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1223,10 +1223,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1246,10 +1246,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1269,10 +1269,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1292,10 +1292,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -1316,10 +1316,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 spec:
   selector:
     app.kubernetes.io/name: spillway
@@ -1339,10 +1339,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1364,10 +1364,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: node
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 spec:
   revisionHistoryLimit: 3
   selector:
@@ -1389,10 +1389,10 @@ spec:
         app.kubernetes.io/name: spillway
         app.kubernetes.io/instance: spillway
         app.kubernetes.io/component: node
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/part-of: spillway
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: spillway-0.4.0
+        helm.sh/chart: spillway-0.5.0
       annotations:
         kubectl.kubernetes.io/default-container: spillwayd
     spec:
@@ -1422,7 +1422,7 @@ spec:
                   - {key: type, operator: NotIn, values: [virtual-kubelet]}
       containers:
         - name: spillwayd
-          image: "ghcr.io/spillway-dev/spillwayd:0.4.0"
+          image: "ghcr.io/spillway-dev/spillwayd:0.5.0"
           imagePullPolicy: IfNotPresent
           args:
             - node
@@ -1507,10 +1507,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 spec:
   replicas: 2
   revisionHistoryLimit: 3
@@ -1529,10 +1529,10 @@ spec:
         app.kubernetes.io/name: spillway
         app.kubernetes.io/instance: spillway
         app.kubernetes.io/component: controller
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/part-of: spillway
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: spillway-0.4.0
+        helm.sh/chart: spillway-0.5.0
       annotations:
         kubectl.kubernetes.io/default-container: spillwayd
     spec:
@@ -1576,7 +1576,7 @@ spec:
               app.kubernetes.io/component: controller
       containers:
         - name: spillwayd
-          image: "ghcr.io/spillway-dev/spillwayd:0.4.0"
+          image: "ghcr.io/spillway-dev/spillwayd:0.5.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -1590,7 +1590,7 @@ spec:
             - --tunnel-port=51820
             - --gateways=1
             - --dns=true
-            - --mover-image=ghcr.io/spillway-dev/spillwayd:0.4.0
+            - --mover-image=ghcr.io/spillway-dev/spillwayd:0.5.0
             - --mover-image-pull-policy=IfNotPresent
             - --drain-streams=27s
             - --cluster-domain=cluster.local
@@ -1650,10 +1650,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 spec:
   attachRequired: false
   podInfoOnMount: false
@@ -1670,10 +1670,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
 ---
 # Source: templates/admission.yaml
 # Only agents on gateways may read the gateway keys. The controller lists the gateways in an annotation on the agents'
@@ -1685,10 +1685,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-gateway-tokens
 spec:
   failurePolicy: Fail
@@ -1727,10 +1727,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-gateway-label
 spec:
   failurePolicy: Fail
@@ -1760,10 +1760,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-node-status
 spec:
   failurePolicy: Fail
@@ -1803,10 +1803,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-gateway-leases
 spec:
   failurePolicy: Fail
@@ -1844,10 +1844,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-residency-selector
 spec:
   failurePolicy: Fail
@@ -1887,10 +1887,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-residency-pods
 spec:
   # The API server resolves paramKind before it evaluates matchConditions. With Fail it would reject every pod in the
@@ -1968,10 +1968,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-unlabeled-residency
 spec:
   failurePolicy: Ignore
@@ -2015,10 +2015,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-namespace-keys
 spec:
   failurePolicy: Ignore
@@ -2056,10 +2056,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant
 spec:
   failurePolicy: Fail
@@ -2096,10 +2096,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-ingress
 spec:
   failurePolicy: Fail
@@ -2156,10 +2156,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-ingress-names
 spec:
   failurePolicy: Fail
@@ -2196,10 +2196,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-service-names
 spec:
   failurePolicy: Fail
@@ -2237,10 +2237,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-endpoints
 spec:
   failurePolicy: Fail
@@ -2282,10 +2282,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-networkpolicies
 spec:
   failurePolicy: Fail
@@ -2319,10 +2319,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-claims
 spec:
   failurePolicy: Fail
@@ -2359,10 +2359,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-finalizers
 spec:
   failurePolicy: Fail
@@ -2396,10 +2396,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-data
 spec:
   failurePolicy: Fail
@@ -2434,10 +2434,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-tokens
 spec:
   failurePolicy: Fail
@@ -2476,10 +2476,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-credentials
 spec:
   failurePolicy: Fail
@@ -2537,10 +2537,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-pods
 spec:
   failurePolicy: Fail
@@ -2648,10 +2648,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-hold
 spec:
   failurePolicy: Fail
@@ -2686,10 +2686,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-namespaces
 spec:
   failurePolicy: Fail
@@ -2724,10 +2724,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-gateway-tokens
 spec:
   policyName: spillway-gateway-tokens
@@ -2741,10 +2741,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-gateway-label
 spec:
   policyName: spillway-gateway-label
@@ -2758,10 +2758,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-node-status
 spec:
   policyName: spillway-node-status
@@ -2775,10 +2775,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-gateway-leases
 spec:
   policyName: spillway-gateway-leases
@@ -2792,10 +2792,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-residency-selector
 spec:
   policyName: spillway-residency-selector
@@ -2809,10 +2809,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-residency-pods
 spec:
   policyName: spillway-residency-pods
@@ -2832,10 +2832,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-residency-pods-listed
 spec:
   policyName: spillway-residency-pods
@@ -2859,10 +2859,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-unlabeled-residency
 spec:
   policyName: spillway-unlabeled-residency
@@ -2879,10 +2879,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-namespace-keys
 spec:
   policyName: spillway-namespace-keys
@@ -2896,10 +2896,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant
 spec:
   policyName: spillway-tenant
@@ -2913,10 +2913,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-ingress
 spec:
   policyName: spillway-tenant-ingress
@@ -2930,10 +2930,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-ingress-names
 spec:
   policyName: spillway-tenant-ingress-names
@@ -2950,10 +2950,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-service-names
 spec:
   policyName: spillway-tenant-service-names
@@ -2970,10 +2970,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-endpoints
 spec:
   policyName: spillway-tenant-endpoints
@@ -2987,10 +2987,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-networkpolicies
 spec:
   policyName: spillway-tenant-networkpolicies
@@ -3004,10 +3004,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-claims
 spec:
   policyName: spillway-tenant-claims
@@ -3021,10 +3021,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-finalizers
 spec:
   policyName: spillway-tenant-finalizers
@@ -3038,10 +3038,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-data
 spec:
   policyName: spillway-tenant-data
@@ -3055,10 +3055,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-tokens
 spec:
   policyName: spillway-tenant-tokens
@@ -3072,10 +3072,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-credentials
 spec:
   policyName: spillway-tenant-credentials
@@ -3089,10 +3089,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-pods
 spec:
   policyName: spillway-tenant-pods
@@ -3106,10 +3106,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-hold
 spec:
   policyName: spillway-tenant-hold
@@ -3123,10 +3123,10 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0
   name: spillway-tenant-namespaces
 spec:
   policyName: spillway-tenant-namespaces
@@ -3143,7 +3143,7 @@ metadata:
     app.kubernetes.io/name: spillway
     app.kubernetes.io/instance: spillway
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/part-of: spillway
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: spillway-0.4.0
+    helm.sh/chart: spillway-0.5.0

@@ -196,8 +196,24 @@ func freeAddresses(ctx context.Context, names ...string) (map[string]string, err
 	return out, nil
 }
 
-// Upgrade upgrades both clusters from Options.Release to the checkout. Nothing else may use the pair meanwhile.
-func (d *ClusterPair) Upgrade(ctx context.Context) (err error) {
+// Upgrade upgrades both clusters from Options.Release to the checkout, by way of the releases in through. Nothing else may
+// use the pair meanwhile.
+func (d *ClusterPair) Upgrade(ctx context.Context, through ...lab.Release) (err error) {
+	for _, release := range through {
+		d.binDir, err = release.Build(ctx)
+		if err != nil {
+			return err
+		}
+
+		if err := d.Lab.LoadSpillwayd(ctx, filepath.Join(d.binDir, "spillwayd"), release.Version); err != nil {
+			return err
+		}
+
+		if err := d.upgradeClusters(ctx); err != nil {
+			return err
+		}
+	}
+
 	if d.binDir, err = lab.BuildSpillway(ctx, nil); err != nil {
 		return err
 	}
@@ -205,6 +221,12 @@ func (d *ClusterPair) Upgrade(ctx context.Context) (err error) {
 	if err := d.Lab.LoadSpillway(ctx, programs); err != nil {
 		return err
 	}
+
+	return d.upgradeClusters(ctx)
+}
+
+// upgradeClusters upgrades both clusters to the version of the pair's CLI.
+func (d *ClusterPair) upgradeClusters(ctx context.Context) error {
 	for _, cluster := range []string{East, West} {
 		if out, err := d.Spillway(ctx, "upgrade", "--context", cluster); err != nil {
 			return fmt.Errorf("upgrade %s: %w\n%s", cluster, err, out)

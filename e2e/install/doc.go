@@ -11,10 +11,11 @@
 //suite:needs presubmit cores=0.65 memory=4GiB takes=2m45s only=TestUpgradeFromPreviousRelease
 //suite:needs cores=0.6 memory=1GiB takes=3m only=TestCommand
 //suite:needs cores=2 memory=4GiB takes=100s only=TestUpgrade
-//suite:needs cores=2 memory=4GiB takes=7m only=TestUpgradeFromFirstRelease
-//suite:needs cores=0.6 memory=4GiB takes=5m only=TestRollBackToSecondRelease
-//suite:needs name=second-release cores=0.65 memory=4GiB takes=3m only=TestUpgradeFromSecondRelease,TestUpgradeRemovesCopies
+//suite:needs cores=2 memory=4GiB takes=9m only=TestUpgradeFromFirstRelease
+//suite:needs cores=0.6 memory=4GiB takes=7m only=TestRollBackToSecondRelease
+//suite:needs cores=0.65 memory=4GiB takes=3m only=TestUpgradeFromThirdRelease
+//suite:needs name=second-release cores=0.65 memory=4GiB takes=4m only=TestUpgradeFromSecondRelease,TestUpgradeRemovesCopies
 //suite:needs cores=2 memory=4GiB takes=7m only=TestOrdinaryDay
 //suite:needs cores=0.6 memory=3GiB takes=90s only=TestManyPods
-//suite:needs name=surroundings cores=0.65 memory=4GiB takes=3m only=TestBehindProxy,TestNetworksWithPreviousRelease
+//suite:needs name=surroundings cores=0.65 memory=4GiB takes=3m only=TestBehindProxy,TestNetworksWithThirdRelease
 package install

@@ -21,13 +21,18 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// TestUpgradeFromFirstRelease upgrades one cluster after the other from the first release to the previous one, and then
+// TestUpgradeFromFirstRelease upgrades one cluster after the other from the first release, through each later one,
 // to the checkout. Offloaded pods must keep running with the same addresses, the virtual node must keep the labels that
 // they were scheduled by, an open connection must survive, and no link may keep its old name. New pods must get the
 // current tenant restrictions. The long form also checks that no request fails meanwhile. Both then roll back.
 func TestUpgradeFromFirstRelease(t *testing.T) {
 	env := sharedEnv(t)
-	previousCLI := env.loadRelease(t, lab.PreviousRelease())
+	thirdCLI := env.loadRelease(t, lab.ThirdRelease())
+	var laterCLIs []string
+	for _, release := range lab.ThirdRelease().UpgradePath() {
+		laterCLIs = append(laterCLIs, env.loadRelease(t, release))
+	}
+
 	env.installRelease(t, lab.FirstRelease())
 	ns := env.testNamespace(t, offloadLabels())
 	url := env.createOffloadedService(t, ns, 3)
@@ -52,7 +57,12 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	}
 	for i, s := range env.clusters() {
 		env.expectLinks(t, s, legacyLinks, currentLinks)
-		run(s, previousCLI, []string{"upgrade"}, env.clusters()[i+1:]...)
+		run(s, thirdCLI, []string{"upgrade"}, env.clusters()[i+1:]...)
+	}
+	for _, cli := range laterCLIs {
+		for _, s := range env.clusters() {
+			run(s, cli, []string{"upgrade"})
+		}
 	}
 	for _, s := range env.clusters() {
 		run(s, env.cli(), []string{"upgrade", "--chart", env.chart})

@@ -30,14 +30,15 @@ const (
 	currentLinks = `cni-spill(\d|-vx|-dns)`
 )
 
-// TestRollBackToSecondRelease upgrades from the second release, through the previous one, under an open connection. It
-// then rolls home back both steps as docs/operate/upgrade-0.2.md describes.
+// TestRollBackToSecondRelease upgrades from the second release, through each later one, under an open connection. It
+// then rolls home back step by step, as docs/operate/upgrade-0.2.md describes.
 func TestRollBackToSecondRelease(t *testing.T) {
 	env := sharedEnv(t)
+	thirdCLI := env.loadRelease(t, lab.ThirdRelease())
 	previousCLI := env.loadRelease(t, lab.PreviousRelease())
-	previous := func(args ...string) {
+	run := func(cli string, args ...string) {
 		t.Helper()
-		if _, err := env.command(t.Context(), previousCLI, args...); err != nil {
+		if _, err := env.command(t.Context(), cli, args...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -47,17 +48,24 @@ func TestRollBackToSecondRelease(t *testing.T) {
 	client := env.startPod(t, ns, appPod("asks", framework.NodeSelector(env.home.Nodes[0])))
 	env.awaitReachable(t, ns, url, "a pod reaches the peer")
 	expectStillOpen := env.holdConnection(t, client, url)
-	previous("upgrade", "--context", awayName)
-	previous("upgrade", "--context", homeName)
+	run(thirdCLI, "upgrade", "--context", awayName)
+	run(thirdCLI, "upgrade", "--context", homeName)
+	run(previousCLI, "upgrade", "--context", awayName)
+	run(previousCLI, "upgrade", "--context", homeName)
 	env.spillway(t, "upgrade", "--chart", env.chart, "--context", homeName)
 	env.expectLinks(t, env.home, currentLinks, legacyLinks)
 	expectStillOpen("the upgrade")
 
 	env.spillway(t, "rollback", "--context", homeName)
 	expectStillOpen("the rollback to the previous release")
+
+	run(previousCLI, "rollback", "--context", homeName, "--revision", "2")
+	run(previousCLI, "rollback", "--context", awayName)
+	expectStillOpen("the rollback to the third release")
+
 	env.mustKubectl(t, "--context", awayName, "patch", "peering", homeName, "--type=merge", "-p", `{"spec":{"share":{"tokenRenewal":"Any"}}}`)
-	previous("upgrade", "--context", homeName, "--set", "node.clean=true")
-	previous("rollback", "--context", homeName, "--revision", "1")
+	run(thirdCLI, "upgrade", "--context", homeName, "--set", "node.clean=true")
+	run(thirdCLI, "rollback", "--context", homeName, "--revision", "1")
 	env.expectLinks(t, env.home, legacyLinks, currentLinks)
 	env.awaitReachable(t, ns, url, "a pod reaches the peer after the rollback")
 	env.startPod(t, ns, offloadedPod("later"))

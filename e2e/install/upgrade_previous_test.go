@@ -28,10 +28,7 @@ import (
 func TestUpgradeFromPreviousRelease(t *testing.T) {
 	inBothOrders(t, lab.PreviousRelease(), func(u *upgradeLab, order []string, shop *workload, check func(stage string)) {
 		credential := u.credential()
-		for _, cluster := range order {
-			u.upgrade(cluster, u.current)
-			check("upgraded-" + cluster)
-		}
+		u.upgradeAll(lab.PreviousRelease(), order, check)
 		u.rotateAndRevoke(shop, credential)
 		for _, cluster := range order {
 			u.spillway(u.current, "rollback", "--context", cluster, "--no-wait")
@@ -41,13 +38,22 @@ func TestUpgradeFromPreviousRelease(t *testing.T) {
 	})
 }
 
-// TestUpgradeFromSecondRelease is like TestUpgradeFromPreviousRelease for a peering of 0.2, which is upgraded twice.
+// TestUpgradeFromThirdRelease is like TestUpgradeFromPreviousRelease for a peering of 0.3, without the rollback.
+func TestUpgradeFromThirdRelease(t *testing.T) {
+	inBothOrders(t, lab.ThirdRelease(), func(u *upgradeLab, order []string, shop *workload, check func(stage string)) {
+		credential := u.credential()
+		u.upgradeAll(lab.ThirdRelease(), order, check)
+		u.rotateAndRevoke(shop, credential)
+	})
+}
+
+// TestUpgradeFromSecondRelease is like TestUpgradeFromThirdRelease for a peering of 0.2.
 // Its credential must be rotated once both clusters support that.
 func TestUpgradeFromSecondRelease(t *testing.T) {
 	inBothOrders(t, lab.SecondRelease(), func(u *upgradeLab, order []string, shop *workload, check func(stage string)) {
 		credential := u.credential()
 		for i, cluster := range order {
-			u.upgrade(cluster, u.build(lab.PreviousRelease()))
+			u.upgrade(cluster, u.build(lab.ThirdRelease()))
 			switch {
 			case i == 0 && cluster == homeName:
 				u.expectProviderTooOld()
@@ -56,12 +62,9 @@ func TestUpgradeFromSecondRelease(t *testing.T) {
 			case cluster == homeName:
 				u.awaitUnauthorized("a credential that is due for rotation", credential)
 			}
-			check("previous-" + cluster)
+			check("third-" + cluster)
 		}
-		for _, cluster := range order {
-			u.upgrade(cluster, u.current)
-			check("upgraded-" + cluster)
-		}
+		u.upgradeAll(lab.ThirdRelease(), order, check)
 		u.rotateAndRevoke(shop, credential)
 	})
 }
@@ -173,6 +176,24 @@ func (u *upgradeLab) upgrade(cluster, binDir string, flags ...string) {
 	u.replaceController(cluster, binDir)
 }
 
+// upgradeAll brings the clusters from a release to the checkout, one minor version at a time, and calls check after each
+// upgrade.
+func (u *upgradeLab) upgradeAll(from lab.Release, order []string, check func(stage string)) {
+	u.t.Helper()
+
+	for _, release := range from.UpgradePath() {
+		for _, cluster := range order {
+			u.upgrade(cluster, u.build(release))
+			check("at-" + release.Commit + "-" + cluster)
+		}
+	}
+
+	for _, cluster := range order {
+		u.upgrade(cluster, u.current)
+		check("upgraded-" + cluster)
+	}
+}
+
 func (u *upgradeLab) replaceController(cluster, binDir string) {
 	u.t.Helper()
 	u.check(u.controllers[cluster].Stop(u.t.Context()))
@@ -216,10 +237,11 @@ func (u *upgradeLab) peeringsReady(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// TestNetworksWithPreviousRelease checks that a declaration is reported while the provider is too old for it, and takes
-// effect with its upgrade. An upgraded Peering must open no pods.
-func TestNetworksWithPreviousRelease(t *testing.T) {
-	u := newUpgradeLab(t, lab.PreviousRelease(), awayName)
+// TestNetworksWithThirdRelease checks that a declaration is reported while the provider is too old for it, and takes
+// effect with its upgrade. An upgraded Peering must open no pods. Both clusters skip to the checkout, because no
+// adjacent version is too old.
+func TestNetworksWithThirdRelease(t *testing.T) {
+	u := newUpgradeLab(t, lab.ThirdRelease(), awayName)
 	patch := func(cluster, peering, spec string) {
 		_, err := u.clusters[cluster].Peerings.Patch(t.Context(), peering, types.MergePatchType, []byte(`{"spec":`+spec+`}`), metav1.PatchOptions{})
 		u.check(err)
@@ -242,17 +264,17 @@ func TestNetworksWithPreviousRelease(t *testing.T) {
 	peer := exec.CommandContext(t.Context(), filepath.Join(u.current, "spillway"), "peer", "--kubeconfig", u.lab.Kubeconfig(),
 		"--context", homeName, "--remote-context", awayName, "--tunnel", "Off", "--home-dns-zone", "corp.internal")
 	if out, err := peer.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("is too old for borrow.dnsZones")) {
-		t.Errorf("a declaration in a consumer of the previous release: %v\n%s", err, out)
+		t.Errorf("a declaration in a consumer of 0.3: %v\n%s", err, out)
 	}
 	patch(awayName, homeName, `{"tunnel":{"mode":"Tunnel"}}`)
 	patch(homeName, awayName, `{"tunnel":{"mode":"Tunnel"}}`)
 	await("the networks are exchanged", func(p *v1alpha1.Peering) bool {
 		return p.Spec.Tunnel.Remote != nil && len(p.Spec.Tunnel.Remote.SeenRanges) > 0
 	})
-	u.upgrade(homeName, u.current)
+	u.upgrade(homeName, u.current, "--force")
 	patch(homeName, awayName, `{"borrow":{"networks":[{"cidr":"192.168.77.0/24","ports":[{"port":5432}]}]}}`)
 	await("the declaration is reported", hasReason(v1alpha1.ReasonNotAccepted))
 	u.createWorkload("shop", awayName)
-	u.upgrade(awayName, u.current)
+	u.upgrade(awayName, u.current, "--force")
 	await("the declaration takes effect", hasReason(v1alpha1.ReasonNetworksOpen))
 }

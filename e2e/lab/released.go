@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 
 	"github.com/spillway-dev/spillway/e2e/lab/gobuild"
 )
@@ -27,8 +28,19 @@ func FirstRelease() Release { return Release{Commit: "4473527", Version: "0.2.0"
 // SecondRelease is the last build of 0.2.
 func SecondRelease() Release { return Release{Commit: "3e218c5", Version: "0.2.0"} }
 
+// ThirdRelease is the first version with volume transfers and the rotation of credentials.
+func ThirdRelease() Release { return Release{Commit: "02d9e538", Version: "0.3.0"} }
+
 // PreviousRelease is the latest release before the checkout.
-func PreviousRelease() Release { return Release{Commit: "02d9e538", Version: "0.3.0"} }
+func PreviousRelease() Release { return Release{Commit: "7e56df48", Version: "0.4.0"} }
+
+// UpgradePath returns the releases between r and the checkout, oldest first. An upgrade may skip no minor version.
+func (r Release) UpgradePath() []Release {
+	later := []Release{ThirdRelease(), PreviousRelease()}
+	next := slices.Index(later, r) + 1 // 0 for the builds of 0.2
+
+	return later[next:]
+}
 
 // ErrNoHistory means that the checkout does not have the commit of a release.
 var ErrNoHistory = errors.New("this checkout does not have the commit: clone it with its history, or run git fetch --unshallow")

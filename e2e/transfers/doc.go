@@ -12,6 +12,7 @@
 //suite:needs presubmit cores=0.6 memory=4GiB takes=6m only=TestPostgreSQL
 //suite:needs name=serial cores=0.6 memory=4GiB takes=8m only=TestGuards,TestRehearse,TestRollback_DeadPeer,TestRollback_PeeringDeleted
 //suite:needs name=upgrade cores=0.8 memory=3GiB takes=5m only=TestUpgrade
+//suite:needs name=third-release cores=0.8 memory=3GiB takes=7m only=TestUpgradeFromThirdRelease
 //suite:needs cores=0.6 memory=4GiB takes=2m only=TestFaults
 //suite:needs long cores=0.6 memory=4GiB takes=8m only=TestFaults_Mover
 //suite:needs long cores=0.6 memory=4GiB takes=12m only=TestFaults_Spillwayd

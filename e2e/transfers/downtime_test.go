@@ -162,9 +162,14 @@ func TestSharedStorage(t *testing.T) {
 }
 
 // TestUpgrade finishes, rolls back and releases transfers that the previous release has begun or completed.
-func TestUpgrade(t *testing.T) {
+func TestUpgrade(t *testing.T) { testUpgrade(t, lab.PreviousRelease()) }
+
+// TestUpgradeFromThirdRelease is like TestUpgrade for transfers of 0.3, which have no reservation.
+func TestUpgradeFromThirdRelease(t *testing.T) { testUpgrade(t, lab.ThirdRelease()) }
+
+func testUpgrade(t *testing.T, from lab.Release) {
 	skipUnlessStorage(t)
-	b, err := testbed.StartRelease(t.Context(), new(lab.PreviousRelease()), 1, os.Stderr)
+	b, err := testbed.StartRelease(t.Context(), &from, 1, os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,11 +178,11 @@ func TestUpgrade(t *testing.T) {
 	first, _ := completed.startDefaultWriter()
 	second, _ := begun.startDefaultWriter()
 	completed.migrate(statefulSet, peer, "--no-wait")
-	begun.migrateUntilStop(statefulSet, peer)
+	begun.migrateUntilStop(statefulSet, peer, "--step-timeout", "1h") // the step makes no progress during the upgrades
 	completed.awaitEnd(v1alpha1.MigrationCompleted)
 	movers := begun.Movers(begun.namespace)
 
-	completed.check(b.Upgrade(t.Context()))
+	completed.check(b.Upgrade(t.Context(), from.UpgradePath()...))
 	if now := begun.Movers(begun.namespace); len(now) != 2 || now[0].UID != movers[0].UID || now[1].UID != movers[1].UID {
 		t.Error("the upgrade has replaced the movers")
 	}
