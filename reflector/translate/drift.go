@@ -139,6 +139,9 @@ func podDrift(local, twin *corev1.Pod, env Env) patchMap {
 func metadataDrift(local, twin *corev1.Pod) (labels, annotations patchMap) {
 	labels = mapDrift(local.Labels, twin.Labels, isReflectedLabel)
 	annotations = mapDrift(local.Annotations, twin.Annotations, isSyncedAnnotation)
+	if twin.Annotations[argoSyncOptions] == argoNoPrune {
+		annotations = setKey(annotations, argoSyncOptions, argoKeep)
+	}
 	if twin.Labels[v1alpha1.LabelPool] != "" {
 		maps.DeleteFunc(labels, isKueueKey)
 		maps.DeleteFunc(annotations, isKueueKey)

@@ -28,6 +28,18 @@ func PersistentVolumeClaim(local *corev1.PersistentVolumeClaim, class string, en
 	return twin
 }
 
+// RefreshPersistentVolumeClaim returns a copy of an existing twin for an update. The copy has this version's annotations
+// for the provider's tools.
+func RefreshPersistentVolumeClaim(twin *corev1.PersistentVolumeClaim) *corev1.PersistentVolumeClaim {
+	out := twin.DeepCopy()
+	out.ManagedFields = nil
+	if out.Annotations == nil {
+		out.Annotations = map[string]string{}
+	}
+	setArgoIgnore(out.Annotations)
+	return out
+}
+
 // isVolumeControllerAnnotation reports whether a cluster's own controllers set the annotation on a PVC, to record the
 // selected node, the provisioner or the binding.
 func isVolumeControllerAnnotation(key string) bool {

@@ -23,9 +23,15 @@ const (
 	argoSyncOptions    = "argocd.argoproj.io/sync-options"
 )
 
-// setArgoIgnore keeps Argo CD from pruning a twin that has the label of one of its applications, and from reporting
-// that application as out of sync.
+// Values of argoSyncOptions.
+const (
+	argoKeep    = "Prune=false,Delete=false"
+	argoNoPrune = "Prune=false" // written up to version 0.4
+)
+
+// setArgoIgnore keeps Argo CD from pruning a twin that has the label of one of its applications, from deleting it with
+// that application, and from reporting the application as out of sync.
 func setArgoIgnore(annotations map[string]string) {
 	annotations[argoCompareOptions] = "IgnoreExtraneous"
-	annotations[argoSyncOptions] = "Prune=false"
+	annotations[argoSyncOptions] = argoKeep
 }

@@ -24,7 +24,7 @@ func TestTwin_DropsToolAnnotations(t *testing.T) {
 	}
 	want := map[string]string{
 		"prometheus.io/scrape": "true", "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
-		"argocd.argoproj.io/sync-options": "Prune=false",
+		"argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
 		v1alpha1.AnnotationOriginUID:      "1", v1alpha1.AnnotationOriginNamespace: "shop",
 	}
 	pod := &corev1.Pod{ObjectMeta: meta}
@@ -46,5 +46,28 @@ func TestTwin_DropsToolAnnotations(t *testing.T) {
 		if got.Labels["app.kubernetes.io/instance"] != "shop" {
 			t.Errorf("%s lost a label that Services select on: %v", kind, got.Labels)
 		}
+	}
+}
+
+func TestExistingTwins_GetTheOptionAgainstDeletion(t *testing.T) {
+	const key = "argocd.argoproj.io/sync-options"
+	meta := metav1.ObjectMeta{Name: "db", Namespace: "shop", UID: "1"}
+
+	pod := &corev1.Pod{ObjectMeta: meta}
+	twin := translate.Twin(pod, serviceEnv)
+	twin.Annotations[key] = "Prune=false"
+	patch, _, err := translate.Drift(pod, twin, serviceEnv)
+	if err != nil || string(patch) != `{"metadata":{"annotations":{"`+key+`":"Prune=false,Delete=false"}}}` {
+		t.Errorf("the patch of a pod is %s, %v", patch, err)
+	}
+
+	want := translate.PersistentVolumeClaim(&corev1.PersistentVolumeClaim{ObjectMeta: meta}, "", serviceEnv)
+	have := want.DeepCopy()
+	have.Annotations[key] = "Prune=false"
+	if translate.PersistentVolumeClaimEqual(want, have) {
+		t.Error("a PVC is not updated")
+	}
+	if diff := cmp.Diff(want, translate.RefreshPersistentVolumeClaim(have)); diff != "" {
+		t.Errorf("the refreshed PVC (-want +got):\n%s", diff)
 	}
 }
