@@ -14,6 +14,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/controllers/clusterprofile"
 	"github.com/spillway-dev/spillway/internal/controllers/residencylabels"
+	"github.com/spillway-dev/spillway/internal/controllers/twindisks"
 	"github.com/spillway-dev/spillway/internal/cost/meter"
 	"github.com/spillway-dev/spillway/internal/runtime/loop"
 	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
@@ -63,7 +64,8 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 		profiles.Run,         // ClusterProfiles
 		costs.Run,            // the cost of offloaded pods
 		runUsage,             // kubelet metrics for tenants
-		residencylabels.New(cfg.Client, peeringClient, cfg.Log).Run, // the labels that admission policies select by
+		residencylabels.New(cfg.Client, peeringClient, cfg.Log).Run,     // the labels that admission policies select by
+		twindisks.New(cfg.Client, peeringClient, recorder, cfg.Log).Run, // the disks of deleted twin PVCs
 		func(ctx context.Context) { o.network.runGateways(ctx, cfg, recorder) },
 	}
 	if webhook != nil {

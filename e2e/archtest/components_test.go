@@ -54,7 +54,7 @@ func components() []component {
 			"internal/runtime/serverclock", "internal/runtime/tracing", "internal/transfer/controller", "internal/transfer/mover",
 			"internal/transfer/movers", "internal/transfer/scratchdata", "internal/version", "peering", "peering/network",
 			"peering/offload", "peering/ready", "peering/v1alpha1", "peering/v1alpha1/client", "provider", "provider/logs",
-			"provider/placer", "tunnel", "tunnel/report",
+			"provider/placer", "tunnel", "tunnel/report", "internal/controllers/twindisks",
 		}, "cmd/spillwayd is flags and wiring"},
 		{"internal/network/address", nil, library},
 		{"internal/agent", []string{
@@ -78,6 +78,8 @@ func components() []component {
 			"internal/rules/residency", "internal/runtime/informer", "internal/runtime/loop", "peering/v1alpha1", "peering/v1alpha1/client",
 		},
 			"residencylabels serves admission policies, and decides nothing"},
+		{"internal/controllers/twindisks", []string{"internal/runtime/informer", "internal/runtime/loop", "peering/v1alpha1"},
+			"twindisks runs in the provider, and never connects to the consumer"},
 		{"internal/controllers/gateways", []string{
 			"internal/rules/autoscaler", "internal/runtime/informer", "internal/runtime/loop", "peering/network", "peering/v1alpha1",
 		},
@@ -187,7 +189,7 @@ func components() []component {
 			"ready reports which Services have ready endpoints; the caller serves the result"},
 		{"peering/tenant", []string{
 			"internal/rules/autoscaler", "internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podstatus",
-			"internal/runtime/fairqueue", "internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics",
+			"internal/rules/volumes", "internal/runtime/fairqueue", "internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics",
 			"peering/internal/handover", "peering/network", "peering/podnet", "peering/v1alpha1",
 		}, "tenant creates the objects of a tenant and never connects to the consumer"},
 		{"peering/v1alpha1", nil, "the API types do not depend on their users"},

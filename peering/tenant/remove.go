@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/pager"
 	"k8s.io/utils/ptr"
 
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -65,14 +66,14 @@ func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, sta
 	return kept, err
 }
 
-// hasPVCs reports whether a namespace has a PVC that is not being deleted.
+// hasPVCs reports whether a namespace has a PVC whose disk is to stay.
 func (t *Tenants) hasPVCs(ctx context.Context, namespace string) (bool, error) {
 	for opts := (metav1.ListOptions{Limit: pageSize}); ; {
 		list, err := t.Client.CoreV1().PersistentVolumeClaims(namespace).List(ctx, opts)
 		if err != nil {
 			return false, fmt.Errorf("list PVCs in namespace %s: %w", namespace, err)
 		}
-		found := slices.ContainsFunc(list.Items, func(c corev1.PersistentVolumeClaim) bool { return c.DeletionTimestamp == nil })
+		found := slices.ContainsFunc(list.Items, func(c corev1.PersistentVolumeClaim) bool { return volumes.KeepsDisk(&c) })
 		if opts.Continue = list.Continue; found || opts.Continue == "" {
 			return found, nil
 		}
@@ -92,7 +93,8 @@ func retainedMessage(kept []string) string {
 	if more := len(kept) - len(named); more > 0 {
 		others = fmt.Sprintf(" and %d more", more)
 	}
-	return fmt.Sprintf("the tenant no longer uses %s%s, kept for the volumes in it: to delete them too, kubectl delete namespace %s",
+	return fmt.Sprintf("the tenant no longer uses %s%s, kept for the volumes in it: "+
+		"to delete them too (transferred ones remain as Released PersistentVolumes), kubectl delete namespace %s",
 		strings.Join(named, ", "), others, strings.Join(named, " "))
 }
 
@@ -142,6 +144,13 @@ func (t *Tenants) Remove(ctx context.Context, p *v1alpha1.Peering, hasOtherPeeri
 	if err != nil || len(list.Items) > 0 {
 		return false, err
 	}
+	if !hasOtherPeering {
+		found, err := t.findRetainedDisks(ctx, p)
+		if err != nil || found {
+			return false, err
+		}
+	}
+
 	t.graceCappedAt = nil
 	if t.Caches != nil && !hasOtherPeering {
 		t.Caches.forgetOffer(want.consumer)

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -35,7 +36,7 @@ func (t *Tenants) splitByTransferredVolumes(ctx context.Context, p *v1alpha1.Pee
 	err = informer.Each(ctx, t.Client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + want.consumer},
 		func(pvc *corev1.PersistentVolumeClaim) bool {
-			if active.Has(pvc.Namespace) && pvc.DeletionTimestamp == nil && pvc.Annotations[v1alpha1.AnnotationTransferredBy] != "" {
+			if active.Has(pvc.Namespace) && volumes.HasOnlyCopy(pvc) {
 				withData.Insert(pvc.Namespace)
 				t.Transferred = append(t.Transferred, pvc.Namespace+"/"+pvc.Name)
 			}
@@ -53,6 +54,23 @@ func (t *Tenants) splitByTransferredVolumes(ctx context.Context, p *v1alpha1.Pee
 		}
 	}
 	return deletable, retained, err
+}
+
+// findRetainedDisks reports whether disks are retained for a tenant whose namespaces are gone, and adds those that are not
+// being discarded to t.Transferred. The Peering must outlast them, because only its annotation frees them.
+func (t *Tenants) findRetainedDisks(ctx context.Context, p *v1alpha1.Peering) (found bool, err error) {
+	ofTenant := metav1.ListOptions{LabelSelector: v1alpha1.LabelRetainedFor + "=" + consumerOf(p)}
+	pvs, err := t.Client.CoreV1().PersistentVolumes().List(ctx, ofTenant)
+	if err != nil {
+		return false, fmt.Errorf("list the retained disks of tenant %s: %w", p.Name, err)
+	}
+
+	if p.Annotations[v1alpha1.AnnotationDiscardVolumes] != "true" {
+		for i := range pvs.Items {
+			t.Transferred = append(t.Transferred, "PersistentVolume "+pvs.Items[i].Name)
+		}
+	}
+	return len(pvs.Items) > 0, nil
 }
 
 // stopWorkloads deletes the pods and Ingresses in a batch of retained namespaces, so that the tenant keeps nothing but

@@ -70,3 +70,37 @@ func TestRemove_TransferredVolumes(t *testing.T) {
 		})
 	}
 }
+
+func TestRemove_WaitsForTheDiskOfADeletedTwin(t *testing.T) {
+	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "db-1", Labels: map[string]string{v1alpha1.LabelTenant: "id-1"}}}
+	twin := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{
+		Namespace: "db-1", Name: "data", DeletionTimestamp: new(metav1.Now()), Labels: map[string]string{v1alpha1.LabelOrigin: "id-1"},
+		Annotations: map[string]string{v1alpha1.AnnotationTransferredBy: "t", v1alpha1.AnnotationRetainDisk: "true"},
+	}}
+	disk := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "disk", Labels: map[string]string{v1alpha1.LabelRetainedFor: "id-1"}}}
+
+	for name, row := range map[string]struct {
+		objects []runtime.Object
+		discard string
+		want    []string
+	}{
+		"the twin is terminating":     {[]runtime.Object{namespace, twin}, "", []string{"db-1/data"}},
+		"only the disk is left":       {[]runtime.Object{disk}, "", []string{"PersistentVolume disk"}},
+		"the disk is being discarded": {[]runtime.Object{disk}, "true", nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tenants := &Tenants{Client: informertest.NewClientset(row.objects...)}
+			p := &v1alpha1.Peering{
+				ObjectMeta: metav1.ObjectMeta{Name: "home", Annotations: map[string]string{v1alpha1.AnnotationDiscardVolumes: row.discard}},
+				Spec:       v1alpha1.PeeringSpec{ClusterID: "id-1"},
+			}
+
+			if gone, err := tenants.Remove(t.Context(), p, false); gone || err != nil {
+				t.Fatalf("gone %t, %v", gone, err)
+			}
+			if diff := cmp.Diff(row.want, tenants.Transferred); diff != "" {
+				t.Errorf("transferred volumes (-want +got):\n%s", diff)
+			}
+		})
+	}
+}

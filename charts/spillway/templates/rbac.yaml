@@ -179,7 +179,7 @@ rules:
     resources: [subjectaccessreviews]
     verbs: [create]
   # Provision a volume where the first pod of its PVC is scheduled, update the PVC after an expansion, and clear its
-  # selected node if that node is gone.
+  # selected node if that node is gone. As a provider, retain the disk of a transferred volume whose twin PVC is deleted.
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get, list, watch, create, patch, delete]

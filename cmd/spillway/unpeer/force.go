@@ -124,6 +124,10 @@ func ForceDeleteTenant(ctx context.Context, c *cluster.Cluster, id string) error
 	}
 	for i := range namespaces.Items {
 		namespace := &namespaces.Items[i]
+		if err := giveUpDisks(ctx, c, namespace.Name); err != nil {
+			return err
+		}
+
 		err := c.Kube.CoreV1().Namespaces().Delete(ctx, namespace.Name,
 			metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(namespace.UID))})
 		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
@@ -139,6 +143,30 @@ func ForceDeleteTenant(ctx context.Context, c *cluster.Cluster, id string) error
 	}
 	return cluster.WrapError(c, "delete the ClusterRoles of the tenant",
 		rbac.ClusterRoles().DeleteCollection(ctx, metav1.DeleteOptions{}, ofTenant))
+}
+
+// giveUpDisks ends the protection of the twin PVCs in a tenant namespace. Without a controller, their finalizers would
+// keep the namespace forever.
+func giveUpDisks(ctx context.Context, c *cluster.Cluster, namespace string) error {
+	client := c.Kube.CoreV1().PersistentVolumeClaims(namespace)
+	twins, err := client.List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return cluster.WrapError(c, "list the PVCs in namespace "+namespace, err)
+	}
+
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:null},"$deleteFromPrimitiveList/finalizers":[%q]}}`,
+		v1alpha1.AnnotationRetainDisk, v1alpha1.FinalizerRetainDisk)
+	for _, twin := range cluster.Pointers(twins.Items) {
+		if !slices.Contains(twin.Finalizers, v1alpha1.FinalizerRetainDisk) {
+			continue
+		}
+
+		_, err := client.Patch(ctx, twin.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
+		if err != nil && !apierrors.IsNotFound(err) {
+			return cluster.WrapError(c, "remove the finalizer of PVC "+namespace+"/"+twin.Name, err)
+		}
+	}
+	return nil
 }
 
 // removeFinalizers removes Spillway's finalizers for the parts that r removes.

@@ -207,7 +207,7 @@ func AtProvider(ctx context.Context, c *cluster.Cluster, clusterID string) ([]Bl
 	}
 	var out []Blocker
 	for i := 0; pvcs != nil && i < len(pvcs.Items); i++ {
-		if pvc := &pvcs.Items[i]; pvc.DeletionTimestamp == nil && pvc.Annotations[v1alpha1.AnnotationTransferredBy] != "" {
+		if pvc := &pvcs.Items[i]; volumes.HasOnlyCopy(pvc) {
 			out = append(out, twinBlocker(pvc))
 		}
 	}
