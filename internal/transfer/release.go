@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -159,12 +160,18 @@ func (p *planner) verifyTwin(v *volume) *Step {
 		}
 	}
 	twin, step := p.twinOf(v.pv)
-	if step == nil && (twin == nil || record != nil && twin.UID != record.TargetTwinUID) {
+	if step == nil && (twin == nil || (record != nil && !hasDiskOf(twin, record.TargetTwinUID))) {
 		return wait(v1alpha1.ReasonTransferTargetLost,
 			"the release waits: peer %s no longer has the PVC that received the data of PVC %s, "+
-				"so the retained disk may be the only copy: roll back first", peerOf(v.pv), v.PVC)
+				"so the retained disk may be the only copy: see the Events of the PVC, and roll back unless the peer restores it", peerOf(v.pv), v.PVC)
 	}
 	return step
+}
+
+// hasDiskOf reports whether a twin is the PVC with that UID, or the provider has restored it with the disk of that PVC.
+func hasDiskOf(twin *corev1.PersistentVolumeClaim, uid types.UID) bool {
+	original, restored := twin.Annotations[v1alpha1.AnnotationRestoredFrom]
+	return twin.UID == uid || (restored && types.UID(original) == uid)
 }
 
 // verifyPod checks that the pod is Ready. The PVC of a scaled-down ordinal has none, and only the digest vouches for it.

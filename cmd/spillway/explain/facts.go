@@ -32,6 +32,7 @@ const (
 	reasonLimitExceeded = "OffloadLimitExceeded"
 
 	reasonVolumeLost        = "VolumeLost"
+	reasonVolumeRetained    = "VolumeRetained"
 	reasonVolumeUnavailable = "VolumeUnavailable"
 )
 

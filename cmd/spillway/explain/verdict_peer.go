@@ -132,7 +132,7 @@ func diagnoseRejected(f podFacts) *verdict {
 		v := cmp.Or(diagnoseDependencies(f), diagnoseContainers(f), &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message)})
 		v.advice = append(v.advice, takeBack)
 		return v
-	case reasonVolumeLost, reasonVolumeUnavailable:
+	case reasonVolumeLost, reasonVolumeRetained, reasonVolumeUnavailable:
 		return &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message)}
 	case reasonPoolRemoved:
 		return &verdict{text: fmt.Sprintf("cannot start in the peer %s: %s", peer, message),
@@ -145,7 +145,7 @@ func diagnoseRejected(f podFacts) *verdict {
 			advice: []string{"Spillway keeps retrying. If this lasts, ask the administrators of " + peer + "."}}
 	case reasonNameTaken:
 		return &verdict{text: fmt.Sprintf("cannot be created in the peer %s: %s", peer, message),
-			advice: []string{"Another object in the tenant namespace has this name; ask the provider to delete it, or rename yours. " + retryNote}}
+			advice: []string{"Another object in the tenant namespace has this name; rename yours, or ask the provider who owns it. " + retryNote}}
 	}
 	return &verdict{text: fmt.Sprintf("was refused by the peer %s: %s", peer, message),
 		advice: []string{rejectionAdvice(peer, message) + " " + retryNote}}
@@ -181,7 +181,7 @@ func diagnoseDependencies(f podFacts) *verdict {
 		case n.Provider == PresenceForeign:
 			return &verdict{text: fmt.Sprintf("needs %s, but the namespace %s of the provider has a different object of that name",
 				object, f.twin.namespace),
-				advice: []string{"Ask the provider to delete it, or rename yours."}}
+				advice: []string{"Rename yours, or ask the provider who owns it."}}
 		case n.Home == PresenceFound && n.Provider == presenceMissing && f.twin.pod == nil && n.Kind == kindPVC:
 			return &verdict{text: fmt.Sprintf("waits for %s to reach the peer %s", object, f.peerName()),
 				advice: []string{"Only PVCs of a Spillway StorageClass follow a pod, and only to the peer of their first pod. Check the PVC's Events: " +
@@ -238,7 +238,7 @@ func diagnoseMissingTwin(f podFacts) *verdict {
 				f.twin.flags.WithContext(f.twin.context).Spillway("status")}}
 	case f.twin.foreign:
 		return &verdict{text: fmt.Sprintf("has no twin yet: the pod %s/%s already exists in the provider", f.twin.namespace, f.pod.Name),
-			advice: []string{"The twin of an earlier pod of this name must terminate first. If Spillway did not create that pod, ask the provider to delete it."}}
+			advice: []string{"The twin of an earlier pod of this name must terminate first. If Spillway did not create that pod, ask the provider who owns it."}}
 	}
 	return &verdict{text: fmt.Sprintf("has no twin in the peer %s yet", f.peerName()),
 		advice: []string{"Wait a few seconds; if this persists: " + f.ref().ControllerLogs()}}

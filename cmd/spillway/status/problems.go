@@ -88,7 +88,7 @@ func (o Overview) handoverProblems() (all []Problem) {
 
 // objectProblems returns the problems that end the text output.
 func (o Overview) objectProblems() (all []Problem) {
-	all = slices.Concat(o.DownPods, o.FailingPods, o.handoverProblems())
+	all = slices.Concat(o.DeletedTwins, o.DownPods, o.FailingPods, o.handoverProblems())
 	for _, b := range o.Bursts {
 		if b.Stalled {
 			all = append(all, newProblem(SeverityWarning, "OffloadPolicy "+b.Namespace+"/"+b.Name,

@@ -67,6 +67,7 @@ func Summarize(objects Objects, name string) Overview {
 	o.addExchange(selected, objects.Services, o.named)
 	o.addMoves(objects.Migrations, objects.Policies, name)
 	o.addTransfers(objects.Transfers, objects.PVs, name)
+	o.addDeletedTwins(objects.PVs, name)
 	o.addMigratedPods(objects, name)
 	o.addFailingPods(objects, name)
 	o.Notes = append(installationNotes(o.ref(), objects.Controller), clusterNotes(o.flags, objects.AgentNamespace)...)

@@ -42,6 +42,8 @@ type Overview struct {
 	Handovers []*handover.Summary `json:"handovers,omitempty"`
 	// Failures are the Migrations and transfers that wait for the user, or have failed within failureTTL.
 	Failures []Problem `json:"failures,omitempty"`
+	// DeletedTwins are the migrated PVCs whose twins were deleted in a peer, and are not restored yet.
+	DeletedTwins []Problem `json:"deletedTwins,omitempty"`
 	// DownPods are the pods that have migrated to a peer with their volumes, and are not Ready.
 	DownPods []Problem `json:"downPods,omitempty"`
 	// FailingPods has an entry for each workload whose pods a peer refuses or cannot start.

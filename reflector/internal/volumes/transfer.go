@@ -3,6 +3,7 @@ package volumes
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -64,23 +65,26 @@ func (in *twinInput) isSecondary() bool {
 	return isMoverPVC(in.local) || markOf(in.pv) == "" && in.transferMark() != ""
 }
 
-// setTransferMark sets or removes AnnotationTransferredBy.
+// setTransferMark sets or removes AnnotationTransferredBy, and with it the request to retain the disk.
 func setTransferMark(twin *corev1.PersistentVolumeClaim, mark string) {
 	if mark == "" {
 		delete(twin.Annotations, v1alpha1.AnnotationTransferredBy)
-	} else {
-		metav1.SetMetaDataAnnotation(&twin.ObjectMeta, v1alpha1.AnnotationTransferredBy, mark)
+		delete(twin.Annotations, v1alpha1.AnnotationRetainDisk)
+		return
 	}
+
+	metav1.SetMetaDataAnnotation(&twin.ObjectMeta, v1alpha1.AnnotationTransferredBy, mark)
+	metav1.SetMetaDataAnnotation(&twin.ObjectMeta, v1alpha1.AnnotationRetainDisk, "true")
 }
 
-// planSecondaryTwin is planTwin for a secondary PVC whose twin exists. It corrects only the mark.
+// planSecondaryTwin is planTwin for a secondary PVC whose twin exists. It corrects only the annotations that protect
+// the twin.
 func planSecondaryTwin(in *twinInput) (want *corev1.PersistentVolumeClaim, skip bool, err error) {
-	if transferredBy(in.twin) == in.transferMark() {
+	want = translate.RefreshPersistentVolumeClaim(in.twin)
+	setTransferMark(want, in.transferMark())
+	if maps.Equal(want.Annotations, in.twin.Annotations) {
 		return nil, true, nil
 	}
-	want = in.twin.DeepCopy()
-	want.ManagedFields = nil
-	setTransferMark(want, in.transferMark())
 	return want, false, nil
 }
 

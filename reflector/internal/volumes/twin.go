@@ -3,6 +3,7 @@ package volumes
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -92,13 +93,12 @@ func (c *pvcCopier) EnqueueLocal(ns *core.RemoteNamespace) {
 // PVC with that name.
 func (c *pvcCopier) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k core.Key) (time.Duration, error) {
 	v, in := c.volumes, copier.Input[*corev1.PersistentVolumeClaim]{Config: c.Config}
-	if twin, ok := twinPVCs(ns).Get(ns.Remote, k.Name); ok && twin.DeletionTimestamp == nil && v.shouldReclaim(ns, twin) {
-		if err := v.confirmReclaim(ctx, ns.Pair.Config.Peer, twin); err != nil {
-			return 0, err
-		}
-		in.Have = twin
-		return copier.Sync(ctx, ns, k, in)
+	twin, found := twinPVCs(ns).Get(ns.Remote, k.Name)
+	keepsDisk := found && (twin.DeletionTimestamp == nil || requestsRetention(twin))
+	if keepsDisk && v.shouldReclaim(ns, twin) {
+		return c.reclaim(ctx, ns, k, twin)
 	}
+
 	watched := v.HasVolumes(ns) && ns.WatchSynced(core.KindPVC) // first, so that true implies a complete input
 	planInput := v.twinInputFor(ns, k.Name)
 	if planInput.isInPeer() && !watched && namespaceOf(planInput.pv) == ns.Local {
@@ -110,6 +110,26 @@ func (c *pvcCopier) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k c
 	in.Local, in.Have, in.IfUnchanged = planInput.local, planInput.twin, true
 	in.Want, in.Skip, in.Err = planTwin(planInput, ns.Env())
 	return copier.Sync(ctx, ns, k, in)
+}
+
+// reclaim performs the next write that frees the disk of a twin: it withdraws the request to retain the disk, and then
+// deletes the twin.
+func (c *pvcCopier) reclaim(ctx context.Context, ns *core.RemoteNamespace, k core.Key, twin *corev1.PersistentVolumeClaim) (time.Duration, error) {
+	if err := c.volumes.confirmReclaim(ctx, ns.Pair.Config.Peer, twin); err != nil {
+		return 0, err
+	}
+
+	if !requestsRetention(twin) {
+		// IfUnchanged, because the cache may not show a recent request yet.
+		return copier.Sync(ctx, ns, k, copier.Input[*corev1.PersistentVolumeClaim]{Config: c.Config, Have: twin, IfUnchanged: true})
+	}
+
+	twins := ns.Pair.Config.Remote.CoreV1().PersistentVolumeClaims(ns.Remote)
+	_, err := twins.Update(ctx, withoutRetention(twin), metav1.UpdateOptions{FieldManager: core.FieldManager})
+	if err != nil {
+		return 0, fmt.Errorf("give up the disk of PVC %s/%s on %s: %w", ns.Remote, twin.Name, ns.Pair.Config.Node, err)
+	}
+	return 0, nil
 }
 
 func (c *pvcCopier) IsMissing(ns *core.RemoteNamespace, name string) bool {

@@ -111,20 +111,18 @@ func planTwin(in *twinInput, env translate.Env) (want *corev1.PersistentVolumeCl
 		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable,
 			"the data of volume %s belongs to namespace %s: bind the volume to a PVC there",
 			in.pv.Name, namespaceOf(in.pv))
-	case in.twin == nil:
-		return nil, true, core.RejectionErrorf(ReasonVolumeLost, "the PVC that held its data there is gone: have the provider restore it, "+
-			"or start with an empty volume: kubectl annotate pv %s --overwrite %s=%s", in.pv.Name,
-			v1alpha1.AnnotationTwinState, twinPending)
-	case in.twin.DeletionTimestamp != nil && state == twinPending:
+	case in.twin != nil && in.twin.DeletionTimestamp != nil && state == twinPending:
 		return nil, true, nil
-	case in.twin.DeletionTimestamp != nil:
-		return nil, true, core.RejectionErrorf(ReasonVolumeLost,
-			"the provider is deleting the PVC that holds its data: copy the data while a pod still mounts it")
+	case in.twin == nil || in.twin.DeletionTimestamp != nil:
+		return nil, true, deletedTwinError(in.pv, in.twin)
 	case in.isSecondary():
 		return planSecondaryTwin(in)
 	}
 	want = desiredTwin(in, in.twin.Name, env)
 	want.Annotations[v1alpha1.AnnotationOriginUID] = string(core.OriginUID(in.twin))
+	if isRestored(in.twin) {
+		want.Annotations[v1alpha1.AnnotationRestoredFrom] = in.twin.Annotations[v1alpha1.AnnotationRestoredFrom]
+	}
 	// A retained volume can be bound to a PVC that requests less than it has, and volumes do not shrink.
 	if requested := storage(want.Spec.Resources.Requests); requested.Cmp(storage(in.twin.Status.Capacity)) <= 0 {
 		want.Spec.Resources.Requests = in.twin.Spec.Resources.Requests.DeepCopy()
@@ -143,7 +141,7 @@ func planNewTwin(in *twinInput, env translate.Env) (want *corev1.PersistentVolum
 		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable, "%v", in.sourceErr)
 	case in.source != nil && peerOf(in.source.pv) != in.peer:
 		return nil, true, core.RejectionErrorf(ReasonVolumeUnavailable,
-			"its source is no longer in this peer: delete the PVC and create it again")
+			"its source is no longer in this peer: create a new clone, and use that instead")
 	}
 	name := twinName(in.pv, in.local)
 	if in.nameTaken {

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
 )
@@ -41,6 +42,9 @@ func (c *Controller) reconcileVolume(ctx context.Context, pv *corev1.PersistentV
 		gone, err := c.removeBacking(ctx, pv)
 		if err != nil || !gone {
 			return 0, err
+		}
+		if wait := restoreWait(pv, serverclock.Home.Now()); wait > 0 {
+			return wait, nil
 		}
 		return 0, c.remove(ctx, pv)
 	case pv.DeletionTimestamp != nil && pv.Status.Phase != corev1.VolumeBound:
@@ -93,13 +97,35 @@ func (c *Controller) recordTwin(ctx context.Context, pv *corev1.PersistentVolume
 	}
 	annotations := planRecord(pv, twin, ns.Local, class)
 	if annotations == nil {
-		return requeueAfter, false, nil
+		written, err = c.recordDeletion(ctx, pv, pvc, twin)
+		return requeueAfter, written, err
 	}
 	err = c.patchVolume(ctx, pv.Name, jsonObject{"metadata": jsonObject{"resourceVersion": pv.ResourceVersion, "annotations": annotations}})
 	if err != nil {
 		return 0, false, fmt.Errorf("record the twin of volume %s: %w", pv.Name, err)
 	}
 	return 0, true, nil
+}
+
+// recordDeletion records on a volume that its twin was deleted or restored, for spillway status. pvc and twin may be nil.
+func (c *Controller) recordDeletion(ctx context.Context, pv *corev1.PersistentVolume, pvc, twin *corev1.PersistentVolumeClaim) (
+	written bool, err error,
+) {
+	annotations, restored := planDeletionRecord(pv, twin)
+	if len(annotations) == 0 {
+		return false, nil
+	}
+
+	err = c.patchVolume(ctx, pv.Name, jsonObject{"metadata": jsonObject{"resourceVersion": pv.ResourceVersion, "annotations": annotations}})
+	if err != nil {
+		return false, fmt.Errorf("record the state of the twin of volume %s: %w", pv.Name, err)
+	}
+
+	if restored && pvc != nil {
+		c.home.Config.Events.Eventf(pvc, corev1.EventTypeNormal, ReasonVolumeRestored,
+			"the PVC that holds its data in peer %s was deleted, and the provider has restored it with the same disk", peerOf(pv))
+	}
+	return true, nil
 }
 
 func (c *Controller) patchVolume(ctx context.Context, name string, patch jsonObject) error {
