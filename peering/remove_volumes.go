@@ -69,7 +69,8 @@ func volumesRemovedCondition(p *v1alpha1.Peering, names []string, usable bool) c
 	waits := "the removal waits for volumes whose data is in the peer (" + joinVolumes(names) + ")"
 	if usable {
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesInPeer,
-			waits + ": move them home with spillway migrate --volumes, or copy the data that you need, then delete these PVCs, and their PersistentVolumes if those are retained"}
+			waits + ": move them home with spillway migrate --volumes, or have their owners copy the data " +
+				"and delete these PVCs once no pod mounts them, and their PersistentVolumes if those are retained"}
 	}
 	command := "spillway unpeer " + p.Name + " --force"
 	if p.DeletionTimestamp == nil {
@@ -77,10 +78,10 @@ func volumesRemovedCondition(p *v1alpha1.Peering, names []string, usable bool) c
 	}
 	if p.Spec.API == nil {
 		return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesUnreachable,
-			waits + ", and without spec.api the peer cannot be reached: run spillway peer again and delete these PVCs, or give up the volumes with " + command}
+			waits + ", and without spec.api the peer cannot be reached: run spillway peer again and move them home, or give up the volumes with " + command}
 	}
 	return conditionState{metav1.ConditionFalse, v1alpha1.ReasonVolumesUnreachable,
-		waits + ", and the peer does not respond or no longer shares with this cluster: delete these PVCs when it is back, or give up the volumes with " + command}
+		waits + ", and the peer does not respond or no longer shares with this cluster: move them home when it is back, or give up the volumes with " + command}
 }
 
 // joinVolumes lists the first names and counts the rest.

@@ -67,7 +67,7 @@ edge: violation in namespace shop: namespace shop may not use peer edge.
   secret (1): db\x1b[2J forged
   persistentvolumeclaim (1): data
   → Running pods keep what they use. Restart or delete them; their replacements do not go to this peer. To list them: kubectl -n shop get pods --field-selector spec.nodeName=spillway-edge.
-  → Spillway never deletes a PVC. Copy its data elsewhere, then delete it in this cluster. To list the PVCs: kubectl -n shop get pvc.
+  → Spillway never deletes a PVC. Copy its data elsewhere, and delete it in this cluster once no pod mounts it. To list the PVCs: kubectl -n shop get pvc.
 `
 	if diff := cmp.Diff(want, out); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)

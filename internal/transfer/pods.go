@@ -67,7 +67,7 @@ func (p *planner) sharing() string {
 	for _, pod := range p.users() {
 		switch {
 		case !p.facts.Workload.selects(pod):
-			return fmt.Sprintf("pod %s mounts the volume and does not belong to %s %s, and %s: delete it",
+			return fmt.Sprintf("pod %s mounts the volume and does not belong to %s %s, and %s: wait until it ends, or ask its owner to stop it",
 				pod.Name, workload.Kind, workload.Name, advice)
 		case !isLive(pod):
 			continue

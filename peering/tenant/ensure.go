@@ -258,7 +258,7 @@ func (t *Tenants) applyNamespace(ctx context.Context, want Tenant, name string, 
 }
 
 func errForeignNamespace(name string) error {
-	return fmt.Errorf("namespace %s exists and does not belong to this tenant (label %s): remove or rename it", name, v1alpha1.LabelTenant)
+	return fmt.Errorf("namespace %s exists and does not belong to this tenant (label %s): ask its owner whether the name can be freed", name, v1alpha1.LabelTenant)
 }
 
 // withRoleHint adds to a RoleBinding error where the ClusterRoles come from.

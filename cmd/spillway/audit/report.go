@@ -212,7 +212,7 @@ func (in input) isOlderController() bool {
 // remedy returns the suggested action for removing forbidden objects of a kind from the peer.
 func (in input) remedy(namespace string, kind residency.Kind) string {
 	if kind == residency.PersistentVolumeClaim {
-		return "Spillway never deletes a PVC. Copy its data elsewhere, then delete it in this cluster. To list the PVCs: " +
+		return "Spillway never deletes a PVC. Copy its data elsewhere, and delete it in this cluster once no pod mounts it. To list the PVCs: " +
 			in.flags.Kubectl("-n", namespace, "get pvc")
 	}
 	if kind == residency.Namespace { // the rule is invalid

@@ -77,7 +77,7 @@ func unbound(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) str
 	case pvc.DeletionTimestamp != nil:
 		return "it is being deleted: wait until it is gone"
 	case pv == nil || pvc.Status.Phase != corev1.ClaimBound:
-		return "it is not bound to a volume: wait until it is Bound, or delete it"
+		return "it is not bound to a volume: wait until it is Bound, and see its Events"
 	}
 	return ""
 }

@@ -121,7 +121,7 @@ func (c *checker) otherUser(s *workloadInfo, pvc string) string {
 	if len(users) == 0 {
 		return ""
 	}
-	return slices.Min(users) + " mounts it too, and only one writer can be stopped: remove the PVC from it, or delete it"
+	return slices.Min(users) + " mounts it too, and only one writer can be stopped: ask its owner to stop mounting the PVC"
 }
 
 func isJobFinished(job *batchv1.Job) bool {

@@ -126,7 +126,7 @@ func (a *stateMachine) orphanedVolumes() string {
 	if len(names) == 0 {
 		return ""
 	}
-	why := cmp.Or(a.view.TakenOver, "no workload of this Migration mounts it: restore the workload, or delete what you no longer need")
+	why := cmp.Or(a.view.TakenOver, "no workload of this Migration mounts it: restore the workload, or migrate the one that mounts it now")
 	return fmt.Sprintf("the data of %s is still %s, and %s", listPVCs(slices.Compact(slices.Sorted(slices.Values(names)))),
 		locative(placeOf(a.spec.To)), why)
 }
