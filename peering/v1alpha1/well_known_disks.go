@@ -15,6 +15,9 @@ const (
 	// AnnotationPolicyAfterRestore on that PersistentVolume is the reclaim policy that it gets once the twin is restored.
 	AnnotationPolicyAfterRestore = "spillway.dev/policy-after-restore"
 
+	// TwinRecordPrefix begins the other annotations of that PersistentVolume, from which the twin is restored.
+	TwinRecordPrefix = "twin.spillway.dev/"
+
 	// AnnotationRestoredFrom on a restored twin PVC is the UID of the first twin that had its disk.
 	AnnotationRestoredFrom = "spillway.dev/restored-from"
 

@@ -191,7 +191,7 @@ func checkSafe(found inventory, options uninstallOptions, home *cluster.Cluster)
 		return transfers.Refuse(home, found.Transferred, unpeer.DiscardEffect)
 	}
 	if len(found.PVCs) > 0 {
-		return console.Problemf("Have their owners move the data to other storage, and delete these PersistentVolumeClaims once no pod mounts them.",
+		return console.Problemf("Copy the data if you need it, and have the owners of these PersistentVolumeClaims delete them once no pod mounts them.",
 			"volumes of Spillway are in use in %s; their data would become inaccessible:%s", home.Title(), console.BulletList(found.PVCs))
 	}
 	if len(found.Offloaded) > 0 && options.pods != podsHome {

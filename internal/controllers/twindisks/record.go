@@ -16,7 +16,7 @@ import (
 // Annotations in which a retained PersistentVolume records its twin. Only this package reads them. They have their own
 // prefix, because the twin's keys have another meaning on a PersistentVolume.
 const (
-	recordPrefix     = "twin.spillway.dev/"
+	recordPrefix     = v1alpha1.TwinRecordPrefix
 	recordNamespace  = recordPrefix + "namespace"
 	recordName       = recordPrefix + "name"
 	recordUID        = recordPrefix + "uid"
