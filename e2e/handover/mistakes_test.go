@@ -109,6 +109,10 @@ func TestBegunByPreviousRelease(t *testing.T) {
 	f.spillway("handover fence finished", "scale statefulset/db --replicas 0")
 	f.kubectl(home, "-n finished delete statefulset/db deployment/web --cascade=foreground")
 
+	// Another tool in the cloud deletes the twin PVC while the native pod has its disk.
+	twins := "-n " + f.NamespaceIn(cloud, back.namespace)
+	f.eventually(cloud, twins+" get pvc -o jsonpath={.items[*].metadata.finalizers}", "spillway.dev/retain-disk")
+	f.kubectl(cloud, twins+" delete pvc --all --wait=false")
 	f.spillway(handover("rollback", back.namespace), "Home runs back again")
 	back.expectAllRows(home)
 

@@ -114,6 +114,10 @@ func (c *checker) checkDisk(pvc *corev1.PersistentVolumeClaim, pv *corev1.Persis
 	if twin := c.pvc(Home, d); twin != nil {
 		d.Volume = twin.Spec.VolumeName
 	}
+	if c.isRestoring(d) {
+		c.refuse(CauseVolume, name, "Follow the advice of spillway status.", "the twin of %s was deleted in the cloud, and is not restored yet", name)
+		return
+	}
 	if !c.owns(Home, d) {
 		c.refuse(CauseVolume, name, "See its events.", "the twin of %s is not bound in the cloud", name)
 		return

@@ -58,8 +58,24 @@ func (p *planner) owns(side Side, d Disk) bool {
 	return pvc != nil && pvc.DeletionTimestamp == nil && isClaimedBy(pv, pvc.Namespace, pvc.Name) && pv.Spec.ClaimRef.UID == pvc.UID
 }
 
+// isRestoring reports whether a twin PVC was deleted, and the cloud's controller will create it again on the same disk.
+// It does so while the disk's claimRef names the twin.
+func (p *planner) isRestoring(d Disk) bool {
+	if pv := p.volume(d); pv != nil && pv.Labels[v1alpha1.LabelRetainedFor] != "" {
+		return true
+	}
+	twin := p.pvc(Home, d)
+	return twin != nil && twin.DeletionTimestamp != nil && slices.Contains(twin.Finalizers, v1alpha1.FinalizerRetainDisk)
+}
+
 func (p *planner) setReclaimPolicy(d Disk, policy corev1.PersistentVolumeReclaimPolicy) *Step {
-	return patch(Cloud, p.volume(d), func(pv *corev1.PersistentVolume) { pv.Spec.PersistentVolumeReclaimPolicy = policy })
+	return patch(Cloud, p.volume(d), func(pv *corev1.PersistentVolume) {
+		pv.Spec.PersistentVolumeReclaimPolicy = policy
+		if pv.Labels[v1alpha1.LabelRetainedFor] != "" { // the cloud's controller sets the policy when it has restored the twin
+			pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+			set(&pv.Annotations, v1alpha1.AnnotationPolicyAfterRestore, string(policy))
+		}
+	})
 }
 
 func retainPVCs() *appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy {
@@ -206,7 +222,11 @@ func (p *planner) moveDisk(d Disk) *Step {
 		return p.volumeDeleted(d)
 	case p.to == Home && !p.canReturn(d):
 		return p.checkWayBack()
-	case target == nil || target.DeletionTimestamp != nil || target.Spec.VolumeName != d.Volume:
+	case p.to == Home && p.isRestoring(d) && isClaimedBy(pv, toNamespace, toName):
+		return nil
+	case p.to == Home && target == nil:
+		return wait("the cloud's controller to restore PVC %s/%s", toNamespace, toName)
+	case p.to == Cloud && (target == nil || target.DeletionTimestamp != nil || target.Spec.VolumeName != d.Volume):
 		return p.reserve(d)
 	case pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain:
 		return p.setReclaimPolicy(d, corev1.PersistentVolumeReclaimRetain)
@@ -250,7 +270,7 @@ func (p *planner) unparkIfScaledUp(w Workload) *Step {
 	}
 
 	for _, d := range p.record.Disks {
-		mayReturn := p.canReturn(d) && p.awaitUnmount(Cloud, d) == nil
+		mayReturn := p.canReturn(d) && p.pvc(Home, d) != nil && p.awaitUnmount(Cloud, d) == nil
 		isStranded := d.User == "" || slices.Contains(p.disksOf(w), d)
 		if pv := p.volume(d); isParked(pv) && mayReturn && isStranded {
 			return bind(pv, p.pvc(Home, d))

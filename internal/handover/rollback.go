@@ -43,7 +43,8 @@ func (p *planner) canReturn(d Disk) bool {
 	isIntact := func(pvc *corev1.PersistentVolumeClaim, volume string) bool {
 		return pvc != nil && pvc.DeletionTimestamp == nil && pvc.Spec.VolumeName == volume
 	}
-	return isIntact(Get[corev1.PersistentVolumeClaim](p.Home.Objects, p.Namespace, d.PVC), d.HomeVolume) && isIntact(p.pvc(Home, d), d.Volume)
+	hasTwin := isIntact(p.pvc(Home, d), d.Volume) || p.isRestoring(d)
+	return hasTwin && isIntact(Get[corev1.PersistentVolumeClaim](p.Home.Objects, p.Namespace, d.PVC), d.HomeVolume)
 }
 
 // checkNewPVCs stops a rollback if a native workload has got another PVC, as it does when a StatefulSet is scaled up.
