@@ -77,7 +77,7 @@ func TestMistakes(t *testing.T) {
 	if pod := f.kubectl(home, "-n partial get pod db-0 --ignore-not-found"); pod != "" {
 		t.Errorf("the database has a pod at home:\n%s", pod)
 	}
-	f.spillway("status", "partial/db was handed over to "+cloud+", but exists at home again")
+	f.spillway("status", "partial/db: It was handed over to "+cloud+", but exists at home again")
 
 	t.Log("the fence outlasts unpeer, and can be lifted")
 	f.spillway("unpeer " + cloud)
@@ -105,7 +105,7 @@ func TestBegunByPreviousRelease(t *testing.T) {
 	f.check(f.Upgrade(t.Context()))
 	f.spillway("status --wait")
 
-	f.spillway("status", "handover fence finished", "finished/db was handed over to "+cloud+", but exists at home again")
+	f.spillway("status", "handover fence finished", "finished/db: It was handed over to "+cloud+", but exists at home again")
 	f.spillway("handover fence finished", "scale statefulset/db --replicas 0")
 	f.kubectl(home, "-n finished delete statefulset/db deployment/web --cascade=foreground")
 

@@ -23,7 +23,8 @@ func (r *runner) prebuild(ctx context.Context, packages []testPackage) error {
 	}{
 		{"the first release of Spillway", "TestUpgradeFromFirstRelease", true, lab.FirstRelease().Build},
 		{"the second release of Spillway", "SecondRelease|TestUpgradeRemovesCopies|^e2e/pools|TestKarpenter", true, lab.SecondRelease().Build},
-		{"the previous release of Spillway", "^e2e/install Test(Upgrade|RollBack)", true, lab.PreviousRelease().Build},
+		{"the third release of Spillway", "(First|Second|Third)Release", true, lab.ThirdRelease().Build},
+		{"the previous release of Spillway", "^e2e/(install|transfers) Test(Upgrade|RollBack)|PreviousRelease", true, lab.PreviousRelease().Build},
 		{"ExternalDNS", "TestExchange$", r.long, lab.BuildExternalDNS},
 	} {
 		pattern := regexp.MustCompile(program.tests)

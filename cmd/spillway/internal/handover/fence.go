@@ -81,6 +81,7 @@ func (r *run) fence(ctx context.Context) error {
 
 	for _, w := range handover.Recreated(workloads, record) {
 		message, action := RecreatedWorkload{Namespace: r.namespace, Workload: w}.Describe(record.Peering, home.Ref())
+		message = w.String() + ": " + message
 		r.result.Warnings = append(r.result.Warnings, message)
 		r.steps.Note("Warning: %s %s", message, action)
 	}

@@ -41,7 +41,7 @@ type RecreatedWorkload struct {
 // Describe returns what is wrong and what to do. It does not suggest a deletion, because the workload's new PVC may have
 // writes that the cloud lacks.
 func (w RecreatedWorkload) Describe(peer string, ref cluster.KubeconfigRef) (message, action string) {
-	message = fmt.Sprintf("The %s %s/%s was handed over to %s, but exists at home again.", w.Kind, w.Namespace, w.Name, peer)
+	message = fmt.Sprintf("It was handed over to %s, but exists at home again.", peer)
 	action = "Point whatever deploys it at " + peer + "."
 	if w.Replicas == 0 {
 		return message, action
