@@ -66,7 +66,8 @@ func (p *poolPlan) adoptOrdinary(given []poolOptions) (options []poolOptions) {
 	for _, name := range names {
 		o := poolOptions{name: name}
 		if i := slices.IndexFunc(given, func(o poolOptions) bool { return o.name == name }); i >= 0 {
-			o, given = given[i], slices.Delete(given, i, i+1)
+			o = given[i]
+			given = slices.Delete(given, i, i+1)
 		}
 		o.chosen = true
 		options = append(options, o)
