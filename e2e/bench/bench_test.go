@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"flag"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -72,9 +73,11 @@ func TestJobs_Alternate(t *testing.T) {
 		{{loadPlain, 10, 0}, {loadFloor, 10, 0}, {loadSpillway, 10, 0}, {loadPlain, 100, 0}, {loadFloor, 100, 0}, {loadSpillway, 100, 0}, {loadSpillway, 100, time.Second}},
 		{{loadFloor, 10, 0}, {loadSpillway, 10, 0}, {loadPlain, 10, 0}, {loadFloor, 100, 0}, {loadSpillway, 100, 0}, {loadPlain, 100, 0}},
 	} {
-		if diff := cmp.Diff(want, jobs(o, round), cmp.AllowUnexported(job{})); diff != "" {
-			t.Errorf("round %d (-want +got):\n%s", round, diff)
-		}
+		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
+			if diff := cmp.Diff(want, jobs(o, round), cmp.AllowUnexported(job{})); diff != "" {
+				t.Errorf("round %d (-want +got):\n%s", round, diff)
+			}
+		})
 	}
 }
 
@@ -134,10 +137,12 @@ func TestReadTokenSecret(t *testing.T) {
 		"a Secret without a token":     {&corev1.Secret{ObjectMeta: secret("1").ObjectMeta}, true},
 		"no token Secret":              {&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "other"}}, true},
 	} {
-		s := &benchCluster{client: fake.NewClientset(row.secret)}
-		if err := s.readTokenSecret(t.Context(), twin); (err != nil) != row.wantErr {
-			t.Errorf("%s: got error %v", name, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			s := &benchCluster{client: fake.NewClientset(row.secret)}
+			if err := s.readTokenSecret(t.Context(), twin); (err != nil) != row.wantErr {
+				t.Errorf("%s: got error %v", name, err)
+			}
+		})
 	}
 }
 

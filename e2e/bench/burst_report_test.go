@@ -19,20 +19,22 @@ func exampleBurst() *burstResult {
 func TestRender_Burst(t *testing.T) {
 	full, only := exampleResult(), &result{Rounds: 2, Pods: []int{targetPods}, RoundTrips: []float64{0, 50}}
 	for name, r := range map[string]*result{"all loads": full, "only bursts": only} {
-		r.Burst = exampleBurst()
-		report := strings.Join(strings.Fields(render(r)), " ")
-		for _, want := range []string{
-			"against when: Always 1.30 × at most 1.25 × missed", "later than a plain pod 0.50 s at most 3.00 s met",
-			"against a plain one 1.25 × at most 2.00 × met", "ran at home 140 at most 100 missed",
-			"after 60 0.70; plain 0.20", "30.00; plain 24.00; 60 pods", "at most 0.4 cores",
-		} {
-			if !strings.Contains(report, want) {
-				t.Errorf("%s: the report lacks %q:\n%s", name, want, render(r))
+		t.Run(name, func(t *testing.T) {
+			r.Burst = exampleBurst()
+			report := strings.Join(strings.Fields(render(r)), " ")
+			for _, want := range []string{
+				"against when: Always 1.30 × at most 1.25 × missed", "later than a plain pod 0.50 s at most 3.00 s met",
+				"against a plain one 1.25 × at most 2.00 × met", "ran at home 140 at most 100 missed",
+				"after 60 0.70; plain 0.20", "30.00; plain 24.00; 60 pods", "at most 0.4 cores",
+			} {
+				if !strings.Contains(report, want) {
+					t.Errorf("%s: the report lacks %q:\n%s", name, want, render(r))
+				}
 			}
-		}
-		if strings.Contains(report, "floor") != (r == full) {
-			t.Errorf("%s: want the tables of the other loads only if they ran:\n%s", name, render(r))
-		}
+			if strings.Contains(report, "floor") != (r == full) {
+				t.Errorf("%s: want the tables of the other loads only if they ran:\n%s", name, render(r))
+			}
+		})
 	}
 }
 

@@ -198,9 +198,11 @@ func TestSeconds(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		1250 * time.Millisecond: "1.2 s", 59 * time.Second: "59.0 s", 754 * time.Second: "12 min 34 s",
 	} {
-		if got := formatDuration(d); got != want {
-			t.Errorf("%s: got %s, want %s", d, got, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			if got := formatDuration(d); got != want {
+				t.Errorf("%s: got %s, want %s", d, got, want)
+			}
+		})
 	}
 }
 
@@ -229,8 +231,10 @@ func TestCheckRequests(t *testing.T) {
 		"a wrong response":                {load.Summary{OK: 9200, Failed: 1}, true},
 		"no request":                      {load.Summary{}, true},
 	} {
-		if err := checkRequests(tc.sum); (err != nil) != tc.fails {
-			t.Errorf("%s: got %v", name, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			if err := checkRequests(tc.sum); (err != nil) != tc.fails {
+				t.Errorf("%s: got %v", name, err)
+			}
+		})
 	}
 }

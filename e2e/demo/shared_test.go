@@ -28,11 +28,13 @@ func TestShared_LibrariesAreCompiledOnce(t *testing.T) {
 		"e2e/lab/binaries/networks/go.mod": {listDeps(t, "../lab/binaries/networks", "./..."), kubernetes},
 		"tools/go.mod":                     {listDeps(t, "../../tools", "tool"), kubernetes},
 	} {
-		if twice, dirs := compiledTwice(pair[0], pair[1]); len(twice) > maxCompiledTwice {
-			t.Errorf("%d packages are compiled twice, %d at most. Take the same version of each of these in %s and in e2e/lab/binaries/go.mod "+
-				"(go get MODULE@VERSION), then run go generate ./e2e/lab:\n%s", len(twice), maxCompiledTwice, module,
-				strings.Join(dirs, "\n"))
-		}
+		t.Run(module, func(t *testing.T) {
+			if twice, dirs := compiledTwice(pair[0], pair[1]); len(twice) > maxCompiledTwice {
+				t.Errorf("%d packages are compiled twice, %d at most. Take the same version of each of these in %s and in e2e/lab/binaries/go.mod "+
+					"(go get MODULE@VERSION), then run go generate ./e2e/lab:\n%s", len(twice), maxCompiledTwice, module,
+					strings.Join(dirs, "\n"))
+			}
+		})
 	}
 }
 

@@ -92,24 +92,26 @@ func TestHolds(t *testing.T) {
 		"the only poll is slow":           {first: poll{takes: 2 * window}},
 		"the only poll is slow and fails": {first: poll{takes: 2 * window, err: violated}, want: "violated"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			next, start := tc.first, time.Now()
-			err := holds(t.Context(), window, func(ctx context.Context) error {
-				p := next
-				next = tc.later
-				select {
-				case <-time.After(p.takes):
-					return p.err
-				case <-ctx.Done():
-					return ctx.Err()
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				next, start := tc.first, time.Now()
+				err := holds(t.Context(), window, func(ctx context.Context) error {
+					p := next
+					next = tc.later
+					select {
+					case <-time.After(p.takes):
+						return p.err
+					case <-ctx.Done():
+						return ctx.Err()
+					}
+				})
+				if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+					t.Errorf("%s: got %v, want an error containing %q", name, err, tc.want)
+				}
+				if err == nil && time.Since(start) < window {
+					t.Errorf("%s: returned after %s", name, time.Since(start))
 				}
 			})
-			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
-				t.Errorf("%s: got %v, want an error containing %q", name, err, tc.want)
-			}
-			if err == nil && time.Since(start) < window {
-				t.Errorf("%s: returned after %s", name, time.Since(start))
-			}
 		})
 	}
 }

@@ -17,15 +17,19 @@ func TestResolveVersion(t *testing.T) {
 		"": "", kubernetesVersion: "", "1." + minor: "", // the default one is in binaries
 		"1.34": patchReleases["1.34"], "v1.34": patchReleases["1.34"], "1.34.2": "v1.34.2", "v1.34.2": "v1.34.2",
 	} {
-		if got, err := resolveVersion(version); got != want || err != nil {
-			t.Errorf("%q is %q, %v; want %q", version, got, err, want)
-		}
+		t.Run(version, func(t *testing.T) {
+			if got, err := resolveVersion(version); got != want || err != nil {
+				t.Errorf("%q is %q, %v; want %q", version, got, err, want)
+			}
+		})
 	}
 	for version, want := range map[string]string{"34": "such as 1.34", "1.34.2-rc.0": "such as 1.34",
 		"latest": "such as 1.34", "1.3": "specify a full version such as 1.3.0"} {
-		if _, err := resolveVersion(version); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v; want %q", version, err, want)
-		}
+		t.Run(version, func(t *testing.T) {
+			if _, err := resolveVersion(version); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
+				t.Errorf("%q: %v; want %q", version, err, want)
+			}
+		})
 	}
 }
 

@@ -147,9 +147,11 @@ func TestLink_Blackhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, conn := range map[string]net.Conn{"open": c, "new": dial(t, l)} {
-		if _, err := roundTrip(conn, 100*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s connection: %v, want no data", name, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			if _, err := roundTrip(conn, 100*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("%s connection: %v, want no data", name, err)
+			}
+		})
 	}
 	if err := l.Restore(); err != nil {
 		t.Fatal(err)

@@ -116,9 +116,11 @@ func TestCacheKey(t *testing.T) {
 		"flags":        cacheKey(files("module a", "sum"), tagged, "go1.26"),
 		"Go version":   cacheKey(files("module a", "sum"), buildGroups(), "go1.27"),
 	} {
-		if other == base {
-			t.Errorf("%s: a change does not change the key", name)
-		}
+		t.Run(name, func(t *testing.T) {
+			if other == base {
+				t.Errorf("%s: a change does not change the key", name)
+			}
+		})
 	}
 }
 
@@ -139,9 +141,11 @@ func TestMergeGroups(t *testing.T) {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 	for pkg, want := range map[string]string{"go.etcd.io/etcd/server/v3": "server", "k8s.io/x": "x", "./coredns": "coredns"} {
-		if got := fileName(pkg); got != want {
-			t.Errorf("the go command calls %s %s, not %s", pkg, want, got)
-		}
+		t.Run(pkg, func(t *testing.T) {
+			if got := fileName(pkg); got != want {
+				t.Errorf("the go command calls %s %s, not %s", pkg, want, got)
+			}
+		})
 	}
 }
 

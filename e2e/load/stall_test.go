@@ -27,10 +27,12 @@ func TestStalled(t *testing.T) {
 		"the control stalled earlier": {request(10, 6), request(0, 9), 1, "was not slow"},
 		"the stalls barely overlap":   {request(10, 6), request(15, 20), 1, "waited for 1s"},
 	} {
-		sum := Summary{Slow: tc.slow, SlowControl: tc.control}
-		if got := sum.Stalled(); len(got) != tc.stalled || !strings.Contains(sum.String(), tc.text) {
-			t.Errorf("%s: %d stalled, want %d and the text %q: %s", name, len(got), tc.stalled, tc.text, sum)
-		}
+		t.Run(name, func(t *testing.T) {
+			sum := Summary{Slow: tc.slow, SlowControl: tc.control}
+			if got := sum.Stalled(); len(got) != tc.stalled || !strings.Contains(sum.String(), tc.text) {
+				t.Errorf("%s: %d stalled, want %d and the text %q: %s", name, len(got), tc.stalled, tc.text, sum)
+			}
+		})
 	}
 }
 

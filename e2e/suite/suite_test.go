@@ -25,16 +25,20 @@ func TestParseNeeds(t *testing.T) {
 		"presubmit only=TestA": {tier: tierPresubmit, part: "TestA", memory: 256 << 20, takes: time.Second, only: []string{"TestA"}},
 		"pair=tunnel":          {tier: tierExtended, pair: true, tunnel: true, memory: 256 << 20, takes: time.Second},
 	} {
-		if got, err := parseNeeds(text); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: got %+v, %v, want %+v", text, got, err, want)
-		}
+		t.Run(text, func(t *testing.T) {
+			if got, err := parseNeeds(text); err != nil || !reflect.DeepEqual(got, want) {
+				t.Errorf("%s: got %+v, %v, want %+v", text, got, err, want)
+			}
+		})
 	}
 	for text, want := range map[string]string{"cpus=1": "valid keys are", "memory=lots": "memory=lots",
 		"pair=of socks": "for one without", "takes=4": "takes=4", "main pair": "real nodes",
 		"only=TestA,TestB": "needs name=", "name=all": "has none"} {
-		if _, err := parseNeeds(text); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want an error containing %q", text, err, want)
-		}
+		t.Run(text, func(t *testing.T) {
+			if _, err := parseNeeds(text); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: got %v, want an error containing %q", text, err, want)
+			}
+		})
 	}
 }
 
@@ -47,9 +51,11 @@ func TestParseCPUTime(t *testing.T) {
 		"truncated":                           {"cpu  100 200\n", 0},
 		"unreadable":                          {"", 0},
 	} {
-		if got := parseCPUTime(tc.stat); got != tc.want {
-			t.Errorf("%s: got %s, want %s", name, got, tc.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := parseCPUTime(tc.stat); got != tc.want {
+				t.Errorf("%s: got %s, want %s", name, got, tc.want)
+			}
+		})
 	}
 }
 
@@ -64,9 +70,11 @@ func TestScenarioTests(t *testing.T) {
 		}
 	}
 	for path, want := range map[string][]string{"tunnel": {"TestB"}, "e2e/joined": {"TestA", "TestB"}} {
-		if got, err := scenarioTests(path, dir, []string{"a_test.go", "b_test.go"}); err != nil || !slices.Equal(got, want) {
-			t.Errorf("%s: got %v, %v; want %v", path, got, err, want)
-		}
+		t.Run(path, func(t *testing.T) {
+			if got, err := scenarioTests(path, dir, []string{"a_test.go", "b_test.go"}); err != nil || !slices.Equal(got, want) {
+				t.Errorf("%s: got %v, %v; want %v", path, got, err, want)
+			}
+		})
 	}
 }
 
@@ -89,9 +97,11 @@ func TestReadRequirements_FromAnyFile(t *testing.T) {
 	}
 	for want, files := range map[string][]string{"twice": {"b.go", "c.go"}, "only some tests": {"a.go", "d.go"},
 		"two lines list TestA": {"b.go", "d.go", "e.go"}, "two lines have name=ac": {"b.go", "d.go", "f.go"}} {
-		if _, err := readRequirements(dir, files); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: got %v, want an error containing %q", files, err, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			if _, err := readRequirements(dir, files); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%v: got %v, want an error containing %q", files, err, want)
+			}
+		})
 	}
 	all, err := readRequirements(dir, []string{"d.go", "b.go"})
 	if err != nil || len(all) != 2 {
@@ -114,13 +124,15 @@ func TestPlan(t *testing.T) {
 	packages := []testPackage{{path: "a", requirements: requirements{tier: tierExtended, cores: 1}},
 		{path: "b", requirements: requirements{tier: tierMain}}, {path: "c", requirements: requirements{tier: tierPresubmit, pair: true}}}
 	for tier, want := range map[string]string{tierMain: "b", tierPresubmit: "c", tierExtended: "a", tierE2E: "ca", tierAll: "cab"} {
-		got := ""
-		for _, p := range plan(packages, tier, false) {
-			got += p.path
-		}
-		if got != want {
-			t.Errorf("tier %s runs %q, want %q", tier, got, want)
-		}
+		t.Run(tier, func(t *testing.T) {
+			got := ""
+			for _, p := range plan(packages, tier, false) {
+				got += p.path
+			}
+			if got != want {
+				t.Errorf("tier %s runs %q, want %q", tier, got, want)
+			}
+		})
 	}
 	if longOnly := []testPackage{{requirements: requirements{long: true}}}; len(plan(longOnly, tierAll, false)) != 0 ||
 		len(plan(longOnly, tierAll, true)) != 1 {

@@ -68,8 +68,10 @@ func TestReplay(t *testing.T) {
 		"an oversized part is solo": {[]testPackage{part(3, 5, false), part(0.1, 1, false)}, 6},
 		"the pair is used in turn":  {[]testPackage{part(0.1, 2, true), part(0.1, 3, true)}, 5},
 	} {
-		if got := replay(plan(tc.parts, tierAll, false), ciMachine()); got != tc.want*time.Minute {
-			t.Errorf("%s: got %s, want %s", name, got, tc.want*time.Minute)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := replay(plan(tc.parts, tierAll, false), ciMachine()); got != tc.want*time.Minute {
+				t.Errorf("%s: got %s, want %s", name, got, tc.want*time.Minute)
+			}
+		})
 	}
 }

@@ -27,10 +27,12 @@ func TestAgent_CanSkipReconcile(t *testing.T) {
 		"the membership has failed": {func(a *Agent) { a.setProblem("membership", errors.New("the port is in use")) }, false},
 		"a TLS relay has failed":    {func(a *Agent) { a.relays.failed[0] = errors.New("the port is in use") }, false},
 	} {
-		a := &Agent{cfg: Config{Log: zap.NewNop()}, problems: map[string]error{}, relays: newRelays(Config{Log: zap.NewNop()}),
-			saved: view.Snapshot{Nodes: make([]view.Node, largeClusterNodes)}, lastFullReconcile: now}
-		if row.change(a); a.canSkipReconcile(now) != row.want {
-			t.Errorf("%s: canSkipReconcile() = %t", name, !row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			a := &Agent{cfg: Config{Log: zap.NewNop()}, problems: map[string]error{}, relays: newRelays(Config{Log: zap.NewNop()}),
+				saved: view.Snapshot{Nodes: make([]view.Node, largeClusterNodes)}, lastFullReconcile: now}
+			if row.change(a); a.canSkipReconcile(now) != row.want {
+				t.Errorf("%s: canSkipReconcile() = %t", name, !row.want)
+			}
+		})
 	}
 }

@@ -27,10 +27,12 @@ func TestCauseOf(t *testing.T) {
 		addVXLAN(syscall.EOPNOTSUPP):                                           report.CauseVXLANUnavailable,
 		addVXLAN(syscall.EPERM):                                                report.CausePermissionDenied,
 	} {
-		for _, r := range []report.Node{{Problems: []string{text}}, {Tunnel: report.Tunnel{LastError: text}}} {
-			if got := causeOf(r); got != want {
-				t.Errorf("cause of %q = %q, want %q", text, got, want)
+		t.Run(text, func(t *testing.T) {
+			for _, r := range []report.Node{{Problems: []string{text}}, {Tunnel: report.Tunnel{LastError: text}}} {
+				if got := causeOf(r); got != want {
+					t.Errorf("cause of %q = %q, want %q", text, got, want)
+				}
 			}
-		}
+		})
 	}
 }

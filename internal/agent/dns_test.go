@@ -33,9 +33,11 @@ func providerSnapshot() view.Snapshot {
 // TestSetNameservers checks that the API's nameserver constants match the addresses on which agents listen.
 func TestSetNameservers(t *testing.T) {
 	for text, a := range map[string]netip.Addr{v1alpha1.SetNameserver4: names.Address4(), v1alpha1.SetNameserver6: names.Address6()} {
-		if want := netip.AddrPortFrom(a, names.SetPort).String(); text != want {
-			t.Errorf("%s, want %s", text, want)
-		}
+		t.Run(text, func(t *testing.T) {
+			if want := netip.AddrPortFrom(a, names.SetPort).String(); text != want {
+				t.Errorf("%s, want %s", text, want)
+			}
+		})
 	}
 }
 

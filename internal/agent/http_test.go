@@ -21,10 +21,12 @@ func TestHandler_RequiresCredentials(t *testing.T) {
 	for path, want := range map[string]int{
 		"/report": http.StatusUnauthorized, "/metrics": http.StatusUnauthorized, "/healthz": http.StatusServiceUnavailable,
 	} {
-		w := httptest.NewRecorder()
-		a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil)) // from 192.0.2.1
-		if w.Code != want {
-			t.Errorf("%s: %d, want %d", path, w.Code, want)
-		}
+		t.Run(path, func(t *testing.T) {
+			w := httptest.NewRecorder()
+			a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil)) // from 192.0.2.1
+			if w.Code != want {
+				t.Errorf("%s: %d, want %d", path, w.Code, want)
+			}
+		})
 	}
 }

@@ -59,14 +59,16 @@ func TestWithPreviousKeys(t *testing.T) {
 		"no longer a gateway": {nil, false, peers, "[]", []string{"two"}},
 		"no tunnel left":      {nil, true, nil, "[]", []string{"two"}},
 	} {
-		current := withPreviousKeys(view.Snapshot{Keys: row.keys, Peers: row.peers,
-			Nodes: []view.Node{{Name: "one", Gateway: row.gateway}, {Name: "two", Gateway: true}}}, before, "one")
-		if got := fmt.Sprint(current.Keys); got != row.want {
-			t.Errorf("%s: keys %s, want %s", name, got, row.want)
-		}
-		if diff := cmp.Diff(row.eligible, eligibleGateways(current, "one")); diff != "" {
-			t.Errorf("%s: gateways (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			current := withPreviousKeys(view.Snapshot{Keys: row.keys, Peers: row.peers,
+				Nodes: []view.Node{{Name: "one", Gateway: row.gateway}, {Name: "two", Gateway: true}}}, before, "one")
+			if got := fmt.Sprint(current.Keys); got != row.want {
+				t.Errorf("%s: keys %s, want %s", name, got, row.want)
+			}
+			if diff := cmp.Diff(row.eligible, eligibleGateways(current, "one")); diff != "" {
+				t.Errorf("%s: gateways (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 
@@ -80,10 +82,12 @@ func TestAliasOf(t *testing.T) {
 		"192.0.2.200": "100.64.7.200", "10.31.255.254": "10.63.255.254", "10.0.0.0": "10.32.0.0",
 		"fd00:1:0:5::9": "fd00:2:0:5::9", "198.51.100.1": "invalid IP",
 	} {
-		got, _ := aliasOf(remote, netip.MustParseAddr(in))
-		if got.String() != want {
-			t.Errorf("alias of %s is %s, want %s", in, got, want)
-		}
+		t.Run(in, func(t *testing.T) {
+			got, _ := aliasOf(remote, netip.MustParseAddr(in))
+			if got.String() != want {
+				t.Errorf("alias of %s is %s, want %s", in, got, want)
+			}
+		})
 	}
 }
 

@@ -48,11 +48,13 @@ func TestRequests(t *testing.T) {
 			p.Status.Conditions = []corev1.PodCondition{{Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse}}
 		}, nil},
 	} {
-		pod := newPod("shop", "cloud", "cpu", "500m", "memory", "2Gi")
-		row.edit(pod)
-		if diff := cmp.Diff(row.want, Requests(pod)); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			pod := newPod("shop", "cloud", "cpu", "500m", "memory", "2Gi")
+			row.edit(pod)
+			if diff := cmp.Diff(row.want, Requests(pod)); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 
@@ -77,9 +79,11 @@ func TestPricesOf(t *testing.T) {
 		"a pool overrides prices, also with zero":     {pricedPeering(), "gpu", Prices{"USD", Amounts{CPU: 0, Memory: 0.25, GPU: 2}}},
 		"a pool in another currency inherits nothing": {pricedPeering(), "europe", Prices{"EUR", Amounts{CPU: 1}}},
 	} {
-		if diff := cmp.Diff(row.want, PricesOf(row.peering, row.pool)); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			if diff := cmp.Diff(row.want, PricesOf(row.peering, row.pool)); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 

@@ -173,11 +173,13 @@ func TestHomeIsScaledUp(t *testing.T) {
 func TestHomeIsReverted(t *testing.T) {
 	for want, o := range map[string]Object{"spec.replicas of deployment/web": deployment(shop, "web", 0),
 		"spec.suspend of cronjob/report": &batchv1.CronJob{ObjectMeta: named(shop, "report")}} {
-		w := newWorld(t, 1)
-		w.complete(shop, Start)
-		w.scale(Home, o, 1)
-		w.expectStop(Start, `"gitops" has changed `+want)
-		w.expectStop(Finish, want)
+		t.Run(want, func(t *testing.T) {
+			w := newWorld(t, 1)
+			w.complete(shop, Start)
+			w.scale(Home, o, 1)
+			w.expectStop(Start, `"gitops" has changed `+want)
+			w.expectStop(Finish, want)
+		})
 	}
 }
 

@@ -24,21 +24,23 @@ func TestList(t *testing.T) {
 		"forbidden and required": {err: forbidden, required: true, want: "0 items, known false, 1 requests, list pods: " + forbidden.Error()},
 		"failed":                 {err: errors.New("timeout"), want: "0 items, known false, 1 requests, list pods: timeout"},
 	} {
-		live, requests := NewLive(t.Context(), Clients{}), 0
-		if row.required {
-			live = live.Required()
-		}
-		fetch := func(context.Context, metav1.ListOptions) (*corev1.PodList, error) {
-			requests++
-			return &corev1.PodList{Items: []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}, {ObjectMeta: metav1.ObjectMeta{Namespace: "blog"}}}}, row.err
-		}
-		var items []*corev1.Pod
-		var known bool
-		for _, namespace := range []string{metav1.NamespaceAll, "shop", "shop"} {
-			items, known = List[corev1.Pod](live, "pods", namespace, fetch, metav1.ListOptions{})
-		}
-		if got := fmt.Sprintf("%d items, known %t, %d requests, %v", len(items), known, requests, live.Err()); got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			live, requests := NewLive(t.Context(), Clients{}), 0
+			if row.required {
+				live = live.Required()
+			}
+			fetch := func(context.Context, metav1.ListOptions) (*corev1.PodList, error) {
+				requests++
+				return &corev1.PodList{Items: []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}, {ObjectMeta: metav1.ObjectMeta{Namespace: "blog"}}}}, row.err
+			}
+			var items []*corev1.Pod
+			var known bool
+			for _, namespace := range []string{metav1.NamespaceAll, "shop", "shop"} {
+				items, known = List[corev1.Pod](live, "pods", namespace, fetch, metav1.ListOptions{})
+			}
+			if got := fmt.Sprintf("%d items, known %t, %d requests, %v", len(items), known, requests, live.Err()); got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }

@@ -361,11 +361,13 @@ func TestPlan_DeletesAFinishedTransferThatNobodyNeeds(t *testing.T) {
 		"aborted, and the Migration is gone":  {v1alpha1.TransferAborted, ofMigration, true, Delete},
 		"aborted, and created by hand":        {v1alpha1.TransferAborted, nil, true, Wait},
 	} {
-		transfer := &simTransfer{ObjectMeta: metav1.ObjectMeta{Labels: row.labels}}
-		transfer.Status.Phase = row.phase
-		if got := Plan(transfer, &Facts{MigrationGone: row.gone}).Kind; got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			transfer := &simTransfer{ObjectMeta: metav1.ObjectMeta{Labels: row.labels}}
+			transfer.Status.Phase = row.phase
+			if got := Plan(transfer, &Facts{MigrationGone: row.gone}).Kind; got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -400,8 +402,10 @@ func TestPredict(t *testing.T) {
 			Skips: mover.Skips{Bytes: 900 << 20, ChangedBytes: 300 << 20, BytesPerSecond: 10 << 20}}}, 32, true},
 		"a round only reads": {[]mover.Round{round(100, 100), round(20, 1)}, 20, true},
 	} {
-		if predicted, converged := predict(row.rounds); seconds(predicted) != row.seconds || converged != row.converged {
-			t.Errorf("%s: %s, %t, want %d s, %t", name, predicted, converged, row.seconds, row.converged)
-		}
+		t.Run(name, func(t *testing.T) {
+			if predicted, converged := predict(row.rounds); seconds(predicted) != row.seconds || converged != row.converged {
+				t.Errorf("%s: %s, %t, want %d s, %t", name, predicted, converged, row.seconds, row.converged)
+			}
+		})
 	}
 }

@@ -14,9 +14,11 @@ func TestModuleVersion(t *testing.T) {
 		"from a checkout": {debug.Module{Version: "v0.3.2-0.20261222100000-abcdef123456+dirty"}, ""},
 		"without git":     {debug.Module{Version: "(devel)"}, ""},
 	} {
-		if got := moduleVersion(&debug.BuildInfo{Main: row.module}, true); got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := moduleVersion(&debug.BuildInfo{Main: row.module}, true); got != row.want {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
+			}
+		})
 	}
 	if got := moduleVersion(nil, false); got != "" {
 		t.Errorf("without build info: %q", got)

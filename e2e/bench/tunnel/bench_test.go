@@ -95,17 +95,19 @@ func TestCompare(t *testing.T) {
 		"an outlier in a round is ignored":      {[][]float64{{0.9, 0.9, 5}, {0.1, 0.9, 0.9}}, "0.90 × (0.90–0.90)"},
 		"rounds that differ widen the interval": {[][]float64{{0.9, 0.9}, {1, 1}, {1.1, 1.1}}, "1.00 × (0.78–1.28)"},
 	} {
-		var rounds []round
-		for _, ratios := range row.ratios {
-			var r round
-			for _, x := range ratios {
-				r.Pairs = append(r.Pairs, pair{Subject: sample{CPUSecondsPerGB: 10 * x}, Baseline: sample{CPUSecondsPerGB: 10}})
+		t.Run(name, func(t *testing.T) {
+			var rounds []round
+			for _, ratios := range row.ratios {
+				var r round
+				for _, x := range ratios {
+					r.Pairs = append(r.Pairs, pair{Subject: sample{CPUSecondsPerGB: 10 * x}, Baseline: sample{CPUSecondsPerGB: 10}})
+				}
+				rounds = append(rounds, r)
 			}
-			rounds = append(rounds, r)
-		}
-		if got := compare(rounds, cpuPerGB).String(); got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+			if got := compare(rounds, cpuPerGB).String(); got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -119,9 +121,11 @@ func TestVerdict_Status(t *testing.T) {
 		{verdict{value: 0.96, low: 0.94, high: 0.98, bound: 0.97, isLowerBound: true}, "missed, within the noise"},
 		{verdict{value: 0.99, low: 0.98, high: 1, bound: 0.97, isLowerBound: true}, "met"},
 	} {
-		if got := row.v.status(); got != row.want {
-			t.Errorf("%+v: %s, want %s", row.v, got, row.want)
-		}
+		t.Run(row.want, func(t *testing.T) {
+			if got := row.v.status(); got != row.want {
+				t.Errorf("%+v: %s, want %s", row.v, got, row.want)
+			}
+		})
 	}
 }
 

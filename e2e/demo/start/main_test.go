@@ -17,8 +17,10 @@ func TestWantsPackages(t *testing.T) {
 		"root with explicitly real nodes": {0, []string{"-simulated=false"}, true},
 		"root, with some other argument":  {0, []string{"-help"}, true},
 	} {
-		if got := needsPackages(row.user, row.args); got != row.want {
-			t.Errorf("%s: %t", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := needsPackages(row.user, row.args); got != row.want {
+				t.Errorf("%s: %t", name, got)
+			}
+		})
 	}
 }

@@ -91,20 +91,22 @@ func TestNextBlock(t *testing.T) {
 		{"one node alone", "10.1.0.0/16", 1, "10.1.255.0/26 10.1.255.64/26 10.1.255.128/26 10.1.255.192/26"},
 		{"a small CIDR", "10.1.0.0/22", 2, "10.1.0.64/26"},
 	} {
-		cfg := Config{Lab: "x", Dir: "/d", Clusters: []Cluster{{Name: "c", Network: Blocks, Nodes: make([]Node, row.nodes),
-			PodCIDR: netip.MustParsePrefix(row.pods), ServiceCIDR: netip.MustParsePrefix("10.2.0.0/16")}}}
-		c := mustPlan(t, cfg).Clusters[0]
-		var err error
-		for err == nil {
-			var block netip.Prefix
-			if block, err = c.nextBlock(0); err == nil {
-				c.Nodes[0].Pods = append(c.Nodes[0].Pods, block)
+		t.Run(row.name, func(t *testing.T) {
+			cfg := Config{Lab: "x", Dir: "/d", Clusters: []Cluster{{Name: "c", Network: Blocks, Nodes: make([]Node, row.nodes),
+				PodCIDR: netip.MustParsePrefix(row.pods), ServiceCIDR: netip.MustParsePrefix("10.2.0.0/16")}}}
+			c := mustPlan(t, cfg).Clusters[0]
+			var err error
+			for err == nil {
+				var block netip.Prefix
+				if block, err = c.nextBlock(0); err == nil {
+					c.Nodes[0].Pods = append(c.Nodes[0].Pods, block)
+				}
 			}
-		}
-		want := strings.Fields(row.blocks)
-		got := strings.Fields(strings.NewReplacer("{", "", "}", "", ",", "").Replace(nftSet(c.Nodes[0].Pods)))
-		if !slices.Equal(got, want) || !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "no further block") {
-			t.Errorf("%s: got %v, then %v; want %v", row.name, got, err, want)
-		}
+			want := strings.Fields(row.blocks)
+			got := strings.Fields(strings.NewReplacer("{", "", "}", "", ",", "").Replace(nftSet(c.Nodes[0].Pods)))
+			if !slices.Equal(got, want) || !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "no further block") {
+				t.Errorf("%s: got %v, then %v; want %v", row.name, got, err, want)
+			}
+		})
 	}
 }

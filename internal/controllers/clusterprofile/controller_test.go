@@ -32,8 +32,10 @@ func TestServedVersion(t *testing.T) {
 		"v1alpha2 is not served":  {crd("True", map[string]bool{"v1alpha1": true, "v1alpha2": false}), "v1alpha1"},
 		"only an unknown version": {crd("True", map[string]bool{"v2": true}), ""},
 	} {
-		if got := servedVersion(row.crd); got != row.want {
-			t.Errorf("%s: got %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := servedVersion(row.crd); got != row.want {
+				t.Errorf("%s: got %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }

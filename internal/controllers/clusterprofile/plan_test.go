@@ -132,9 +132,11 @@ func TestConditions(t *testing.T) {
 		"a peer that is down":     {[]metav1.Condition{authenticated, lost}, "False", "True"},
 		"a rejected credential":   {[]metav1.Condition{rejected, lost}, "Unknown", "False"},
 	} {
-		got := conditions(&v1alpha1.Peering{Status: v1alpha1.PeeringStatus{Conditions: row.peering}})
-		if got[0].Status != row.healthy || got[1].Status != row.joined {
-			t.Errorf("%s: got %+v, want ControlPlaneHealthy=%s and Joined=%s", name, got, row.healthy, row.joined)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := conditions(&v1alpha1.Peering{Status: v1alpha1.PeeringStatus{Conditions: row.peering}})
+			if got[0].Status != row.healthy || got[1].Status != row.joined {
+				t.Errorf("%s: got %+v, want ControlPlaneHealthy=%s and Joined=%s", name, got, row.healthy, row.joined)
+			}
+		})
 	}
 }

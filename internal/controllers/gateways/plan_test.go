@@ -68,13 +68,15 @@ func TestPlan(t *testing.T) {
 		"the group has changed":            {nodes: "a:gateway:outside b:gateway c", add: "c", remove: "a"},
 		"two are active":                   {active: 2, nodes: "a:gateway:cordoned b:gateway c d", add: "c d"},
 	} {
-		var nodes []node
-		for text := range strings.FieldsSeq(row.nodes) {
-			nodes = append(nodes, parseNode(text))
-		}
-		add, remove := plan(Policy{Group: labels.SelectorFromSet(labels.Set{"pool": "edge"}), Active: max(row.active, 1), Standby: 1}, nodes)
-		if strings.Join(add, " ") != row.add || strings.Join(remove, " ") != row.remove {
-			t.Errorf("%s: adds %v and removes %v, want %q and %q", name, add, remove, row.add, row.remove)
-		}
+		t.Run(name, func(t *testing.T) {
+			var nodes []node
+			for text := range strings.FieldsSeq(row.nodes) {
+				nodes = append(nodes, parseNode(text))
+			}
+			add, remove := plan(Policy{Group: labels.SelectorFromSet(labels.Set{"pool": "edge"}), Active: max(row.active, 1), Standby: 1}, nodes)
+			if strings.Join(add, " ") != row.add || strings.Join(remove, " ") != row.remove {
+				t.Errorf("%s: adds %v and removes %v, want %q and %q", name, add, remove, row.add, row.remove)
+			}
+		})
 	}
 }

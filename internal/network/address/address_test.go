@@ -103,10 +103,12 @@ func TestTable_Edges(t *testing.T) {
 		"10.1.0.0": "100.64.0.0", "10.1.255.255": "100.64.255.255", "10.2.0.0": "", "10.0.255.255": "", "10.3.1.1": "10.3.1.1",
 		"0.0.0.0": "", "255.255.255.255": "", "fd00::1": "", "::ffff:10.1.0.9": "100.64.0.9",
 	} {
-		got, ok := table.Map(netip.MustParseAddr(addr))
-		if ok != (want != "") || ok && got.String() != want {
-			t.Errorf("%s maps to %s (%t), want %q", addr, got, ok, want)
-		}
+		t.Run(addr, func(t *testing.T) {
+			got, ok := table.Map(netip.MustParseAddr(addr))
+			if ok != (want != "") || ok && got.String() != want {
+				t.Errorf("%s maps to %s (%t), want %q", addr, got, ok, want)
+			}
+		})
 	}
 	if _, ok := (&Table{}).Map(netip.MustParseAddr("10.1.0.1")); ok {
 		t.Error("the empty table maps something")
@@ -117,11 +119,13 @@ func TestIdentity(t *testing.T) {
 	table := Identity(prefixes("10.1.0.0/16", "fd00:1::/48"))
 	for addr, want := range map[string]bool{"10.1.2.3": false, "::ffff:10.1.2.3": false, "10.2.0.1": true,
 		"fd00:1::7": false, "fd00:2::7": true} {
-		a := netip.MustParseAddr(addr)
-		got, ok := table.Map(a)
-		if back, okBack := table.MapBack(a); ok != want || okBack != want || ok && (got != a || back != a) {
-			t.Errorf("%s maps to %s (%t), want %t", addr, got, ok, want)
-		}
+		t.Run(addr, func(t *testing.T) {
+			a := netip.MustParseAddr(addr)
+			got, ok := table.Map(a)
+			if back, okBack := table.MapBack(a); ok != want || okBack != want || ok && (got != a || back != a) {
+				t.Errorf("%s maps to %s (%t), want %t", addr, got, ok, want)
+			}
+		})
 	}
 	if !table.Equal(Identity(prefixes("fd00:1::/48", "10.1.0.0/16"))) || table.Equal(Identity(nil)) ||
 		table.Equal(&Table{}) || table.Equal(nil) || len(table.Aliases()) > 0 {
@@ -136,9 +140,11 @@ func TestNewTable_RejectsInvalidAliases(t *testing.T) {
 		"different sizes":     {{prefix("10.1.0.0/16"), prefix("100.64.0.0/17")}},
 		"zero value":          {{}},
 	} {
-		if _, err := NewTable(list); err == nil {
-			t.Errorf("%s: accepted", name)
-		}
+		t.Run(name, func(t *testing.T) {
+			if _, err := NewTable(list); err == nil {
+				t.Errorf("%s: accepted", name)
+			}
+		})
 	}
 }
 
@@ -149,9 +155,11 @@ func TestCheck(t *testing.T) {
 		"169.254.169.254/32": "link-local", "fe80::/64": "link-local", "0.0.0.0/8": "this network", "10.1.2.3/16": "not canonical",
 		"255.255.255.255/32": "broadcast", "::ffff:10.0.0.0/104": "not canonical", "168.0.0.0/6": "larger",
 	} {
-		if err := Check(prefixes(invalid)); !errors.Is(err, ErrInvalidCIDR) {
-			t.Errorf("%s (%s) was not refused: %v", invalid, reason, err)
-		}
+		t.Run(invalid, func(t *testing.T) {
+			if err := Check(prefixes(invalid)); !errors.Is(err, ErrInvalidCIDR) {
+				t.Errorf("%s (%s) was not refused: %v", invalid, reason, err)
+			}
+		})
 	}
 	for _, valid := range []string{"10.0.0.0/8", "10.96.0.1/32", "192.168.1.0/24", "100.64.0.0/10", "fd00::/16",
 		"2001:db8::/32", "203.0.113.0/24"} {
@@ -215,9 +223,11 @@ func TestMergeAliases(t *testing.T) {
 		"aliases are not halves": {apart, apart},
 		"aliases are swapped":    {crossed, crossed},
 	} {
-		if got := MergeAliases(row.in); !slices.Equal(got, row.want) {
-			t.Errorf("%s: got %v, want %v", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := MergeAliases(row.in); !slices.Equal(got, row.want) {
+				t.Errorf("%s: got %v, want %v", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -236,9 +246,11 @@ func TestCondense(t *testing.T) {
 		"widened to fit the limit":     {scattered, 1, []string{"100.64.0.0/10"}},
 		"nothing":                      {nil, 1, nil},
 	} {
-		if diff := cmp.Diff(row.want, toStrings(Condense(prefixes(row.in...), 24, 64, row.limit))); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			if diff := cmp.Diff(row.want, toStrings(Condense(prefixes(row.in...), 24, 64, row.limit))); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 
@@ -247,9 +259,11 @@ func TestCover(t *testing.T) {
 		"10.244.0.0/22": {"10.244.0.0/24", "10.244.1.0/24", "10.244.3.0/24"}, "10.244.7.0/24": {"10.244.7.0/24"},
 		"fd00:1::/62": {"fd00:1::/64", "fd00:1:0:2::/64"}, "0.0.0.0/0": {"10.0.0.0/8", "192.168.0.0/16"},
 	} {
-		if got := Cover(prefixes(in...)).String(); got != want {
-			t.Errorf("the cover of %v is %s, want %s", in, got, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			if got := Cover(prefixes(in...)).String(); got != want {
+				t.Errorf("the cover of %v is %s, want %s", in, got, want)
+			}
+		})
 	}
 }
 

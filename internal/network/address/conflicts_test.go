@@ -41,11 +41,13 @@ func TestAllocate_ExplicitChoicesOverrideOtherSoftware(t *testing.T) {
 		"a fixed alias":     {Fixed: []Alias{want}},
 		"a configured pool": {Pools: []netip.Prefix{want.As}},
 	} {
-		for _, routes := range [][]netip.Prefix{nil, prefixes("100.100.100.0/24")} {
-			request.Ranges, request.Routed = peerCIDRs("?10.1.0.0/16"), routes
-			if got, err := Allocate(request); err != nil || len(got) != 1 || got[0] != want {
-				t.Errorf("%s with routes %v: got %v, %v; want %v", name, routes, got, err, want)
+		t.Run(name, func(t *testing.T) {
+			for _, routes := range [][]netip.Prefix{nil, prefixes("100.100.100.0/24")} {
+				request.Ranges, request.Routed = peerCIDRs("?10.1.0.0/16"), routes
+				if got, err := Allocate(request); err != nil || len(got) != 1 || got[0] != want {
+					t.Errorf("%s with routes %v: got %v, %v; want %v", name, routes, got, err, want)
+				}
 			}
-		}
+		})
 	}
 }

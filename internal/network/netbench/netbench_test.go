@@ -40,9 +40,11 @@ func TestRun_MeasuresEverything(t *testing.T) {
 		t.Errorf("throughput %g up, %g down", got.UpBitsPerSecond, got.DownBitsPerSecond)
 	}
 	for name, l := range map[string]Latency{"TCP": got.TCP, "UDP": got.UDP} {
-		if l.Count != 50 || l.Lost != 0 || l.MedianMicros <= 0 || l.P99Micros < l.MedianMicros {
-			t.Errorf("%s: %+v", name, l)
-		}
+		t.Run(name, func(t *testing.T) {
+			if l.Count != 50 || l.Lost != 0 || l.MedianMicros <= 0 || l.P99Micros < l.MedianMicros {
+				t.Errorf("%s: %+v", name, l)
+			}
+		})
 	}
 }
 

@@ -29,13 +29,15 @@ func TestSafeToEvict(t *testing.T) {
 		"an emptyDir that may be lost": {owner: "Job", volumes: disk, annotations: map[string]string{annotationSafeVolumes: "a,tmp"}, want: "true"},
 		"a workflow's pod":             {owner: "Workflow"},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: row.annotations}, Spec: corev1.PodSpec{Volumes: row.volumes}}
-		if row.owner != "" {
-			pod.OwnerReferences = []metav1.OwnerReference{{Kind: row.owner, Controller: new(true)}}
-		}
-		if got := SafeToEvict(pod); got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: row.annotations}, Spec: corev1.PodSpec{Volumes: row.volumes}}
+			if row.owner != "" {
+				pod.OwnerReferences = []metav1.OwnerReference{{Kind: row.owner, Controller: new(true)}}
+			}
+			if got := SafeToEvict(pod); got != row.want {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -57,8 +59,10 @@ func TestDraining(t *testing.T) {
 		"the cluster autoscaler drains": {corev1.Node{Spec: tainted(corev1.Taint{Key: TaintToBeDeleted, Value: fmt.Sprint(earlier.Unix())})},
 			earlier.Time},
 	} {
-		if IsDraining(&row.node) == row.want.IsZero() || !row.want.IsZero() && !DrainingSince(&row.node, now).Equal(row.want) {
-			t.Errorf("%s: draining %t since %s, want since %s", name, IsDraining(&row.node), DrainingSince(&row.node, now), row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if IsDraining(&row.node) == row.want.IsZero() || !row.want.IsZero() && !DrainingSince(&row.node, now).Equal(row.want) {
+				t.Errorf("%s: draining %t since %s, want since %s", name, IsDraining(&row.node), DrainingSince(&row.node, now), row.want)
+			}
+		})
 	}
 }

@@ -17,9 +17,11 @@ func TestScaleUpOf(t *testing.T) {
 		{"FailedScheduling", "Failed to schedule pod, all available instance types exceed limits for nodepool", ScaleUpRefused},
 		{"FailedScheduling", "0/2 nodes are available: 2 Insufficient cpu.", ""},
 	} {
-		got := ScaleUpOf(&corev1.Event{Reason: row.reason, Message: row.message})
-		if got != row.want || ParseScaleUp(string(got)+"0/2 nodes are available") != row.want {
-			t.Errorf("%s %s: got %q, want %q", row.reason, row.message, got, row.want)
-		}
+		t.Run(row.reason, func(t *testing.T) {
+			got := ScaleUpOf(&corev1.Event{Reason: row.reason, Message: row.message})
+			if got != row.want || ParseScaleUp(string(got)+"0/2 nodes are available") != row.want {
+				t.Errorf("%s %s: got %q, want %q", row.reason, row.message, got, row.want)
+			}
+		})
 	}
 }

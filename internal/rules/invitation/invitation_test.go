@@ -46,10 +46,12 @@ func TestDecode_Pasted(t *testing.T) {
 		"in UTF-16":              string(powerShell),
 		"inside a message":       "Here is spillway-invitation.txt:\n" + text + "\nRegards.",
 	} {
-		got, err := Decode([]byte(input))
-		if diff := cmp.Diff(newInvitation(), got); err != nil || diff != "" {
-			t.Errorf("%s: error %v, invitation (-want +got):\n%s", name, err, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			got, err := Decode([]byte(input))
+			if diff := cmp.Diff(newInvitation(), got); err != nil || diff != "" {
+				t.Errorf("%s: error %v, invitation (-want +got):\n%s", name, err, diff)
+			}
+		})
 	}
 }
 
@@ -72,9 +74,11 @@ func TestDecode_Refused(t *testing.T) {
 		"a path as a name": {edited(func(i *Invitation) { i.PeeringName = "x/../kube-system" }), "invalid fields"},
 		"an escape in IDs": {edited(func(i *Invitation) { i.ConsumerID = "\x1b[2J" }), "invalid fields"},
 	} {
-		if _, err := Decode([]byte(row.input)); err == nil || !strings.Contains(err.Error(), row.want) {
-			t.Errorf("%s: error %v, want %q", name, err, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if _, err := Decode([]byte(row.input)); err == nil || !strings.Contains(err.Error(), row.want) {
+				t.Errorf("%s: error %v, want %q", name, err, row.want)
+			}
+		})
 	}
 }
 
@@ -109,13 +113,15 @@ func TestInvitation_Check(t *testing.T) {
 		"the provider":        {"cloud-id", before, "the invitation was issued by this cluster, which cannot be peered with itself"},
 		"too late":            {"home-id", i.ExpirationTime, "the invitation expired at 2030-01-02T03:04:05Z"},
 	} {
-		got := ""
-		if err := i.Check(row.cluster, row.now); err != nil {
-			got = err.Error()
-		}
-		if got != row.want {
-			t.Errorf("%s: error %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := ""
+			if err := i.Check(row.cluster, row.now); err != nil {
+				got = err.Error()
+			}
+			if got != row.want {
+				t.Errorf("%s: error %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -156,8 +162,10 @@ func TestCollides(t *testing.T) {
 		"the same name in an export":    {"EU.east", "eu-east", true},
 		"the same suffix of namespaces": {"c24164", "c17439", true},
 	} {
-		if got := Collides(row.claimed, row.known); got != row.want {
-			t.Errorf("%s: got %t", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := Collides(row.claimed, row.known); got != row.want {
+				t.Errorf("%s: got %t", name, got)
+			}
+		})
 	}
 }

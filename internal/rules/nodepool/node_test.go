@@ -50,11 +50,13 @@ func TestIsExtraNode(t *testing.T) {
 		"a node of another peer":         {"far.gpu", "edge", "gpu", false},
 		"a real node with copied labels": {"worker-1", "cloud", "gpu", false},
 	} {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: row.node,
-			Labels: map[string]string{v1alpha1.LabelPeer: row.peer, v1alpha1.LabelPool: row.pool}}}
-		if got := IsExtraNode(node, "cloud", "far"); got != row.want {
-			t.Errorf("%s: %t, want %t", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: row.node,
+				Labels: map[string]string{v1alpha1.LabelPeer: row.peer, v1alpha1.LabelPool: row.pool}}}
+			if got := IsExtraNode(node, "cloud", "far"); got != row.want {
+				t.Errorf("%s: %t, want %t", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -68,9 +70,11 @@ func TestMergeTaints(t *testing.T) {
 		"another's taint with the key":     {existing: "a=theirs", desired: "a=ours", want: "a=theirs"},
 		"the pool's taint is always owned": {existing: "spillway.dev/pool=old"},
 	} {
-		got, annotation := MergeTaints(parseTaints(row.existing), parseTaints(row.owned), parseTaints(row.desired))
-		if diff := cmp.Diff(parseTaints(row.want), got, cmpopts.EquateEmpty()); diff != "" || annotation != row.annotation {
-			t.Errorf("%s: annotation %q, want %q; taints (-want +got):\n%s", name, annotation, row.annotation, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			got, annotation := MergeTaints(parseTaints(row.existing), parseTaints(row.owned), parseTaints(row.desired))
+			if diff := cmp.Diff(parseTaints(row.want), got, cmpopts.EquateEmpty()); diff != "" || annotation != row.annotation {
+				t.Errorf("%s: annotation %q, want %q; taints (-want +got):\n%s", name, annotation, row.annotation, diff)
+			}
+		})
 	}
 }

@@ -19,18 +19,22 @@ func exampleInfo() *Info {
 
 func TestInfoOf(t *testing.T) {
 	for annotation, want := range map[string]*Info{exampleInfo().Encode(): exampleInfo(), "": nil, "{": nil} {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationCapacity: annotation}}}
-		if diff := cmp.Diff(want, InfoOf(node)); diff != "" {
-			t.Errorf("annotation %q (-want +got):\n%s", annotation, diff)
-		}
+		t.Run(annotation, func(t *testing.T) {
+			node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationCapacity: annotation}}}
+			if diff := cmp.Diff(want, InfoOf(node)); diff != "" {
+				t.Errorf("annotation %q (-want +got):\n%s", annotation, diff)
+			}
+		})
 	}
 }
 
 func TestPlaceName(t *testing.T) {
 	for pool, want := range map[string]string{"": "cloud", "gpu": "pool gpu of cloud"} {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: "cloud", v1alpha1.LabelPool: pool}}}
-		if got := PlaceName(node); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
+		t.Run(pool, func(t *testing.T) {
+			node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: "cloud", v1alpha1.LabelPool: pool}}}
+			if got := PlaceName(node); got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		})
 	}
 }

@@ -51,14 +51,16 @@ func TestSizeRequirements(t *testing.T) {
 		"none of a device that it lacks":     {"cpu=1 amd.com/gpu=0", true},
 		"a resource that has no size labels": {"cpu=1 ephemeral-storage=1Ti", true},
 	} {
-		selector, err := nodeaffinity.NewNodeSelector(&corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{
-			{MatchExpressions: SizeRequirements(resources(row.requests))},
-		}})
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		if got := selector.Match(node); got != row.fits {
-			t.Errorf("%s: fits is %t, want %t", name, got, row.fits)
-		}
+		t.Run(name, func(t *testing.T) {
+			selector, err := nodeaffinity.NewNodeSelector(&corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{
+				{MatchExpressions: SizeRequirements(resources(row.requests))},
+			}})
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if got := selector.Match(node); got != row.fits {
+				t.Errorf("%s: fits is %t, want %t", name, got, row.fits)
+			}
+		})
 	}
 }

@@ -40,9 +40,11 @@ func TestCheck_Endpoints(t *testing.T) {
 		"8.8.8.8": "", "example.com:443": "", "db.internal.svc.cluster.local": "", "org.apache.kafka.internal": "", "metadata.google.internal": "",
 		"import acme.internal.util": "", "/etc/settings.local": "",
 	} {
-		in := newInput()
-		in.Pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "TARGET", Value: value}, {Name: "NO_PROXY", Value: "10.7.7.7"}}
-		expect(t, value, in, want)
+		t.Run(value, func(t *testing.T) {
+			in := newInput()
+			in.Pod.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "TARGET", Value: value}, {Name: "NO_PROXY", Value: "10.7.7.7"}}
+			expect(t, value, in, want)
+		})
 	}
 }
 
@@ -102,8 +104,10 @@ func TestCheck_Others(t *testing.T) {
 			in.Services = []corev1.Service{{ObjectMeta: metav1.ObjectMeta{Name: "db"}, Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "db.corp.internal"}}}
 		}, "db.corp.internal (Service db)"},
 	} {
-		in := newInput()
-		row.change(&in)
-		expect(t, name, in, row.want)
+		t.Run(name, func(t *testing.T) {
+			in := newInput()
+			row.change(&in)
+			expect(t, name, in, row.want)
+		})
 	}
 }

@@ -29,22 +29,24 @@ func TestDisabled_UnknownValuesStayAtHome(t *testing.T) {
 func TestCheck_MistypedLabel(t *testing.T) {
 	eu := &metav1.ObjectMeta{Labels: map[string]string{"region": "eu"}}
 	for value, want := range map[string]Verdict{"false": Invalid, "Disabled": Invalid, "": Invalid, "disabled": Allowed, "enabled": Allowed} {
-		ns := &metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelOffload: value}}
-		rule := Check(ns, eu)
-		if rule.Verdict != want {
-			t.Errorf("%q: got %+v, want verdict %d", value, rule, want)
-		}
-		g := Grant{Rule: rule, Pods: true}
-		if got := Decide(g, Object{Kind: Secret, Wanted: true}); want == Invalid && got != Retain {
-			t.Errorf("%q: a Secret has action %d, want Retain", value, got)
-		}
-		if got := Decide(g, Object{Kind: Pod, Wanted: true, HasVolume: true}); got != Sync {
-			t.Errorf("%q: a pod whose volume is in the peer has action %d, want Sync", value, got)
-		}
-		ns.Annotations = map[string]string{Annotation: "region=us"}
-		if rule := Check(ns, eu); rule.Verdict != Excluded || rule.Mistyped {
-			t.Errorf("%q: the label weakens the selector: %+v", value, rule)
-		}
+		t.Run(value, func(t *testing.T) {
+			ns := &metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelOffload: value}}
+			rule := Check(ns, eu)
+			if rule.Verdict != want {
+				t.Errorf("%q: got %+v, want verdict %d", value, rule, want)
+			}
+			g := Grant{Rule: rule, Pods: true}
+			if got := Decide(g, Object{Kind: Secret, Wanted: true}); want == Invalid && got != Retain {
+				t.Errorf("%q: a Secret has action %d, want Retain", value, got)
+			}
+			if got := Decide(g, Object{Kind: Pod, Wanted: true, HasVolume: true}); got != Sync {
+				t.Errorf("%q: a pod whose volume is in the peer has action %d, want Sync", value, got)
+			}
+			ns.Annotations = map[string]string{Annotation: "region=us"}
+			if rule := Check(ns, eu); rule.Verdict != Excluded || rule.Mistyped {
+				t.Errorf("%q: the label weakens the selector: %+v", value, rule)
+			}
+		})
 	}
 }
 
@@ -65,12 +67,14 @@ func TestLint(t *testing.T) {
 		{ConfigMap, keys{"spilway.io/offload": "disabled"}, nil, "label spilway.io/offload-"},
 		{Secret, keys{v1alpha1.LabelOrigin: "id"}, keys{v1alpha1.AnnotationOriginUID: "uid"}, ""},
 	} {
-		got := ""
-		for _, m := range Lint(tc.kind, &metav1.ObjectMeta{Labels: tc.labels, Annotations: tc.annotations}) {
-			got += m.Verb + " " + m.Change
-		}
-		if got != tc.want {
-			t.Errorf("%s with %v and %v: got %q, want %q", tc.kind, tc.labels, tc.annotations, got, tc.want)
-		}
+		t.Run(string(tc.kind)+" "+tc.want, func(t *testing.T) {
+			got := ""
+			for _, m := range Lint(tc.kind, &metav1.ObjectMeta{Labels: tc.labels, Annotations: tc.annotations}) {
+				got += m.Verb + " " + m.Change
+			}
+			if got != tc.want {
+				t.Errorf("%s with %v and %v: got %q, want %q", tc.kind, tc.labels, tc.annotations, got, tc.want)
+			}
+		})
 	}
 }

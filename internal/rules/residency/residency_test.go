@@ -24,10 +24,12 @@ func TestCheck(t *testing.T) {
 		"region in ()": Invalid, "cpus>1": Invalid,
 		"region=eu\n": Invalid, strings.Repeat("region=eu,", 103) + "region=eu": Invalid, strings.Repeat("a", 254) + "/b": Invalid,
 	} {
-		got := Check(&metav1.ObjectMeta{Name: "shop", Annotations: map[string]string{Annotation: selector}}, peering)
-		if got.Verdict != want || (got.Message == "") != (want == Allowed) {
-			t.Errorf("%q: %+v, want verdict %d", selector, got, want)
-		}
+		t.Run(selector, func(t *testing.T) {
+			got := Check(&metav1.ObjectMeta{Name: "shop", Annotations: map[string]string{Annotation: selector}}, peering)
+			if got.Verdict != want || (got.Message == "") != (want == Allowed) {
+				t.Errorf("%q: %+v, want verdict %d", selector, got, want)
+			}
+		})
 	}
 }
 
@@ -97,9 +99,11 @@ func TestDecide(t *testing.T) {
 		"unknown labels: a new tenant namespace":  {uncertain, Object{Kind: Namespace}, Retain},
 		"unknown labels: an old tenant namespace": {uncertain, Object{Kind: Namespace, Present: true}, Sync},
 	} {
-		if got := Decide(row.grant, row.object); got != row.want {
-			t.Errorf("%s: %d, want %d", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := Decide(row.grant, row.object); got != row.want {
+				t.Errorf("%s: %d, want %d", name, got, row.want)
+			}
+		})
 	}
 }
 

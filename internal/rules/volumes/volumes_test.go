@@ -131,9 +131,11 @@ func TestCheck_AllowedTopologies(t *testing.T) {
 		{"new", v1alpha1.LabelPeer, "west", false},
 		{"west", v1alpha1.LabelPeer, "west", true}, // already provisioned
 	} {
-		if got := Check(s, podWith(row.pvc)).AllowsNode(map[string]string{row.key: row.value}); got != row.want {
-			t.Errorf("PVC %s on a node with %s=%s: got %v", row.pvc, row.key, row.value, got)
-		}
+		t.Run(row.pvc+" on "+row.value, func(t *testing.T) {
+			if got := Check(s, podWith(row.pvc)).AllowsNode(map[string]string{row.key: row.value}); got != row.want {
+				t.Errorf("PVC %s on a node with %s=%s: got %v", row.pvc, row.key, row.value, got)
+			}
+		})
 	}
 }
 

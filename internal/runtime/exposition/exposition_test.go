@@ -66,13 +66,15 @@ func TestParseMetadata(t *testing.T) {
 		"#":                    "-",
 		"a 1":                  "-",
 	} {
-		got := "-"
-		if h, ok := ParseMetadata([]byte(line)); ok {
-			got = fmt.Sprintf("%s %v %s", h.Family, h.IsType, h.Text)
-		}
-		if got != want {
-			t.Errorf("%q: %q, want %q", line, got, want)
-		}
+		t.Run(line, func(t *testing.T) {
+			got := "-"
+			if h, ok := ParseMetadata([]byte(line)); ok {
+				got = fmt.Sprintf("%s %v %s", h.Family, h.IsType, h.Text)
+			}
+			if got != want {
+				t.Errorf("%q: %q, want %q", line, got, want)
+			}
+		})
 	}
 }
 
@@ -85,9 +87,11 @@ func TestInFamily(t *testing.T) {
 		{"a_count", "a", "histogram", true},
 		{"a_sum", "a", "gauge", false}, {"a_bucket", "a", "summary", false}, {"ab", "a", "gauge", false}, {"a", "ab", "gauge", false},
 	} {
-		if got := InFamily([]byte(row.sample), row.family, row.metricType); got != row.want {
-			t.Errorf("%s of the %s %s: %v", row.sample, row.metricType, row.family, got)
-		}
+		t.Run(row.sample+" in "+row.metricType, func(t *testing.T) {
+			if got := InFamily([]byte(row.sample), row.family, row.metricType); got != row.want {
+				t.Errorf("%s of the %s %s: %v", row.sample, row.metricType, row.family, got)
+			}
+		})
 	}
 }
 

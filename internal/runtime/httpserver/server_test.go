@@ -99,9 +99,11 @@ func TestRun_PlainAndTLS(t *testing.T) {
 			_, _ = fmt.Fprint(w, IsTLS(r))
 		})})
 	for scheme, want := range map[string]string{"http": "false", "https": "true"} {
-		if status, text := get(t, scheme+"://"+addr, nil); status != http.StatusOK || text != want {
-			t.Errorf("%s: %d, encrypted: %s", scheme, status, text)
-		}
+		t.Run(scheme, func(t *testing.T) {
+			if status, text := get(t, scheme+"://"+addr, nil); status != http.StatusOK || text != want {
+				t.Errorf("%s: %d, encrypted: %s", scheme, status, text)
+			}
+		})
 	}
 }
 

@@ -61,23 +61,25 @@ func TestSplitBySNI(t *testing.T) {
 	for _, row := range []struct{ serverName, want string }{
 		{"hook.system.svc", "hook.system.svc"}, {"Hook.system.svc", "hook.system.svc"}, {"hook.system", "kubelet"}, {"", "kubelet"},
 	} {
-		for _, protocol := range []string{"HTTP/1.1", "HTTP/2.0"} {
-			transport := &http.Transport{
-				TLSClientConfig:   &tls.Config{ServerName: row.serverName, InsecureSkipVerify: true},
-				ForceAttemptHTTP2: protocol == "HTTP/2.0", DisableKeepAlives: true,
+		t.Run(row.serverName, func(t *testing.T) {
+			for _, protocol := range []string{"HTTP/1.1", "HTTP/2.0"} {
+				transport := &http.Transport{
+					TLSClientConfig:   &tls.Config{ServerName: row.serverName, InsecureSkipVerify: true},
+					ForceAttemptHTTP2: protocol == "HTTP/2.0", DisableKeepAlives: true,
+				}
+				response, err := (&http.Client{Transport: transport}).Get("https://" + addr)
+				if err != nil {
+					t.Fatalf("%q: %v", row.serverName, err)
+				}
+				body, err := io.ReadAll(response.Body)
+				_ = response.Body.Close()
+				if err != nil || string(body) != row.want || response.TLS.PeerCertificates[0].DNSNames[0] != row.want ||
+					response.Proto != protocol {
+					t.Errorf("server name %q over %s reached %q (%s, %v), want %q", row.serverName, protocol, body,
+						response.Proto, err, row.want)
+				}
 			}
-			response, err := (&http.Client{Transport: transport}).Get("https://" + addr)
-			if err != nil {
-				t.Fatalf("%q: %v", row.serverName, err)
-			}
-			body, err := io.ReadAll(response.Body)
-			_ = response.Body.Close()
-			if err != nil || string(body) != row.want || response.TLS.PeerCertificates[0].DNSNames[0] != row.want ||
-				response.Proto != protocol {
-				t.Errorf("server name %q over %s reached %q (%s, %v), want %q", row.serverName, protocol, body,
-					response.Proto, err, row.want)
-			}
-		}
+		})
 	}
 	if response, err := http.Get("http://" + addr); err == nil {
 		_ = response.Body.Close()

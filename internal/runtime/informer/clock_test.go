@@ -20,17 +20,19 @@ func TestRun_StopsDuringBackoff(t *testing.T) {
 		"cache":  func(ctx context.Context) { New(Options[*corev1.Pod]{ListWatch: down}).Run(ctx) },
 		"stream": func(ctx context.Context) { Stream(ctx, "pods", down, func(*corev1.Pod) {}) },
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithCancel(t.Context())
-			var running sync.WaitGroup
-			running.Go(func() { run(ctx) })
-			<-time.After(time.Minute)
-			cancel()
-			cancelled := time.Now()
-			running.Wait()
-			if late := time.Since(cancelled); late > 0 {
-				t.Errorf("the %s stopped %s after its context ended", name, late)
-			}
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithCancel(t.Context())
+				var running sync.WaitGroup
+				running.Go(func() { run(ctx) })
+				<-time.After(time.Minute)
+				cancel()
+				cancelled := time.Now()
+				running.Wait()
+				if late := time.Since(cancelled); late > 0 {
+					t.Errorf("the %s stopped %s after its context ended", name, late)
+				}
+			})
 		})
 	}
 }

@@ -30,15 +30,17 @@ func TestRequestInfo(t *testing.T) {
 		"PATCH(apply) /apis/apps/v1/namespaces/shop/deployments/web":        "apply deployments",
 		"POST /api/v1/namespaces/spillway-tenant-a/serviceaccounts/c/token": "create serviceaccounts/token",
 	} {
-		method, url, _ := strings.Cut(row, " ")
-		method, applies := strings.CutSuffix(method, "(apply)")
-		r := httptest.NewRequest(method, url, nil)
-		if applies {
-			r.Header.Set("Content-Type", "application/apply-patch+yaml")
-		}
-		if verb, resource := RequestInfo(r); verb+" "+resource != want {
-			t.Errorf("%s is %q, want %q", row, verb+" "+resource, want)
-		}
+		t.Run(row, func(t *testing.T) {
+			method, url, _ := strings.Cut(row, " ")
+			method, applies := strings.CutSuffix(method, "(apply)")
+			r := httptest.NewRequest(method, url, nil)
+			if applies {
+				r.Header.Set("Content-Type", "application/apply-patch+yaml")
+			}
+			if verb, resource := RequestInfo(r); verb+" "+resource != want {
+				t.Errorf("%s is %q, want %q", row, verb+" "+resource, want)
+			}
+		})
 	}
 }
 

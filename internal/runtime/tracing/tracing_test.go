@@ -133,9 +133,11 @@ func TestStart_RejectsInvalidConfig(t *testing.T) {
 		"a ratio above 1":  {Endpoint: "collector:4317", SampleRatio: 2},
 		"unknown protocol": {Endpoint: "collector:4317", Protocol: "zipkin"},
 	} {
-		if _, err := Start(t.Context(), c); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: error %v, want ErrInvalid", name, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			if _, err := Start(t.Context(), c); !errors.Is(err, ErrInvalid) {
+				t.Errorf("%s: error %v, want ErrInvalid", name, err)
+			}
+		})
 	}
 }
 

@@ -282,13 +282,15 @@ func TestReadPeer(t *testing.T) {
 			_, _ = f.home.CoreV1().Namespaces().Update(f.t.Context(), ns, metav1.UpdateOptions{})
 		}, false, "may not use peer west"},
 	} {
-		f, facts := newFixture(t), &transfer.Facts{}
-		row.change(f)
-		f.must(New(f.cfg).readPeer(t.Context(),
-			&v1alpha1.VolumeTransfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", To: "west"}}, facts))
-		if p := facts.Peer; p.Gone != row.gone || !strings.Contains(p.Refusal, row.refusal) || (p.Refusal == "") != (row.refusal == "") {
-			t.Errorf("%s: %+v, want gone %t and %q", name, p, row.gone, row.refusal)
-		}
+		t.Run(name, func(t *testing.T) {
+			f, facts := newFixture(t), &transfer.Facts{}
+			row.change(f)
+			f.must(New(f.cfg).readPeer(t.Context(),
+				&v1alpha1.VolumeTransfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", To: "west"}}, facts))
+			if p := facts.Peer; p.Gone != row.gone || !strings.Contains(p.Refusal, row.refusal) || (p.Refusal == "") != (row.refusal == "") {
+				t.Errorf("%s: %+v, want gone %t and %q", name, p, row.gone, row.refusal)
+			}
+		})
 	}
 }
 

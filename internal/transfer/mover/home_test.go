@@ -371,13 +371,15 @@ func TestPauseAfter(t *testing.T) {
 		"an earlier one was":          {[]time.Duration{20, 21, 19}, 38},
 		"short rounds pause a little": {[]time.Duration{1, 1}, 5},
 	} {
-		var rounds []Round
-		for _, s := range row.seconds {
-			rounds = append(rounds, Round{Duration: s * time.Second})
-		}
-		if got := pauseAfter(rounds, 5*time.Second); got != row.want*time.Second {
-			t.Errorf("%s: pause = %v, want %v", name, got, row.want*time.Second)
-		}
+		t.Run(name, func(t *testing.T) {
+			var rounds []Round
+			for _, s := range row.seconds {
+				rounds = append(rounds, Round{Duration: s * time.Second})
+			}
+			if got := pauseAfter(rounds, 5*time.Second); got != row.want*time.Second {
+				t.Errorf("%s: pause = %v, want %v", name, got, row.want*time.Second)
+			}
+		})
 	}
 }
 

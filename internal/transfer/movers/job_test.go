@@ -210,12 +210,14 @@ func TestSchedule_TwinsShareAHost(t *testing.T) {
 		"a StatefulSet": {toHome(), map[string]string{appsv1.StatefulSetPodNameLabel: "db-0"}},
 		"a Deployment":  {deployment, map[string]string{"app": "db", appsv1.DefaultDeploymentUniqueLabelKey: "abc"}},
 	} {
-		template := jobFor(t, row.spec, true, podsecurity.LevelBaseline).Spec.Template
-		twin := translate.Twin(&corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}, translate.Env{})
-		terms := twin.Spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution
-		if len(terms) != 1 || terms[0].TopologyKey != corev1.LabelHostname || !maps.Equal(terms[0].LabelSelector.MatchLabels, row.want) {
-			t.Errorf("%s: the twin requires %v", name, terms)
-		}
+		t.Run(name, func(t *testing.T) {
+			template := jobFor(t, row.spec, true, podsecurity.LevelBaseline).Spec.Template
+			twin := translate.Twin(&corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}, translate.Env{})
+			terms := twin.Spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution
+			if len(terms) != 1 || terms[0].TopologyKey != corev1.LabelHostname || !maps.Equal(terms[0].LabelSelector.MatchLabels, row.want) {
+				t.Errorf("%s: the twin requires %v", name, terms)
+			}
+		})
 	}
 }
 
@@ -244,19 +246,21 @@ func TestIdentity(t *testing.T) {
 		}},
 		"an unknown user": {peer: restricted, edit: noUser, want: "peer west enforces the Pod Security Standard restricted, so"},
 	} {
-		spec, namespace := toPeer(), namespaceWith(row.home)
-		namespace.Annotations = map[string]string{translate.AnnotationSCCUsers: row.scc}
-		if row.edit != nil {
-			row.edit(&spec)
-		}
-		id, err := identityFor(spec, namespace, []corev1.Node{*virtualNodeWith(row.peer)})
-		got, _ := json.Marshal(id)
-		if err != nil {
-			got = []byte(err.Error())
-		}
-		if !strings.HasPrefix(string(got), row.want) {
-			t.Errorf("%s: got %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			spec, namespace := toPeer(), namespaceWith(row.home)
+			namespace.Annotations = map[string]string{translate.AnnotationSCCUsers: row.scc}
+			if row.edit != nil {
+				row.edit(&spec)
+			}
+			id, err := identityFor(spec, namespace, []corev1.Node{*virtualNodeWith(row.peer)})
+			got, _ := json.Marshal(id)
+			if err != nil {
+				got = []byte(err.Error())
+			}
+			if !strings.HasPrefix(string(got), row.want) {
+				t.Errorf("%s: got %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -285,18 +289,20 @@ func TestResources(t *testing.T) {
 		"a full quota":                {hard: "cpu=1 limits.memory=1Gi", used: "cpu=1 limits.memory=1Gi", want: "10m-2 128Mi-256Mi"},
 		"a minimum overrides a quota": {least: "cpu=80m", hard: "cpu=100m", want: "80m-2 128Mi-1536Mi"},
 	} {
-		volumes := []v1alpha1.TransferVolume{{}}
-		if row.capacity != "" {
-			volumes[0].Capacity = resource.MustParse(row.capacity)
-		}
-		r := resourcesFor(volumes,
-			[]corev1.LimitRange{{Spec: corev1.LimitRangeSpec{Limits: []corev1.LimitRangeItem{{
-				Min: resourceList(row.least), Max: resourceList(row.most), MaxLimitRequestRatio: resourceList(row.ratio),
-			}}}}},
-			[]corev1.ResourceQuota{{Status: corev1.ResourceQuotaStatus{Hard: resourceList(row.hard), Used: resourceList(row.used)}}})
-		if got := fmt.Sprintf("%s-%s %s-%s", r.Requests.Cpu(), r.Limits.Cpu(), r.Requests.Memory(), r.Limits.Memory()); got != row.want {
-			t.Errorf("%s: got %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			volumes := []v1alpha1.TransferVolume{{}}
+			if row.capacity != "" {
+				volumes[0].Capacity = resource.MustParse(row.capacity)
+			}
+			r := resourcesFor(volumes,
+				[]corev1.LimitRange{{Spec: corev1.LimitRangeSpec{Limits: []corev1.LimitRangeItem{{
+					Min: resourceList(row.least), Max: resourceList(row.most), MaxLimitRequestRatio: resourceList(row.ratio),
+				}}}}},
+				[]corev1.ResourceQuota{{Status: corev1.ResourceQuotaStatus{Hard: resourceList(row.hard), Used: resourceList(row.used)}}})
+			if got := fmt.Sprintf("%s-%s %s-%s", r.Requests.Cpu(), r.Limits.Cpu(), r.Requests.Memory(), r.Limits.Memory()); got != row.want {
+				t.Errorf("%s: got %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -319,18 +325,20 @@ func TestIsOutdated(t *testing.T) {
 		"two pods at once":          {edit: func(j *batchv1.Job) { j.Spec.Parallelism = new(int32(2)) }, phase: corev1.PodRunning, want: true},
 		"suspended by someone else": {edit: func(j *batchv1.Job) { j.Spec.Suspend, j.Status.Failed = new(true), 1 }},
 	} {
-		want := jobFor(t, toPeer(), false, podsecurity.LevelBaseline)
-		have := want.DeepCopy()
-		if row.edit != nil {
-			row.edit(have)
-		}
-		var pods []*corev1.Pod
-		if row.phase != "" {
-			pods = append(pods, &corev1.Pod{Status: corev1.PodStatus{Phase: row.phase}})
-		}
-		if got := isOutdated(have, want, pods, now); got != row.want {
-			t.Errorf("%s: got %t", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			want := jobFor(t, toPeer(), false, podsecurity.LevelBaseline)
+			have := want.DeepCopy()
+			if row.edit != nil {
+				row.edit(have)
+			}
+			var pods []*corev1.Pod
+			if row.phase != "" {
+				pods = append(pods, &corev1.Pod{Status: corev1.PodStatus{Phase: row.phase}})
+			}
+			if got := isOutdated(have, want, pods, now); got != row.want {
+				t.Errorf("%s: got %t", name, got)
+			}
+		})
 	}
 }
 

@@ -325,24 +325,26 @@ func TestForeignObjects(t *testing.T) {
 	for _, object := range []runtime.Object{
 		&batchv1.Job{ObjectMeta: meta}, &corev1.Secret{ObjectMeta: meta}, &networkingv1.NetworkPolicy{ObjectMeta: meta},
 	} {
-		f := newFixture(t, toPeer())
-		labelled := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "mine", Namespace: "shop", Labels: podLabels(home)}}
-		if err := errors.Join(f.client.Tracker().Add(object), f.client.Tracker().Add(labelled)); err != nil {
-			t.Fatal(err)
-		}
-		if state := f.sync(); !strings.Contains(state.Refused, "does not belong to this transfer") {
-			t.Errorf("%T: %+v", object, state)
-		}
-		if f.stop(); !f.stop() {
-			t.Errorf("%T: a user's pod counts as a mover", object)
-		}
-		kind := strings.ToLower(strings.Split(fmt.Sprintf("%T", object), ".")[1][:3])
-		for _, a := range f.client.Actions() {
-			if d, ok := a.(clienttesting.DeleteActionImpl); ok &&
-				(d.Name == "mine" || d.Name == meta.Name && strings.HasPrefix(d.Resource.Resource, kind)) {
-				t.Errorf("deleted %s %s", d.Resource.Resource, d.Name)
+		t.Run(fmt.Sprintf("%T", object), func(t *testing.T) {
+			f := newFixture(t, toPeer())
+			labelled := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "mine", Namespace: "shop", Labels: podLabels(home)}}
+			if err := errors.Join(f.client.Tracker().Add(object), f.client.Tracker().Add(labelled)); err != nil {
+				t.Fatal(err)
 			}
-		}
+			if state := f.sync(); !strings.Contains(state.Refused, "does not belong to this transfer") {
+				t.Errorf("%T: %+v", object, state)
+			}
+			if f.stop(); !f.stop() {
+				t.Errorf("%T: a user's pod counts as a mover", object)
+			}
+			kind := strings.ToLower(strings.Split(fmt.Sprintf("%T", object), ".")[1][:3])
+			for _, a := range f.client.Actions() {
+				if d, ok := a.(clienttesting.DeleteActionImpl); ok &&
+					(d.Name == "mine" || d.Name == meta.Name && strings.HasPrefix(d.Resource.Resource, kind)) {
+					t.Errorf("deleted %s %s", d.Resource.Resource, d.Name)
+				}
+			}
+		})
 	}
 }
 

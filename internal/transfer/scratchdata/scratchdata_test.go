@@ -19,11 +19,13 @@ func TestVerify(t *testing.T) {
 	flipped := content(names[0])
 	flipped[fileSize-1] ^= 1
 	for what, data := range map[string][]byte{"one bit": flipped, "no data": nil, "another file's data": content(names[1])} {
-		if err := os.WriteFile(filepath.Join(dir, names[0]), data, 0o644); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := Verify(dir); err == nil {
-			t.Errorf("%s: the damage was not found", what)
-		}
+		t.Run(what, func(t *testing.T) {
+			if err := os.WriteFile(filepath.Join(dir, names[0]), data, 0o644); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := Verify(dir); err == nil {
+				t.Errorf("%s: the damage was not found", what)
+			}
+		})
 	}
 }

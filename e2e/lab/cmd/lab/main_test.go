@@ -124,10 +124,12 @@ func TestUpOptions(t *testing.T) {
 		}
 	}
 	for flag, want := range map[string][]bool{"b": {false, true}, allClusters: {true, true}} {
-		o.karpenter = []string{flag}
-		if opts, _, _ := o.labOptions(true); opts.Clusters[0].Karpenter != want[0] || opts.Clusters[1].Karpenter != want[1] {
-			t.Errorf("--karpenter=%s: %+v", flag, opts.Clusters)
-		}
+		t.Run(flag, func(t *testing.T) {
+			o.karpenter = []string{flag}
+			if opts, _, _ := o.labOptions(true); opts.Clusters[0].Karpenter != want[0] || opts.Clusters[1].Karpenter != want[1] {
+				t.Errorf("--karpenter=%s: %+v", flag, opts.Clusters)
+			}
+		})
 	}
 	o.proxy = "nftables"
 	if opts, _, _ := o.labOptions(true); opts.Clusters[1].KubeProxy != realnode.NFTables {
@@ -148,11 +150,13 @@ func TestUpOptions(t *testing.T) {
 		// Spillway's pods could be scheduled to simulated nodes
 		"--nodes": func(o *upOptions) { o.inCluster, o.spillway = true, true },
 	} {
-		bad := o
-		mutate(&bad)
-		if _, _, err := bad.labOptions(true); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			bad := o
+			mutate(&bad)
+			if _, _, err := bad.labOptions(true); err == nil || !strings.Contains(err.Error(), name) {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
 	}
 }
 
@@ -163,9 +167,11 @@ func TestCutLabFlag(t *testing.T) {
 		{"get --lab=x", "", "get --lab=x"},
 		{"", "", ""},
 	} {
-		name, rest := cutLabFlag(strings.Fields(row.args))
-		if name != row.name || strings.Join(rest, " ") != row.rest {
-			t.Errorf("%q: %q %q", row.args, name, rest)
-		}
+		t.Run(row.args, func(t *testing.T) {
+			name, rest := cutLabFlag(strings.Fields(row.args))
+			if name != row.name || strings.Join(rest, " ") != row.rest {
+				t.Errorf("%q: %q %q", row.args, name, rest)
+			}
+		})
 	}
 }

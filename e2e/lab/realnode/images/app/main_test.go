@@ -42,9 +42,11 @@ func TestRunAs(t *testing.T) {
 		{"test", []string{"-d", dir + "/none"}, true, false},
 		{"tar", []string{"t"}, true, false},
 	} {
-		known, err := runAs(row.program, row.args)
-		if known != row.known || (err == nil) != row.ok {
-			t.Errorf("%s %q: %v, %v", row.program, row.args, known, err)
-		}
+		t.Run(row.program, func(t *testing.T) {
+			known, err := runAs(row.program, row.args)
+			if known != row.known || (err == nil) != row.ok {
+				t.Errorf("%s %q: %v, %v", row.program, row.args, known, err)
+			}
+		})
 	}
 }
