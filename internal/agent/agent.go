@@ -235,8 +235,10 @@ func (a *Agent) reconcileLoop(ctx context.Context) {
 func (a *Agent) canSkipReconcile(now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.saved.Nodes) >= largeClusterNodes && now.Sub(a.lastFullReconcile) < fullResyncInterval && !a.stale.Load() &&
-		len(a.problems) == 0 && !a.relays.hasFailed()
+	if len(a.saved.Nodes) < largeClusterNodes || now.Sub(a.lastFullReconcile) >= fullResyncInterval {
+		return false
+	}
+	return !a.stale.Load() && len(a.problems) == 0 && !a.relays.hasFailed()
 }
 
 // reconcile hands the desired state to each component of the agent. It does not wait for the network.

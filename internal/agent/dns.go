@@ -88,8 +88,8 @@ func (f *dnsForwarder) sync(s view.Snapshot, now time.Time) error {
 }
 
 func (f *dnsForwarder) setTable(table names.Table, tenants []tenantNames, addrs []netip.Addr) {
-	if f.tenants != nil && reflect.DeepEqual(f.tenants, tenants) &&
-		slices.Equal(f.last.Upstream, table.Upstream) && slices.Equal(f.last.Pods, table.Pods) &&
+	sameTenants := f.tenants != nil && reflect.DeepEqual(f.tenants, tenants)
+	if sameTenants && slices.Equal(f.last.Upstream, table.Upstream) && slices.Equal(f.last.Pods, table.Pods) &&
 		reflect.DeepEqual(f.last.Peers, table.Peers) {
 		return
 	}

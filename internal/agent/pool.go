@@ -26,9 +26,10 @@ func (a *Agent) ensurePool(ctx context.Context, s view.Snapshot) {
 	a.setProblem("gateway keys", a.checkKeys(s))
 	// Restart the pool if it failed or its settings changed. After a reboot, the node's address may differ from the one
 	// in the state file, or the port may briefly be in use.
-	upToDate := a.pool != nil && bytes.Equal(a.poolKey, s.Gossip) && a.poolGateway == isGateway && a.poolAddr == self &&
-		!a.poolFailed.Load()
-	if len(s.Peers) == 0 || len(s.Gossip) == 0 || !self.IsValid() || a.pool != nil && !upToDate {
+	sameConfig := a.pool != nil && bytes.Equal(a.poolKey, s.Gossip) && a.poolGateway == isGateway && a.poolAddr == self
+	upToDate := sameConfig && !a.poolFailed.Load()
+	needsPool := len(s.Peers) > 0 && len(s.Gossip) > 0 && self.IsValid()
+	if !needsPool || (a.pool != nil && !upToDate) {
 		a.shutDownPool()
 	}
 	if a.pool == nil && len(s.Peers) > 0 && len(s.Gossip) > 0 && self.IsValid() {

@@ -104,8 +104,9 @@ func (p *publisher) isDue(key probe.Key, path view.Path, now time.Time) bool {
 	if !ok {
 		return true
 	}
-	stateChanged := path.Up != last.path.Up || path.Transport != last.path.Transport || path.Endpoint != last.path.Endpoint ||
-		path.MTU != last.path.MTU || !path.Since.Equal(last.path.Since) || !slices.Equal(path.Unreached, last.path.Unreached)
+	routeChanged := path.Transport != last.path.Transport || path.Endpoint != last.path.Endpoint || path.MTU != last.path.MTU
+	healthChanged := path.Up != last.path.Up || !path.Since.Equal(last.path.Since) || !slices.Equal(path.Unreached, last.path.Unreached)
+	stateChanged := routeChanged || healthChanged
 	return stateChanged || now.Sub(last.at) >= statsPublishInterval && !reflect.DeepEqual(path, last.path)
 }
 

@@ -61,10 +61,10 @@ type Amounts map[Resource]float64
 func Requests(pod *corev1.Pod) Amounts {
 	_, guard := pod.Labels[v1alpha1.LabelGuard]
 	owner := metav1.GetControllerOfNoCopy(pod)
-	waits := slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == v1alpha1.PodConditionOffloaded && c.Status == corev1.ConditionFalse && c.Reason != v1alpha1.ReasonTwinCannotStart
-	})
-	if guard || waits || podstatus.IsTerminalPhase(pod.Status.Phase) || owner != nil && owner.Kind == "DaemonSet" {
+	ofDaemonSet := owner != nil && owner.Kind == "DaemonSet"
+	offloaded := podstatus.Condition(pod, v1alpha1.PodConditionOffloaded)
+	waits := offloaded != nil && offloaded.Status == corev1.ConditionFalse && offloaded.Reason != v1alpha1.ReasonTwinCannotStart
+	if guard || waits || podstatus.IsTerminal(pod) || ofDaemonSet {
 		return nil
 	}
 	amounts := Amounts{}

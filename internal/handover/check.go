@@ -165,28 +165,12 @@ func (c *checker) checkWorkloads() {
 		if c.leaves(o) || isGenerated(o) {
 			continue
 		}
-		w := Workload{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: o.GetName()}, Replicas: replicasOf(o)}
-		settled, usesAPI := true, c.hasRole(TemplateOf(o))
-		switch o := o.(type) {
-		case *appsv1.Deployment:
-			w.Kind, w.StopsFirst = v1alpha1.WorkloadDeployment, whyStopsFirst(o, usesAPI)
-			settled = !o.Spec.Paused && o.Status.UpdatedReplicas == w.Replicas && o.Status.Replicas == w.Replicas && o.Status.ReadyReplicas == w.Replicas
-		case *appsv1.StatefulSet:
-			w.Kind = v1alpha1.WorkloadStatefulSet
-			w.FirstOrdinal, _ = ordinalsOf(o)
-			if r := o.Spec.PersistentVolumeClaimRetentionPolicy; r != nil && *r != *retainPVCs() {
-				w.Retention = r
-			}
-			settled = o.Status.UpdatedReplicas == w.Replicas && o.Status.Replicas == w.Replicas && o.Status.ReadyReplicas == w.Replicas
-			if c.isAutoscaled(Home, w) {
-				c.refuse(CauseCoordination, w.String(), "Delete the HPA for the time of the handover.", "an HPA would scale %s while it is split", w)
-			}
-			if usesAPI && w.Replicas > 1 {
-				c.refuse(CauseCoordination, w.String(), "Scale it to one replica for the handover, or use its own replication.",
-					"%s has a RoleBinding and several replicas, which would coordinate through two API servers", w)
-			}
+
+		w := c.workloadRecord(o)
+		if w.Kind == v1alpha1.WorkloadStatefulSet {
+			c.checkSplit(w, o)
 		}
-		if !settled || !isObserved(o) {
+		if !isRolloutComplete(o, w.Replicas) || !isObserved(o) {
 			c.refuse(CauseNotReady, w.String(), "Complete the rollout, and repair its pods.", "%s is in a rollout, or not all of its pods are Ready", w)
 		}
 		if owner := metav1.GetControllerOfNoCopy(o); owner != nil {
@@ -196,6 +180,45 @@ func (c *checker) checkWorkloads() {
 		c.checkTemplate(w, o)
 		c.record.Workloads = append(c.record.Workloads, w)
 	}
+}
+
+// workloadRecord returns the Record's entry for a Deployment, StatefulSet or CronJob.
+func (c *checker) workloadRecord(o Object) Workload {
+	w := Workload{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadCronJob, Name: o.GetName()}, Replicas: replicasOf(o)}
+	switch o := o.(type) {
+	case *appsv1.Deployment:
+		w.Kind = v1alpha1.WorkloadDeployment
+		w.StopsFirst = whyStopsFirst(o, c.hasRole(TemplateOf(o)))
+	case *appsv1.StatefulSet:
+		w.Kind = v1alpha1.WorkloadStatefulSet
+		w.FirstOrdinal, _ = ordinalsOf(o)
+		if r := o.Spec.PersistentVolumeClaimRetentionPolicy; r != nil && *r != *retainPVCs() {
+			w.Retention = r
+		}
+	}
+	return w
+}
+
+// checkSplit refuses a StatefulSet that cannot run with some of its ordinals in each cluster.
+func (c *checker) checkSplit(w Workload, set Object) {
+	if c.isAutoscaled(Home, w) {
+		c.refuse(CauseCoordination, w.String(), "Delete the HPA for the time of the handover.", "an HPA would scale %s while it is split", w)
+	}
+	if c.hasRole(TemplateOf(set)) && w.Replicas > 1 {
+		c.refuse(CauseCoordination, w.String(), "Scale it to one replica for the handover, or use its own replication.",
+			"%s has a RoleBinding and several replicas, which would coordinate through two API servers", w)
+	}
+}
+
+// isRolloutComplete reports whether a workload has exactly this many pods, all updated and Ready. A CronJob has no rollout.
+func isRolloutComplete(o Object, replicas int32) bool {
+	switch o := o.(type) {
+	case *appsv1.Deployment:
+		return !o.Spec.Paused && o.Status.UpdatedReplicas == replicas && o.Status.Replicas == replicas && o.Status.ReadyReplicas == replicas
+	case *appsv1.StatefulSet:
+		return o.Status.UpdatedReplicas == replicas && o.Status.Replicas == replicas && o.Status.ReadyReplicas == replicas
+	}
+	return true
 }
 
 func whyStopsFirst(d *appsv1.Deployment, usesAPI bool) string {
@@ -215,7 +238,8 @@ func (c *checker) hasRole(t *corev1.PodTemplateSpec) bool {
 	name := portability.ServiceAccountName(&corev1.Pod{Spec: t.Spec})
 	names := func(subjects []rbacv1.Subject, namespace string) bool {
 		return slices.ContainsFunc(subjects, func(s rbacv1.Subject) bool {
-			return s.Kind == rbacv1.ServiceAccountKind && s.Name == name && (s.Namespace == c.Namespace || s.Namespace == "" && namespace != "")
+			inNamespace := s.Namespace == c.Namespace || (s.Namespace == "" && namespace != "")
+			return s.Kind == rbacv1.ServiceAccountKind && s.Name == name && inNamespace
 		})
 	}
 	return slices.ContainsFunc(List[rbacv1.RoleBinding](c.Home.Objects, c.Namespace), func(b *rbacv1.RoleBinding) bool {
@@ -248,34 +272,61 @@ func (c *checker) checkTemplate(w Workload, o Object) {
 		o = manifest
 	}
 	spec := &TemplateOf(o).Spec
-	selection := fmt.Sprint(spec.NodeSelector)
-	if a := spec.Affinity; a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
-		for _, term := range a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms {
-			for _, r := range term.MatchExpressions {
-				if r.Operator == corev1.NodeSelectorOpIn || r.Operator == corev1.NodeSelectorOpExists {
-					selection += r.Key
-				}
-			}
-		}
-	}
-	if strings.Contains(selection, v1alpha1.KeyPrefix) {
+
+	if requiresSpillwayLabel(spec) {
 		c.refuse(CauseTemplate, w.String(), remedy, "%s requires the labels of a virtual node", w)
 	}
 	if manifest == nil && slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool { return fit.NeedsNode(&v) }) {
 		c.refuse(CauseTemplate, w.String(), remedy, "%s mounts storage of home's nodes, such as a hostPath", w)
 	}
+
 	var mirrors []v1alpha1.ImageMirror
-	if borrow := c.Home.Peering.Spec.Borrow; borrow != nil && manifest == nil {
-		mirrors = slices.Clone(borrow.ImageMirrors)
-		for _, patch := range c.patches() {
-			mirrors = append(mirrors, patch.ImageMirrors...)
-		}
+	if manifest == nil {
+		mirrors = c.twinImageMirrors()
 	}
 	for _, container := range slices.Concat(spec.InitContainers, spec.Containers) {
 		if mirrored := translate.MirrorImage(container.Image, mirrors); mirrored != container.Image {
 			c.refuse(CauseTemplate, w.String(), remedy, "the twins of %s pull %s, but native pods would pull %s", w, mirrored, container.Image)
 		}
 	}
+
+	c.checkLeftObjects(w, spec)
+}
+
+// requiresSpillwayLabel reports whether a pod's node selector or required node affinity asks for one of Spillway's labels.
+func requiresSpillwayLabel(spec *corev1.PodSpec) bool {
+	selection := fmt.Sprint(spec.NodeSelector)
+
+	var terms []corev1.NodeSelectorTerm
+	if a := spec.Affinity; a != nil && a.NodeAffinity != nil && a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil {
+		terms = a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms
+	}
+	for _, term := range terms {
+		for _, r := range term.MatchExpressions {
+			if r.Operator == corev1.NodeSelectorOpIn || r.Operator == corev1.NodeSelectorOpExists {
+				selection += r.Key
+			}
+		}
+	}
+	return strings.Contains(selection, v1alpha1.KeyPrefix)
+}
+
+// twinImageMirrors returns the image mirrors that the Peering and the OffloadPolicies apply to twins.
+func (c *checker) twinImageMirrors() []v1alpha1.ImageMirror {
+	borrow := c.Home.Peering.Spec.Borrow
+	if borrow == nil {
+		return nil
+	}
+
+	mirrors := slices.Clone(borrow.ImageMirrors)
+	for _, patch := range c.patches() {
+		mirrors = append(mirrors, patch.ImageMirrors...)
+	}
+	return mirrors
+}
+
+// checkLeftObjects refuses a workload whose pods need a ConfigMap, Secret or PVC that --leave keeps at home.
+func (c *checker) checkLeftObjects(w Workload, spec *corev1.PodSpec) {
 	configMaps, secrets := translate.References(spec)
 	for kind, names := range map[string][]string{"configmap/": configMaps, "secret/": secrets, "persistentvolumeclaim/": translate.Claims(spec)} {
 		for _, name := range names {
@@ -299,7 +350,8 @@ func (c *checker) checkOtherPods() {
 	for _, pod := range List[corev1.Pod](c.Home.Objects, c.Namespace) {
 		name, found := policy.WorkloadOf(pod)
 		switch owner := metav1.GetControllerOfNoCopy(pod); {
-		case podstatus.IsTerminal(pod) || pod.DeletionTimestamp != nil || isGenerated(pod) || found && c.workload(Home, Workload{WorkloadName: name}) != nil:
+		case podstatus.IsTerminal(pod) || pod.DeletionTimestamp != nil || isGenerated(pod):
+		case found && c.workload(Home, Workload{WorkloadName: name}) != nil:
 		case owner == nil:
 			other(NameOf(pod), "has no controller")
 		case owner.Kind != "DaemonSet" && !c.isCronJobs(owner):

@@ -70,7 +70,10 @@ func (c *checker) usersOf(pvc string) (users []string, moves, stays bool) {
 		left := slices.ContainsFunc(pod.OwnerReferences, func(o metav1.OwnerReference) bool {
 			return slices.Contains(c.record.Leave, strings.ToLower(o.Kind)+"/"+o.Name)
 		})
-		stays = stays || (left || c.leaves(pod)) && !podstatus.IsTerminal(pod) && slices.Contains(translate.Claims(&pod.Spec), pvc)
+		podStays := (left || c.leaves(pod)) && !podstatus.IsTerminal(pod)
+		if podStays && slices.Contains(translate.Claims(&pod.Spec), pvc) {
+			stays = true
+		}
 	}
 	return users, moves, stays
 }

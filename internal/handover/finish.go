@@ -112,10 +112,18 @@ func (p *planner) untrackNamespace() *Step {
 // A workload that stays keeps the namespace open by its own Migration or policy, which the label would override.
 func (p *planner) keepServicesOpen() *Step {
 	ns := Get[corev1.Namespace](p.Home.Objects, "", p.Namespace)
-	if ns == nil || ns.Labels[v1alpha1.LabelOffload] != "" || slices.ContainsFunc(List[v1alpha1.Migration](p.Home.Objects, p.Namespace), p.isNeeded) ||
-		len(List[v1alpha1.Migration](p.Home.Objects, p.Namespace)) == 0 ||
-		len(p.record.Leave) > 0 && len(List[v1alpha1.OffloadPolicy](p.Home.Objects, p.Namespace)) > 0 ||
-		!slices.ContainsFunc(p.services(), func(s *corev1.Service) bool { return !p.Hidden(s.Name, s.Namespace) }) {
+	if ns == nil || ns.Labels[v1alpha1.LabelOffload] != "" {
+		return nil
+	}
+
+	migrations := List[v1alpha1.Migration](p.Home.Objects, p.Namespace)
+	if len(migrations) == 0 || slices.ContainsFunc(migrations, p.isNeeded) {
+		return nil
+	}
+
+	keepsPolicy := len(p.record.Leave) > 0 && len(List[v1alpha1.OffloadPolicy](p.Home.Objects, p.Namespace)) > 0
+	isOpen := func(s *corev1.Service) bool { return !p.Hidden(s.Name, s.Namespace) }
+	if keepsPolicy || !slices.ContainsFunc(p.services(), isOpen) {
 		return nil
 	}
 	return patch(Home, ns, func(o *corev1.Namespace) { set(&o.Labels, v1alpha1.LabelOffload, v1alpha1.OffloadServices) })

@@ -52,31 +52,32 @@ func mountsOf(workload Object, pvc string) (mounts []string, refers bool) {
 	}
 	volumes := volumesFor(workload, pvc)
 
-	describe := func(containers []corev1.Container) (out []string) {
-		for _, c := range containers {
-			for _, m := range c.VolumeMounts {
-				if slices.Contains(volumes, m.Name) {
-					out = append(out, describeMount(m))
-				}
-			}
-			for _, device := range c.VolumeDevices {
-				if slices.Contains(volumes, device.Name) {
-					out = append(out, device.DevicePath)
-				}
-			}
-		}
-		return out
-	}
-
 	// An init container often mounts a volume only to set its permissions, which says nothing about where the data goes.
 	spec := &TemplateOf(workload).Spec
-	mounts = describe(spec.Containers)
+	mounts = describeMounts(spec.Containers, volumes)
 	if len(mounts) == 0 {
-		for _, mount := range describe(spec.InitContainers) {
+		for _, mount := range describeMounts(spec.InitContainers, volumes) {
 			mounts = append(mounts, mount+" in an init container")
 		}
 	}
 	return mounts, len(volumes) > 0
+}
+
+// describeMounts describes each path at which the containers mount one of the volumes, or have it as a device.
+func describeMounts(containers []corev1.Container, volumes []string) (out []string) {
+	for _, c := range containers {
+		for _, m := range c.VolumeMounts {
+			if slices.Contains(volumes, m.Name) {
+				out = append(out, describeMount(m))
+			}
+		}
+		for _, device := range c.VolumeDevices {
+			if slices.Contains(volumes, device.Name) {
+				out = append(out, device.DevicePath)
+			}
+		}
+	}
+	return out
 }
 
 func describeMount(m corev1.VolumeMount) string {

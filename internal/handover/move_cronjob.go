@@ -19,13 +19,50 @@ func (p *planner) moveCronJob(w Workload) *Step {
 	if s := p.stopSource(w); s != nil {
 		return s
 	}
-	source, target := p.workload(p.from, w), p.workload(p.to, w).(*batchv1.CronJob)
+
+	source := p.workload(p.from, w)
+	target := p.workload(p.to, w).(*batchv1.CronJob)
 	if !p.isHeld(target) {
 		return p.moveDisks(w.String())()
 	}
 	if _, since, held := p.holdOf(source); held && p.cluster(p.from).Now.Sub(since) < suspendGrace {
 		return wait("the controller of %s %s", w, locative(p.from))
 	}
+
+	jobs := p.sourceJobs(w)
+	for _, job := range jobs {
+		if !isFinished(job) {
+			return wait("job/%s to finish %s", job.Name, locative(p.from))
+		}
+	}
+
+	if s := p.moveDisks(w.String())(); s != nil {
+		return s
+	}
+
+	// The target gets the last schedule time before it resumes, so that it does not repeat a run.
+	last := p.lastScheduleTime(source, target, jobs)
+	if s := patch(p.to, target, func(o *batchv1.CronJob) { o.Status.LastScheduleTime = last }); s != nil {
+		s.Subresource = "status"
+		return s
+	}
+	return patch(p.to, target, func(o *batchv1.CronJob) { release(o, w.Replicas) })
+}
+
+// sourceJobs returns the Jobs of a CronJob in the cluster that it leaves.
+func (p *planner) sourceJobs(w Workload) []*batchv1.Job {
+	var jobs []*batchv1.Job
+	for _, job := range List[batchv1.Job](p.cluster(p.from).Objects, p.Namespace) {
+		owner := metav1.GetControllerOfNoCopy(job)
+		if owner != nil && owner.Kind == string(w.Kind) && owner.Name == w.Name {
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs
+}
+
+// lastScheduleTime returns when a CronJob was last scheduled in either cluster, or nil. source may be nil.
+func (p *planner) lastScheduleTime(source Object, target *batchv1.CronJob, jobs []*batchv1.Job) *metav1.Time {
 	last := target.Status.LastScheduleTime
 	ranAt := func(t *metav1.Time) {
 		if t != nil && (last == nil || last.Before(t)) {
@@ -35,27 +72,17 @@ func (p *planner) moveCronJob(w Workload) *Step {
 	if source != nil {
 		ranAt(source.(*batchv1.CronJob).Status.LastScheduleTime)
 	}
-	for _, job := range List[batchv1.Job](p.cluster(p.from).Objects, p.Namespace) {
-		if owner := metav1.GetControllerOfNoCopy(job); owner == nil || owner.Kind != string(w.Kind) || owner.Name != w.Name {
-			continue
-		}
-		if !isFinished(job) {
-			return wait("job/%s to finish %s", job.Name, locative(p.from))
-		}
-		// The status lacks the last Job if the controller's update conflicted with the suspension.
-		minute, err := strconv.ParseInt(strings.TrimPrefix(job.Name, w.Name+"-"), 10, 32)
-		if t := time.Unix(minute*60, 0); err == nil && !t.After(p.cluster(p.from).Now) {
-			ranAt(&metav1.Time{Time: t})
+
+	// The source's status lacks the last Job if the controller's update conflicted with the suspension. A Job's name
+	// ends with its scheduled time, in minutes since the Unix epoch.
+	for _, job := range jobs {
+		minute, err := strconv.ParseInt(strings.TrimPrefix(job.Name, target.Name+"-"), 10, 32)
+		scheduled := time.Unix(minute*60, 0)
+		if err == nil && !scheduled.After(p.cluster(p.from).Now) {
+			ranAt(&metav1.Time{Time: scheduled})
 		}
 	}
-	if s := p.moveDisks(w.String())(); s != nil {
-		return s
-	}
-	if s := patch(p.to, target, func(o *batchv1.CronJob) { o.Status.LastScheduleTime = last }); s != nil {
-		s.Subresource = "status"
-		return s
-	}
-	return patch(p.to, target, func(o *batchv1.CronJob) { release(o, w.Replicas) })
+	return last
 }
 
 func isFinished(job *batchv1.Job) bool {

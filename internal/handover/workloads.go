@@ -229,18 +229,16 @@ func (p *planner) pods(side Side, w Workload) []*corev1.Pod {
 // readySince returns when a pod became Ready. It reports false for nil and for a terminating pod.
 func readySince(pod *corev1.Pod) (_ time.Time, ready bool) {
 	if pod != nil && pod.DeletionTimestamp == nil {
-		for _, c := range pod.Status.Conditions {
-			if c.Type == corev1.PodReady {
-				return c.LastTransitionTime.Time, c.Status == corev1.ConditionTrue
-			}
+		if c := podstatus.Condition(pod, corev1.PodReady); c != nil {
+			return c.LastTransitionTime.Time, podstatus.IsReady(pod)
 		}
 	}
 	return time.Time{}, false
 }
 
+// isReady reports whether a pod exists, is Ready and is not terminating.
 func isReady(pod *corev1.Pod) bool {
-	_, ready := readySince(pod)
-	return ready
+	return pod != nil && pod.DeletionTimestamp == nil && podstatus.IsReady(pod)
 }
 
 // whyNotReady returns the pod's own explanation in parentheses, or "".
@@ -253,10 +251,8 @@ func whyNotReady(pod *corev1.Pod) string {
 			return fmt.Sprintf(" (%s)", cmp.Or(w.Reason, "waiting"))
 		}
 	}
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse {
-			return fmt.Sprintf(" (%s)", c.Message)
-		}
+	if c := podstatus.Condition(pod, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
+		return fmt.Sprintf(" (%s)", c.Message)
 	}
 	return ""
 }

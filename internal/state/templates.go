@@ -49,5 +49,6 @@ func (l *Live) PodTemplates(namespace string) (pods []*corev1.Pod, known bool) {
 			add("job/"+o.Name, &o.Spec.Template)
 		}
 	}
-	return pods, deploymentsKnown && statefulSetsKnown && daemonSetsKnown && cronJobsKnown && jobsKnown
+	appsKnown := deploymentsKnown && statefulSetsKnown && daemonSetsKnown
+	return pods, appsKnown && cronJobsKnown && jobsKnown
 }

@@ -38,10 +38,11 @@ func (p *planner) undo() *Step {
 // restoreSource lifts the fence. A fenced volume has no protection against deletion, so it may have to be created again.
 func (p *planner) restoreSource(v *volume) *Step {
 	foreign := v.pv != nil && !v.hasSource() && v.retained != nil && !SameDisk(v.pv, v.retained)
+	needsRestore := v.pv == nil && isLive(v.retained)
 	switch {
-	case (foreign || v.pv == nil && isLive(v.retained)) && v.pvc != nil && p.victim() != nil:
-		return &Step{Kind: Evict, Object: p.victim()} // it may have mounted a foreign disk
-	case v.pv == nil && isLive(v.retained):
+	case (foreign || needsRestore) && v.pvc != nil && p.victim() != nil:
+		return &Step{Kind: Evict, Object: p.victim()} // the pod may have mounted a foreign disk
+	case needsRestore:
 		return p.install(v, v.retained, v.PreviousTransfer)
 	case v.pv == nil:
 		return nil

@@ -52,8 +52,13 @@ func resync(v *volume) *Step {
 	if v.pv != nil {
 		version = v.pv.ResourceVersion
 	}
-	if v.pvc == nil || v.pv != nil && bound != (v.pv.Status.Phase == corev1.VolumeBound) ||
-		bound == (v.pvc.Status.Phase == corev1.ClaimBound) || v.pvc.Annotations[v1alpha1.AnnotationTransferResync] == version {
+	volumeLags := v.pv != nil && bound != (v.pv.Status.Phase == corev1.VolumeBound)
+	if v.pvc == nil || volumeLags {
+		return nil
+	}
+
+	pvcLags := bound != (v.pvc.Status.Phase == corev1.ClaimBound)
+	if !pvcLags || v.pvc.Annotations[v1alpha1.AnnotationTransferResync] == version {
 		return nil
 	}
 	return annotate(v.pvc, v1alpha1.AnnotationTransferResync, version)

@@ -23,8 +23,10 @@ func (p *planner) copiesLive() bool { return p.copies() && !p.status.PodDown && 
 
 // isOffline reports whether the sender must not mount the source until the pod has stopped.
 func (p *planner) isOffline() bool {
-	return (p.needsPod() || len(p.users()) > 0) &&
-		(p.spec.OfflineCopy || p.isExclusive() || slices.ContainsFunc(p.volumes(), func(v *volume) bool { return v.Offline }))
+	if !p.needsPod() && len(p.users()) == 0 {
+		return false
+	}
+	return p.spec.OfflineCopy || p.isExclusive() || slices.ContainsFunc(p.volumes(), func(v *volume) bool { return v.Offline })
 }
 
 // isExclusive reports whether a PVC is ReadWriteOncePod.

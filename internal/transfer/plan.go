@@ -87,9 +87,9 @@ func Plan(t *v1alpha1.VolumeTransfer, f *Facts) Step {
 	}
 	old := &t.Status
 	// What the transfer has learned is recorded before it is acted on.
-	required := step.Kind == PatchStatus || !p.status.StopTime.Equal(old.StopTime) ||
-		p.status.PodDown != old.PodDown || p.status.Unreserved != old.Unreserved || p.status.Audit != old.Audit ||
-		!reflect.DeepEqual(p.status.Volumes, old.Volumes) || !reflect.DeepEqual(p.status.Pods, old.Pods)
+	podsChanged := !p.status.StopTime.Equal(old.StopTime) || p.status.PodDown != old.PodDown || !reflect.DeepEqual(p.status.Pods, old.Pods)
+	copyChanged := p.status.Unreserved != old.Unreserved || p.status.Audit != old.Audit || !reflect.DeepEqual(p.status.Volumes, old.Volumes)
+	required := step.Kind == PatchStatus || podsChanged || copyChanged
 	p.status.ObservedGeneration = t.Generation
 	if !required && (step.Kind != Wait || reflect.DeepEqual(p.status, old)) {
 		return *step

@@ -25,9 +25,7 @@ func hasStopped(pod *corev1.Pod) bool {
 }
 
 func isReady(pod *corev1.Pod) bool {
-	return isLive(pod) && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
+	return isLive(pod) && podstatus.IsReady(pod)
 }
 
 // hasStarted reports whether a kubelet has accepted a pod that is not being deleted.
@@ -94,9 +92,10 @@ func (p *planner) isTracked(uid types.UID) bool {
 func (p *planner) trackPods() {
 	var tracked []v1alpha1.TransferPod
 	for _, t := range p.status.Pods {
-		if slices.ContainsFunc(p.facts.Pods, func(pod *corev1.Pod) bool { return pod.UID == t.UID }) ||
-			slices.ContainsFunc(p.facts.DeletedPods, func(pod *corev1.Pod) bool { return pod.UID == t.UID && hasStopped(pod) }) ||
-			t.Node == "" || p.spec.From != "" { // in a peer, the twins are the trace
+		stillExists := slices.ContainsFunc(p.facts.Pods, func(pod *corev1.Pod) bool { return pod.UID == t.UID })
+		seenStopped := slices.ContainsFunc(p.facts.DeletedPods, func(pod *corev1.Pod) bool { return pod.UID == t.UID && hasStopped(pod) })
+		ranInPeer := p.spec.From != "" // the twin shows whether such a pod has stopped
+		if stillExists || seenStopped || t.Node == "" || ranInPeer {
 			continue
 		}
 		if t.GoneTime == nil {
@@ -129,11 +128,12 @@ func (p *planner) holdPods() *Step {
 	}
 	for _, pod := range p.facts.Pods {
 		ended := hasStopped(pod) || ptr.Deref(pod.DeletionGracePeriodSeconds, 1) == 0
+		mayRun := !ended && isLive(pod) && pod.Spec.NodeName != ""
 		switch {
 		case !Mounts(&pod.Spec, p.specPVCs()...):
 		case hasFinalizer(pod) && ended:
 			return patch(pod, removeFinalizer)
-		case !hasFinalizer(pod) && !ended && isLive(pod) && pod.Spec.NodeName != "" && p.facts.Workload.selects(pod):
+		case !hasFinalizer(pod) && mayRun && p.facts.Workload.selects(pod):
 			return patch(pod, addFinalizer)
 		}
 	}
@@ -150,10 +150,8 @@ func (p *planner) trackReadiness() {
 	since := p.status.ProgressTime
 	if pod != nil {
 		since = &pod.CreationTimestamp
-		for i := range pod.Status.Conditions {
-			if c := &pod.Status.Conditions[i]; c.Type == corev1.PodReady {
-				since = &c.LastTransitionTime
-			}
+		if ready := podstatus.Condition(pod, corev1.PodReady); ready != nil {
+			since = &ready.LastTransitionTime
 		}
 	}
 	p.status.PodDown = !slices.ContainsFunc(p.users(), isReady) && (p.status.PodDown || p.since(since) > p.maxDowntime())

@@ -126,7 +126,8 @@ func (p *planner) recordProgress(needed bool) {
 	if left := now.TotalBytes - now.CopiedBytes; left > 0 && now.BytesPerSecond > 0 {
 		now.RemainingSeconds = (left-1)/now.BytesPerSecond + 1
 	}
-	if needed && (old == nil || old.CopiedBytes != now.CopiedBytes || old.TotalBytes != now.TotalBytes || old.Round != now.Round) {
+	advanced := old == nil || old.CopiedBytes != now.CopiedBytes || old.TotalBytes != now.TotalBytes || old.Round != now.Round
+	if needed && advanced {
 		p.status.ProgressTime = p.now()
 	}
 	p.status.Progress = now

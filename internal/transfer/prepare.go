@@ -52,7 +52,7 @@ func (p *planner) checkSource(v *volume) *Step {
 		return nil
 	case !v.hasSource() || !leadsTo(v.pv, v.spec.UID) && !p.isFenced(v.pv):
 		return p.abort(v1alpha1.ReasonTransferSourceChanged, "PersistentVolume %s of PVC %s was deleted or replaced", v.Volume, v.PVC)
-	case p.copies() && (!isLive(v.pv) || v.retained != nil && !isLive(v.retained) || v.sourcePVC != nil && !isLive(v.sourcePVC)):
+	case p.copies() && v.isSourceTerminating():
 		return p.abort(v1alpha1.ReasonTransferSourceChanged, "PersistentVolume %s or %s, or PVC %s, is being deleted",
 			v.Volume, v.RetainedVolume, v.SourcePVC)
 	}
@@ -89,8 +89,7 @@ func (p *planner) checkTarget(v *volume) *Step {
 		return p.abort(v1alpha1.ReasonTransferTargetLost, "somebody else has created PVC %s", v.TargetPVC)
 	case v.TargetVolume == "":
 		return nil
-	case !isLive(v.target) || !isReservedFor(v.target, p.spec.Namespace, v.TargetPVC) || !reverts && v.targetPVC == nil ||
-		v.targetPVC != nil && (!isLive(v.targetPVC) || v.targetPVC.Spec.VolumeName != v.TargetVolume):
+	case !isLive(v.target) || !isReservedFor(v.target, p.spec.Namespace, v.TargetPVC) || v.isTargetPVCLost(reverts):
 		return p.abort(v1alpha1.ReasonTransferTargetLost, "PersistentVolume %s or its PVC %s was deleted or changed",
 			v.TargetVolume, v.TargetPVC)
 	case reverts && !isRetainedBy(v.target, p.spec.Reverts):
@@ -230,4 +229,20 @@ func detail(text string) string {
 		return ""
 	}
 	return ": " + text
+}
+
+// isSourceTerminating reports whether a PersistentVolume or PVC that leads to the source disk is being deleted.
+func (v *volume) isSourceTerminating() bool {
+	retainedTerminates := v.retained != nil && !isLive(v.retained)
+	pvcTerminates := v.sourcePVC != nil && !isLive(v.sourcePVC)
+	return !isLive(v.pv) || retainedTerminates || pvcTerminates
+}
+
+// isTargetPVCLost reports whether the target's PVC was deleted or names another volume. A transfer that reverts to a
+// retained disk may lack the PVC.
+func (v *volume) isTargetPVCLost(reverts bool) bool {
+	if v.targetPVC == nil {
+		return !reverts
+	}
+	return !isLive(v.targetPVC) || v.targetPVC.Spec.VolumeName != v.TargetVolume
 }

@@ -139,8 +139,8 @@ func (p *planner) verifyDeleted(v *volume) *Step {
 	if !isLive(last) {
 		last = v.retained // the only copy that is left
 	}
-	if replaced && isLive(last) && isRetain(last) && originalPolicy(last) != corev1.PersistentVolumeReclaimRetain &&
-		(leadsTo(last, v.spec.UID) || isReservedFor(last, p.spec.Namespace, v.SourcePVC)) {
+	retainedByTransfer := replaced && isLive(last) && isRetain(last) && originalPolicy(last) != corev1.PersistentVolumeReclaimRetain
+	if retainedByTransfer && (leadsTo(last, v.spec.UID) || isReservedFor(last, p.spec.Namespace, v.SourcePVC)) {
 		return wait(v1alpha1.ReasonTransferPVCDeleted, "the release waits: PVC %s was deleted, and the workload no longer has its data: "+
 			"bind PersistentVolume %s to a PVC, or set its reclaim policy to Delete if nobody needs the data", v.PVC, last.Name)
 	}

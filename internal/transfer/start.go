@@ -100,9 +100,11 @@ func (p *planner) checkOtherTransfers() *Step {
 		phase := other.Status.Phase
 		ending := phase == v1alpha1.TransferSwitching || phase == v1alpha1.TransferAborting
 		older := cmp.Or(other.CreationTimestamp.Compare(p.transfer.CreationTimestamp.Time), cmp.Compare(other.Name, p.transfer.Name)) < 0
+		otherGoesFirst := func() bool {
+			return (phase == "" && older) || (phase == v1alpha1.TransferReleasing && p.isRetaining(other))
+		}
 		switch {
-		case ending || other.Status.Audit == v1alpha1.AuditRunning ||
-			p.status.Phase == "" && (phase == "" && older || phase == v1alpha1.TransferReleasing && p.isRetaining(other)):
+		case ending || other.Status.Audit == v1alpha1.AuditRunning || (p.status.Phase == "" && otherGoesFirst()):
 			return wait(v1alpha1.ReasonTransferConflict, "waiting for VolumeTransfer %s, which has the same PVC", other.Name)
 		case phase != "" && phase.IsInProgress():
 			return p.abort(v1alpha1.ReasonTransferConflict, "VolumeTransfer %s is in progress on the same PVC: wait for it, or abort it",

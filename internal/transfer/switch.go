@@ -83,8 +83,12 @@ func (p *planner) awaitMoversGone() *Step {
 
 // isSwitched reports whether the PVC's volume is the one that this transfer has created.
 func (p *planner) isSwitched(v *volume) bool {
-	return v.pv != nil && !v.hasSource() && v.pv.Annotations[v1alpha1.AnnotationTransferredBy] == p.transfer.Name &&
-		(v.target == nil || SameDisk(v.pv, v.target))
+	if v.pv == nil || v.hasSource() {
+		return false
+	}
+
+	fromThisTransfer := v.pv.Annotations[v1alpha1.AnnotationTransferredBy] == p.transfer.Name
+	return fromThisTransfer && (v.target == nil || SameDisk(v.pv, v.target))
 }
 
 // evictStranded evicts a pod that was scheduled for a source volume after the fence. It could never mount the target.

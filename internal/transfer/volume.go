@@ -110,8 +110,12 @@ func isRetainedBy(pv *corev1.PersistentVolume, transfer string) bool {
 // isRemoved reports whether a volume is gone, or only waits for its disk to be detached. A VolumeAttachment keeps the
 // name under which the disk was first attached, for as long as any pod on that node uses the disk.
 func isRemoved(pv *corev1.PersistentVolume) bool {
-	return pv == nil || pv.DeletionTimestamp != nil && isRetain(pv) && pv.Status.Phase != corev1.VolumeBound &&
-		!slices.Contains(pv.Finalizers, finalizerPVProtection)
+	if pv == nil {
+		return true
+	}
+
+	inUse := pv.Status.Phase == corev1.VolumeBound || slices.Contains(pv.Finalizers, finalizerPVProtection)
+	return pv.DeletionTimestamp != nil && isRetain(pv) && !inUse
 }
 
 // isReservedFor reports whether the claimRef of a volume names a PVC.

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
+	"github.com/spillway-dev/spillway/internal/rules/nodestatus"
 	"github.com/spillway-dev/spillway/peering/network"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -38,7 +39,7 @@ func (n node) isManaged() bool { return n.Labels[v1alpha1.LabelGateway] == v1alp
 
 // isStaying reports whether a node is Ready, and not about to be removed.
 func (n node) isStaying() bool {
-	return network.Ready(n.Node) && !autoscaler.IsDraining(n.Node) && n.DeletionTimestamp == nil
+	return nodestatus.IsReady(n.Node) && !autoscaler.IsDraining(n.Node) && n.DeletionTimestamp == nil
 }
 
 func (n node) isServing() bool { return n.agentReady && n.warm }

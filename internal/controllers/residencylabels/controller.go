@@ -58,8 +58,10 @@ func New(client kubernetes.Interface, peerings peeringclient.Peerings, log *zap.
 		Trim: func(ns *corev1.Namespace) { *ns = corev1.Namespace{ObjectMeta: trimMeta(&ns.ObjectMeta)} },
 		Changed: func(before, after *corev1.Namespace) {
 			// A deletion matters too: the namespace may be one that could not be labeled.
-			if before != nil && hasRule(before) != isLabeled(before) ||
-				after != nil && (hasRule(after) != isLabeled(after) || after.Name == v1alpha1.SystemNamespace) {
+			wasMislabeled := before != nil && hasRule(before) != isLabeled(before)
+			isMislabeled := after != nil && hasRule(after) != isLabeled(after)
+			isSystem := after != nil && after.Name == v1alpha1.SystemNamespace
+			if wasMislabeled || isMislabeled || isSystem {
 				c.queue.Add(struct{}{})
 			}
 		},

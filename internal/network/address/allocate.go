@@ -156,8 +156,9 @@ func (a *allocation) tryFixed(cidr PeerCIDR) error {
 }
 
 func (a *allocation) tryPrevious(cidr PeerCIDR) error {
-	if as, ok := findAlias(a.Previous, cidr); ok && a.isFree(as) && firstOverlap(cidr.Avoid, as) == nil &&
-		!(cidr.AlwaysAlias && as == cidr.Prefix) {
+	as, ok := findAlias(a.Previous, cidr)
+	lacksRequiredAlias := cidr.AlwaysAlias && as == cidr.Prefix
+	if ok && a.isFree(as) && firstOverlap(cidr.Avoid, as) == nil && !lacksRequiredAlias {
 		a.accept(cidr, as)
 	}
 	return nil
@@ -213,6 +214,29 @@ const smallPrefixLen = 20
 // findFreeBlock returns a block in pool that has the size of cidr and does not overlap taken. The search starts at a
 // hash of peer and cidr.
 func findFreeBlock(pool, cidr netip.Prefix, peer string, taken []netip.Prefix) (netip.Prefix, bool) {
+	if cidr.Bits() < pool.Bits() {
+		return netip.Prefix{}, false
+	}
+
+	inPool := blockedCIDRs(pool, taken)
+	blockBits := min(cidr.Bits(), pool.Bits()+62) // in a huge pool, only some blocks are tried
+	n := uint64(1) << (blockBits - pool.Bits())   // number of blocks
+
+	for _, span := range searchOrder(cidr, peer, n) {
+		for i := span[0]; i < span[1]; {
+			p := netip.PrefixFrom(blockAddr(pool, blockBits, i), cidr.Bits())
+			blocking := firstOverlap(inPool, p)
+			if blocking == nil {
+				return p, true
+			}
+			i = nextBlock(pool, blockBits, i, *blocking)
+		}
+	}
+	return netip.Prefix{}, false
+}
+
+// blockedCIDRs returns the taken and the reserved CIDRs that overlap pool.
+func blockedCIDRs(pool netip.Prefix, taken []netip.Prefix) []netip.Prefix {
 	var inPool []netip.Prefix
 	for _, t := range taken {
 		if t.Overlaps(pool) {
@@ -224,11 +248,12 @@ func findFreeBlock(pool, cidr netip.Prefix, peer string, taken []netip.Prefix) (
 			inPool = append(inPool, r.prefix)
 		}
 	}
-	if cidr.Bits() < pool.Bits() {
-		return netip.Prefix{}, false
-	}
-	blockBits := min(cidr.Bits(), pool.Bits()+62) // in a huge pool, only some blocks are tried
-	n := uint64(1) << (blockBits - pool.Bits())   // number of blocks
+	return inPool
+}
+
+// searchOrder returns half-open spans that cover the n blocks of a pool, in the order in which to try them for cidr.
+// Within each part of the pool (see smallPrefixLen), the search starts at a hash of peer and cidr, and wraps around.
+func searchOrder(cidr netip.Prefix, peer string, n uint64) (spans [][2]uint64) {
 	parts := [][2]uint64{{0, n}}
 	if part := n / 4 * 3; cidr.Addr().Is4() && part > 0 {
 		parts = [][2]uint64{{0, part}, {part, n}}
@@ -240,18 +265,9 @@ func findFreeBlock(pool, cidr netip.Prefix, peer string, taken []netip.Prefix) (
 	start := binary.BigEndian.Uint64(sum[:])
 	for _, part := range parts {
 		first := part[0] + start%(part[1]-part[0])
-		for _, span := range [][2]uint64{{first, part[1]}, {part[0], first}} {
-			for i := span[0]; i < span[1]; {
-				p := netip.PrefixFrom(blockAddr(pool, blockBits, i), cidr.Bits())
-				blocking := firstOverlap(inPool, p)
-				if blocking == nil {
-					return p, true
-				}
-				i = nextBlock(pool, blockBits, i, *blocking)
-			}
-		}
+		spans = append(spans, [2]uint64{first, part[1]}, [2]uint64{part[0], first})
 	}
-	return netip.Prefix{}, false
+	return spans
 }
 
 // blockAddr returns the first address of the i-th block with the given prefix length in pool.

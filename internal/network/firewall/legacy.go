@@ -118,8 +118,10 @@ func (t legacyTable) parseEntry(offset int) (r rule, next int, err error) {
 	for len(matches) > 0 && extensionName(matches) == "comment" {
 		matches = matches[binary.NativeEndian.Uint16(matches):]
 	}
-	if len(matches) > 0 || extensionName(target) != "" || e.Addresses != [16]byte{} || e.Inverted != 0 || e.Flags&^iptFlagGoto != 0 ||
-		e.Protocol != 0 && e.Protocol != unix.IPPROTO_TCP {
+	hasExtension := len(matches) > 0 || extensionName(target) != ""
+	hasOtherCriteria := e.Addresses != [16]byte{} || e.Inverted != 0 || e.Flags&^iptFlagGoto != 0
+	excludesTCP := e.Protocol != 0 && e.Protocol != unix.IPPROTO_TCP
+	if hasExtension || hasOtherCriteria || excludesTCP {
 		return r, next, nil
 	}
 	r.in, r.out = string(e.In[:bytes.Count(e.InMask[:], []byte{0xff})]), string(e.Out[:bytes.Count(e.OutMask[:], []byte{0xff})])

@@ -26,7 +26,9 @@ func nftablesChains(ipv6 bool) ([]Chain, error) {
 	var out []Chain
 	for _, c := range all {
 		f, ok := families[c.Table.Family]
-		if !ok || c.Hooknum == nil || *c.Hooknum != *nftables.ChainHookForward || c.Policy == nil || *c.Policy != nftables.ChainPolicyDrop {
+		isForward := c.Hooknum != nil && *c.Hooknum == *nftables.ChainHookForward
+		dropsByDefault := c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop
+		if !ok || !isForward || !dropsByDefault {
 			continue
 		}
 		chain := Chain{Name: fmt.Sprintf("%s %s %s", f.name, c.Table.Name, c.Name), rules: nftablesRules(conn, c.Table, c.Name)}

@@ -12,10 +12,10 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	nodeutil "k8s.io/component-helpers/node/util"
 	"k8s.io/component-helpers/resource"
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/nodestatus"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
@@ -66,11 +66,11 @@ func isVirtual(node *corev1.Node) bool { return node.Labels[v1alpha1.LabelPeer] 
 
 // CheckAvailable returns why a node takes no pods now.
 func CheckAvailable(node *corev1.Node) Obstacle {
-	_, ready := nodeutil.GetNodeCondition(&node.Status, corev1.NodeReady)
-	switch _, tunnelDown := node.Annotations[v1alpha1.AnnotationTunnelDown]; {
+	_, tunnelDown := node.Annotations[v1alpha1.AnnotationTunnelDown]
+	switch {
 	case node.Spec.Unschedulable:
 		return Obstacle{Cause: Unavailable, Message: "is cordoned"}
-	case ready == nil || ready.Status != corev1.ConditionTrue || node.DeletionTimestamp != nil:
+	case !nodestatus.IsReady(node) || node.DeletionTimestamp != nil:
 		return Obstacle{Cause: Unavailable, Message: "is not Ready"}
 	case tunnelDown:
 		return Obstacle{Cause: Unavailable, Message: "has a tunnel that is down"}

@@ -38,8 +38,10 @@ func CheckRestrictions(pod *corev1.Pod, r v1alpha1.PodRestrictions) Obstacle {
 // NeedsNode reports whether the data of an inline volume is on a node, or in storage that the node mounts.
 func NeedsNode(v *corev1.Volume) bool {
 	s := &v.VolumeSource
-	return s.EmptyDir == nil && s.ConfigMap == nil && s.Secret == nil && s.Projected == nil && s.DownwardAPI == nil &&
-		s.PersistentVolumeClaim == nil && s.Ephemeral == nil && s.Image == nil && *s != corev1.VolumeSource{}
+	fromAPI := s.ConfigMap != nil || s.Secret != nil || s.Projected != nil || s.DownwardAPI != nil
+	fromPVC := s.PersistentVolumeClaim != nil || s.Ephemeral != nil
+	createdWithPod := s.EmptyDir != nil || s.Image != nil || *s == corev1.VolumeSource{}
+	return !fromAPI && !fromPVC && !createdWithPod
 }
 
 // evaluator is built once, because that costs far more than evaluating a pod.

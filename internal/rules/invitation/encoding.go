@@ -60,7 +60,10 @@ func decode(kind string, text []byte, into any) error {
 // isForeign reports whether b cannot be part of an encoded text. Dropping such bytes also converts UTF-16, which
 // PowerShell writes.
 func isForeign(b byte) bool {
-	return !('a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9' || b == '-' || b == '_' || b == '.')
+	isLetter := ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z')
+	isDigit := '0' <= b && b <= '9'
+	isPunctuation := b == '-' || b == '_' || b == '.'
+	return !isLetter && !isDigit && !isPunctuation
 }
 
 // findBody returns the BODY of the only text of this kind in input.

@@ -57,8 +57,9 @@ func Decode(text []byte) (*Invitation, error) {
 	if err := decode(kindInvitation, text, &i); err != nil {
 		return nil, err
 	}
-	if i.Token == "" || i.Server == "" || !IsValidID(i.ID) || !IsValidID(i.ProviderID) || i.ConsumerID != "" && !IsValidID(i.ConsumerID) ||
-		i.PeeringName == "" || len(validation.IsDNS1123Label(i.TenantNamespace())) > 0 {
+	isComplete := i.Token != "" && i.Server != "" && i.PeeringName != ""
+	hasValidIDs := IsValidID(i.ID) && IsValidID(i.ProviderID) && (i.ConsumerID == "" || IsValidID(i.ConsumerID))
+	if !isComplete || !hasValidIDs || len(validation.IsDNS1123Label(i.TenantNamespace())) > 0 {
 		return nil, errors.New("the invitation has missing or invalid fields")
 	}
 	return &i, nil

@@ -76,8 +76,9 @@ func LabelDigests(nodes []map[string]string) []string {
 // given. grows is true if the pool has an autoscaler.
 func (t Terms) HasLabel(key string, values []string, grows bool) bool {
 	_, karpenter := t.NodeSelector[labelNodePool]
-	if _, selected := t.NodeSelector[key]; selected && isMachineLabel(key) ||
-		grows && (key == corev1.LabelInstanceTypeStable || karpenter && isKarpenterMachineLabel(key)) {
+	_, selected := t.NodeSelector[key]
+	autoscalerChooses := key == corev1.LabelInstanceTypeStable || (karpenter && isKarpenterMachineLabel(key))
+	if (selected && isMachineLabel(key)) || (grows && autoscalerChooses) {
 		return true
 	}
 	if len(values) == 0 || isMachineLabel(key) {

@@ -101,7 +101,9 @@ func endpointsIn(pattern *regexp.Regexp, text string) (out []endpoint) {
 			e.port = cmp.Or(e.port, 443)
 		}
 		_, err := netip.ParseAddr(e.host)
-		if isCIDR := m[6] >= 0 && m[4] < 0 && !inURL; !isCIDR && e.port <= 65535 && (err == nil || e.port > 0 || inURL || isValue) {
+		isCIDR := m[6] >= 0 && m[4] < 0 && !inURL
+		isHost := err == nil || e.port > 0 || inURL || isValue
+		if !isCIDR && e.port <= 65535 && isHost {
 			out = append(out, e)
 		}
 	}

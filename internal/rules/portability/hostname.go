@@ -25,8 +25,9 @@ func checkHostname(in Input) []Finding {
 	canOverride := slices.ContainsFunc(in.Nodes, func(n *corev1.Node) bool {
 		return n.Labels[v1alpha1.LabelPeer] == in.Peering.Name && SupportsHostnameOverride(n.Annotations[v1alpha1.AnnotationPeerVersion])
 	})
-	if spec.Subdomain == "" || spec.HostNetwork || spec.HostnameOverride != nil || names == "" ||
-		canOverride && spec.SetHostnameAsFQDN != nil && *spec.SetHostnameAsFQDN {
+	hasGeneratedFQDN := spec.Subdomain != "" && !spec.HostNetwork && spec.HostnameOverride == nil
+	getsOverride := canOverride && spec.SetHostnameAsFQDN != nil && *spec.SetHostnameAsFQDN
+	if !hasGeneratedFQDN || names == "" || getsOverride {
 		return nil
 	}
 	var remedy string

@@ -73,8 +73,9 @@ func holder(l Lister, pvc *corev1.PersistentVolumeClaim, pv metav1.Object) strin
 		return name
 	}
 	t := TransferOf(l, pvc)
-	if t != nil && (pv == nil || pvc.Status.Phase == corev1.ClaimLost ||
-		t.Status.Phase.IsCommitted() && pv.GetAnnotations()[v1alpha1.AnnotationTransferredBy] != t.Name) {
+	lacksVolume := t != nil && (pv == nil || pvc.Status.Phase == corev1.ClaimLost)
+	isCommitted := t != nil && t.Status.Phase.IsCommitted()
+	if lacksVolume || (isCommitted && pv.GetAnnotations()[v1alpha1.AnnotationTransferredBy] != t.Name) {
 		return t.Name
 	}
 	return ""

@@ -305,8 +305,9 @@ func (c checker) checkSource(pvc *corev1.PersistentVolumeClaim) Verdict {
 	unsupported := c.verdict(CannotFollow,
 		fmt.Sprintf("has the data source %s %s, from which Spillway cannot provision", ref.Kind, ref.Name),
 		"clone a PVC of class spillway in the same namespace, or use another StorageClass and run the pod at home")
-	if ref.Kind != "PersistentVolumeClaim" || ref.APIGroup != nil && *ref.APIGroup != "" ||
-		ref.Namespace != nil && *ref.Namespace != "" && *ref.Namespace != c.pod.Namespace {
+	isPVC := ref.Kind == "PersistentVolumeClaim" && (ref.APIGroup == nil || *ref.APIGroup == "")
+	inOtherNamespace := ref.Namespace != nil && *ref.Namespace != "" && *ref.Namespace != c.pod.Namespace
+	if !isPVC || inOtherNamespace {
 		return unsupported
 	}
 	clone := "is a clone of PVC " + ref.Name

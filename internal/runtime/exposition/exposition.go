@@ -194,7 +194,8 @@ func quotedEnd(text []byte, from int) int {
 // isName reports whether text is a valid unquoted metric or label name.
 func isName(text []byte) bool {
 	for i, c := range text {
-		letter := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c == '_' || c == ':'
+		alphabetic := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
+		letter := alphabetic || c == '_' || c == ':'
 		if !letter && (i == 0 || c < '0' || c > '9') {
 			return false
 		}

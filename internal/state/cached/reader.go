@@ -48,8 +48,8 @@ func New(c Clients, changed, rulesChanged func(namespace string)) *Reader {
 			Name: "offload policies", ListWatch: informer.ListWatch(c.Policies, c.Policies, nil),
 			Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc}, Trim: trimManagedFields,
 			Changed: func(oldObj, newObj *v1alpha1.OffloadPolicy) {
-				if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID ||
-					oldObj.Annotations[v1alpha1.AnnotationRepatriate] != newObj.Annotations[v1alpha1.AnnotationRepatriate] {
+				specChanged := oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID
+				if specChanged || oldObj.Annotations[v1alpha1.AnnotationRepatriate] != newObj.Annotations[v1alpha1.AnnotationRepatriate] {
 					changed(cmp.Or(newObj, oldObj).Namespace)
 				}
 			},
@@ -77,8 +77,8 @@ func newMigrationCache(all peeringclient.Migrations, changed func(namespace stri
 		Name: "migrations", ListWatch: informer.IfServed(informer.IfAllowed(informer.ListWatch(all, all, nil))),
 		Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
 		Changed: func(oldObj, newObj *v1alpha1.Migration) {
-			if oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID ||
-				!policy.SameMigrationPlacement(oldObj, newObj) {
+			specChanged := oldObj == nil || newObj == nil || oldObj.Generation != newObj.Generation || oldObj.UID != newObj.UID
+			if specChanged || !policy.SameMigrationPlacement(oldObj, newObj) {
 				changed(cmp.Or(newObj, oldObj).Namespace)
 			}
 		},

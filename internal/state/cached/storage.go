@@ -153,8 +153,11 @@ func (s *storage) run(ctx context.Context) {
 }
 
 func (s *storage) synced() bool {
-	// Once true, it stays true when the first transfer starts another watch: no pod is admitted while it is false.
-	if !s.wasSynced.Load() && s.pvcs.HasSynced() && s.pvs.HasSynced() && s.classes.HasSynced() && s.transfers.synced() {
+	// wasSynced stays true when the first transfer starts another watch, because no pod is admitted while it is false.
+	allSynced := func() bool {
+		return s.pvcs.HasSynced() && s.pvs.HasSynced() && s.classes.HasSynced() && s.transfers.synced()
+	}
+	if !s.wasSynced.Load() && allSynced() {
 		s.wasSynced.Store(true)
 	}
 	return s.wasSynced.Load()

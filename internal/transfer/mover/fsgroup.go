@@ -19,7 +19,8 @@ func (l *listing) checkFSGroup(fsGroup int64) error {
 			e.kind() == unix.S_IFDIR && e.Mode&dirPermissions != dirPermissions
 		// A file that only its owner can read, such as a key, is the most telling example.
 		isPrivate := func(e *entry) bool { return e.kind() == unix.S_IFREG && e.Mode&0o077 == 0 }
-		if changes && !applied && (found == noEntry || isPrivate(e) && !isPrivate(l.entries[found])) {
+		isBetterExample := found == noEntry || (isPrivate(e) && !isPrivate(l.entries[found]))
+		if changes && !applied && isBetterExample {
 			found = int32(i)
 		}
 	}

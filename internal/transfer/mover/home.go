@@ -198,7 +198,10 @@ func (h *home) endSession(nonce string, err, interruption error) {
 	}
 	// The receiver may have lost its sums, so the rounds so far no longer predict the next.
 	h.status.Connected, h.status.Finished, h.status.BytesPerSecond = false, nil, 0
-	if err == nil || h.status.isIdle() || nonce != h.status.Current.Nonce || interruption != nil && !isFatal(err) {
+	if err == nil || h.status.isIdle() || nonce != h.status.Current.Nonce {
+		return
+	}
+	if interruption != nil && !isFatal(err) {
 		return
 	}
 	text := message(err.Error())

@@ -56,8 +56,9 @@ func (e *entry) kind() uint32 { return e.Mode & unix.S_IFMT }
 
 // isSameFile reports whether the entries differ at most in metadata that can be set.
 func (e *entry) isSameFile(other *entry) bool {
-	return e.Parent == other.Parent && e.name == other.name && e.Link == other.Link && e.kind() == other.kind() &&
-		e.Size == other.Size && (e.kind() != unix.S_IFLNK || e.extra == other.extra)
+	samePath := e.Parent == other.Parent && e.name == other.name
+	sameShape := e.Link == other.Link && e.kind() == other.kind() && e.Size == other.Size
+	return samePath && sameShape && (e.kind() != unix.S_IFLNK || e.extra == other.extra)
 }
 
 func (e *entry) appendTo(out []byte) []byte {
@@ -83,15 +84,16 @@ func (e *entry) isValid() bool {
 		if e.name != "." || e.kind() != unix.S_IFDIR {
 			return false
 		}
-	} else if e.name == "" || e.name == "." || e.name == ".." || len(e.name) > unix.PathMax ||
-		strings.ContainsAny(e.name, "/\x00") {
+	} else if !isValidEntryName(e.name) {
 		return false
 	}
 	if e.Link != 0 {
 		return *e == entry{header: header{Parent: e.Parent, Link: e.Link}, name: e.name}
 	}
-	if _, ok := parseXattrs(e.xattrs()); !ok || e.Mode&^(unix.S_IFMT|0o7777) != 0 || e.Nanoseconds >= 1e9 ||
-		e.Data < 0 || e.Data > min(e.Size, maxBytes) || e.Size > maxFileSize {
+	_, validXattrs := parseXattrs(e.xattrs())
+	validMode := e.Mode&^(unix.S_IFMT|0o7777) == 0
+	validSize := e.Data >= 0 && e.Data <= min(e.Size, maxBytes) && e.Size <= maxFileSize
+	if !validXattrs || !validMode || !validSize || e.Nanoseconds >= 1e9 {
 		return false
 	}
 	switch e.kind() {
@@ -190,4 +192,12 @@ func (l *listing) pathOf(index int32) string {
 		return fmt.Sprintf("%q", l.volumeOf(index).path)
 	}
 	return l.path(l.entries[index].Parent, l.entries[index].name)
+}
+
+// isValidEntryName reports whether name is a single path element, which cannot lead out of its directory.
+func isValidEntryName(name string) bool {
+	if name == "" || name == "." || name == ".." {
+		return false
+	}
+	return len(name) <= unix.PathMax && !strings.ContainsAny(name, "/\x00")
 }

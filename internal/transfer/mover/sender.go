@@ -140,7 +140,9 @@ func (r *sendRound) compareBlock(fd int, at position, proof *proof) error {
 		if r.countBlock(at, b); b.pages != 0 && proof != nil {
 			proof.add(blockSum{at.block, b.sum})
 		}
-		if b.pages == 0 && !targetHas || b.pages != 0 && targetHas && b.sum == targetSum {
+		bothEmpty := b.pages == 0 && !targetHas
+		sameData := b.pages != 0 && targetHas && b.sum == targetSum
+		if bothEmpty || sameData {
 			return nil
 		}
 		return r.sendBlock(at, b)

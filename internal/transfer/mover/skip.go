@@ -4,40 +4,68 @@ package mover
 
 // skipFile is sendFile for a settled file. It reads only those groups of blocks for which the target has other sums.
 func (r *sendRound) skipFile(c *cursor, file int32, f *trackedFile) error {
-	read, sums := int64(0), []blockSum(nil)
+	var read int64
+	var sums []blockSum
 	for _, group := range f.groups {
-		if err := r.clearBefore(position{file, group.first}); err != nil {
+		first := position{file, group.first}
+
+		var err error
+		sums, err = r.appendTargetSums(sums[:0], first)
+		if err != nil {
 			return err
 		}
-		for sums = sums[:0]; r.targetAt.before(position{file, group.first + groupBlocks}); {
-			sums = append(sums, blockSum{r.targetAt.block, r.targetSum})
-			if err := r.nextTargetSum(); err != nil {
-				return err
-			}
-		}
-		if sumOf(sums) != group.sum {
+
+		if sumOf(sums) == group.sum {
+			err = r.skipGroup(file, sums)
+		} else {
 			read += groupBlocks * blockSize
-			if err := r.sendGroup(c, position{file, group.first}); err != nil {
-				return err
-			}
-			continue
+			err = r.sendGroup(c, first)
 		}
-		if err := r.queue.drain(); err != nil { // the digest has the blocks in order
+		if err != nil {
 			return err
-		}
-		for _, s := range sums {
-			if r.final {
-				r.digest.addBlock(position{file, s.index}, s.sum)
-			}
 		}
 	}
+
 	skipped := max(r.list.entries[file].Data-read, 0)
 	r.session.updateProgress(func(p *progress) {
-		if p.Copied, p.Skips.Bytes = p.Copied+skipped, p.Skips.Bytes+skipped; f.changed {
+		p.Copied += skipped
+		p.Skips.Bytes += skipped
+		if f.changed {
 			p.Skips.ChangedBytes += skipped
 		}
 	})
 	return r.clearBefore(position{file: file + 1})
+}
+
+// appendTargetSums clears the target's remaining blocks before a group, and appends the target's sums for the group.
+func (r *sendRound) appendTargetSums(sums []blockSum, first position) ([]blockSum, error) {
+	if err := r.clearBefore(first); err != nil {
+		return nil, err
+	}
+
+	end := position{first.file, first.block + groupBlocks}
+	for r.targetAt.before(end) {
+		sums = append(sums, blockSum{r.targetAt.block, r.targetSum})
+		if err := r.nextTargetSum(); err != nil {
+			return nil, err
+		}
+	}
+	return sums, nil
+}
+
+// skipGroup accounts for blocks that the target already has. The final round adds their sums to the digest.
+func (r *sendRound) skipGroup(file int32, sums []blockSum) error {
+	// The digest needs the blocks in order, so the queued ones go first.
+	if err := r.queue.drain(); err != nil {
+		return err
+	}
+
+	if r.final {
+		for _, s := range sums {
+			r.digest.addBlock(position{file, s.index}, s.sum)
+		}
+	}
+	return nil
 }
 
 // sendGroup reads and sends all blocks of a group.

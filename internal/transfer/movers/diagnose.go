@@ -209,7 +209,7 @@ func containerStatus(pod *corev1.Pod) corev1.ContainerStatus {
 
 // failedCondition returns a condition of a pod if it is False, and otherwise nil.
 func failedCondition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodCondition {
-	if c := translate.Condition(pod.Status.Conditions, kind); c != nil && c.Status == corev1.ConditionFalse {
+	if c := podstatus.Condition(pod, kind); c != nil && c.Status == corev1.ConditionFalse {
 		return c
 	}
 	return nil
@@ -222,7 +222,9 @@ func latestEvent(events []corev1.Event, matches func(*corev1.Event) bool) (lates
 	var at time.Time
 	for i := range events {
 		event := &events[i]
-		if _, seen := translate.EventSeen(event); matches(event) && (latest == nil || seen.After(at) || seen.Time.Equal(at) && isWarning(event)) {
+		_, seen := translate.EventSeen(event)
+		supersedes := latest == nil || seen.After(at) || (seen.Time.Equal(at) && isWarning(event))
+		if matches(event) && supersedes {
 			latest, at = event, seen.Time
 		}
 	}
