@@ -72,8 +72,8 @@ func (s *scenario) tenantNamespace(namespace string) string {
 	return all[slices.IndexFunc(all, func(ns v1alpha1.TenantNamespace) bool { return ns.Name == namespace })].RemoteName
 }
 
-// TestStolenCredential follows the manual, while the thief holds a watch open and has announced a WireGuard key. It
-// restarts the provider's API server, so it does not run in parallel.
+// TestStolenCredential follows the manual's steps for a stolen credential, while the thief holds a watch open and has
+// announced a WireGuard key. The test restarts the provider's API server, so it does not run in parallel.
 func TestStolenCredential(t *testing.T) {
 	s, _ := newScenarios(t)
 	t.Cleanup(func() { removePeerings(s) })

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// overheadObjects is the number of pods, unless -n has only smaller numbers.
+	// overheadObjects is the number of pods in a measurement of the overhead, unless the flag -n has only smaller numbers.
 	overheadObjects = 500
 	maxPeerings     = 40
 )
@@ -36,8 +36,8 @@ func overheadKinds() []string {
 	return []string{kindPods, kindSecrets, kindServices, kindEndpointSlices}
 }
 
-// objectsOf returns how many objects of a kind are measured beside a number of pods. Each takes three writes, and a
-// Service also makes kube-proxy work.
+// objectsOf returns how many objects of a kind to measure in a run with this many pods. Other kinds get fewer objects
+// than pods do, because each takes three writes, and a Service also makes kube-proxy work.
 func objectsOf(kind string, pods int) int {
 	return max(1, pods/map[string]int{kindPods: 1, kindSecrets: 2, kindServices: 10, kindEndpointSlices: 2}[kind])
 }
@@ -53,10 +53,10 @@ type overheadSample struct {
 	Provider overheadCPU `json:"provider"`
 }
 
-// overheadCPU is in seconds.
+// overheadCPU is the CPU time that the components of one cluster have used, in seconds.
 type overheadCPU struct {
 	APIServer float64 `json:"apiServer"`
-	// Spillway is the sum of its containers.
+	// Spillway is the CPU time of all of Spillway's containers.
 	Spillway float64 `json:"spillway"`
 }
 

@@ -60,7 +60,7 @@ func overheadTable(b *strings.Builder, samples []overheadSample) {
 	writeTable(b, "CPU of the API server for objects that do not use Spillway, against a cluster without it", rows...)
 }
 
-// overheadVerdicts judges the worse of consumer and provider.
+// overheadVerdicts compares the overhead with its target, in the consumer or the provider, whichever has more.
 func overheadVerdicts(samples []overheadSample) []verdict {
 	var list []verdict
 	for _, peerings := range peeringCounts(samples) {

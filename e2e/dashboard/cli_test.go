@@ -18,8 +18,8 @@ import (
 	"github.com/spillway-dev/spillway/e2e/framework"
 )
 
-// These steps of TestDashboard need no browser, but its clusters. The Deployment shop/api has two pods in the peer, of
-// which one crashes.
+// The steps in this file belong to TestDashboard because they reuse its clusters. They need no browser. The Deployment
+// shop/api has two pods in the peer, of which one crashes.
 
 // testOwner impersonates a user who has only the documented roles in one namespace.
 func (s *scenario) testOwner() {
@@ -59,7 +59,8 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: shop-owners}
 	}
 }
 
-// testBundle plants secrets in both clusters, and also searches for Spillway's own.
+// testBundle checks that the support bundle of spillway doctor contains neither the secrets that the test plants in
+// both clusters nor Spillway's own credentials.
 func (s *scenario) testBundle() {
 	const planted = "planted-secret"
 	var secrets []string

@@ -51,7 +51,8 @@ type servedWorkload struct {
 	client       *loadClient
 }
 
-// ordinaryDay has an offloaded workload, and the same at home as a control.
+// ordinaryDay is the fixture of TestOrdinaryDay. It has an offloaded workload, and an identical one at home as a
+// control.
 type ordinaryDay struct {
 	*testEnv
 	offloaded, control servedWorkload
@@ -150,7 +151,8 @@ func (d *ordinaryDay) evict(t *testing.T) {
 	}
 }
 
-// drain drains both nodes in turn, so that the second has all pods. At home, it spares the request loops.
+// drain drains the two nodes of each workload's cluster in turn. The second node then has all pods, so that the
+// PodDisruptionBudget must delay its drain. At home, the pods that send the requests are not evicted.
 func (d *ordinaryDay) drain(t *testing.T) {
 	for _, w := range []servedWorkload{d.offloaded, d.control} {
 		for _, node := range w.runsIn.Nodes {
@@ -255,13 +257,15 @@ func (d *ordinaryDay) scaleControllers(t *testing.T, replicas int) {
 	d.mustKubectl(t, "--context", homeName, "-n", lab.SpillwayNamespace, "scale", "deployment/spillway-controller", "--replicas", strconv.Itoa(replicas))
 }
 
-// stopControllers leaves them stopped. Kubernetes would give up on the virtual node after 50 s.
+// stopControllers scales the controllers to zero, and checks that the offloaded pods stay in their Service for longer
+// than the 50 s after which Kubernetes gives up on a node without heartbeats. The controllers remain stopped.
 func (d *ordinaryDay) stopControllers(t *testing.T) {
 	d.scaleControllers(t, 0)
 	framework.Consistently(t, framework.ShortOrLong(75*time.Second, 10*time.Minute), "the offloaded pods stay in their Service", d.hasEndpoints(d.offloaded, 3, 0))
 }
 
-// cutTunnel continues stopControllers.
+// cutTunnel blocks the tunnel, and checks that the offloaded pods leave their Service until it is back. It must follow
+// stopControllers, and starts the controllers again.
 func (d *ordinaryDay) cutTunnel(t *testing.T) {
 	nft := func(script string) {
 		for _, node := range d.away.Nodes {

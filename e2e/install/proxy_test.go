@@ -16,7 +16,8 @@ import (
 // proxyEnvVar makes the test binary a proxy that listens on the address in its value.
 const proxyEnvVar = "SPILLWAY_TEST_PROXY"
 
-// meshInjector is like a mesh's webhook: a label asks for it, and it renders an existing sidecar again.
+// meshInjector imitates the sidecar injection of a service mesh: a label requests it, and an existing sidecar is
+// rendered again.
 const meshInjector = `---
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
@@ -36,7 +37,8 @@ spec:
 {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicyBinding, metadata: {name: injector}, spec: {policyName: injector}}
 `
 
-// companyApplication has a broker with a sidecar, a cloud role and an image that only the mirror's name finds.
+// companyApplication is the manifest of a broker with a sidecar, a cloud role, and an image that can be pulled only
+// under the mirror's name.
 const companyApplication = `---
 {apiVersion: spillway.dev/v1alpha1, kind: OffloadPolicy, metadata: {name: peer, namespace: company},
  spec: {when: Always, podSelector: {matchLabels: {app: broker}}}}

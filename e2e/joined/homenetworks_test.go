@@ -218,7 +218,7 @@ func TestHomeNetworksOfOtherTenant(t *testing.T) {
 	}
 }
 
-// declare runs peer for west with more flags, and expects no warning about them.
+// declare runs spillway peer for the cluster west with additional flags, and expects no warning about those flags.
 func (env *testEnv) declare(t *testing.T, flags ...string) {
 	t.Helper()
 	out, err := env.spillway(context.Background(), append([]string{"peer", "--context", east, "--remote-context", west}, flags...)...)

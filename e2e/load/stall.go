@@ -26,8 +26,9 @@ func (s Summary) controlDuring(r Request) (longest time.Duration) {
 	return longest
 }
 
-// Stalled returns the requests that took longer than StallAfter, except those for which the control waited at least half
-// of that time. Half, because TCP's backoff doubles: a request can end twice as late as the stall that delayed it.
+// Stalled returns the requests that took longer than StallAfter. It leaves out a request if a control request waited
+// for at least half of its duration, because then the whole machine has stalled. Half is enough since TCP's backoff
+// doubles: a request can end twice as late as the stall that delayed it.
 func (s Summary) Stalled() []Request {
 	return slices.DeleteFunc(slices.Clone(s.Slow), func(r Request) bool { return r.Took <= StallAfter || s.controlDuring(r) >= r.Took/2 })
 }

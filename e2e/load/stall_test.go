@@ -36,7 +36,8 @@ func TestStalled(t *testing.T) {
 	}
 }
 
-// TestRun_Control checks that slow requests are reported for both servers, and that the control's count nowhere else.
+// TestRun_Control checks that slow requests are reported for both servers, and that requests to the control server are
+// left out of all other figures.
 func TestRun_Control(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -30,7 +30,8 @@ type disruption struct {
 	history  *podhistory.Recorder
 }
 
-// withControl runs a test with a workload that bursts, and with the same as a workload of the provider.
+// withControl runs a test twice: with a workload that bursts from home and, as a control, with the same workload
+// deployed directly in the provider.
 func withControl(t *testing.T, w workload, test func(*disruption)) {
 	t.Parallel()
 	for name, bursts := range map[string]bool{"offloaded": true, "control": false} {
@@ -55,7 +56,8 @@ func newDisruption(s *scenario, w workload, bursts bool) *disruption {
 	return d
 }
 
-// awaitPods waits until this many pods are Ready and not terminating, and this many others exist.
+// awaitPods waits until the workload has the given numbers of pods: ready counts those that are Ready and not
+// terminating, and others the rest.
 func (d *disruption) awaitPods(ready, others int) {
 	d.Helper()
 	d.eventually(fmt.Sprintf("%d pods are Ready, and %d are not", ready, others), d.hasPods(ready, others))

@@ -40,7 +40,7 @@ func compareWithOneCluster(t *testing.T, test func(*edge)) {
 
 func (e *edge) bursts() bool { return e.owner == e.home }
 
-// share offers a NodePool of small nodes. more are further fields of grows.
+// share offers a NodePool of small nodes to home. more has additional fields for the pool's grows section.
 func (e *edge) share(name string, upTo int, more string, labels map[string]string) (at place) {
 	if e.bursts() {
 		at = e.addPool(e.cloud, pool{name: name, labels: labels,
@@ -55,7 +55,7 @@ func (e *edge) allow(fields ...string) {
 	}
 }
 
-// awaitRunning waits until this many pods of a workload run, and no others exist than this many pending ones.
+// awaitRunning waits until a workload has exactly the given numbers of running and pending pods.
 func (e *edge) awaitRunning(app string, running, pending int) {
 	e.Helper()
 	e.settles(fmt.Sprintf("%d pods of %s run, and %d do not", running, app, pending), func(ctx context.Context) error {
@@ -143,7 +143,7 @@ func TestKarpenterOneMisfit(t *testing.T) {
 				return nil
 			})
 		}
-		// A node fits one of these with or without the DaemonSet's pod, which therefore preempts none.
+		// A node fits one pod of web with or without the DaemonSet's pod, so the DaemonSet preempts none of them.
 		e.deployIn(e.owner, workload{name: "web", pods: 3, cpu: 2})
 		e.awaitRunning("web", 3, 0)
 		e.awaitRunning("report", 0, 1)
@@ -223,8 +223,8 @@ func TestKarpenterLastNode(t *testing.T) {
 	})
 }
 
-// TestKarpenterNoIdleWait lets the policy of `spillway offload` burst, with an after that outlasts the test. It logs how
-// long the NodeClaim takes.
+// TestKarpenterNoIdleWait checks that the policy of `spillway offload` bursts without waiting for its delay, the field
+// after, which is longer than the test. It logs how long the NodeClaim takes.
 func TestKarpenterNoIdleWait(t *testing.T) {
 	f := shared.Get(t)
 	for _, owner := range []*cluster{f.cloud, f.home} {

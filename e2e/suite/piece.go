@@ -20,7 +20,7 @@ const (
 // longFormFactor estimates the duration of a long form that has never passed from that of the short form.
 const longFormFactor = 2
 
-// extendedPart is what the record has one pass for.
+// extendedPart is a unit of the extended tier. The record stores the last pass of each.
 type extendedPart struct {
 	form form
 	// testPackage.takes is the expected duration in this form. With formMake, path holds the arguments of make.

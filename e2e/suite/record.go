@@ -69,7 +69,7 @@ func (r record) write(root string) error {
 	return os.WriteFile(filepath.Join(root, recordPath), []byte(b.String()), 0o644)
 }
 
-// The age of a pass is the number of commits since then, or one of these.
+// The age of a pass is the number of commits since it ran. These constants are the ages that are not such a count.
 const (
 	ageCurrent = 0           // HEAD differs from the commit only in the record
 	ageNever   = math.MaxInt // there is no pass, or the checkout lacks its commit

@@ -13,8 +13,9 @@ import (
 // nodeLeaseInterval is how often a gateway checks the Leases of virtual nodes.
 const nodeLeaseInterval = 10 * time.Second
 
-// renewNodeLeases stands in for the controller's heartbeats, for the peers to which a tunnel of this node is up, until
-// ctx is done.
+// renewNodeLeases renews the Leases of virtual nodes in the controller's place, so that an outage of the controller
+// does not make them NotReady. It covers only the peers to which a tunnel of this node is up, and runs until ctx is
+// done.
 func (a *Agent) renewNodeLeases(ctx context.Context) {
 	ticker := time.NewTicker(nodeLeaseInterval)
 	defer ticker.Stop()

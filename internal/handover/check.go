@@ -233,7 +233,8 @@ func whyStopsFirst(d *appsv1.Deployment, usesAPI bool) string {
 	return ""
 }
 
-// hasRole reports whether a binding names the ServiceAccount of a pod.
+// hasRole reports whether a RoleBinding or ClusterRoleBinding names the ServiceAccount of a pod template, which
+// suggests that its pods use the API server.
 func (c *checker) hasRole(t *corev1.PodTemplateSpec) bool {
 	name := portability.ServiceAccountName(&corev1.Pod{Spec: t.Spec})
 	names := func(subjects []rbacv1.Subject, namespace string) bool {
@@ -264,7 +265,8 @@ func (c *checker) checkGitOps(o Object) {
 	}
 }
 
-// checkTemplate refuses a pod that runs in the cloud only as a twin, or that needs an object that stays.
+// checkTemplate refuses a workload whose pods can run in the cloud only as twins and not natively, or need an object
+// that stays at home.
 func (c *checker) checkTemplate(w Workload, o Object) {
 	const remedy = "Give the manifests for the cloud with -f."
 	manifest := c.manifestOf(o)

@@ -108,7 +108,8 @@ func (c *checker) checkCapacityBesideTwins(w Workload) {
 	c.refuseWith(CauseCapacity, w, c.unlessSkipped(Scheduling, s))
 }
 
-// capacityFor returns how many native pods of a workload fit on the nodes of the cloud, once some pods are gone.
+// capacityFor returns how many native pods of a workload fit on the nodes of the cloud, once the pods in gone have
+// freed their requests.
 func (c *checker) capacityFor(w Workload, gone []*corev1.Pod) int64 {
 	used := map[string][]corev1.ResourceList{}
 	for _, pod := range List[corev1.Pod](c.Cloud.Objects, metav1.NamespaceAll) {
@@ -125,7 +126,8 @@ func (c *checker) capacityFor(w Workload, gone []*corev1.Pod) int64 {
 	return capacity
 }
 
-// replicasThatFit returns how many replicas of a pod fit on a node, beside pods with some requests.
+// replicasThatFit returns how many replicas of a pod fit on a node. used has the requests of the pods that are already
+// there.
 func replicasThatFit(pod *corev1.Pod, node *corev1.Node, used []corev1.ResourceList) int64 {
 	if fit.RequirementsOf(pod).Check(node).Cause != fit.None || node.Spec.Unschedulable || node.Labels[v1alpha1.LabelPeer] != "" {
 		return 0

@@ -51,7 +51,8 @@ func ownerName(pod *corev1.Pod) string {
 	return NameOf(pod)
 }
 
-// usersOf returns the values for Disk.User of a PVC, and whether workloads that move, and pods that stay, refer to it.
+// usersOf returns the users of a PVC that move, in the format of Disk.User. moves is true if a workload that is handed
+// over refers to the PVC, and stays if a workload or pod that remains at home does.
 func (c *checker) usersOf(pvc string) (users []string, moves, stays bool) {
 	for _, o := range c.Home.list(c.Namespace, workloadKinds()...) {
 		names, refers := []string{NameOf(o)}, slices.Contains(translate.Claims(&TemplateOf(o).Spec), pvc)
@@ -78,7 +79,8 @@ func (c *checker) usersOf(pvc string) (users []string, moves, stays bool) {
 	return users, moves, stays
 }
 
-// ordinalUsers returns the pods of a StatefulSet that mount a PVC. A scaled-down ordinal refers to it without a pod.
+// ordinalUsers returns the pods of a StatefulSet that mount a PVC, and whether the StatefulSet refers to the PVC at
+// all. It can do so without a pod, if the PVC's ordinal was scaled down.
 func ordinalUsers(set *appsv1.StatefulSet, pvc string, inTemplate bool) (pods []string, refers bool) {
 	start, end := ordinalsOf(set)
 	for n := start; n < end && inTemplate; n++ {

@@ -159,7 +159,8 @@ func (p *planner) linkService(home *corev1.Service) *Step {
 	return p.export(Home, home)
 }
 
-// export exports a Service to the other cluster only, unless its users have exported it.
+// export creates a ServiceExport that only the other cluster of the handover sees. An existing ServiceExport stays
+// unchanged.
 func (p *planner) export(side Side, s *corev1.Service) *Step {
 	c, o := p.cluster(side), &mcs.ServiceExport{ObjectMeta: named(s.Namespace, s.Name)}
 	if c.Find(o) != nil || c.Find(s) == nil || s.Spec.Type == corev1.ServiceTypeExternalName {
@@ -239,7 +240,8 @@ func (p *planner) awaitImports() *Step {
 	return each(p.record.Workloads, func(w Workload) *Step { return back.awaitEndpoints(p.pods(Home, w)) })
 }
 
-// awaitEndpoints waits until callers in the cluster that is left reach the Ready ones of some pods in the other cluster.
+// awaitEndpoints waits until the Services in the source cluster lead to the given pods of the target cluster, so that
+// callers keep an endpoint when the old pods stop. Pods that are not Ready are ignored.
 func (p *planner) awaitEndpoints(pods []*corev1.Pod) *Step {
 	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool { return !isReady(pod) })
 	if p.record.Phase == RollingBack && !meta.IsStatusConditionTrue(p.Home.Peering.Status.Conditions, v1alpha1.ConditionTunnelUp) {

@@ -28,7 +28,8 @@ func configKinds() []Object {
 		&networkingv1.NetworkPolicy{}, &policyv1.PodDisruptionBudget{}, &corev1.LimitRange{}, &corev1.ResourceQuota{}}
 }
 
-// autoscalerKind is copied after the workloads, so that it does not scale them while they move.
+// autoscalerKind returns an empty HPA. HPAs are copied after the workloads, so that they do not scale a workload while
+// it moves.
 func autoscalerKind() Object { return &autoscalingv2.HorizontalPodAutoscaler{} }
 
 // CopiedKinds returns an empty object of each kind that a handover creates in the cloud.
@@ -143,8 +144,9 @@ func (p *planner) copyOf(original Object) Object {
 	return o
 }
 
-// adaptClass gives a volumeClaimTemplate the class of its disks, unless the cloud has the one that it names: the field is
-// immutable, so the user's manifests apply only if it is kept.
+// adaptClass gives a volumeClaimTemplate the StorageClass of its disks, if the cloud lacks the class that the template
+// names. Otherwise the class is kept: the field is immutable, so the user's manifests could not be applied after a
+// change.
 func (p *planner) adaptClass(set *appsv1.StatefulSet, template *corev1.PersistentVolumeClaim) {
 	name := volumes.ClassOf(template)
 	if class := Get[storagev1.StorageClass](p.Cloud.Objects, "", name); name == "" || class != nil && class.Provisioner != v1alpha1.VolumeProvisioner {

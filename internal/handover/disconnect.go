@@ -14,7 +14,8 @@ import (
 // disconnect undoes connect. While other namespaces are handed over, their pods keep reaching this one and the other open ones.
 func (p *planner) disconnect() *Step {
 	last := len(Records(p.Home.Objects, p.record.Peering)) == 1
-	// Of a namespace that twins do not reach, no mirror Service stays.
+	// isLinked reports whether other handovers still need the mirror or the export of a Service. They do not need a
+	// Service of this namespace that is hidden from twins.
 	isLinked := func(o Object) bool {
 		return !last && (o.GetNamespace() != p.Namespace || !p.Hidden(o.GetName(), p.Namespace))
 	}

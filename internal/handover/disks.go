@@ -15,7 +15,8 @@ func parkingRef() *corev1.ObjectReference {
 	return &corev1.ObjectReference{APIVersion: "v1", Kind: "PersistentVolumeClaim", Namespace: v1alpha1.SystemNamespace, Name: "handover-fence"}
 }
 
-// TenantNamespace returns the namespace of the cloud that has the twins of one of home, or "". cloud is its Peering.
+// TenantNamespace returns the namespace in the cloud that has the twins of a namespace of home, or "". cloud is the
+// Peering in the provider.
 func TenantNamespace(cloud *v1alpha1.Peering, namespace string) string {
 	if cloud.Status.Tenant != nil {
 		for _, ns := range cloud.Status.Tenant.Namespaces {
@@ -102,7 +103,8 @@ func deletesPVCs(o Object) bool {
 	return policy != nil && *policy != *retainPVCs()
 }
 
-// removeWithoutPVCs is remove, but first keeps a StatefulSet from taking its PVCs along.
+// removeWithoutPVCs deletes an object. If it is a StatefulSet whose retention policy would delete its PVCs too, that
+// policy is changed first.
 func (p *planner) removeWithoutPVCs(side Side, o Object) *Step {
 	if deletesPVCs(o) {
 		return patch(side, o, func(o Object) { p.hold(side, o, 0) })
@@ -191,7 +193,8 @@ func (p *planner) hasEphemeralVolume(w Workload) bool {
 
 func (p *planner) unlimitPVCs() *Step { return remove(Cloud, p.Cloud.Find(p.quota())) }
 
-// moveDisks passes the disks of a user, whose pods are stopped, to the other side.
+// moveDisks returns a rule that passes to the other side the disks whose Disk.User is user. The pods that mounted them
+// must be stopped.
 func (p *planner) moveDisks(user string) func() *Step {
 	return func() *Step {
 		return each(p.record.Disks, func(d Disk) *Step {

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// suspendGrace is how long the CronJob controller may still create a Job from its cache. A CronJob has no
-// observedGeneration.
+// suspendGrace is how long after a suspension the CronJob controller may still create a Job from a stale cache. The
+// wait is fixed, because a CronJob has no observedGeneration to show that the controller has seen the change.
 const suspendGrace = 10 * time.Second
 
 func (p *planner) moveCronJob(w Workload) *Step {

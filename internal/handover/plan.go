@@ -121,7 +121,8 @@ func newPlanner(f Facts, r *Record, goal Goal) *planner {
 	return p
 }
 
-// Plan returns the next step towards a goal. r is the Record at home or, if there is none, that of Check or nil.
+// Plan returns the next step towards a goal. r is the Record that is stored at home. If none is stored, r is the
+// Record that Check has returned, or nil.
 func Plan(f Facts, r *Record, goal Goal) Step {
 	if r == nil && goal == Rollback {
 		return Step{Action: Done}
@@ -241,12 +242,12 @@ func (p *planner) cluster(side Side) Cluster {
 	return p.Cloud
 }
 
-// first returns the first step that one of rules has.
+// first calls the rules in order, and returns the first step that is not nil.
 func first(rules ...func() *Step) *Step {
 	return each(rules, func(rule func() *Step) *Step { return rule() })
 }
 
-// each returns the first step that rule has for one of items.
+// each calls rule for the items in order, and returns the first step that is not nil.
 func each[T any](items []T, rule func(T) *Step) *Step {
 	for _, item := range items {
 		if s := rule(item); s != nil {
@@ -268,7 +269,7 @@ func stage(name string, rules ...func() *Step) func() *Step {
 
 func create(side Side, o Object) *Step { return &Step{Action: Create, Side: side, Object: o} }
 
-// patch returns nil if old is nil, or if change leaves it as it is.
+// patch returns the step that applies change to an object. It returns nil if old is nil, or if nothing would change.
 func patch[O interface {
 	comparable
 	Object
@@ -284,7 +285,7 @@ func patch[O interface {
 	return &Step{Action: Patch, Side: side, Object: o, Old: old}
 }
 
-// remove returns nil if o is nil or terminating.
+// remove returns the step that deletes o, or nil if o is nil or already terminating.
 func remove(side Side, o Object) *Step {
 	if o == nil || o.GetDeletionTimestamp() != nil {
 		return nil
@@ -300,7 +301,7 @@ func stop(remedy, format string, args ...any) *Step {
 	return &Step{Action: Stop, Message: fmt.Sprintf(format, args...), Remedy: remedy}
 }
 
-// joinSentences joins those that are not empty.
+// joinSentences joins the sentences that are not empty.
 func joinSentences(sentences ...string) string {
 	return strings.Join(slices.DeleteFunc(sentences, func(s string) bool { return s == "" }), " ")
 }

@@ -125,7 +125,8 @@ func (p *planner) hasOtherData(o Object) bool {
 	return false
 }
 
-// Differences lists in what the cloud's namespace differs from home's. A rollback and finish each give up one of them.
+// Differences lists how the namespace in the cloud differs from the one at home. A rollback gives up the cloud's
+// version, and finish gives up home's.
 func Differences(f Facts, r *Record) []string {
 	p := &planner{Facts: f, record: r}
 	return slices.Concat(p.dataDifferences(), p.workloadDifferences())

@@ -86,7 +86,7 @@ func replicasOf(o Object) int32 {
 	return 0
 }
 
-// release sets the replicas of a workload, and leaves them to its users again.
+// release undoes hold: it sets the replicas of a workload, and lets users change them again.
 func release(o Object, replicas int32) {
 	delete(o.GetAnnotations(), v1alpha1.AnnotationHandoverHold)
 	switch o := o.(type) {
@@ -182,7 +182,8 @@ func locative(side Side) string {
 	return "in the cloud"
 }
 
-// completeStopped continues with a pod that runs in neither cluster, before anything else can make the handover wait.
+// completeStopped resumes the move of a workload that has a pod which was stopped in one cluster and not yet started
+// in the other. It runs early, so that no other wait prolongs that downtime.
 func (p *planner) completeStopped() *Step {
 	return each(p.record.Workloads, func(w Workload) *Step {
 		source, target := p.workload(p.from, w), p.workload(p.to, w)
@@ -279,7 +280,8 @@ func (p *planner) awaitReady(w Workload) *Step {
 	return nil
 }
 
-// awaitNative waits for a workload that was stopped first. A rollback waits at its end, since the pods may need others.
+// awaitNative returns a rule that waits until a workload which was stopped at home is Ready in the cloud. A rollback
+// waits only at its end instead, because the pods may need workloads that have not returned yet.
 func (p *planner) awaitNative(w Workload) func() *Step {
 	return func() *Step {
 		if p.to == Home {
@@ -289,7 +291,8 @@ func (p *planner) awaitNative(w Workload) func() *Step {
 	}
 }
 
-// down marks a wait for a native pod whose predecessor was stopped.
+// down sets Step.Down on a wait for a native pod whose predecessor was stopped, because a timeout then calls for a
+// rollback.
 func (p *planner) down(s *Step) *Step {
 	if s != nil && s.Action == Wait {
 		s.Down = p.to == Cloud

@@ -209,7 +209,8 @@ const (
 	timeout   = 90   // seconds
 )
 
-// run is the command. It returns the last step, after at most that many writes. Controllers act between a read and its write.
+// run imitates the CLI: it applies steps towards a goal, up to the given number of writes, and returns the last step.
+// The simulated controllers act between each read and its write.
 func (w *world) run(namespace string, goal Goal, writes int) (step Step) {
 	w.Helper()
 	for waited := 0; writes > 0 && waited < timeout; {

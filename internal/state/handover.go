@@ -28,7 +28,8 @@ import (
 
 const whatSecrets = "the Secrets"
 
-// snapshot collects what a Live reads. The names of its requests are those of MigrationInput, so both share them.
+// snapshot collects the objects that a Live reads for a handover. It names its requests as MigrationInput does, so
+// that the Live sends a request only once for both.
 type snapshot struct {
 	*Live
 	objects *handover.Objects
@@ -196,8 +197,8 @@ func HiddenFrom(l *Live, peer string, nodes []*corev1.Node) *Hidden {
 	return l.hidden[peer]
 }
 
-// Preload reads all namespaces at once, so that MigrationInput sends no requests for each of some. Of the Secrets, it
-// reads only those that stay at home. It returns HandoverHome for all namespaces.
+// Preload reads the objects of all namespaces at once, so that MigrationInput need not send requests for each of the
+// given namespaces. Of the Secrets, it reads only those that stay at home. It returns HandoverHome for all namespaces.
 func Preload(l *Live, namespaces []string) *handover.Objects {
 	List[corev1.Secret](l, whatSecrets, "", l.clients.Kube.CoreV1().Secrets("").List, metav1.ListOptions{LabelSelector: residency.DisabledSelector})
 	l.Disabled(metav1.NamespaceAll)

@@ -67,7 +67,8 @@ func NewLive(ctx context.Context, clients Clients) *Live {
 	return &Live{session: &session{ctx: ctx, clients: clients, answers: map[request]answer{}, hidden: map[string]*Hidden{}}}
 }
 
-// Required returns a view of l for which Forbidden is a failure too.
+// Required returns a view of l that treats a Forbidden response as a failure, instead of reporting the objects as
+// unknown.
 func (l *Live) Required() *Live { return &Live{session: l.session, required: true} }
 
 // Err returns the first failure.
@@ -79,8 +80,9 @@ func (l *Live) fail(operation string, err error) {
 	}
 }
 
-// List lists the objects of a namespace, or of all. what must differ between requests with different options. An
-// earlier answer for all namespaces also answers for each one.
+// List lists the objects of a namespace, or of all. The parameter what names the request in errors and in the cache,
+// so it must differ between requests with different options. A cached list of all namespaces also serves requests for
+// a single one.
 func List[T any, L runtime.Object](l *Live, what, namespace string, fetch func(context.Context, metav1.ListOptions) (L, error),
 	opts metav1.ListOptions) (items []*T, known bool) {
 	operation := "list " + what

@@ -63,7 +63,7 @@ func (l *Live) Migrations(namespace string) ([]*v1alpha1.Migration, bool) {
 	return List[v1alpha1.Migration](l, "Migrations", namespace, l.clients.Migrations(namespace).List, metav1.ListOptions{})
 }
 
-// VolumeTransfers returns those of all namespaces.
+// VolumeTransfers returns the VolumeTransfers of all namespaces.
 func (l *Live) VolumeTransfers() ([]*v1alpha1.VolumeTransfer, bool) {
 	return List[v1alpha1.VolumeTransfer](l, whatTransfers, "", l.clients.VolumeTransfers.List, metav1.ListOptions{})
 }

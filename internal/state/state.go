@@ -64,7 +64,7 @@ func LegacySet(policies []*v1alpha1.OffloadPolicy, migrations []*v1alpha1.Migrat
 	return policy.NewSet(policies, migrations)
 }
 
-// Values copies the objects of a list, without their deep fields. It returns nil for nil.
+// Values returns shallow copies of the objects in a list. It returns nil for nil.
 func Values[T any](list []*T) (out []T) {
 	for _, o := range list {
 		out = append(out, *o)

@@ -9,8 +9,9 @@ import (
 const auditFailedMessage = "the retained disks differ from what was copied, so the final copy may have missed a write, and they " +
 	"are kept: compare them with the current data; to release them anyway, run spillway migrate release --skip-checks=Audit"
 
-// audit returns nil unless the retained disks must still be compared with the digest. That is the only way to detect a
-// write that a final round has skipped, because the pod has changed the target since.
+// audit returns the next step in comparing the retained source disks with the digest of the final round, or nil if
+// none is left. The comparison detects a write that the final round has skipped. The target cannot be used for that,
+// because the pod has changed it since.
 func (p *planner) audit() *Step {
 	switch {
 	case !p.needsAudit():
@@ -47,7 +48,8 @@ func (p *planner) audit() *Step {
 	return wait("", "the retained disks match the digest")
 }
 
-// needsAudit is false once the retained disks are gone or overwritten, and once the PVCs are deleted.
+// needsAudit reports whether an audit is outstanding and still possible. That takes a volume whose PVC exists, and
+// whose retained disk is neither deleted nor overwritten.
 func (p *planner) needsAudit() bool {
 	if p.status.Audit == "" || p.status.Audit == v1alpha1.AuditPassed || p.spec.Skips(v1alpha1.TransferCheckAudit) {
 		return false

@@ -11,7 +11,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// A way back waits this long for the receiver before it gives up the reservation.
+// A transfer back to the previous cluster waits for reservationTimeout until its receiver is ready, and then continues
+// without reserving capacity for the pod. The shorter timeout applies while the workload's pod is down.
 const reservationTimeout, reservationTimeoutIfDown = 3 * time.Minute, 30 * time.Second
 
 // moverSpec returns what all movers need to know.
@@ -60,8 +61,9 @@ func (p *planner) syncMovers() *Step {
 	return nil
 }
 
-// isProtected reports whether the receiver must not write to the target yet: checkTarget has not seen it, or
-// DiscardWrites could still take it for intact.
+// isProtected reports whether the receiver must not write to the target disk yet. Either checkTarget has not seen the
+// disk, or it is a retained disk that is not marked as overwritten, so that DiscardWrites could still take it for
+// intact.
 func (p *planner) isProtected(v *volume) bool {
 	return v.target == nil || p.overwrites() && v.target.Annotations[v1alpha1.AnnotationOverwrittenBy] == ""
 }
@@ -96,7 +98,8 @@ func (p *planner) awaitReceiver() *Step {
 	return nil
 }
 
-// limitReservation keeps the reservation from blocking a way back.
+// limitReservation gives up reserving capacity for the pod if the receiver of a way back is not ready in time, so that
+// a full destination cannot block a rollback.
 func (p *planner) limitReservation() {
 	timeout := reservationTimeout
 	if p.status.PodDown {

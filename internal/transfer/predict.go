@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// shortRound is a duration that no further round needs to improve on.
+	// shortRound is the duration up to which a round of copying counts as converged: more rounds could not shorten the
+	// downtime noticeably.
 	shortRound = time.Second
 	// minObservation is how long a transfer watches which files change before it relies on skipping the others. A
 	// database rewrites many files at a checkpoint.

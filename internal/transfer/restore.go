@@ -37,8 +37,9 @@ func (p *planner) recordFinalStatus() *Step {
 	})
 }
 
-// restore completes a transfer again that has lost its status in a restore from a backup. The PVCs and the Migration then
-// have new UIDs, which it adopts if each PVC still has a transferred volume. It returns nil for any other transfer.
+// restore marks a transfer as completed again after a restore from a backup has dropped its status. The restored PVCs
+// and Migration have new UIDs, which the transfer adopts if each PVC still has a transferred volume. restore returns
+// nil for any other transfer.
 func (p *planner) restore() *Step {
 	var final finalStatus
 	if json.Unmarshal([]byte(p.transfer.Annotations[v1alpha1.AnnotationFinalStatus]), &final) != nil || final.Name != p.transfer.Name {

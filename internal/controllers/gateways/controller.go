@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// minInterval separates two reconciles, so that a burst of changes causes one.
+	// minInterval is the minimum time between two reconciles, so that a burst of changes causes only one.
 	minInterval = 500 * time.Millisecond
 	// retryInterval is the delay after a failure.
 	retryInterval    = 2 * time.Second
@@ -128,7 +128,8 @@ func (c *Controller) Run(ctx context.Context) {
 	}
 }
 
-// reconcile applies plan once. It returns when to call it again without a change, or 0.
+// reconcile applies the result of plan once. It returns the delay after which it must run again even if no object
+// changes, or 0.
 func (c *Controller) reconcile(ctx context.Context, now time.Time) (time.Duration, error) {
 	if !c.nodes.HasSynced() || !c.agents.HasSynced() || c.isCacheStale() {
 		return minInterval, nil
@@ -162,7 +163,8 @@ func (c *Controller) isCacheStale() bool {
 	return len(c.written) > 0
 }
 
-// observe returns the real nodes, and a time after which a new gateway is warm, or 0 if there is none.
+// observe returns the real nodes as the input of plan. requeueAfter is the time until all new gateways have finished
+// their warmUp, or 0 if they have.
 func (c *Controller) observe(now time.Time) (nodes []node, requeueAfter time.Duration) {
 	ready, since := map[string]bool{}, map[types.UID]time.Time{}
 	for _, pod := range c.agents.List() {
@@ -184,7 +186,8 @@ func (c *Controller) observe(now time.Time) (nodes []node, requeueAfter time.Dur
 	return nodes, requeueAfter
 }
 
-// findTwins sets hasTwins. It lists them, because a gateway is rarely chosen.
+// findTwins sets hasTwins on the nodes that run a twin. It lists the twins from the API server, because a gateway is
+// chosen too rarely to justify a cache.
 func (c *Controller) findTwins(ctx context.Context, nodes []node) error {
 	used := map[string]bool{}
 	err := informer.Each(ctx, c.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin},

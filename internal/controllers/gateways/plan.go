@@ -23,7 +23,7 @@ const labelControlPlane = "node-role.kubernetes.io/control-plane"
 type Policy struct {
 	// Group selects the nodes that may become gateways.
 	Group labels.Selector
-	// Active is the number of gateways that carry traffic, at least 1. Standby more are kept.
+	// Active is the number of gateways that carry traffic, at least 1. Standby is the number of spare gateways.
 	Active, Standby int
 }
 
@@ -46,8 +46,9 @@ func (n node) isServing() bool { return n.agentReady && n.warm }
 
 func (n node) isControlPlane() bool { _, labeled := n.Labels[labelControlPlane]; return labeled }
 
-// plan returns the nodes to label as gateways, and those to remove the label from. A gateway loses it only once enough
-// others can carry the traffic. One whose agent is not Ready is not replaced, or each upgrade would spread the keys.
+// plan returns the nodes to label as gateways, and those to remove the label from. A gateway loses the label only once
+// enough others can carry the traffic. A gateway whose agent is not Ready is not replaced: otherwise each upgrade of
+// the agents would spread the private keys to more nodes.
 func plan(p Policy, nodes []node) (add, remove []string) {
 	var kept, leaving, candidates []node
 	hasWorkers := false

@@ -123,7 +123,8 @@ func (c *Controller) Run(ctx context.Context) {
 func (c *Controller) reconcile(ctx context.Context) error {
 	peerings := c.peerings.List()
 	if err := c.labelNamespaces(ctx); err != nil {
-		// A namespace without its label could use no peer while nodes are listed.
+		// While the annotation lists virtual nodes, admission keeps a namespace that has a rule but no label from all peers.
+		// So go back to evaluating each Peering: remove their labels, and then empty the list.
 		if errPeerings := c.labelPeerings(ctx, peerings, false); errPeerings != nil {
 			return errors.Join(err, errPeerings)
 		}

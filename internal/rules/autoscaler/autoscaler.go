@@ -50,9 +50,10 @@ func DrainingSince(node *corev1.Node, now time.Time) time.Time {
 	return slices.MinFunc(times, time.Time.Compare)
 }
 
-// SafeToEvict returns the value of AnnotationSafeToEvict with which the cluster autoscaler treats another pod like this
-// one, provided that it does not know the kind of that pod's controller. It is empty if the autoscaler's flags decide:
-// by default it keeps the nodes of pods with local storage or with such a controller.
+// SafeToEvict returns the value of AnnotationSafeToEvict that makes the cluster autoscaler treat a copy of pod, such
+// as its twin, like pod itself, although it does not know the kind of the copy's controller. The value is empty if the
+// autoscaler's flags decide: by default it keeps the nodes of pods with local storage or with an unknown kind of
+// controller.
 func SafeToEvict(pod *corev1.Pod) string {
 	if value, set := pod.Annotations[AnnotationSafeToEvict]; set && slices.Contains([]string{"true", "false", "on-completion"}, value) {
 		return value

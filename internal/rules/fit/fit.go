@@ -23,8 +23,8 @@ import (
 // Cause is the kind of an Obstacle.
 type Cause int
 
-// The causes. Up to Refused, the message continues a sentence that begins with the name of the node or place. After
-// that, it is a clause of its own.
+// Values of Cause. For the causes up to and including Refused, Obstacle.Message continues a sentence that begins with
+// the name of the node or place, as in "is cordoned". For the later ones, it is a complete clause.
 const (
 	None        Cause = iota
 	Unavailable       // the node takes no pods now

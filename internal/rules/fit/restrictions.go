@@ -19,8 +19,8 @@ func RestrictionsOf(node *corev1.Node) v1alpha1.PodRestrictions {
 	}
 }
 
-// CheckRestrictions returns why a provider's admission would reject the twin of a pod. Subject is the flag of spillway
-// peer or the field that would allow it.
+// CheckRestrictions returns why a provider's admission would reject the twin of a pod. The obstacle's Subject is the
+// flag of spillway peer, or the field, that would allow the twin.
 func CheckRestrictions(pod *corev1.Pod, r v1alpha1.PodRestrictions) Obstacle {
 	if why := PodSecurityViolations(string(r.PodSecurity), pod); why != "" {
 		return Obstacle{Cause: Refused, Subject: "spillway peer --pod-security",
@@ -44,7 +44,8 @@ func NeedsNode(v *corev1.Volume) bool {
 	return !fromAPI && !fromPVC && !createdWithPod
 }
 
-// evaluator is built once, because that costs far more than evaluating a pod.
+// evaluator returns the evaluator of the Pod Security Standards. It is built once, because that costs far more than
+// evaluating a pod.
 var evaluator = sync.OnceValues(func() (securitypolicy.Evaluator, error) {
 	return securitypolicy.NewEvaluator(securitypolicy.DefaultChecks(), nil)
 })

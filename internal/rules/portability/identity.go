@@ -29,8 +29,9 @@ func ServiceAccountName(pod *corev1.Pod) string {
 	return cmp.Or(pod.Spec.ServiceAccountName, "default")
 }
 
-// CheckIdentity finds a cloud role that the cluster which runs a pod grants to it. A pod that mounts a token for the cloud
-// keeps its role, because its twin gets that token from home. account may be nil.
+// CheckIdentity returns a finding if a pod gets a cloud role from the cluster that runs it, because its twin would
+// lack that role. A pod that mounts a token for the cloud keeps its role, because its twin gets that token from home.
+// account may be nil.
 func CheckIdentity(pod *corev1.Pod, account *corev1.ServiceAccount) []Finding {
 	source := ""
 	for _, a := range identityAnnotations() {

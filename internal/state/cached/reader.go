@@ -123,7 +123,7 @@ func (r *Reader) Namespace(name string) (*corev1.Namespace, bool) {
 // Peerings implements state.Reader. They have only the fields that policy.Set reads.
 func (r *Reader) Peerings() ([]*v1alpha1.Peering, bool) { return r.residency.peerings.List(), true }
 
-// Peering returns one of Peerings.
+// Peering returns the Peering with a name, and whether it exists. It has only the fields that policy.Set reads.
 func (r *Reader) Peering(name string) (*v1alpha1.Peering, bool) {
 	return r.residency.peerings.Get("", name)
 }

@@ -2,7 +2,8 @@
 
 package mover
 
-// skipFile is sendFile for a settled file. It reads only those groups of blocks for which the target has other sums.
+// skipFile takes the place of sendFile for a settled file, which the tracker knows to be unchanged. It reads only
+// those groups of blocks for which the target's checksums differ from the recorded ones.
 func (r *sendRound) skipFile(c *cursor, file int32, f *trackedFile) error {
 	var read int64
 	var sums []blockSum

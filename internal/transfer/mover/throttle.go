@@ -4,7 +4,8 @@ package mover
 
 import "time"
 
-// throttleStep is the longest burst, and how soon a new limit takes effect.
+// throttleStep is the granularity of a throttle. It limits both the length of a burst and the time until a new rate
+// takes effect.
 const throttleStep = 100 * time.Millisecond
 
 // throttle is a token bucket whose rate can change at any time.

@@ -35,7 +35,7 @@ type tracker struct {
 // fileStat is the part of a stat that a write changes.
 type fileStat struct{ size, mtime, ctime int64 }
 
-// trackedFile is a regular file with one stat.
+// trackedFile is one version of a regular file. A file whose stat changes gets a new trackedFile.
 type trackedFile struct {
 	id      fileID
 	stat    fileStat
@@ -46,7 +46,7 @@ type trackedFile struct {
 	settled bool
 }
 
-// groupSum covers those blocks that are not all zeros and have the same index/groupBlocks.
+// groupSum is the checksum of a group of groupBlocks consecutive blocks of a file. Blocks of only zeros are left out.
 type groupSum struct {
 	first int64 // a multiple of groupBlocks
 	sum   checksum
@@ -68,7 +68,8 @@ func newTracker(volumes []volume, timing timing) *tracker {
 	return t
 }
 
-// startRound must precede the round's syncfs. It returns what is known of the round so far.
+// startRound records when a round starts, and returns the statistics on skipping so far. Call it before the round's
+// syncfs, because rule 1 of tracker is checked against this time.
 func (t *tracker) startRound() Skips {
 	if t == nil {
 		return Skips{}
@@ -108,7 +109,8 @@ func (t *tracker) finishScan() {
 	}
 }
 
-// finishRound records a round that has read a part of the data in this time.
+// finishRound updates the statistics after a round that has read some of the total bytes. The read speed is taken only
+// from a round that has read more than half of them.
 func (t *tracker) finishRound(read, total int64, took time.Duration) {
 	if t == nil {
 		return
@@ -119,7 +121,8 @@ func (t *tracker) finishRound(read, total int64, took time.Duration) {
 	t.skips.Settling = t.skips.Settling && t.skips.Observed < t.settle
 }
 
-// startProof returns nil unless reading all of fd, from now on, settles f, which may be nil.
+// startProof returns a proof that settles the file f once all of fd has been read. It returns nil if f is nil, or does
+// not meet the rules of tracker.
 func (t *tracker) startProof(fd int, f *trackedFile) *proof {
 	if f == nil || t.started.Sub(f.seen) < t.settle {
 		return nil
@@ -127,7 +130,7 @@ func (t *tracker) startProof(fd int, f *trackedFile) *proof {
 	if _, err := unix.Seek(fd, 0, unix.SEEK_DATA); err != nil && !errors.Is(err, unix.ENXIO) {
 		return nil
 	}
-	// The name may lead to another file by now.
+	// The file may have been replaced since the scan, so check that fd has the same inode.
 	var stat unix.Statx_t
 	if unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_INO, &stat) != nil || stat.Attributes&unix.STATX_ATTR_DAX != 0 ||
 		f.id != (fileID{unix.Mkdev(stat.Dev_major, stat.Dev_minor), stat.Ino}) {
@@ -143,7 +146,7 @@ type proof struct {
 	pending []blockSum // of one group
 }
 
-// add takes the blocks in ascending order.
+// add records the checksum of a block. Blocks must be added in ascending order.
 func (p *proof) add(s blockSum) {
 	if len(p.pending) > 0 && p.pending[0].index/groupBlocks != s.index/groupBlocks {
 		p.flush()
@@ -158,7 +161,8 @@ func (p *proof) flush() {
 	}
 }
 
-// complete settles the file. A write since the scan has changed its stat, so the next scan forgets it.
+// complete marks the file as settled. That is safe even after a write since the scan: the write has changed the file's
+// stat, so the next scan discards this trackedFile.
 func (p *proof) complete() error {
 	p.flush()
 	p.file.groups, p.file.settled = p.groups, true
