@@ -163,9 +163,11 @@ func TestCheck(t *testing.T) {
 	}
 	for _, valid := range []string{"10.0.0.0/8", "10.96.0.1/32", "192.168.1.0/24", "100.64.0.0/10", "fd00::/16",
 		"2001:db8::/32", "203.0.113.0/24"} {
-		if err := Check(prefixes(valid)); err != nil {
-			t.Errorf("%s was refused: %v", valid, err)
-		}
+		t.Run(valid, func(t *testing.T) {
+			if err := Check(prefixes(valid)); err != nil {
+				t.Errorf("%s was refused: %v", valid, err)
+			}
+		})
 	}
 	if err := Check(prefixes("10.0.0.0/8", "10.1.0.0/16")); !errors.Is(err, ErrInvalidCIDR) {
 		t.Errorf("overlapping CIDRs were not refused: %v", err)
