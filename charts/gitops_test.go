@@ -30,16 +30,18 @@ func TestArgoCDHealthCheck(t *testing.T) {
 		"Ready=False/GateFailed Progressing=False/RolledBack": "Degraded",
 		"Ready=True/Completed Progressing=False/Completed":    "Healthy",
 	} {
-		list := regexp.MustCompile(`(\w+)=(\w+)/(\w+)`).ReplaceAllString(strings.TrimSpace(conditions),
-			`{type = "$1", status = "$2", reason = "$3", observedGeneration = 1},`)
-		state := lua.NewState()
-		if err := state.DoString("obj = {metadata = {generation = 1}, status = {conditions = {" + list + "}}}\n" + string(script[1])); err != nil {
-			t.Fatal(err)
-		}
-		if got := state.GetField(state.Get(-1), "status").String(); got != want {
-			t.Errorf("%s: got %s, want %s", conditions, got, want)
-		}
-		state.Close()
+		t.Run(conditions, func(t *testing.T) {
+			list := regexp.MustCompile(`(\w+)=(\w+)/(\w+)`).ReplaceAllString(strings.TrimSpace(conditions),
+				`{type = "$1", status = "$2", reason = "$3", observedGeneration = 1},`)
+			state := lua.NewState()
+			if err := state.DoString("obj = {metadata = {generation = 1}, status = {conditions = {" + list + "}}}\n" + string(script[1])); err != nil {
+				t.Fatal(err)
+			}
+			if got := state.GetField(state.Get(-1), "status").String(); got != want {
+				t.Errorf("%s: got %s, want %s", conditions, got, want)
+			}
+			state.Close()
+		})
 	}
 }
 

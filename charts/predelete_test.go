@@ -86,8 +86,10 @@ func TestPreDelete_MatchesController(t *testing.T) {
 
 func TestPreDelete_Disabled(t *testing.T) {
 	for _, key := range []string{"preDeleteHook", "controller"} {
-		if hooks := preDeleteHooks(t, map[string]any{key: map[string]any{"enabled": false}}); len(hooks) > 0 {
-			t.Errorf("%s.enabled=false leaves the hook %s", key, hooks[0].Name)
-		}
+		t.Run(key, func(t *testing.T) {
+			if hooks := preDeleteHooks(t, map[string]any{key: map[string]any{"enabled": false}}); len(hooks) > 0 {
+				t.Errorf("%s.enabled=false leaves the hook %s", key, hooks[0].Name)
+			}
+		})
 	}
 }

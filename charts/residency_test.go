@@ -67,14 +67,16 @@ func TestResidency_PolicyCoversTheNodesOfPools(t *testing.T) {
 		{"{nodeName: far, pools: [{name: cpu}, {name: gpu}]}", "far.gpu", true},
 		{"{nodeName: far, pools: [{name: cpu}, {name: gpu}]}", "far.example.com", false},
 	} {
-		var input map[string]any
-		if err := yaml.Unmarshal(fmt.Appendf(nil, `{request: {kind: {kind: Binding}}, object: {target: {name: %s}},
+		t.Run(row.borrow+" "+row.node, func(t *testing.T) {
+			var input map[string]any
+			if err := yaml.Unmarshal(fmt.Appendf(nil, `{request: {kind: {kind: Binding}}, object: {target: {name: %s}},
  params: {metadata: {name: us}, spec: {borrow: %s}}}`, row.node, row.borrow), &input); err != nil {
-			t.Fatal(err)
-		}
-		if got, _, err := targets.Eval(input); err != nil || got.Value() != row.want {
-			t.Errorf("node %s with borrow %s: got %v, %v, want %t", row.node, row.borrow, got, err, row.want)
-		}
+				t.Fatal(err)
+			}
+			if got, _, err := targets.Eval(input); err != nil || got.Value() != row.want {
+				t.Errorf("node %s with borrow %s: got %v, %v, want %t", row.node, row.borrow, got, err, row.want)
+			}
+		})
 	}
 }
 

@@ -92,12 +92,14 @@ func TestServices_CoreDNSRBACStaysInTheRelease(t *testing.T) {
 		"it was deleted":          {nil, 0},
 		"Helm could not adopt it": {binding(""), 0},
 	} {
-		got := 0
-		for _, text := range renderInCluster(t, nil, row.live...) {
-			got += strings.Count(text, "metadata:\n  name: spillway-services-dns\n")
-		}
-		if got != row.want {
-			t.Errorf("%s: rendered %d objects, want %d", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := 0
+			for _, text := range renderInCluster(t, nil, row.live...) {
+				got += strings.Count(text, "metadata:\n  name: spillway-services-dns\n")
+			}
+			if got != row.want {
+				t.Errorf("%s: rendered %d objects, want %d", name, got, row.want)
+			}
+		})
 	}
 }

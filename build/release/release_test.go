@@ -77,9 +77,11 @@ func TestTypeCheckAll(t *testing.T) {
 		}
 	}
 	for platform, want := range map[string]string{"linux/amd64": "<nil>", "linux/arm64": "undefined: f", "windows/amd64": "undefined: g"} {
-		if err := typeCheckAll(t.Context(), []string{platform}, io.Discard); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s: got %v, want %s", platform, err, want)
-		}
+		t.Run(platform, func(t *testing.T) {
+			if err := typeCheckAll(t.Context(), []string{platform}, io.Discard); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s: got %v, want %s", platform, err, want)
+			}
+		})
 	}
 }
 

@@ -65,9 +65,11 @@ func TestUnjoined_MatchesNothing(t *testing.T) {
 		"is not peered with":    {"unpeer", "--remote-context", "dead", "--force"},
 		"so it has no cred":     {"rotate", "guest"},
 	} {
-		if code, _, errs := p.run(t, append(args, "--context", "cloud")...); code != exitFailed || !strings.Contains(errs, want) {
-			t.Errorf("%v: exit %d, want an error with %q: %s", args, code, want, errs)
-		}
+		t.Run(want, func(t *testing.T) {
+			if code, _, errs := p.run(t, append(args, "--context", "cloud")...); code != exitFailed || !strings.Contains(errs, want) {
+				t.Errorf("%v: exit %d, want an error with %q: %s", args, code, want, errs)
+			}
+		})
 	}
 	expectNoWrites(t, p)
 }

@@ -151,10 +151,12 @@ func TestBench_Errors(t *testing.T) {
 		{"bench network", "uses a spillwayd image"},
 		{"bench network --context cloud", "does not borrow from any peer"},
 	} {
-		code, out, errs := p.run(t, strings.Fields(test.command)...)
-		if (code == 0) != (test.want == "") || !strings.Contains(errs, test.want) {
-			t.Errorf("%s: exit %d, want %q\n%s%s", test.command, code, test.want, out, errs)
-		}
+		t.Run(test.command, func(t *testing.T) {
+			code, out, errs := p.run(t, strings.Fields(test.command)...)
+			if (code == 0) != (test.want == "") || !strings.Contains(errs, test.want) {
+				t.Errorf("%s: exit %d, want %q\n%s%s", test.command, code, test.want, out, errs)
+			}
+		})
 	}
 }
 

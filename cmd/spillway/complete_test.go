@@ -17,16 +17,18 @@ func TestComplete(t *testing.T) {
 		"cloud":                           {"peer", "--remote-context", "cl"},
 		"cloud ":                          {"drain", ""},
 	} {
-		out := p.mustRun(t, append([]string{"__complete"}, args...)...)
-		var names []string
-		for line := range strings.Lines(out) {
-			if line = strings.TrimSpace(line); line != "" && line[0] != ':' {
-				names = append(names, line)
+		t.Run(want, func(t *testing.T) {
+			out := p.mustRun(t, append([]string{"__complete"}, args...)...)
+			var names []string
+			for line := range strings.Lines(out) {
+				if line = strings.TrimSpace(line); line != "" && line[0] != ':' {
+					names = append(names, line)
+				}
 			}
-		}
-		if got := strings.Join(names, " "); got != strings.TrimSpace(want) {
-			t.Errorf("%v: %q, want %q", args, got, want)
-		}
+			if got := strings.Join(names, " "); got != strings.TrimSpace(want) {
+				t.Errorf("%v: %q, want %q", args, got, want)
+			}
+		})
 	}
 }
 
@@ -39,8 +41,10 @@ func TestStatus_Waits(t *testing.T) {
 	}
 	setUpPeering(t, p)
 	for _, args := range [][]string{{"status", "--wait"}, {"check", "cloud"}} {
-		if code, out, errs := p.run(t, append(args, "--timeout", "10s")...); code != exitOK {
-			t.Errorf("%v: exit %d\n%s%s", args, code, out, errs)
-		}
+		t.Run(strings.Join(args, " "), func(t *testing.T) {
+			if code, out, errs := p.run(t, append(args, "--timeout", "10s")...); code != exitOK {
+				t.Errorf("%v: exit %d\n%s%s", args, code, out, errs)
+			}
+		})
 	}
 }

@@ -35,20 +35,22 @@ func typeAtTerminal(t *testing.T, input string) {
 
 func TestUnpeer_AsksAtATerminal(t *testing.T) {
 	for _, context := range []string{"home", "cloud"} {
-		p := newPair(t)
-		p.RunControllers(t)
-		p.mustRun(t, "peer", "--remote-context", "cloud")
-		p.Cloud.PutYAML(t, "/api/v1/namespaces/shop/persistentvolumeclaims/data",
-			"metadata: {name: data, namespace: shop, labels: {"+v1alpha1.LabelOrigin+": id-home}}")
-		p.Home.Written()
-		p.Cloud.Written()
-		typeAtTerminal(t, "\ny\n")
-		code, out, errs := p.run(t, "unpeer", "--context", context)
-		if code != exitFailed {
-			t.Fatalf("in %s, exit %d although the user has not agreed:\n%s", context, code, out)
-		}
-		expectOutput(t, out+errs, "with the data: shop/data", `context "`+context+`"`, "[y/N]")
-		expectNoWrites(t, p)
-		p.mustRun(t, slices.Concat([]string{"unpeer", "--context", context}, map[string][]string{"cloud": {"--yes"}}[context])...)
+		t.Run(context, func(t *testing.T) {
+			p := newPair(t)
+			p.RunControllers(t)
+			p.mustRun(t, "peer", "--remote-context", "cloud")
+			p.Cloud.PutYAML(t, "/api/v1/namespaces/shop/persistentvolumeclaims/data",
+				"metadata: {name: data, namespace: shop, labels: {"+v1alpha1.LabelOrigin+": id-home}}")
+			p.Home.Written()
+			p.Cloud.Written()
+			typeAtTerminal(t, "\ny\n")
+			code, out, errs := p.run(t, "unpeer", "--context", context)
+			if code != exitFailed {
+				t.Fatalf("in %s, exit %d although the user has not agreed:\n%s", context, code, out)
+			}
+			expectOutput(t, out+errs, "with the data: shop/data", `context "`+context+`"`, "[y/N]")
+			expectNoWrites(t, p)
+			p.mustRun(t, slices.Concat([]string{"unpeer", "--context", context}, map[string][]string{"cloud": {"--yes"}}[context])...)
+		})
 	}
 }

@@ -74,11 +74,13 @@ func TestExport_UnknownPeerChangesNothing(t *testing.T) {
 	p := newExchangePair(t)
 	p.Home.Put("/api/v1/namespaces/shop/services/new", clustertest.Stored("shop", "new", nil, nil))
 	for _, args := range [][]string{{"web", "--to", "clod"}, {"web", "--to", "cloud,clod"}, {"new", "--to", "clod", "--timeout", "0"}} {
-		code, _, errs := p.run(t, append([]string{"export", "-n", "shop"}, args...)...)
-		if code != exitFailed {
-			t.Errorf("export %q: exit %d", args, code)
-		}
-		expectOutput(t, errs, `--to "clod" names no peer`, "Its peers are: cloud.")
+		t.Run(strings.Join(args, " "), func(t *testing.T) {
+			code, _, errs := p.run(t, append([]string{"export", "-n", "shop"}, args...)...)
+			if code != exitFailed {
+				t.Errorf("export %q: exit %d", args, code)
+			}
+			expectOutput(t, errs, `--to "clod" names no peer`, "Its peers are: cloud.")
+		})
 	}
 	expectNoWrites(t, p)
 	expectOutput(t, p.mustRun(t, "export", "web", "-n", "shop", "--to", "cloud"), "exported to cloud")

@@ -109,10 +109,12 @@ func TestExplain_NoSuchService(t *testing.T) {
 		"svc/web":         "The name exists in another namespace: -n shop.",
 		"svc/we -n shop":  "Did you mean service/web?",
 	} {
-		code, _, errs := p.run(t, append([]string{"explain"}, strings.Fields(args)...)...)
-		if code != exitFailed || !strings.Contains(errs, "there is no Service") || !strings.Contains(errs, want) {
-			t.Errorf("%s: exit %d, want %q in:\n%s", args, code, want, errs)
-		}
+		t.Run(args, func(t *testing.T) {
+			code, _, errs := p.run(t, append([]string{"explain"}, strings.Fields(args)...)...)
+			if code != exitFailed || !strings.Contains(errs, "there is no Service") || !strings.Contains(errs, want) {
+				t.Errorf("%s: exit %d, want %q in:\n%s", args, code, want, errs)
+			}
+		})
 	}
 	p.expectJSONFailure(t, "explain", "svc/api", "-n", "shop")
 }

@@ -175,13 +175,15 @@ func TestJoin_RefusedKeepsWorkingPeering(t *testing.T) {
 				"with another cluster":   edited(t, stale, func(i *invitation.Invitation) { i.ProviderID = "id-other" }),
 				`for the tenant "other"`: edited(t, stale, func(i *invitation.Invitation) { i.PeeringName = "other" }),
 			} {
-				_, _, errs := p.runWithInput(t, token, "join", "--node-labels", "a=b", "--services", "shop", "--api-via", "direct")
-				expectOutput(t, errs, want, "Nothing was changed.")
-				after := p.Peering(t, "home", "cloud")
-				if diff := cmp.Diff(before.Spec, after.Spec) + cmp.Diff(secret, p.joinSecret(t)); diff != "" || before.UID != after.UID ||
-					before.Annotations[v1alpha1.AnnotationInvitation] != after.Annotations[v1alpha1.AnnotationInvitation] {
-					t.Errorf("%s: changed (-before +after):\n%s%v", want, diff, after.Annotations)
-				}
+				t.Run(want, func(t *testing.T) {
+					_, _, errs := p.runWithInput(t, token, "join", "--node-labels", "a=b", "--services", "shop", "--api-via", "direct")
+					expectOutput(t, errs, want, "Nothing was changed.")
+					after := p.Peering(t, "home", "cloud")
+					if diff := cmp.Diff(before.Spec, after.Spec) + cmp.Diff(secret, p.joinSecret(t)); diff != "" || before.UID != after.UID ||
+						before.Annotations[v1alpha1.AnnotationInvitation] != after.Annotations[v1alpha1.AnnotationInvitation] {
+						t.Errorf("%s: changed (-before +after):\n%s%v", want, diff, after.Annotations)
+					}
+				})
 			}
 		})
 	}
@@ -250,8 +252,10 @@ func TestJoin_APIViaTunnel(t *testing.T) {
 		"already belongs to a tenant":  {InvitationID: answer.InvitationID, ConsumerID: "id-gone", Network: answer.Network},
 		"is meant for another cluster": {InvitationID: answer.InvitationID, ConsumerID: "id-cloud", Network: answer.Network},
 	} {
-		_, _, errs := p.runWithInput(t, wrong.Encode(), inviteArgs("--answer -")...)
-		expectOutput(t, errs, want, "Nothing was changed.")
+		t.Run(want, func(t *testing.T) {
+			_, _, errs := p.runWithInput(t, wrong.Encode(), inviteArgs("--answer -")...)
+			expectOutput(t, errs, want, "Nothing was changed.")
+		})
 	}
 	p.Cloud.PutYAML(t, "/api/v1/namespaces/spillway-tenant-home/configmaps/network", "{metadata: {name: network}, data: {"+v1alpha1.NetworkKey+": old}}")
 	if code, _, errs := p.runWithInput(t, text, inviteArgs("--answer -")...); code != exitOK {

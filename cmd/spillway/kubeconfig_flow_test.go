@@ -90,10 +90,12 @@ func TestSuggestedCommands_RepeatClusterFlags(t *testing.T) {
 		"cordon west -o json": `"action": "Create one with: spillway peer` + flags,
 		"migrate list":        "spillway migrate deployment/NAME --to PEER" + flags,
 	} {
-		var out strings.Builder
-		run(t.Context(), strings.Fields("spillway "+command+flags), console.Terminal{Out: &out, Err: &out})
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("%s: output lacks %q:\n%s", command, want, &out)
-		}
+		t.Run(command, func(t *testing.T) {
+			var out strings.Builder
+			run(t.Context(), strings.Fields("spillway "+command+flags), console.Terminal{Out: &out, Err: &out})
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("%s: output lacks %q:\n%s", command, want, &out)
+			}
+		})
 	}
 }

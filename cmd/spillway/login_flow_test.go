@@ -69,14 +69,18 @@ func TestVerbose_LogsRequestsToStderr(t *testing.T) {
 
 func TestParseDuration(t *testing.T) {
 	for text, want := range map[string]time.Duration{"7d": 168 * time.Hour, "1d12h": 36 * time.Hour, "0.5d": 12 * time.Hour, "90s": 90 * time.Second} {
-		if got, err := console.ParseDuration(text); got != want || err != nil {
-			t.Errorf("%s: got %s, %v, want %s", text, got, err, want)
-		}
+		t.Run(text, func(t *testing.T) {
+			if got, err := console.ParseDuration(text); got != want || err != nil {
+				t.Errorf("%s: got %s, %v, want %s", text, got, err, want)
+			}
+		})
 	}
 	for _, text := range []string{"", "d", "7", "7days", "1d2", strings.Repeat("9", 400) + "d"} {
-		if got, err := console.ParseDuration(text); err == nil {
-			t.Errorf("%q: got %s, want an error", text, got)
-		}
+		t.Run(text, func(t *testing.T) {
+			if got, err := console.ParseDuration(text); err == nil {
+				t.Errorf("%q: got %s, want an error", text, got)
+			}
+		})
 	}
 }
 

@@ -58,12 +58,14 @@ func TestMigratePlan(t *testing.T) {
 		"":         {"WAVE", "shop", "and not traffic", "Stops migrate: data residency (1)", "front daemonset/logs", "--leave KIND/NAME"},
 		"markdown": {"| 1 | store | 0/1 | 0/1 | 2 | 500m |", "## Stops handover: other controller (1)"},
 	} {
-		out := p.mustRun(t, "migrate", "plan", "--to", "cloud", "--output="+format)
-		for _, want := range wants {
-			if !strings.Contains(out, want) || strings.Contains(out, "kube-extra") {
-				t.Errorf("there is no %q, or a system namespace, in:\n%s", want, out)
+		t.Run(format, func(t *testing.T) {
+			out := p.mustRun(t, "migrate", "plan", "--to", "cloud", "--output="+format)
+			for _, want := range wants {
+				if !strings.Contains(out, want) || strings.Contains(out, "kube-extra") {
+					t.Errorf("there is no %q, or a system namespace, in:\n%s", want, out)
+				}
 			}
-		}
+		})
 	}
 	if writes := p.writesTo("namespaces"); len(writes) > 0 {
 		t.Errorf("the plan has written %v", writes)

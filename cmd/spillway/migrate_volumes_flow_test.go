@@ -147,9 +147,11 @@ func TestMigrate_BadVolumeFlags(t *testing.T) {
 		"migrate resume m --max-downtime -1s":                            "must be positive",
 		"migrate release volumetransfer/":                                "is not a valid",
 	} {
-		if code, _, errs := p.run(t, strings.Fields(command)...); code != exitUsage || !strings.Contains(errs, want) {
-			t.Errorf("%s: exit %d, want %q in %s", command, code, want, errs)
-		}
+		t.Run(command, func(t *testing.T) {
+			if code, _, errs := p.run(t, strings.Fields(command)...); code != exitUsage || !strings.Contains(errs, want) {
+				t.Errorf("%s: exit %d, want %q in %s", command, code, want, errs)
+			}
+		})
 	}
 }
 
@@ -209,7 +211,9 @@ func TestMigrateRelease(t *testing.T) {
 	p := withShop(t)
 	p.putVolumeMigration(t, v1alpha1.MigrationPaused, clustertest.Transferred())
 	for _, name := range []string{"db-to-cloud -n shop", "volumetransfer/db-0"} {
-		p.expectRefusal(t, "migrate release "+name, "has not finished")
+		t.Run(name, func(t *testing.T) {
+			p.expectRefusal(t, "migrate release "+name, "has not finished")
+		})
 	}
 	p.expectRefusal(t, "migrate release other -n shop", `there is no Migration "other"`)
 	p.Home.Drop(migrationsPath + "db-to-cloud")
@@ -232,35 +236,39 @@ func TestMigrateRelease(t *testing.T) {
 
 func TestMigrateRelease_WithoutMigration(t *testing.T) {
 	for _, name := range []string{"db-to-cloud -n shop", "volumetransfer/db-0"} {
-		p := withShop(t)
-		p.Home.Drop("/api/v1/namespaces/shop")
-		p.Home.PutTransfer(t, clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) {
-			t.Status.Reason, t.Status.Message = "NotReady", "pod db-0 is not Ready"
-		}))
-		p.Home.PutTransfer(t, clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Name, t.Spec.Namespace = "elsewhere", "store" }))
-		code, out, errs := p.run(t, strings.Fields("migrate release --yes --timeout 2s "+name)...)
-		if code != exitFailed || !strings.Contains(errs, "data-db-0 is held back: pod db-0 is not Ready") {
-			t.Errorf("%s: exit %d\n%s%s", name, code, out, errs)
-		}
-		if diff := cmp.Diff([]string{"PATCH /apis/spillway.dev/v1alpha1/volumetransfers/db-0"}, p.writesTo("volumetransfers")); diff != "" {
-			t.Errorf("%s: writes (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := withShop(t)
+			p.Home.Drop("/api/v1/namespaces/shop")
+			p.Home.PutTransfer(t, clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) {
+				t.Status.Reason, t.Status.Message = "NotReady", "pod db-0 is not Ready"
+			}))
+			p.Home.PutTransfer(t, clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Name, t.Spec.Namespace = "elsewhere", "store" }))
+			code, out, errs := p.run(t, strings.Fields("migrate release --yes --timeout 2s "+name)...)
+			if code != exitFailed || !strings.Contains(errs, "data-db-0 is held back: pod db-0 is not Ready") {
+				t.Errorf("%s: exit %d\n%s%s", name, code, out, errs)
+			}
+			if diff := cmp.Diff([]string{"PATCH /apis/spillway.dev/v1alpha1/volumetransfers/db-0"}, p.writesTo("volumetransfers")); diff != "" {
+				t.Errorf("%s: writes (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 
 func TestMigrateRollback_StopsWhenTransferFails(t *testing.T) {
 	for _, reason := range []string{v1alpha1.ReasonTransferAborted, v1alpha1.ReasonTransferRefused} {
-		p := withShop(t)
-		p.putVolumeMigration(t, v1alpha1.MigrationCompleted, clustertest.Transferred())
-		blocked := ref(v1alpha1.MigrationRollingBack, 1, 0, "the disk is full")
-		blocked.status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionProgressing, Status: metav1.ConditionFalse, Reason: reason}}
-		p.answerWith(t, blocked)
-		code, out, errs := p.run(t, strings.Fields("migrate rollback db-to-cloud -n shop")...)
-		if code != exitFailed || strings.Contains(out, "Everything is back") {
-			t.Errorf("%s: exit %d\n%s%s", reason, code, out, errs)
-		}
-		expectOutput(t, errs, "the rollback of Migration db-to-cloud has stopped: the disk is full",
-			"spillway migrate resume db-to-cloud -n shop")
+		t.Run(reason, func(t *testing.T) {
+			p := withShop(t)
+			p.putVolumeMigration(t, v1alpha1.MigrationCompleted, clustertest.Transferred())
+			blocked := ref(v1alpha1.MigrationRollingBack, 1, 0, "the disk is full")
+			blocked.status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionProgressing, Status: metav1.ConditionFalse, Reason: reason}}
+			p.answerWith(t, blocked)
+			code, out, errs := p.run(t, strings.Fields("migrate rollback db-to-cloud -n shop")...)
+			if code != exitFailed || strings.Contains(out, "Everything is back") {
+				t.Errorf("%s: exit %d\n%s%s", reason, code, out, errs)
+			}
+			expectOutput(t, errs, "the rollback of Migration db-to-cloud has stopped: the disk is full",
+				"spillway migrate resume db-to-cloud -n shop")
+		})
 	}
 }
 

@@ -12,10 +12,12 @@ func TestSlips_SuggestNothingWorse(t *testing.T) {
 		"upgrade cloud":             "--context",
 		"invite home --share-resources cpu=8,mem=8Gi,gpu=1": "nvidia.com/gpu instead of gpu, and memory instead of mem",
 	} {
-		code, _, errs := newPair(t).run(t, strings.Fields(line)...)
-		if code != exitUsage || !strings.Contains(errs, want) {
-			t.Errorf("%s: exit %d, want a usage error with %q:\n%s", line, code, want, errs)
-		}
+		t.Run(line, func(t *testing.T) {
+			code, _, errs := newPair(t).run(t, strings.Fields(line)...)
+			if code != exitUsage || !strings.Contains(errs, want) {
+				t.Errorf("%s: exit %d, want a usage error with %q:\n%s", line, code, want, errs)
+			}
+		})
 	}
 }
 

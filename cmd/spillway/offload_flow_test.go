@@ -78,8 +78,10 @@ func TestOffload_BadInput(t *testing.T) {
 		"shop --to clod":    "It borrows from: cloud",
 		"shop -l a=(":       "--selector",
 	} {
-		if code, _, errs := p.run(t, strings.Fields("offload "+args)...); code == exitOK || !strings.Contains(errs, want) {
-			t.Errorf("offload %s: exit code %d, want %q in: %s", args, code, want, errs)
-		}
+		t.Run(args, func(t *testing.T) {
+			if code, _, errs := p.run(t, strings.Fields("offload "+args)...); code == exitOK || !strings.Contains(errs, want) {
+				t.Errorf("offload %s: exit code %d, want %q in: %s", args, code, want, errs)
+			}
+		})
 	}
 }

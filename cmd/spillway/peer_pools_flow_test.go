@@ -186,9 +186,11 @@ func TestPeer_UpTo(t *testing.T) {
 		}
 	}
 	for _, flags := range []string{"--up-to pods=3", "--up-to cpu=1 --share-resources cpu=2", "--up-to many"} {
-		if code, _, errs := p.run(t, peerArgs(flags)...); code != exitUsage || !strings.Contains(errs, "--up-to") {
-			t.Errorf("%s: exit code %d: %s", flags, code, errs)
-		}
+		t.Run(flags, func(t *testing.T) {
+			if code, _, errs := p.run(t, peerArgs(flags)...); code != exitUsage || !strings.Contains(errs, "--up-to") {
+				t.Errorf("%s: exit code %d: %s", flags, code, errs)
+			}
+		})
 	}
 }
 
@@ -242,9 +244,11 @@ func TestPeer_RefusesWrongPools(t *testing.T) {
 		many:                                      "at most 16 pools",
 		"--pool spot --pool system --node-name " + strings.Repeat("n", 60): "Give the pool a shorter name",
 	} {
-		if code, _, errs := p.run(t, peerArgs(flags)...); code == 0 || !strings.Contains(errs, want) {
-			t.Errorf("%s: exit %d, want %q in:\n%s", flags, code, want, errs)
-		}
+		t.Run(flags, func(t *testing.T) {
+			if code, _, errs := p.run(t, peerArgs(flags)...); code == 0 || !strings.Contains(errs, want) {
+				t.Errorf("%s: exit %d, want %q in:\n%s", flags, code, want, errs)
+			}
+		})
 	}
 	expectNoWrites(t, p)
 }

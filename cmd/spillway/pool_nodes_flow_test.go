@@ -70,11 +70,13 @@ func TestSeveralNodes_RepatriateSkipsGroups(t *testing.T) {
 		timeout string
 		code    int
 	}{"group": {"1m", 0}, "other": {"1s", exitFailed}} {
-		p := withSecondNode(t, 0)
-		p.putControllerLease()
-		p.putPolicy(map[string]any{"when": "Burst", "burst": map[string]any{"together": map[string]any{"label": label}}}, nil)
-		if code, out, errs := p.run(t, "repatriate", "-n", "shop", "--timeout", want.timeout); code != want.code {
-			t.Errorf("together by %s: exit %d, want %d\n%s%s", label, code, want.code, out, errs)
-		}
+		t.Run(label, func(t *testing.T) {
+			p := withSecondNode(t, 0)
+			p.putControllerLease()
+			p.putPolicy(map[string]any{"when": "Burst", "burst": map[string]any{"together": map[string]any{"label": label}}}, nil)
+			if code, out, errs := p.run(t, "repatriate", "-n", "shop", "--timeout", want.timeout); code != want.code {
+				t.Errorf("together by %s: exit %d, want %d\n%s%s", label, code, want.code, out, errs)
+			}
+		})
 	}
 }

@@ -86,31 +86,35 @@ func TestAudit_FiltersAndFormats(t *testing.T) {
 		"-n blog":       "true cloud/blog",
 		"edge -n other": "true",
 	} {
-		code, out, _ := p.run(t, strings.Fields("audit -o json "+args)...)
-		var result struct {
-			OK    bool
-			Peers []struct {
-				Name       string
-				Namespaces []struct{ Namespace string }
+		t.Run(args, func(t *testing.T) {
+			code, out, _ := p.run(t, strings.Fields("audit -o json "+args)...)
+			var result struct {
+				OK    bool
+				Peers []struct {
+					Name       string
+					Namespaces []struct{ Namespace string }
+				}
 			}
-		}
-		if err := json.Unmarshal([]byte(out), &result); err != nil {
-			t.Fatalf("audit %s: %v\n%s", args, err, out)
-		}
-		got := fmt.Sprint(result.OK)
-		for _, peer := range result.Peers {
-			for _, ns := range peer.Namespaces {
-				got += " " + peer.Name + "/" + ns.Namespace
+			if err := json.Unmarshal([]byte(out), &result); err != nil {
+				t.Fatalf("audit %s: %v\n%s", args, err, out)
 			}
-		}
-		if got != want || result.OK != (code == exitOK) {
-			t.Errorf("audit %s: exit %d and %q, want %q", args, code, got, want)
-		}
+			got := fmt.Sprint(result.OK)
+			for _, peer := range result.Peers {
+				for _, ns := range peer.Namespaces {
+					got += " " + peer.Name + "/" + ns.Namespace
+				}
+			}
+			if got != want || result.OK != (code == exitOK) {
+				t.Errorf("audit %s: exit %d and %q, want %q", args, code, got, want)
+			}
+		})
 	}
 	for format, want := range map[string]string{"yaml": "remoteNamespace: shop-home", "wide": "0            shop-home"} {
-		if out := p.mustRun(t, "audit", "cloud", "-o", format); !strings.Contains(out, want) {
-			t.Errorf("-o %s lacks %q:\n%s", format, want, out)
-		}
+		t.Run(format, func(t *testing.T) {
+			if out := p.mustRun(t, "audit", "cloud", "-o", format); !strings.Contains(out, want) {
+				t.Errorf("-o %s lacks %q:\n%s", format, want, out)
+			}
+		})
 	}
 }
 
@@ -166,11 +170,13 @@ func TestAudit_Errors(t *testing.T) {
 		"inventory forbidden":   {"", "get configmaps", exitFailed, "you may not read ConfigMap spillway-system/spillway-inventory-cloud"},
 		"the Lease is optional": {"cloud", "get leases", exitOK, ""},
 	} {
-		p := withViolation(t)
-		p.Home.Deny(test.denied)
-		if code, _, errs := p.run(t, strings.Fields("audit "+test.args)...); code != test.code || !strings.Contains(errs, test.want) {
-			t.Errorf("%s: exit %d, want %d and %q: %s", name, code, test.code, test.want, errs)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := withViolation(t)
+			p.Home.Deny(test.denied)
+			if code, _, errs := p.run(t, strings.Fields("audit "+test.args)...); code != test.code || !strings.Contains(errs, test.want) {
+				t.Errorf("%s: exit %d, want %d and %q: %s", name, code, test.code, test.want, errs)
+			}
+		})
 	}
 }
 

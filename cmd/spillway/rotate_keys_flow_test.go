@@ -16,9 +16,11 @@ func TestRotateTunnelKeys_Refused(t *testing.T) {
 		"a negative timeout": {[]string{"--tunnel-keys", "--timeout", "-1s"}, "must be positive"},
 		"without a tunnel":   {[]string{"--tunnel-keys"}, "has no tunnel"},
 	} {
-		if code, _, errs := p.run(t, append([]string{"rotate"}, row.args...)...); code == 0 || !strings.Contains(errs, row.want) {
-			t.Errorf("%s: exit %d, want an error with %q: %s", name, code, row.want, errs)
-		}
+		t.Run(name, func(t *testing.T) {
+			if code, _, errs := p.run(t, append([]string{"rotate"}, row.args...)...); code == 0 || !strings.Contains(errs, row.want) {
+				t.Errorf("%s: exit %d, want an error with %q: %s", name, code, row.want, errs)
+			}
+		})
 	}
 	if written := p.Home.Written(); len(written) > 0 {
 		t.Errorf("wrote %v", written)

@@ -23,15 +23,17 @@ func TestStatus_WarnsOfOpenMetrics(t *testing.T) {
 	p := newPair(t)
 	for flag, want := range map[string]bool{"--http-address=:9641": true, "--http-access=Authorized": false,
 		"--http-access=Everybody": false} {
-		p.Home.Put("/apis/apps/v1/namespaces/spillway-system/deployments/spillway-controller", map[string]any{
-			"metadata": map[string]any{"name": "spillway-controller", "namespace": "spillway-system"},
-			"spec": map[string]any{"template": map[string]any{"spec": map[string]any{
-				"containers": []any{map[string]any{"name": "spillwayd", "args": []any{"controller", flag}}}}}},
+		t.Run(flag, func(t *testing.T) {
+			p.Home.Put("/apis/apps/v1/namespaces/spillway-system/deployments/spillway-controller", map[string]any{
+				"metadata": map[string]any{"name": "spillway-controller", "namespace": "spillway-system"},
+				"spec": map[string]any{"template": map[string]any{"spec": map[string]any{
+					"containers": []any{map[string]any{"name": "spillwayd", "args": []any{"controller", flag}}}}}},
+			})
+			out := p.mustRun(t, "status")
+			if warned := strings.Contains(out, "spillway upgrade --context home --set metrics.access=Authorized"); warned != want {
+				t.Errorf("with %s: warning printed: %t\n%s", flag, warned, out)
+			}
 		})
-		out := p.mustRun(t, "status")
-		if warned := strings.Contains(out, "spillway upgrade --context home --set metrics.access=Authorized"); warned != want {
-			t.Errorf("with %s: warning printed: %t\n%s", flag, warned, out)
-		}
 	}
 }
 
@@ -53,8 +55,10 @@ func TestStatus_PeeringNamedServices(t *testing.T) {
 		t.Errorf("without the CRDs: exit %d: %s", code, errs)
 	}
 	for _, name := range []string{"peering/services", "peerings/services"} {
-		if out := p.mustRun(t, "status", name); !strings.Contains(out, "services   share") {
-			t.Errorf("status %s:\n%s", name, out)
-		}
+		t.Run(name, func(t *testing.T) {
+			if out := p.mustRun(t, "status", name); !strings.Contains(out, "services   share") {
+				t.Errorf("status %s:\n%s", name, out)
+			}
+		})
 	}
 }

@@ -47,9 +47,11 @@ func TestStrandedPods(t *testing.T) {
 			p := withVolumeInPeer(t, "Allowed")
 			row.prepare(t, p)
 			for _, args := range [][]string{{"drain", "cloud"}, {"drain", "cloud", "--dry-run"}, {"unpeer", "cloud"}} {
-				if code, out, errs := p.run(t, args...); code != exitFailed || !strings.Contains(errs, row.want) || !strings.Contains(errs, "1 pod can run in cloud only") {
-					t.Errorf("%v: exit %d\n%s%s", args, code, out, errs)
-				}
+				t.Run(strings.Join(args, " "), func(t *testing.T) {
+					if code, out, errs := p.run(t, args...); code != exitFailed || !strings.Contains(errs, row.want) || !strings.Contains(errs, "1 pod can run in cloud only") {
+						t.Errorf("%v: exit %d\n%s%s", args, code, out, errs)
+					}
+				})
 			}
 			if slices.ContainsFunc(p.Home.Written(), isEviction) {
 				t.Errorf("written: %v", p.Home.Written())

@@ -49,8 +49,10 @@ func TestGuards_RefuseWhilePeerHasOnlyCopy(t *testing.T) {
 	p := withMovedVolume(t)
 	for _, command := range []string{"unpeer cloud", "unpeer cloud --force", "unpeer cloud --borrow-only", "drain cloud --force",
 		"unpeer cloud --force --remote-context dead"} {
-		p.expectRefusal(t, command, "- shop/data-db-0: cloud has the only current copy",
-			"spillway migrate statefulset/db -n shop --to home --volumes", "--discard-volumes")
+		t.Run(command, func(t *testing.T) {
+			p.expectRefusal(t, command, "- shop/data-db-0: cloud has the only current copy",
+				"spillway migrate statefulset/db -n shop --to home --volumes", "--discard-volumes")
+		})
 	}
 	p.expectRefusal(t, "unpeer home --context cloud --force", "- shop-1f2e/twin: ", "--discard-volumes")
 	expectOutput(t, p.mustRun(t, "unpeer", "cloud", "--dry-run"), "This would be refused", "shop/data-db-0")
@@ -62,7 +64,9 @@ func TestGuards_RefuseDuringTransfer(t *testing.T) {
 	p := withShop(t)
 	p.Home.PutTransfer(t, clustertest.Transferred(clustertest.Copying))
 	for _, command := range []string{"unpeer cloud", "drain cloud", "unpeer home --context cloud --remote-context home"} {
-		p.expectRefusal(t, command, "- shop/data-db-0: its transfer to cloud is in progress")
+		t.Run(command, func(t *testing.T) {
+			p.expectRefusal(t, command, "- shop/data-db-0: its transfer to cloud is in progress")
+		})
 	}
 	p.Cloud.PutYAML(t, "/api/v1/namespaces/shop-1f2e/pods/mover", `
 metadata: {namespace: shop-1f2e, name: mover, labels: {`+v1alpha1.LabelOrigin+`: id-home, batch.kubernetes.io/job-name: receiver}}

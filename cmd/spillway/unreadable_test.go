@@ -54,8 +54,10 @@ func TestUnreadable(t *testing.T) {
 		{[]string{"migrate", "list", "-A"}, "move"},
 		{[]string{"explain", "pod/web", "-n", "blog"}, "OffloadPolicy typo, which may apply to this pod: see spillway status"},
 	} {
-		if _, out, errs := p.run(t, row.args...); !strings.Contains(out, row.want) {
-			t.Errorf("spillway %s: want %q in\n%s", strings.Join(row.args, " "), row.want, out+errs)
-		}
+		t.Run(strings.Join(row.args, " "), func(t *testing.T) {
+			if _, out, errs := p.run(t, row.args...); !strings.Contains(out, row.want) {
+				t.Errorf("spillway %s: want %q in\n%s", strings.Join(row.args, " "), row.want, out+errs)
+			}
+		})
 	}
 }

@@ -53,15 +53,17 @@ func TestHealth_Access(t *testing.T) {
 			for path, want := range map[string]int{
 				"/metrics": metricsStatus, "/healthz": http.StatusOK, "/readyz": http.StatusOK, leader.Path: http.StatusConflict,
 			} {
-				for _, scheme := range []string{"http://", "https://"} {
-					response, err := client.Get(scheme + listener.Addr().String() + path)
-					if err != nil {
-						t.Fatal(err)
+				t.Run(path, func(t *testing.T) {
+					for _, scheme := range []string{"http://", "https://"} {
+						response, err := client.Get(scheme + listener.Addr().String() + path)
+						if err != nil {
+							t.Fatal(err)
+						}
+						if _ = response.Body.Close(); response.StatusCode != want {
+							t.Errorf("%s%s: %d, want %d", scheme, path, response.StatusCode, want)
+						}
 					}
-					if _ = response.Body.Close(); response.StatusCode != want {
-						t.Errorf("%s%s: %d, want %d", scheme, path, response.StatusCode, want)
-					}
-				}
+				})
 			}
 			cancel()
 			if err := <-done; err != nil {

@@ -37,8 +37,10 @@ func TestAliasInPeer(t *testing.T) {
 	for in, want := range map[string]string{
 		"10.244.3.7": "100.71.3.7", "10.9.14.255": "100.72.30.255", "fd00:1:0:5::9": "fd00:2:0:5::9", "192.0.2.1": "192.0.2.1",
 	} {
-		if got := aliasInPeer(p, netip.MustParseAddr(in)); got.String() != want {
-			t.Errorf("alias of %s is %s, want %s", in, got, want)
-		}
+		t.Run(in, func(t *testing.T) {
+			if got := aliasInPeer(p, netip.MustParseAddr(in)); got.String() != want {
+				t.Errorf("alias of %s is %s, want %s", in, got, want)
+			}
+		})
 	}
 }

@@ -52,8 +52,10 @@ func TestKubeconfigRef_ClusterAPI(t *testing.T) {
 		{home.SpillwayWithRemote(elsewhere, "peer"),
 			"spillway peer --context home --kubeconfig /c --remote-cluster fleet/cloud --remote-kubeconfig /m"},
 	} {
-		if row.got != row.want {
-			t.Errorf("got %q, want %q", row.got, row.want)
-		}
+		t.Run(row.want, func(t *testing.T) {
+			if row.got != row.want {
+				t.Errorf("got %q, want %q", row.got, row.want)
+			}
+		})
 	}
 }

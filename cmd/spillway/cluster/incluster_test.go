@@ -32,9 +32,11 @@ func TestDetectLoginProxy(t *testing.T) {
 	for server, want := range map[string]bool{
 		"https://rancher.example/k8s/clusters/c-m-1": true, "https://192.0.2.1:6443": false, "https://192.0.2.1:6443/": false,
 	} {
-		if got := detectLoginProxy(&clientcmdapi.Cluster{Server: server}) != ""; got != want {
-			t.Errorf("%s: %v", server, got)
-		}
+		t.Run(server, func(t *testing.T) {
+			if got := detectLoginProxy(&clientcmdapi.Cluster{Server: server}) != ""; got != want {
+				t.Errorf("%s: %v", server, got)
+			}
+		})
 	}
 	if detectLoginProxy(&clientcmdapi.Cluster{Server: "https://teleport.example:443",
 		TLSServerName: "kube-teleport-proxy-alpn.teleport.example"}) == "" {

@@ -21,9 +21,11 @@ func TestSameServer(t *testing.T) {
 		{"https://a/k8s/1", "https://a/k8s/2", false},
 		{"", "https://a", false},
 	} {
-		if got := SameServer(test.a, test.b); got != test.same {
-			t.Errorf("SameServer(%q, %q) = %v", test.a, test.b, got)
-		}
+		t.Run(test.a+" "+test.b, func(t *testing.T) {
+			if got := SameServer(test.a, test.b); got != test.same {
+				t.Errorf("SameServer(%q, %q) = %v", test.a, test.b, got)
+			}
+		})
 	}
 }
 
@@ -65,8 +67,10 @@ func TestContextsOf(t *testing.T) {
 		"a shared CA and a known server": {"https://profile-2", bundle("shared"), []string{"profile-2"}},
 		"a shared server URL":            {"https://private", bundle("two"), []string{"bastion-2", "bastion-1"}},
 	} {
-		if diff := cmp.Diff(row.want, ContextsOf(raw, row.server, row.ca)); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			if diff := cmp.Diff(row.want, ContextsOf(raw, row.server, row.ca)); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }

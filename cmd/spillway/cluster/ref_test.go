@@ -18,8 +18,10 @@ func TestKubeconfigRef(t *testing.T) {
 		{cloud.SpillwayWithRemote(cloud.WithContext("edge"), "peer"),
 			"spillway peer --context cloud --kubeconfig /r --remote-context edge"},
 	} {
-		if row.got != row.want {
-			t.Errorf("got %q, want %q", row.got, row.want)
-		}
+		t.Run(row.want, func(t *testing.T) {
+			if row.got != row.want {
+				t.Errorf("got %q, want %q", row.got, row.want)
+			}
+		})
 	}
 }

@@ -10,8 +10,10 @@ func TestSkewWarning(t *testing.T) {
 		{"0.3.0", "0.3.9", false}, {"0.3.0", "0.4.0", false}, {"0.4.0", "0.3.0", false}, {"0.2.0", "0.4.0", true}, {"0.5.0", "0.3.0", true},
 		{"1.0.0", "0.9.0", true}, {"", "0.3.0", false}, {"0.1.0", "0.0.0-dev", false},
 	} {
-		if got := skewWarning(row.installed, row.cli, KubeconfigRef{Context: "home"}); (got != "") != row.warns {
-			t.Errorf("installed %s, CLI %s: %q", row.installed, row.cli, got)
-		}
+		t.Run(row.installed+" "+row.cli, func(t *testing.T) {
+			if got := skewWarning(row.installed, row.cli, KubeconfigRef{Context: "home"}); (got != "") != row.warns {
+				t.Errorf("installed %s, CLI %s: %q", row.installed, row.cli, got)
+			}
+		})
 	}
 }

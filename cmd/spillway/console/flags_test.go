@@ -14,17 +14,19 @@ func TestFlags(t *testing.T) {
 		"--dry-run=none": "false false", "--dry-run=false --no-wait": "false true", "--wait=false": "false true",
 		"--dry-run=maybe": "error",
 	} {
-		flags := pflag.NewFlagSet("x", pflag.ContinueOnError)
-		var dry, noWait bool
-		DryRunVar(flags, &dry, "usage")
-		WaitVar(flags, &noWait)
-		got := "error"
-		if flags.Parse(strings.Fields(args)) == nil {
-			got = strings.TrimSpace(strings.Join([]string{(*dryRunValue)(&dry).String(),
-				map[bool]string{true: "true", false: "false"}[noWait]}, " "))
-		}
-		if got != want {
-			t.Errorf("%q: %s, want %s", args, got, want)
-		}
+		t.Run(args, func(t *testing.T) {
+			flags := pflag.NewFlagSet("x", pflag.ContinueOnError)
+			var dry, noWait bool
+			DryRunVar(flags, &dry, "usage")
+			WaitVar(flags, &noWait)
+			got := "error"
+			if flags.Parse(strings.Fields(args)) == nil {
+				got = strings.TrimSpace(strings.Join([]string{(*dryRunValue)(&dry).String(),
+					map[bool]string{true: "true", false: "false"}[noWait]}, " "))
+			}
+			if got != want {
+				t.Errorf("%q: %s, want %s", args, got, want)
+			}
+		})
 	}
 }

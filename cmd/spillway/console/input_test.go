@@ -20,9 +20,11 @@ func TestInput_ReadPasted(t *testing.T) {
 		"Ctrl-C interrupts":                {"a\x03z", "", context.Canceled},
 		"a long text is cut after MaxSize": {"aaaaaaaaaaaa", "aaaaaaaaa", nil},
 	} {
-		got, err := in.readPasted(strings.NewReader(row.typed))
-		if string(got) != row.want || !errors.Is(err, row.wantErr) {
-			t.Errorf("%s: %q, %v; want %q, %v", name, got, err, row.want, row.wantErr)
-		}
+		t.Run(name, func(t *testing.T) {
+			got, err := in.readPasted(strings.NewReader(row.typed))
+			if string(got) != row.want || !errors.Is(err, row.wantErr) {
+				t.Errorf("%s: %q, %v; want %q, %v", name, got, err, row.want, row.wantErr)
+			}
+		})
 	}
 }

@@ -38,8 +38,10 @@ func TestMountsToken(t *testing.T) {
 		"projected token": {volume(corev1.VolumeProjection{},
 			corev1.VolumeProjection{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{}}), true},
 	} {
-		if got := mountsToken(row.spec); got != row.want {
-			t.Errorf("%s: mountsToken() = %v, want %v", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := mountsToken(row.spec); got != row.want {
+				t.Errorf("%s: mountsToken() = %v, want %v", name, got, row.want)
+			}
+		})
 	}
 }

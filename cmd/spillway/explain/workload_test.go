@@ -37,16 +37,18 @@ func TestReadPods_Jobs(t *testing.T) {
 		kind, name string
 		want       []string
 	}{{"cronjobs.batch", "report", []string{"report-1", "report-2"}}, {"cj", "new", nil}, {"job", "manual", []string{"manual"}}} {
-		pods, err := (&workloadReport{Kind: parseKind(tc.kind), Namespace: "shop", Name: tc.name}).readPods(t.Context(), c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var got []string
-		for _, pod := range pods {
-			got = append(got, pod.Name)
-		}
-		if diff := cmp.Diff(tc.want, got); diff != "" {
-			t.Errorf("pods of %s/%s (-want +got):\n%s", tc.kind, tc.name, diff)
-		}
+		t.Run(tc.kind+" "+tc.name, func(t *testing.T) {
+			pods, err := (&workloadReport{Kind: parseKind(tc.kind), Namespace: "shop", Name: tc.name}).readPods(t.Context(), c)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var got []string
+			for _, pod := range pods {
+				got = append(got, pod.Name)
+			}
+			if diff := cmp.Diff(tc.want, got); diff != "" {
+				t.Errorf("pods of %s/%s (-want +got):\n%s", tc.kind, tc.name, diff)
+			}
+		})
 	}
 }

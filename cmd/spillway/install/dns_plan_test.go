@@ -109,9 +109,11 @@ func TestCoreDNSPlan_Restart(t *testing.T) {
 		"one without reload":       {newCoreDNS(strings.Replace(plainCorefile, "reload", "", 1), 1), true},
 		"one with unknown imports": {newCoreDNS(plainCorefile+"import zones/*\n", 1), true},
 	} {
-		if edit, err := row.dns.plan(v1alpha1.SetNameserver4); err != nil || edit.restart != row.want {
-			t.Errorf("%s: plan() = %+v, %v; want restart %t", name, edit, err, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if edit, err := row.dns.plan(v1alpha1.SetNameserver4); err != nil || edit.restart != row.want {
+				t.Errorf("%s: plan() = %+v, %v; want restart %t", name, edit, err, row.want)
+			}
+		})
 	}
 }
 
@@ -127,10 +129,12 @@ func TestNodeLocalBlock(t *testing.T) {
 		"only the root zone":      {".:53 {\n" + nodeLocalPlugins + "}\n", "", false},
 		"an unknown layout":       {"import zones/*\n", "", true},
 	} {
-		got, missing := nodeLocalBlock(row.corefile)
-		if diff := cmp.Diff(row.want, got); diff != "" || missing != row.missing {
-			t.Errorf("%s: missing %t, want %t; block (-want +got):\n%s", name, missing, row.missing, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			got, missing := nodeLocalBlock(row.corefile)
+			if diff := cmp.Diff(row.want, got); diff != "" || missing != row.missing {
+				t.Errorf("%s: missing %t, want %t; block (-want +got):\n%s", name, missing, row.missing, diff)
+			}
+		})
 	}
 }
 
@@ -144,8 +148,10 @@ func TestSupportsMulticluster(t *testing.T) {
 		"coredns:v2":                                 false,
 		"coredns@sha256:0123456789abcdef0":           false,
 	} {
-		if got := supportsMulticluster(image); got != want {
-			t.Errorf("%s: %t, want %t", image, got, want)
-		}
+		t.Run(image, func(t *testing.T) {
+			if got := supportsMulticluster(image); got != want {
+				t.Errorf("%s: %t, want %t", image, got, want)
+			}
+		})
 	}
 }

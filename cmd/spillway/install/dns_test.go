@@ -60,30 +60,34 @@ func TestConfigureDNS_WritesCustomConfigMap(t *testing.T) {
 }
 
 func TestConfigureDNS_RevertsAfterFailedRollout(t *testing.T) {
-	for _, corefile := range []string{plainCorefile, aksCorefile} {
-		synctest.Test(t, func(t *testing.T) {
-			dns := newCoreDNS(corefile, 2)
-			i, _ := newDNSRun(dns.deployment, dns.config, dns.custom)
-			if err := i.configureDNS(t.Context()); err == nil || !strings.Contains(err.Error(), "the change was reverted") {
-				t.Errorf("error %v, want a reverted edit", err)
-			}
-			expectConfigMaps(t, i, dns.config, dns.custom)
+	for name, corefile := range map[string]string{"plain": plainCorefile, "AKS": aksCorefile} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				dns := newCoreDNS(corefile, 2)
+				i, _ := newDNSRun(dns.deployment, dns.config, dns.custom)
+				if err := i.configureDNS(t.Context()); err == nil || !strings.Contains(err.Error(), "the change was reverted") {
+					t.Errorf("error %v, want a reverted edit", err)
+				}
+				expectConfigMaps(t, i, dns.config, dns.custom)
+			})
 		})
 	}
 }
 
 func TestConfigureDNS_WarnsOfNodeLocalDNS(t *testing.T) {
 	for name, corefile := range map[string]string{"node-local-dns": plainCorefile, "nodelocaldns": plainCorefile + multiclusterBlock} {
-		dns, cache := newCoreDNS(corefile, 1), dnsConfigMap(name, corefileKey, nodeLocalCorefile)
-		i, out := newDNSRun(dns.deployment, dns.config, cache)
-		if err := i.configureDNS(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		for _, want := range []string{"pods cannot resolve", "edit configmap " + name, "bind 169.254.20.10 10.96.0.10"} {
-			if !strings.Contains(out.String(), want) {
-				t.Errorf("output lacks %q:\n%s", want, out)
+		t.Run(name, func(t *testing.T) {
+			dns, cache := newCoreDNS(corefile, 1), dnsConfigMap(name, corefileKey, nodeLocalCorefile)
+			i, out := newDNSRun(dns.deployment, dns.config, cache)
+			if err := i.configureDNS(t.Context()); err != nil {
+				t.Fatal(err)
 			}
-		}
-		expectConfigMaps(t, i, cache)
+			for _, want := range []string{"pods cannot resolve", "edit configmap " + name, "bind 169.254.20.10 10.96.0.10"} {
+				if !strings.Contains(out.String(), want) {
+					t.Errorf("output lacks %q:\n%s", want, out)
+				}
+			}
+			expectConfigMaps(t, i, cache)
+		})
 	}
 }

@@ -40,17 +40,19 @@ func TestChooseGateways_Group(t *testing.T) {
 			want: "[a] map[cloud.google.com/gke-nodepool:gpu]"},
 		"labelled by hand": {nodes: []corev1.Node{clustertest.RealNode("a", clustertest.Labelled(v1alpha1.LabelGateway, ""))}, want: "[] <nil>"},
 	} {
-		run := &installRun{
-			options: installOptions{command: "install", gatewayNodes: row.requested}, state: clusterState{nodes: row.nodes},
-			steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, ""), values: map[string]any{"network": map[string]any{}},
-		}
-		if row.given != nil {
-			run.values["network"] = map[string]any{"gatewayNodeSelector": row.given}
-		}
-		gateways, err := run.chooseGateways()
-		if got := fmt.Sprint(gateways, run.values["network"].(map[string]any)["gatewayNodeSelector"]); err != nil || got != row.want {
-			t.Errorf("%s: %s, %v; want %s", name, got, err, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			run := &installRun{
+				options: installOptions{command: "install", gatewayNodes: row.requested}, state: clusterState{nodes: row.nodes},
+				steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, ""), values: map[string]any{"network": map[string]any{}},
+			}
+			if row.given != nil {
+				run.values["network"] = map[string]any{"gatewayNodeSelector": row.given}
+			}
+			gateways, err := run.chooseGateways()
+			if got := fmt.Sprint(gateways, run.values["network"].(map[string]any)["gatewayNodeSelector"]); err != nil || got != row.want {
+				t.Errorf("%s: %s, %v; want %s", name, got, err, row.want)
+			}
+		})
 	}
 }
 

@@ -214,8 +214,10 @@ func TestTunnelPort_KeptOnUpgrade(t *testing.T) {
 		"an upgrade that adds agents": {nil, &release.Release{Manifest: "kind: Deployment\n"}, 51840},
 		"port 0 means unset":          {map[string]any{"network": map[string]any{"port": int64(0)}}, earlier, 51820},
 	} {
-		if got := tunnelPort(row.values, row.current); got != row.want {
-			t.Errorf("%s: port %d, want %d", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := tunnelPort(row.values, row.current); got != row.want {
+				t.Errorf("%s: port %d, want %d", name, got, row.want)
+			}
+		})
 	}
 }

@@ -13,8 +13,10 @@ func TestParseMaxSizes(t *testing.T) {
 		"text, before 1.30": "NodeGroups:\n  Name: a\n  Health: Healthy (ready=1 (minSize=1, maxSize=4))\n\n" +
 			"  Name: b\n  Health: Healthy (ready=0 (minSize=0, maxSize=9))\n",
 	} {
-		if got := parseMaxSizes(status); !maps.Equal(got, map[string]int64{"a": 4, "b": 9}) {
-			t.Errorf("%s: got %v", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := parseMaxSizes(status); !maps.Equal(got, map[string]int64{"a": 4, "b": 9}) {
+				t.Errorf("%s: got %v", name, got)
+			}
+		})
 	}
 }

@@ -22,14 +22,16 @@ func TestLimits(t *testing.T) {
 		"a limit on all nodes":    {args: "--cloud-provider aws --max-nodes-total=3", real: 2, virtual: 1, want: "which leaves 2 for real nodes"},
 		"a limit, but no peering": {args: "--max-nodes-total=3", real: 2},
 	} {
-		var deployment appsv1.Deployment
-		deployment.Spec.Template.Spec.Containers = []corev1.Container{
-			{Image: "autoscaling/cluster-autoscaler:v1", Command: []string{"./cluster-autoscaler"}, Args: strings.Fields(row.args)},
-			{Image: "other", Args: []string{"--max-nodes-total=1"}},
-		}
-		findings := parseLimits([]appsv1.Deployment{deployment}).Check("home", row.real, row.virtual)
-		if (len(findings) == 0) != (row.want == "") || !strings.Contains(fmt.Sprint(findings), row.want) {
-			t.Errorf("%s: %v, want %q", name, findings, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			var deployment appsv1.Deployment
+			deployment.Spec.Template.Spec.Containers = []corev1.Container{
+				{Image: "autoscaling/cluster-autoscaler:v1", Command: []string{"./cluster-autoscaler"}, Args: strings.Fields(row.args)},
+				{Image: "other", Args: []string{"--max-nodes-total=1"}},
+			}
+			findings := parseLimits([]appsv1.Deployment{deployment}).Check("home", row.real, row.virtual)
+			if (len(findings) == 0) != (row.want == "") || !strings.Contains(fmt.Sprint(findings), row.want) {
+				t.Errorf("%s: %v, want %q", name, findings, row.want)
+			}
+		})
 	}
 }

@@ -138,13 +138,15 @@ func TestMarkNetworkPending(t *testing.T) {
 		"the network is known":      {with(v1alpha1.TunnelModeTunnel, podNetwork()), v1alpha1.TunnelModeTunnel, false},
 		"no tunnel":                 {nil, v1alpha1.TunnelModeExternal, false},
 	} {
-		want := with(row.mode, nil)
-		markNetworkPending(want, row.existing)
-		if got := metav1.HasAnnotation(want.ObjectMeta, v1alpha1.AnnotationNetworkPending); got != row.want {
-			t.Errorf("%s: annotated: %t, want %t", name, got, row.want)
-		}
-		if row.want && (isShareUpToDate(row.existing, want) || isBorrowUpToDate(row.existing, want)) {
-			t.Errorf("%s: the annotation would not be written", name)
-		}
+		t.Run(name, func(t *testing.T) {
+			want := with(row.mode, nil)
+			markNetworkPending(want, row.existing)
+			if got := metav1.HasAnnotation(want.ObjectMeta, v1alpha1.AnnotationNetworkPending); got != row.want {
+				t.Errorf("%s: annotated: %t, want %t", name, got, row.want)
+			}
+			if row.want && (isShareUpToDate(row.existing, want) || isBorrowUpToDate(row.existing, want)) {
+				t.Errorf("%s: the annotation would not be written", name)
+			}
+		})
 	}
 }

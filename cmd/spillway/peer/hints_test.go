@@ -26,10 +26,12 @@ func TestHintAdvice(t *testing.T) {
 		"both, as on old installations": {[]corev1.Node{clustertest.RealNode("a", clustertest.Labelled(masterLabel, "")),
 			clustertest.RealNode("spillway-cloud", clustertest.Labelled(masterLabel, ""))}, ""},
 	} {
-		if got := hintAdvice(row.nodes, "spillway-cloud",
-			cluster.KubeconfigRef{Context: "home"}); (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
-			t.Errorf("%s: got %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := hintAdvice(row.nodes, "spillway-cloud",
+				cluster.KubeconfigRef{Context: "home"}); (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
+				t.Errorf("%s: got %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -47,16 +49,18 @@ func TestCheckRouteOverlaps(t *testing.T) {
 		"a route that covers all pod CIDRs": {"10.8.0.0/16", "10.8.0.0/24 (10.8.0.0/16); 10.8.1.0/24 (10.8.0.0/16)"},
 		"IPv6":                              {"fd00::/16", "fd00:8::/64 (fd00::/16)"},
 	} {
-		var routes []netip.Prefix
-		if row.routes != "" {
-			routes = append(routes, netip.MustParsePrefix(row.routes))
-		}
-		var got string
-		for _, finding := range checkRouteOverlaps("home", routes, "cloud", remoteNodes) {
-			got += finding.String()
-		}
-		if (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
-			t.Errorf("%s: got %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			var routes []netip.Prefix
+			if row.routes != "" {
+				routes = append(routes, netip.MustParsePrefix(row.routes))
+			}
+			var got string
+			for _, finding := range checkRouteOverlaps("home", routes, "cloud", remoteNodes) {
+				got += finding.String()
+			}
+			if (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
+				t.Errorf("%s: got %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }

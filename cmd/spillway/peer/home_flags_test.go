@@ -44,9 +44,11 @@ func TestHomeFlags_Refused(t *testing.T) {
 		"exceed the limit of 32": {networks: many}, "not a DNS name": {zones: []string{"corp internal"}},
 		"PREFIX=REPLACEMENT": {mirrors: []string{"https://a.test=b.test"}}, "is unknown": {openPods: "All"},
 	} {
-		if _, err := flags.parse(); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: %v, want %q", flags, err, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			if _, err := flags.parse(); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%+v: %v, want %q", flags, err, want)
+			}
+		})
 	}
 }
 

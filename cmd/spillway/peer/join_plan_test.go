@@ -30,11 +30,13 @@ func TestJoinAPI(t *testing.T) {
 		"the user's address outlasts an unused invitation": {metav1.ConditionUnknown,
 			&invitation.Invitation{ID: "1", Server: "https://first"}, "", api("https://old", "OLD\nNEW\n")},
 	} {
-		existing := newPeering("cloud", v1alpha1.PeeringSpec{API: api("https://old", "OLD\n")})
-		existing.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionAuthenticated, Status: row.authenticated}}
-		if diff := cmp.Diff(row.want, joinAPI(existing, inv, row.abandoned, peerOptions{name: "cloud", remoteServer: row.server})); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			existing := newPeering("cloud", v1alpha1.PeeringSpec{API: api("https://old", "OLD\n")})
+			existing.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionAuthenticated, Status: row.authenticated}}
+			if diff := cmp.Diff(row.want, joinAPI(existing, inv, row.abandoned, peerOptions{name: "cloud", remoteServer: row.server})); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 
@@ -52,13 +54,15 @@ func TestJoinBorrow_Pools(t *testing.T) {
 			[]v1alpha1.BorrowedPool{{Name: "web"}, {Name: "gpu"}}},
 		"labels for the first pool": {nil, []poolOptions{{name: "web", nodeLabels: labels}}, []v1alpha1.BorrowedPool{{Name: "web", Labels: labels}}},
 	} {
-		plan, err := joinBorrow(row.existing, []string{"web", "gpu"}, peerOptions{name: "cloud", pools: row.pools})
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		if diff := cmp.Diff(row.want, plan.borrow.Pools); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			plan, err := joinBorrow(row.existing, []string{"web", "gpu"}, peerOptions{name: "cloud", pools: row.pools})
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if diff := cmp.Diff(row.want, plan.borrow.Pools); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 
@@ -73,20 +77,22 @@ func TestBorrow_KeepsPrices(t *testing.T) {
 		"node labels": {nodeLabels: labels},
 		"pool flags":  {pools: []poolOptions{{name: "web", chosen: true}, {name: "gpu", chosen: true, nodeLabels: labels}}},
 	} {
-		joined, err := joinBorrow(existing, []string{"web", "gpu"}, options)
-		if err != nil {
-			t.Fatalf("join with %s: %v", name, err)
-		}
-		peered := &poolPlan{peered: true, borrow: desiredBorrow(existing, "cloud", options),
-			share: &v1alpha1.Share{Pools: []v1alpha1.SharedPool{linuxPool("web", nil), linuxPool("gpu", []string{"gpu"})}}}
-		if err := peered.apply(options.pools); err != nil {
-			t.Fatalf("peer with %s: %v", name, err)
-		}
-		for command, borrow := range map[string]*v1alpha1.Borrow{"join": joined.borrow, "peer": peered.borrow} {
-			if !cmp.Equal(borrow.Prices, ofPeer) || !cmp.Equal(borrow.Pools[0].Prices, ofPool) {
-				t.Errorf("%s with %s changes prices: %+v", command, name, borrow)
+		t.Run(name, func(t *testing.T) {
+			joined, err := joinBorrow(existing, []string{"web", "gpu"}, options)
+			if err != nil {
+				t.Fatalf("join with %s: %v", name, err)
 			}
-		}
+			peered := &poolPlan{peered: true, borrow: desiredBorrow(existing, "cloud", options),
+				share: &v1alpha1.Share{Pools: []v1alpha1.SharedPool{linuxPool("web", nil), linuxPool("gpu", []string{"gpu"})}}}
+			if err := peered.apply(options.pools); err != nil {
+				t.Fatalf("peer with %s: %v", name, err)
+			}
+			for command, borrow := range map[string]*v1alpha1.Borrow{"join": joined.borrow, "peer": peered.borrow} {
+				if !cmp.Equal(borrow.Prices, ofPeer) || !cmp.Equal(borrow.Pools[0].Prices, ofPool) {
+					t.Errorf("%s with %s changes prices: %+v", command, name, borrow)
+				}
+			}
+		})
 	}
 }
 

@@ -25,15 +25,17 @@ func TestTerms(t *testing.T) {
 		"trusted":            {existing: older, options: termOptions{trusted: new(true)}, want: []string{"priority 0", "On all shared nodes"}},
 		"no longer trusted":  {share: trusted, options: termOptions{trusted: new(false)}},
 	} {
-		row.options.apply(&row.share)
-		got := strings.Join(describeTerms(&row.share, row.existing, "cloud"), " ")
-		if len(row.want) == 0 && got != "" {
-			t.Errorf("%s: %s", name, got)
-		}
-		for _, part := range row.want {
-			if !strings.Contains(got, part) {
-				t.Errorf("%s: %q lacks %q", name, got, part)
+		t.Run(name, func(t *testing.T) {
+			row.options.apply(&row.share)
+			got := strings.Join(describeTerms(&row.share, row.existing, "cloud"), " ")
+			if len(row.want) == 0 && got != "" {
+				t.Errorf("%s: %s", name, got)
 			}
-		}
+			for _, part := range row.want {
+				if !strings.Contains(got, part) {
+					t.Errorf("%s: %q lacks %q", name, got, part)
+				}
+			}
+		})
 	}
 }

@@ -83,8 +83,10 @@ func TestDesiredVia(t *testing.T) {
 		"back to direct":          {through, on, &direct, direct},
 		"direct without a tunnel": {through, off, nil, direct},
 	} {
-		if got := desiredVia(test.existing, test.decision, test.requested); got != test.want {
-			t.Errorf("%s: got %q, want %q", name, got, test.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := desiredVia(test.existing, test.decision, test.requested); got != test.want {
+				t.Errorf("%s: got %q, want %q", name, got, test.want)
+			}
+		})
 	}
 }

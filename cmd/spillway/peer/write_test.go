@@ -21,9 +21,11 @@ func TestMergeCABundles(t *testing.T) {
 		"a proxy with a public one":   {"", "A\n", true, "A\n"},
 		"the cluster's CA is unknown": {"P\n", "", true, "P\n"},
 	} {
-		if got := string(mergeCABundles([]byte(row.kubeconfig), []byte(row.clusterCA), row.proxied)); got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := string(mergeCABundles([]byte(row.kubeconfig), []byte(row.clusterCA), row.proxied)); got != row.want {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -53,11 +55,13 @@ func TestProxyURLFindings(t *testing.T) {
 		"another address": {true, peerOptions{remoteServer: "https://192.0.2.7"}, 0},
 		"via the tunnel":  {true, peerOptions{via: &tunnel}, 0},
 	} {
-		p := &peerRun{options: row.options, tunnel: tunnelDecision{mode: v1alpha1.TunnelModeTunnel}, consumer: &cluster.Cluster{},
-			provider: &cluster.Cluster{Server: "https://private", HasProxyURL: row.hasProxyURL}}
-		if got := p.proxyURLFindings(); len(got) != row.want {
-			t.Errorf("%s: %v, want %d findings", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := &peerRun{options: row.options, tunnel: tunnelDecision{mode: v1alpha1.TunnelModeTunnel}, consumer: &cluster.Cluster{},
+				provider: &cluster.Cluster{Server: "https://private", HasProxyURL: row.hasProxyURL}}
+			if got := p.proxyURLFindings(); len(got) != row.want {
+				t.Errorf("%s: %v, want %d findings", name, got, row.want)
+			}
+		})
 	}
 }
 

@@ -34,9 +34,11 @@ func TestAdvise_Access(t *testing.T) {
 		"a failed rotation":       {consumer, v1alpha1.ReasonRotationFailed, "spillwayd retries"},
 		"an older provider":       {consumer, v1alpha1.ReasonRotationUnsupported, "`spillway upgrade`"},
 	} {
-		got := Advise(cluster.KubeconfigRef{Context: "c"}, row.peering, metav1.Condition{Type: v1alpha1.ConditionReady, Reason: row.reason})
-		if !strings.Contains(got, row.want) {
-			t.Errorf("%s: %q lacks %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := Advise(cluster.KubeconfigRef{Context: "c"}, row.peering, metav1.Condition{Type: v1alpha1.ConditionReady, Reason: row.reason})
+			if !strings.Contains(got, row.want) {
+				t.Errorf("%s: %q lacks %q", name, got, row.want)
+			}
+		})
 	}
 }

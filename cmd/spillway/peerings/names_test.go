@@ -14,13 +14,15 @@ func TestNameFromContext(t *testing.T) {
 		"___":                                             "",
 		"":                                                "",
 	} {
-		got := NameFromContext(context)
-		if len(got) > MaxNameLength || !strings.Contains(got, strings.Trim(want, "-")) || len(context) < 40 && got != want {
-			t.Errorf("NameFromContext(%q) = %q, want %q", context, got, want)
-		}
-		if got != "" && CheckName("--name", got) != nil {
-			t.Errorf("NameFromContext(%q) = %q, which is not a valid name", context, got)
-		}
+		t.Run(context, func(t *testing.T) {
+			got := NameFromContext(context)
+			if len(got) > MaxNameLength || !strings.Contains(got, strings.Trim(want, "-")) || len(context) < 40 && got != want {
+				t.Errorf("NameFromContext(%q) = %q, want %q", context, got, want)
+			}
+			if got != "" && CheckName("--name", got) != nil {
+				t.Errorf("NameFromContext(%q) = %q, which is not a valid name", context, got)
+			}
+		})
 	}
 	long := strings.Repeat("x", 50)
 	if NameFromContext(long+"a") == NameFromContext(long+"b") || NameFromContext("a"+long) == NameFromContext("b"+long) {

@@ -50,17 +50,19 @@ func TestHiddenServices_ByPeer(t *testing.T) {
 		v1alpha1.OpenServicesAllowed: {"for-cloud": "", "for-edge": "with other peers only", "eu-only": "may not use peer cloud"},
 		v1alpha1.OpenServicesAll:     {"for-cloud": "", "for-edge": "", "eu-only": "may not use peer cloud"},
 	} {
-		cloud := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"},
-			Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: open}}}
-		hidden, err := peerings.HiddenServices(t.Context(), clusters.Open(t, "home"), []peerings.Target{{Peering: cloud}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for namespace, reason := range want {
-			if hidden.Has("db", namespace) != (reason != "") || !strings.Contains(hidden.Reason(namespace), reason) {
-				t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace),
-					hidden.Reason(namespace), reason)
+		t.Run(string(open), func(t *testing.T) {
+			cloud := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"},
+				Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: open}}}
+			hidden, err := peerings.HiddenServices(t.Context(), clusters.Open(t, "home"), []peerings.Target{{Peering: cloud}})
+			if err != nil {
+				t.Fatal(err)
 			}
-		}
+			for namespace, reason := range want {
+				if hidden.Has("db", namespace) != (reason != "") || !strings.Contains(hidden.Reason(namespace), reason) {
+					t.Errorf("%s, namespace %s: hidden %t because %q, want %q", open, namespace, hidden.Has("db", namespace),
+						hidden.Reason(namespace), reason)
+				}
+			}
+		})
 	}
 }

@@ -56,8 +56,10 @@ func TestName_SeveralPlugins(t *testing.T) {
 		"Calico (DaemonSet calico-node)":       {on("aws-node", 0), on("calico-node", 3)},
 		"the AWS VPC CNI (DaemonSet aws-node)": {on("aws-node", 3), on("cilium", 0)},
 	} {
-		if got := Name(Scheduled(sets)); got != want {
-			t.Errorf("Name() = %q, want %q", got, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			if got := Name(Scheduled(sets)); got != want {
+				t.Errorf("Name() = %q, want %q", got, want)
+			}
+		})
 	}
 }

@@ -25,10 +25,12 @@ func TestNotes_TenantDefaults(t *testing.T) {
 		"the share allows any endpoints": {v1alpha1.Share{IngressClassName: "public", IngressEndpoints: "Any"}, endpoints, ""},
 		"no Ingress is served":           {v1alpha1.Share{}, endpoints, ""},
 	} {
-		got := peeringNotes(cluster.KubeconfigRef{},
-			&v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &row.share}, Status: v1alpha1.PeeringStatus{Tenant: &row.tenant}})
-		if row.want == "" && len(got) > 0 || row.want != "" && (len(got) != 1 || !strings.Contains(got[0].Action, row.want)) {
-			t.Errorf("%s: %v, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := peeringNotes(cluster.KubeconfigRef{},
+				&v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &row.share}, Status: v1alpha1.PeeringStatus{Tenant: &row.tenant}})
+			if row.want == "" && len(got) > 0 || row.want != "" && (len(got) != 1 || !strings.Contains(got[0].Action, row.want)) {
+				t.Errorf("%s: %v, want %q", name, got, row.want)
+			}
+		})
 	}
 }

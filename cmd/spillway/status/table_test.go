@@ -90,12 +90,14 @@ func TestNotes_Ingresses(t *testing.T) {
 		"set explicitly":   {"nginx", v1alpha1.ExternalNamesAllowed, v1alpha1.ExternalNamesAllowed, 0},
 		"older spillwayd":  {"nginx", "", "", 0},
 	} {
-		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: tc.class,
-			IngressExternalNames: tc.spec}}}
-		p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{IngressExternalNames: tc.status}}
-		if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) != tc.want {
-			t.Errorf("%s: notes %v, want %d", name, got, tc.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{IngressClassName: tc.class,
+				IngressExternalNames: tc.spec}}}
+			p.Status.Tenant = &v1alpha1.Tenant{Terms: &v1alpha1.PodTerms{IngressExternalNames: tc.status}}
+			if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) != tc.want {
+				t.Errorf("%s: notes %v, want %d", name, got, tc.want)
+			}
+		})
 	}
 }
 
@@ -110,28 +112,32 @@ func TestNotes_Ports(t *testing.T) {
 		"set explicitly":  {v1alpha1.OpenPortsAll, v1alpha1.OpenPortsAll, 0},
 		"older spillwayd": {"", "", 0},
 	} {
-		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenPorts: tc.spec}}}
-		p.Status.Tunnel = &v1alpha1.TunnelStatus{OpenPorts: tc.status}
-		if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) != tc.want {
-			t.Errorf("%s: notes %v, want %d", name, got, tc.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenPorts: tc.spec}}}
+			p.Status.Tunnel = &v1alpha1.TunnelStatus{OpenPorts: tc.status}
+			if got := peeringNotes(cluster.KubeconfigRef{}, p); len(got) != tc.want {
+				t.Errorf("%s: notes %v, want %d", name, got, tc.want)
+			}
+		})
 	}
 }
 
 // Gateway keys that every node can read are reported, with the command that replaces them.
 func TestNotes_GatewayKeys(t *testing.T) {
 	for readers, want := range map[string]int{"": 0, v1alpha1.KeyReadersNodes: 1} {
-		agents := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationKeyReaders: readers}}}
-		var text strings.Builder
-		o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []PeeringRow{{Name: "home"}},
-			Notes: clusterNotes(cluster.KubeconfigRef{}, agents)}
-		if err := o.print(&text, false); err != nil {
-			t.Fatal(err)
-		}
-		if got := strings.Count(text.String(),
-			"\n  → To generate keys that only gateways can read: kubectl -n spillway-system delete secret spillway-tunnel;"); got != want {
-			t.Errorf("readers %q: %d notes, want %d:\n%s", readers, got, want, text.String())
-		}
+		t.Run(readers, func(t *testing.T) {
+			agents := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationKeyReaders: readers}}}
+			var text strings.Builder
+			o := Overview{Context: "cloud", ControllerAlive: true, Peerings: []PeeringRow{{Name: "home"}},
+				Notes: clusterNotes(cluster.KubeconfigRef{}, agents)}
+			if err := o.print(&text, false); err != nil {
+				t.Fatal(err)
+			}
+			if got := strings.Count(text.String(),
+				"\n  → To generate keys that only gateways can read: kubectl -n spillway-system delete secret spillway-tunnel;"); got != want {
+				t.Errorf("readers %q: %d notes, want %d:\n%s", readers, got, want, text.String())
+			}
+		})
 	}
 }
 

@@ -37,10 +37,12 @@ func TestSummarize_ReportsAMigratedPodThatIsDown(t *testing.T) {
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data-db-0"}}}}
 	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Message: "no room"}}
 	for age, want := range map[time.Duration]int{time.Second: 0, 5 * time.Minute: 1} {
-		objects := Objects{Now: pod.CreationTimestamp.Add(age), PVs: []*corev1.PersistentVolume{pv}, Pods: []*corev1.Pod{pod}}
-		problems := Summarize(objects, "").objectProblems()
-		if len(problems) != want || want > 0 && !strings.Contains(problems[0].Message, "to cloud with its data, and has been down for 5m: no room") {
-			t.Errorf("after %s: %+v", age, problems)
-		}
+		t.Run(age.String(), func(t *testing.T) {
+			objects := Objects{Now: pod.CreationTimestamp.Add(age), PVs: []*corev1.PersistentVolume{pv}, Pods: []*corev1.Pod{pod}}
+			problems := Summarize(objects, "").objectProblems()
+			if len(problems) != want || want > 0 && !strings.Contains(problems[0].Message, "to cloud with its data, and has been down for 5m: no room") {
+				t.Errorf("after %s: %+v", age, problems)
+			}
+		})
 	}
 }

@@ -19,14 +19,16 @@ func TestNeedsAbandon(t *testing.T) {
 		"the peer does not answer": {reason: v1alpha1.ReasonVolumesUnreachable, want: true},
 		"already annotated":        {reason: v1alpha1.ReasonVolumesUnreachable, annotation: "true"},
 	} {
-		p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationAbandonVolumes: row.annotation}}}
-		if row.reason != "" {
-			p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionVolumesRemoved,
-				Status: metav1.ConditionFalse, Reason: row.reason}}
-		}
-		if got := needsAbandon(p); got != row.want {
-			t.Errorf("%s: %t, want %t", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationAbandonVolumes: row.annotation}}}
+			if row.reason != "" {
+				p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionVolumesRemoved,
+					Status: metav1.ConditionFalse, Reason: row.reason}}
+			}
+			if got := needsAbandon(p); got != row.want {
+				t.Errorf("%s: %t, want %t", name, got, row.want)
+			}
+		})
 	}
 }
 

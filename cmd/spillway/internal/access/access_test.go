@@ -288,15 +288,17 @@ func TestPendingAtConsumer(t *testing.T) {
 		"a failure that the controller retries": {peering("a", ""), failed, 0, "waiting"},
 		"a failure that lasts":                  {peering("a", ""), failed, retryPeriod, "failed"},
 	} {
-		got := "done"
-		if p := pendingAtConsumer(cluster.KubeconfigRef{}, row.before, row.now, row.elapsed); p != nil && p.failed {
-			got = "failed"
-		} else if p != nil {
-			got = "waiting"
-		}
-		if got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := "done"
+			if p := pendingAtConsumer(cluster.KubeconfigRef{}, row.before, row.now, row.elapsed); p != nil && p.failed {
+				got = "failed"
+			} else if p != nil {
+				got = "waiting"
+			}
+			if got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 

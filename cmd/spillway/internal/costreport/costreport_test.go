@@ -144,10 +144,12 @@ func TestBadInput(t *testing.T) {
 		"URL/busy":                                   "too many samples",
 		"URL/empty":                                  "has no cost metrics",
 	} {
-		line := strings.NewReplacer("URL", "--prometheus "+server.URL, "HOST", server.Listener.Addr().String()).Replace(args)
-		if out, errs := execute(t, strings.Fields(line)...); out != "" || !strings.Contains(errs, want) {
-			t.Errorf("%s: printed %q and %q, want the error %q", args, out, errs, want)
-		}
+		t.Run(args, func(t *testing.T) {
+			line := strings.NewReplacer("URL", "--prometheus "+server.URL, "HOST", server.Listener.Addr().String()).Replace(args)
+			if out, errs := execute(t, strings.Fields(line)...); out != "" || !strings.Contains(errs, want) {
+				t.Errorf("%s: printed %q and %q, want the error %q", args, out, errs, want)
+			}
+		})
 	}
 }
 
@@ -180,9 +182,11 @@ func TestPeriod(t *testing.T) {
 		"from 2026-03-01T00:00:00+01:00 to 2026-03-10T12:00:00+01:00": {from: "2026-03-01", to: "2026-04-01"},
 		"from 2026-03-01T06:30:00Z to 2026-03-01T08:00:00Z":           {since: "90m", to: "2026-03-01T08:00:00Z"},
 	} {
-		if got, err := o.period(now); err != nil || got.String() != want {
-			t.Errorf("%+v: got %s and %v, want %s", o, got, err, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			if got, err := o.period(now); err != nil || got.String() != want {
+				t.Errorf("%+v: got %s and %v, want %s", o, got, err, want)
+			}
+		})
 	}
 }
 

@@ -232,14 +232,16 @@ func TestInventory_WithoutNodes(t *testing.T) {
 		"a real node with a similar name":    {pod: webPod("a", "p", "spillway-worker", intolerant)},
 		"a node that may have a custom name": {pod: webPod("a", "p", "burst"), warnings: 1},
 	} {
-		s := newSnapshot(tc.pod).forbid(resourceNodes, resourcePeerings)
-		if tc.peering != nil {
-			s = newSnapshot(tc.pod, tc.peering).forbid(resourceNodes)
-		}
-		inv := newInventory(s)
-		if peer, problems := inv.peerOf[tc.pod.Spec.NodeName], accessProblems(s, inv); peer != tc.peer || len(problems) != tc.warnings {
-			t.Errorf("%s: got peer %q and problems %v, want %q and %d", name, peer, problems, tc.peer, tc.warnings)
-		}
+		t.Run(name, func(t *testing.T) {
+			s := newSnapshot(tc.pod).forbid(resourceNodes, resourcePeerings)
+			if tc.peering != nil {
+				s = newSnapshot(tc.pod, tc.peering).forbid(resourceNodes)
+			}
+			inv := newInventory(s)
+			if peer, problems := inv.peerOf[tc.pod.Spec.NodeName], accessProblems(s, inv); peer != tc.peer || len(problems) != tc.warnings {
+				t.Errorf("%s: got peer %q and problems %v, want %q and %d", name, peer, problems, tc.peer, tc.warnings)
+			}
+		})
 	}
 }
 
@@ -263,24 +265,26 @@ func TestBuildState_Migrations(t *testing.T) {
 		"rolled back by the user": {func(m *v1alpha1.Migration) { m.Spec.Rollback, m.Status.Phase = true, "RolledBack" },
 			"pending pending pending", " ", ""},
 	} {
-		m := clustertest.Migrated(tc.change)
-		m.Spec.Gate.HTTP = &v1alpha1.HTTPGate{URL: "http://user:hunter2@web.shop.svc"}
-		got := buildState(newSnapshot(m))
-		var steps, gates, problems []string
-		for _, s := range got.Migrations[0].Steps {
-			steps = append(steps, s.State)
-		}
-		for _, g := range got.Migrations[0].Gates {
-			if gates = append(gates, g.State); strings.Contains(g.Check, "hunter2") {
-				t.Errorf("%s: the gate shows a password: %s", name, g.Check)
+		t.Run(name, func(t *testing.T) {
+			m := clustertest.Migrated(tc.change)
+			m.Spec.Gate.HTTP = &v1alpha1.HTTPGate{URL: "http://user:hunter2@web.shop.svc"}
+			got := buildState(newSnapshot(m))
+			var steps, gates, problems []string
+			for _, s := range got.Migrations[0].Steps {
+				steps = append(steps, s.State)
 			}
-		}
-		for _, p := range got.Problems {
-			problems = append(problems, p.Severity)
-		}
-		if strings.Join(steps, " ") != tc.steps || strings.Join(gates, " ") != tc.gates || strings.Join(problems, " ") != tc.problem {
-			t.Errorf("%s: got steps %q, gates %q and problems %v", name, steps, gates, got.Problems)
-		}
+			for _, g := range got.Migrations[0].Gates {
+				if gates = append(gates, g.State); strings.Contains(g.Check, "hunter2") {
+					t.Errorf("%s: the gate shows a password: %s", name, g.Check)
+				}
+			}
+			for _, p := range got.Problems {
+				problems = append(problems, p.Severity)
+			}
+			if strings.Join(steps, " ") != tc.steps || strings.Join(gates, " ") != tc.gates || strings.Join(problems, " ") != tc.problem {
+				t.Errorf("%s: got steps %q, gates %q and problems %v", name, steps, gates, got.Problems)
+			}
+		})
 	}
 }
 
@@ -317,9 +321,11 @@ func TestListPods(t *testing.T) {
 		"a filter":                           {"b-2", 9, podList{1, []podRow{offloaded}}},
 		"no match":                           {"db", 9, podList{0, []podRow{}}},
 	} {
-		if got := listPods(busySnapshot(), workloadKey{"shop", "Deployment", "web"}, tc.filter, tc.limit); !reflect.DeepEqual(got, tc.want) {
-			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := listPods(busySnapshot(), workloadKey{"shop", "Deployment", "web"}, tc.filter, tc.limit); !reflect.DeepEqual(got, tc.want) {
+				t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
+			}
+		})
 	}
 }
 

@@ -61,16 +61,18 @@ func TestHandler(t *testing.T) {
 		"a negative limit":       {"GET", testHost, "/TOKEN/api/pods?namespace=a&kind=Pod&limit=-1", 400, text},
 		"a path as a pod's name": {"GET", testHost, "/TOKEN/api/explain?namespace=a&name=../secrets/x", 400, text},
 	} {
-		w := request(h, tc.method, tc.host, strings.Replace(tc.target, "TOKEN", h.token, 1))
-		if got := w.Header().Get("Content-Type"); w.Code != tc.code || !strings.HasPrefix(got, tc.contentType) {
-			t.Errorf("%s: got %d %s, want %d %s", name, w.Code, got, tc.code, tc.contentType)
-		}
-		for key, want := range map[string]string{"Content-Security-Policy": contentSecurityPolicy, "X-Content-Type-Options": "nosniff",
-			"Referrer-Policy": "no-referrer", "Cache-Control": "no-store", "Cross-Origin-Resource-Policy": "same-origin"} {
-			if got := w.Header().Get(key); got != want {
-				t.Errorf("%s: %s is %q, want %q", name, key, got, want)
+		t.Run(name, func(t *testing.T) {
+			w := request(h, tc.method, tc.host, strings.Replace(tc.target, "TOKEN", h.token, 1))
+			if got := w.Header().Get("Content-Type"); w.Code != tc.code || !strings.HasPrefix(got, tc.contentType) {
+				t.Errorf("%s: got %d %s, want %d %s", name, w.Code, got, tc.code, tc.contentType)
 			}
-		}
+			for key, want := range map[string]string{"Content-Security-Policy": contentSecurityPolicy, "X-Content-Type-Options": "nosniff",
+				"Referrer-Policy": "no-referrer", "Cache-Control": "no-store", "Cross-Origin-Resource-Policy": "same-origin"} {
+				if got := w.Header().Get(key); got != want {
+					t.Errorf("%s: %s is %q, want %q", name, key, got, want)
+				}
+			}
+		})
 	}
 }
 

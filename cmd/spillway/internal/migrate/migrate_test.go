@@ -79,10 +79,12 @@ func TestGenerateName(t *testing.T) {
 		"taken-to-cloud-3":         {named("taken"), "cloud"},
 		"www-example-org-to-cloud": {named("www.example.org"), "cloud"},
 	} {
-		taken := func(name string) bool { return name == "taken-to-cloud" || name == "taken-to-cloud-2" }
-		if got := generateName(row.choice, "shop", destination{peer: row.peer}, taken); got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			taken := func(name string) bool { return name == "taken-to-cloud" || name == "taken-to-cloud-2" }
+			if got := generateName(row.choice, "shop", destination{peer: row.peer}, taken); got != want {
+				t.Errorf("got %s, want %s", got, want)
+			}
+		})
 	}
 }
 
@@ -115,14 +117,16 @@ func TestAcceptsPods(t *testing.T) {
 		"unreachable":                  {metav1.ConditionFalse, false, corev1.ConditionTrue, false},
 		"unreachable, and edited":      {metav1.ConditionFalse, true, corev1.ConditionTrue, false},
 	} {
-		p := &v1alpha1.Peering{}
-		p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionNodeReady, Status: row.condition}}
-		if row.edited {
-			p.Generation++
-		}
-		node := &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: row.node}}}}
-		if got := acceptsPods(p, []*corev1.Node{node}); got != row.want {
-			t.Errorf("%s: got %t, want %t", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := &v1alpha1.Peering{}
+			p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionNodeReady, Status: row.condition}}
+			if row.edited {
+				p.Generation++
+			}
+			node := &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: row.node}}}}
+			if got := acceptsPods(p, []*corev1.Node{node}); got != row.want {
+				t.Errorf("%s: got %t, want %t", name, got, row.want)
+			}
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -53,18 +54,20 @@ func TestStatus_Volumes(t *testing.T) {
 
 func TestTransferLog_DoesNotFlood(t *testing.T) {
 	for periodic, want := range map[bool]int{true: 5, false: 2} {
-		log, lines := transferLog{}, 0
-		transfer := clustertest.Transferred(clustertest.Copying)
-		for second := range 60 {
-			transfer.Status.Progress.CopiedBytes = int64(second) << 27
-			if second == 59 {
-				transfer.Status.Phase = v1alpha1.TransferStopping
+		t.Run("periodic="+strconv.FormatBool(periodic), func(t *testing.T) {
+			log, lines := transferLog{}, 0
+			transfer := clustertest.Transferred(clustertest.Copying)
+			for second := range 60 {
+				transfer.Status.Progress.CopiedBytes = int64(second) << 27
+				if second == 59 {
+					transfer.Status.Phase = v1alpha1.TransferStopping
+				}
+				now := clustertest.Ago(-time.Duration(second) * time.Second).Time
+				lines += len(log.lines([]v1alpha1.MigratedVolumes{transfers.Summary(transfer)}, now, periodic))
 			}
-			now := clustertest.Ago(-time.Duration(second) * time.Second).Time
-			lines += len(log.lines([]v1alpha1.MigratedVolumes{transfers.Summary(transfer)}, now, periodic))
-		}
-		if lines != want {
-			t.Errorf("periodic %t: %d lines in a minute with two phases, want %d", periodic, lines, want)
-		}
+			if lines != want {
+				t.Errorf("periodic %t: %d lines in a minute with two phases, want %d", periodic, lines, want)
+			}
+		})
 	}
 }

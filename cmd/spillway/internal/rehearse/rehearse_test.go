@@ -276,16 +276,18 @@ func TestRun_RefusesBeforeWriting(t *testing.T) {
 		"no capacity from north":           func(o *options) { o.peer = "north" },
 		"available PersistentVolume spare": func(*options) {},
 	} {
-		s := newSimulation(faults{}, "")
-		if strings.HasSuffix(want, "spare") {
-			_ = s.kube.Tracker().Add(&corev1.PersistentVolume{
-				ObjectMeta: metav1.ObjectMeta{Name: "spare"}, Spec: corev1.PersistentVolumeSpec{StorageClassName: "standard"},
-			})
-		}
-		edit(&s.r.opts)
-		if err := s.r.run(t.Context()); err == nil || !strings.Contains(err.Error(), want) || s.r.steps.Changed {
-			t.Errorf("got %v, want %q", err, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			s := newSimulation(faults{}, "")
+			if strings.HasSuffix(want, "spare") {
+				_ = s.kube.Tracker().Add(&corev1.PersistentVolume{
+					ObjectMeta: metav1.ObjectMeta{Name: "spare"}, Spec: corev1.PersistentVolumeSpec{StorageClassName: "standard"},
+				})
+			}
+			edit(&s.r.opts)
+			if err := s.r.run(t.Context()); err == nil || !strings.Contains(err.Error(), want) || s.r.steps.Changed {
+				t.Errorf("got %v, want %q", err, want)
+			}
+		})
 	}
 }
 
@@ -298,13 +300,15 @@ func TestOptions(t *testing.T) {
 		"is not supported":  func(o *options) { o.format = "xml" },
 		"a b home":          func(o *options) { o.class, o.peer = "a=b", "peer/home" },
 	} {
-		o := options{class: "standard", peer: "west", timeout: time.Minute}
-		o.size.Quantity.Set(1)
-		edit(&o)
-		err := o.complete()
-		if got := fmt.Sprintln(o.class, o.remoteClass, o.peer, err); !strings.Contains(got, want) {
-			t.Errorf("got %s, want %q", got, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			o := options{class: "standard", peer: "west", timeout: time.Minute}
+			o.size.Quantity.Set(1)
+			edit(&o)
+			err := o.complete()
+			if got := fmt.Sprintln(o.class, o.remoteClass, o.peer, err); !strings.Contains(got, want) {
+				t.Errorf("got %s, want %q", got, want)
+			}
+		})
 	}
 }
 

@@ -85,22 +85,24 @@ func TestPlanDiscard(t *testing.T) {
 		"without a controller nothing ends": {phase: v1alpha1.TransferCopying, noController: true,
 			want: []string{"abort db-0", "give up moved", "give up target-0"}},
 	} {
-		transfer := clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Status.Phase, t.Spec.Abort = row.phase, row.abort })
-		plan := stateWith(transfer, volumeInCloud("moved", "earlier"), volumeInCloud("target-0", ""),
-			volumeInCloud("of-class-spillway", "")).planDiscard(!row.noController)
-		var got []string
-		for _, t := range plan.abort {
-			got = append(got, "abort "+t.Name)
-		}
-		for _, pv := range plan.giveUp {
-			got = append(got, "give up "+pv.Name)
-		}
-		for _, name := range plan.waiting {
-			got = append(got, "wait "+name)
-		}
-		if diff := cmp.Diff(row.want, got); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			transfer := clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Status.Phase, t.Spec.Abort = row.phase, row.abort })
+			plan := stateWith(transfer, volumeInCloud("moved", "earlier"), volumeInCloud("target-0", ""),
+				volumeInCloud("of-class-spillway", "")).planDiscard(!row.noController)
+			var got []string
+			for _, t := range plan.abort {
+				got = append(got, "abort "+t.Name)
+			}
+			for _, pv := range plan.giveUp {
+				got = append(got, "give up "+pv.Name)
+			}
+			for _, name := range plan.waiting {
+				got = append(got, "wait "+name)
+			}
+			if diff := cmp.Diff(row.want, got); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 

@@ -17,8 +17,10 @@ func TestParse(t *testing.T) {
 		"an address with a zone":    {search + "nameserver fe80::1%eth0\n", "[]"},
 		"an empty file":             {"", "[]"},
 	} {
-		if got := fmt.Sprint(parse(strings.NewReader(row.file))); got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := fmt.Sprint(parse(strings.NewReader(row.file))); got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
