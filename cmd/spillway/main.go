@@ -98,7 +98,10 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 // login gets the credentials of the clusters that cmd names, before any of its timeouts starts.
 func login(cmd *cobra.Command) {
 	// version does not need a cluster, and the dashboard shows the wait on its page.
-	if cmd.Flag("context") == nil || cmd.Name() == "version" || cmd.Name() == "dashboard" || flagValue(cmd, "prometheus") != "" && cmd.Name() == "cost" {
+	if cmd.Flag("context") == nil || cmd.Name() == "version" || cmd.Name() == "dashboard" {
+		return
+	}
+	if flagValue(cmd, "prometheus") != "" && cmd.Name() == "cost" {
 		return
 	}
 	local := cluster.KubeconfigRef{Kubeconfig: flagValue(cmd, "kubeconfig"), Context: flagValue(cmd, "context")}

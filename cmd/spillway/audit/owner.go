@@ -12,7 +12,8 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
 )
 
-// gatherAsOwner audits a namespace with the permissions of its owner. It returns denied if the user has not even those.
+// gatherAsOwner audits a namespace with only the permissions that the owner of a namespace has. If the user lacks
+// even those permissions, it returns the error denied.
 func gatherAsOwner(ctx context.Context, opts options, denied error) (report, error) {
 	c, err := cluster.Open(opts.local, "cluster")
 	if err != nil {

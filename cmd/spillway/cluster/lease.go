@@ -35,7 +35,8 @@ func ControllerAlive(ctx context.Context, c *Cluster, wait bool) (alive bool, re
 		alive, reason = CheckLease(lease, c.Clock.Now())
 		return alive || !wait || !renewedRecently(lease, c.Clock.Now())
 	})
-	if err != nil && !errors.Is(err, context.DeadlineExceeded) || reason == "" && !alive {
+	requestFailed := err != nil && !errors.Is(err, context.DeadlineExceeded)
+	if requestFailed || reason == "" && !alive {
 		return false, "", WrapError(c, fmt.Sprintf("read the Lease %s", leaseName()), err)
 	}
 	return alive, reason, nil

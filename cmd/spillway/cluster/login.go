@@ -35,7 +35,8 @@ func (i Identity) authInfo() clientcmdapi.AuthInfo {
 	return clientcmdapi.AuthInfo{Impersonate: i.user, ImpersonateGroups: i.groups.list()}
 }
 
-// groupList has one group on each line. A header cannot contain a line break.
+// groupList holds the groups to impersonate, one on each line. It is a string so that Identity stays comparable. The
+// separator is safe, because groups are sent in HTTP headers, which cannot contain a line break.
 type groupList string
 
 func (g groupList) list() []string {

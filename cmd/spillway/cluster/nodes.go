@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	nodeutil "k8s.io/component-helpers/node/util"
 
+	"github.com/spillway-dev/spillway/internal/rules/nodestatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -22,8 +22,7 @@ func IsVirtual(node *corev1.Node) bool {
 
 // IsNodeReady reports whether node's Ready condition is True.
 func IsNodeReady(node *corev1.Node) bool {
-	_, ready := nodeutil.GetNodeCondition(&node.Status, corev1.NodeReady)
-	return ready != nil && ready.Status == corev1.ConditionTrue
+	return nodestatus.IsReady(node)
 }
 
 // RealNodes returns the nodes that can run an agent: Linux nodes that are not virtual.

@@ -52,5 +52,6 @@ func writeEscaped(out *strings.Builder, text string) {
 // isUnsafe reports whether r is a control character other than newline and tab, a bidirectional control, or invalid
 // UTF-8.
 func isUnsafe(r rune) bool {
-	return unicode.IsControl(r) && r != '\n' && r != '\t' || unicode.Is(unicode.Bidi_Control, r) || r == utf8.RuneError
+	control := unicode.IsControl(r) && r != '\n' && r != '\t'
+	return control || unicode.Is(unicode.Bidi_Control, r) || r == utf8.RuneError
 }

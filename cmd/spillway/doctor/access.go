@@ -24,8 +24,9 @@ func checkAccess(snap snapshot) finding {
 			continue
 		}
 		c := peerings.Condition(s.peering, v1alpha1.ConditionAuthenticated)
-		if c != nil && (c.Reason == v1alpha1.ReasonRevoked || c.Reason == v1alpha1.ReasonInvitationRefused ||
-			c.Reason == v1alpha1.ReasonJoining && peerings.RemoteNetwork(s.peering) == nil) {
+		denied := c != nil && (c.Reason == v1alpha1.ReasonRevoked || c.Reason == v1alpha1.ReasonInvitationRefused)
+		joiningWithoutNetwork := c != nil && c.Reason == v1alpha1.ReasonJoining && peerings.RemoteNetwork(s.peering) == nil
+		if denied || joiningWithoutNetwork {
 			return failed(peerings.Advise(s.ref(), s.peering, *c), "%s has no access to %s: %s", s.context, s.peering.Name, c.Message)
 		}
 	}

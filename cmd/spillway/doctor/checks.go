@@ -212,19 +212,12 @@ func checkKernels(snap snapshot) finding {
 			if n.report == nil {
 				continue
 			}
-			problems := n.report.Problems
-			if n.report.Tunnel.LastError != "" {
-				problems = append(slices.Clone(problems), n.report.Tunnel.LastError)
-			}
-			if len(problems) > 0 {
+
+			if problems := reportedProblems(n.report); len(problems) > 0 {
 				return failed(agentAdvice(s.flags, n), "%s, node %s: %s", s.context, n.name, console.JoinMessages(problems))
 			}
 			if len(n.report.Slots) > 0 {
-				kind := "WireGuard in the agent"
-				if n.report.Kernel {
-					kind = "WireGuard in the kernel"
-				}
-				kinds = append(kinds, fmt.Sprintf("%s on %s", kind, n.name))
+				kinds = append(kinds, fmt.Sprintf("%s on %s", wireGuardKind(n.report), n.name))
 			}
 		}
 	}
@@ -232,6 +225,22 @@ func checkKernels(snap snapshot) finding {
 		return skipped("no gateway has reported")
 	}
 	return passed("%s", strings.Join(kinds, ", "))
+}
+
+// reportedProblems returns the problems in an agent's report, followed by the last error of its tunnel.
+func reportedProblems(agent *report.Node) []string {
+	if agent.Tunnel.LastError == "" {
+		return agent.Problems
+	}
+	return append(slices.Clone(agent.Problems), agent.Tunnel.LastError)
+}
+
+// wireGuardKind names the implementation of WireGuard that a gateway uses.
+func wireGuardKind(gateway *report.Node) string {
+	if gateway.Kernel {
+		return "WireGuard in the kernel"
+	}
+	return "WireGuard in the agent"
 }
 
 // agentAdvice returns the advice for the cause that an agent reports. Older agents report none.

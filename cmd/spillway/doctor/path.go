@@ -329,16 +329,8 @@ func checkSamples(snap snapshot) finding {
 			if n.report == nil {
 				continue
 			}
-			var unreachable []string
-			probed := 0
-			for _, sample := range n.report.Samples {
-				if sample.Peer != s.peering.Name {
-					continue
-				}
-				if probed++; !sample.Up {
-					unreachable = append(unreachable, sample.Remote)
-				}
-			}
+
+			probed, unreachable := samplesOf(n.report, s.peering.Name)
 			total += probed
 			switch {
 			case probed > 0 && len(unreachable) == probed:
@@ -355,6 +347,21 @@ func checkSamples(snap snapshot) finding {
 		return skipped("no node probes nodes of the peer")
 	}
 	return passed("%s, all successful", console.Plural(total, "sample"))
+}
+
+// samplesOf returns how many nodes of a peer an agent has probed, and the names of those that it does not reach.
+func samplesOf(agent *report.Node, peer string) (probed int, unreachable []string) {
+	for _, sample := range agent.Samples {
+		if sample.Peer != peer {
+			continue
+		}
+
+		probed++
+		if !sample.Up {
+			unreachable = append(unreachable, sample.Remote)
+		}
+	}
+	return probed, unreachable
 }
 
 func checkPods(snap snapshot) finding {

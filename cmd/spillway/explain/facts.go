@@ -242,11 +242,6 @@ func (f podFacts) toleratesVirtualNode() bool {
 	})
 }
 
-func isPodReady(pod *corev1.Pod) bool {
-	c := translate.Condition(pod.Status.Conditions, corev1.PodReady)
-	return c != nil && c.Status == corev1.ConditionTrue
-}
-
 // hasRun reports whether any container of the pod has ever started.
 func hasRun(pod *corev1.Pod) bool {
 	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {

@@ -27,7 +27,10 @@ type hiddenService struct {
 
 // gatherHiddenServices finds the hidden Services of a pod that is or may be offloaded, and what else it lacks in peers.
 func (f *podFacts) gatherHiddenServices(ctx context.Context, c *cluster.Cluster, live *state.Live) error {
-	if allowed, _ := f.namespaceAllowsOffload(); !allowed && f.peerName() == "" || f.peeringsListed && len(f.providers) == 0 {
+	allowed, _ := f.namespaceAllowsOffload()
+	staysHome := !allowed && f.peerName() == ""
+	noProviders := f.peeringsListed && len(f.providers) == 0
+	if staysHome || noProviders {
 		return nil
 	}
 	targets := state.TargetsOf(cluster.Pointers(f.providers), cluster.Pointers(f.virtualNodes), f.isCandidatePeer)

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 const (
@@ -71,7 +71,8 @@ func newPlacementStatus(f podFacts) *placementStatus {
 	if d := p.Decision; d == nil || d.Reason != placement.ReasonWaitingForGroup && d.Reason != placement.ReasonWithGroup {
 		p.WaitingFor = f.burstWaitMessage(p.Attempts)
 	}
-	if len(p.Attempts) == 0 && p.WaitingFor == "" && p.Moving == "" && p.Volume == "" && p.Decision == nil {
+	noMessage := p.WaitingFor == "" && p.Moving == "" && p.Volume == ""
+	if len(p.Attempts) == 0 && noMessage && p.Decision == nil {
 		return nil
 	}
 	return &p
@@ -116,8 +117,10 @@ func moveMessage(pod *corev1.Pod) string {
 // pod is unschedulable and can burst.
 func (f podFacts) burstWaitMessage(attempts []burstAttempt) string {
 	policy := f.policies.For(f.pod.Labels)
-	if f.pod.Spec.NodeName != "" || policy == nil || policy.Spec.When != v1alpha1.OffloadBurst ||
-		len(f.pod.Spec.SchedulingGates) > 0 || f.volumes.HomeOnly() || f.transferMessage() != "" {
+	if f.pod.Spec.NodeName != "" || policy == nil || policy.Spec.When != v1alpha1.OffloadBurst {
+		return ""
+	}
+	if len(f.pod.Spec.SchedulingGates) > 0 || f.volumes.HomeOnly() || f.transferMessage() != "" {
 		return ""
 	}
 	if _, allRefuse := f.refusals(); allRefuse {
@@ -128,7 +131,7 @@ func (f podFacts) burstWaitMessage(attempts []burstAttempt) string {
 	if burst != nil && burst.After != nil {
 		after = burst.After.Duration
 	}
-	c := translate.Condition(f.pod.Status.Conditions, corev1.PodScheduled)
+	c := podstatus.Condition(f.pod, corev1.PodScheduled)
 	switch {
 	case c == nil || c.Status != corev1.ConditionFalse || c.Reason != corev1.PodReasonUnschedulable:
 		return ""

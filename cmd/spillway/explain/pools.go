@@ -14,9 +14,9 @@ import (
 	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/internal/rules/fit"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // poolFit describes whether a pool suits a pod now. It does not consider how much of the pool is in use.
@@ -146,7 +146,7 @@ const takeBack = "Spillway replaces the pod if it belongs to a ReplicaSet, State
 
 // diagnosePoolGrowth applies if the twin is unschedulable in a pool that has an autoscaler.
 func diagnosePoolGrowth(f podFacts) *verdict {
-	c := translate.Condition(f.pod.Status.Conditions, conditionOffloaded)
+	c := podstatus.Condition(f.pod, conditionOffloaded)
 	if c == nil || c.Status != corev1.ConditionFalse || c.Reason != reasonUnschedulable || f.poolName() == "" {
 		return nil
 	}

@@ -16,9 +16,9 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/rules/portability"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 const maxTimelineEntries = 10
@@ -146,7 +146,7 @@ func newPodReport(f podFacts) PodReport {
 }
 
 func newLocation(f podFacts) location {
-	w := location{Node: f.pod.Spec.NodeName, Peering: f.peerName(), Phase: string(f.pod.Status.Phase), Ready: isPodReady(f.pod),
+	w := location{Node: f.pod.Spec.NodeName, Peering: f.peerName(), Phase: string(f.pod.Status.Phase), Ready: podstatus.IsReady(f.pod),
 		Deleting: f.pod.DeletionTimestamp != nil, Tolerates: f.toleratesVirtualNode(), PolicyViolation: f.policyVerdict().Refusal}
 	w.Placement = newPlacementStatus(f)
 	for i := range f.virtualNodes {
@@ -168,7 +168,7 @@ func newLocation(f podFacts) location {
 	}
 	switch {
 	case w.Node == "":
-		if c := translate.Condition(f.pod.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
+		if c := podstatus.Condition(f.pod, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 			w.Scheduler = fmt.Sprintf("%s: %s", c.Reason, console.OrDash(c.Message))
 		}
 	case f.nodeGone:
@@ -201,7 +201,7 @@ func newTwin(f podFacts) *Twin {
 		t.State = string(presenceMissing)
 	default:
 		t.State = string(PresenceFound)
-		t.Node, t.Phase, t.Ready, t.PodIP = f.twin.pod.Spec.NodeName, string(f.twin.pod.Status.Phase), isPodReady(f.twin.pod), f.twin.pod.Status.PodIP
+		t.Node, t.Phase, t.Ready, t.PodIP = f.twin.pod.Spec.NodeName, string(f.twin.pod.Status.Phase), podstatus.IsReady(f.twin.pod), f.twin.pod.Status.PodIP
 	}
 	if f.pod.Status.PodIP != t.PodIP {
 		t.PodIPAtHome = f.pod.Status.PodIP
@@ -236,7 +236,7 @@ func timeline(f podFacts) []timelineEntry {
 		eventEntries(f.twin.events, "event at the provider"))
 	if f.twin.pod != nil {
 		all = append(all, conditionEntries(f.twin.pod, "provider's condition ")...)
-		if c := translate.Condition(f.twin.pod.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
+		if c := podstatus.Condition(f.twin.pod, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 			all = append(all, timelineEntry{At: console.TimeOf(c.LastTransitionTime),
 				Source: "provider's condition PodScheduled", Reason: c.Reason, Message: c.Message})
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // verdict is a one-sentence diagnosis of a pod or Service, with suggested actions.
@@ -59,7 +59,7 @@ func diagnoseTerminal(f podFacts) *verdict {
 		return &verdict{text: "has succeeded " + where, ok: true}
 	case corev1.PodFailed:
 		text := "has failed " + where
-		if c := translate.Condition(f.pod.Status.Conditions, corev1.DisruptionTarget); c != nil && c.Status == corev1.ConditionTrue {
+		if c := podstatus.Condition(f.pod, corev1.DisruptionTarget); c != nil && c.Status == corev1.ConditionTrue {
 			return &verdict{text: fmt.Sprintf("%s (%s): %s", text, c.Reason, c.Message),
 				advice: []string{"Its controller creates a replacement. If it has none, create the pod again yourself."}}
 		}
@@ -95,7 +95,7 @@ func diagnoseUnscheduled(f podFacts) *verdict {
 			advice: []string{"The scheduler ignores the pod until the owners of the gates remove them."}}
 	}
 	v := &verdict{text: "has no node yet", advice: f.schedulingAdvice()}
-	if c := translate.Condition(f.pod.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
+	if c := podstatus.Condition(f.pod, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		v.text += ": the scheduler finds none that fits"
 		v.advice = append(v.advice,
 			"The scheduler's message below says why each node was rejected. To see what the peers offer: "+f.ref().Spillway("status"))
@@ -210,7 +210,7 @@ func diagnoseLocal(f podFacts) *verdict {
 			advice: []string{"Ask an administrator for permission to get nodes and peerings.spillway.dev."}}
 	}
 	where := "in this cluster, on the real node " + f.pod.Spec.NodeName
-	if isPodReady(f.pod) {
+	if podstatus.IsReady(f.pod) {
 		v := &verdict{text: "runs " + where + ": " + f.localReason(), ok: true}
 		if f.keptByObject() != "" {
 			v.advice = []string{f.unpinAdvice()}

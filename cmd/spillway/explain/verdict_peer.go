@@ -14,15 +14,15 @@ import (
 
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/peerings"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // This file holds the rules for a pod on a virtual node, in the order in which diagnosePod applies them.
 
 // diagnoseNotAllowed applies if the pod is on a virtual node but may not be offloaded.
 func diagnoseNotAllowed(f podFacts) *verdict {
-	c := translate.Condition(f.pod.Status.Conditions, conditionOffloaded)
+	c := podstatus.Condition(f.pod, conditionOffloaded)
 	reported := c != nil && c.Status == corev1.ConditionFalse && c.Reason == reasonNotAllowed
 	allowed, known := f.namespaceAllowsOffload()
 	if !reported && (!known || allowed || hasRun(f.pod)) {
@@ -116,7 +116,7 @@ func diagnoseControllerDown(f podFacts) *verdict {
 
 // diagnoseRejected applies if the provider rejects the twin or cannot schedule it.
 func diagnoseRejected(f podFacts) *verdict {
-	c := translate.Condition(f.pod.Status.Conditions, conditionOffloaded)
+	c := podstatus.Condition(f.pod, conditionOffloaded)
 	if c == nil || c.Status != corev1.ConditionFalse {
 		return nil
 	}
@@ -168,7 +168,7 @@ func rejectionAdvice(peer, message string) string {
 
 // diagnoseDependencies applies if a required ConfigMap, Secret or PVC is missing.
 func diagnoseDependencies(f podFacts) *verdict {
-	if isPodReady(f.pod) {
+	if podstatus.IsReady(f.pod) {
 		return nil
 	}
 	for _, n := range f.dependencies {
@@ -250,8 +250,8 @@ func diagnoseRunning(f podFacts) verdict {
 	if f.twin.pod != nil && f.twin.pod.Spec.NodeName != "" {
 		text += ", on node " + f.twin.pod.Spec.NodeName + " there"
 	}
-	switch c := translate.Condition(f.pod.Status.Conditions, corev1.PodReady); {
-	case isPodReady(f.pod):
+	switch c := podstatus.Condition(f.pod, corev1.PodReady); {
+	case podstatus.IsReady(f.pod):
 		return verdict{text: text, ok: true}
 	case f.pod.Status.Phase != corev1.PodRunning:
 		return f.diagnoseStarting()
@@ -269,7 +269,7 @@ const slowStartThreshold = 2 * time.Minute
 func (f podFacts) diagnoseStarting() verdict {
 	v := verdict{text: fmt.Sprintf("was sent to the peer %s and has not started yet", f.peerName()), ok: true}
 	boundAt := f.pod.CreationTimestamp
-	if c := translate.Condition(f.pod.Status.Conditions, corev1.PodScheduled); c != nil && !c.LastTransitionTime.IsZero() {
+	if c := podstatus.Condition(f.pod, corev1.PodScheduled); c != nil && !c.LastTransitionTime.IsZero() {
 		boundAt = c.LastTransitionTime
 	}
 	if age := f.now.Sub(boundAt.Time); !boundAt.IsZero() && age > slowStartThreshold {

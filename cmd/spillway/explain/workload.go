@@ -104,7 +104,7 @@ func (r *workloadReport) readPods(ctx context.Context, c *cluster.Cluster) ([]*c
 	if err != nil {
 		return nil, cluster.WrapError(c, "list pods", err)
 	}
-	// Selectors can overlap.
+	// The selectors of two workloads can overlap, so a pod that matches may belong to another workload.
 	return slices.DeleteFunc(cluster.Pointers(list.Items), func(pod *corev1.Pod) bool {
 		kind, name := podview.Controller(pod)
 		return (kind != r.Kind || name != r.Name) && !metav1.IsControlledBy(pod, &workload)

@@ -67,7 +67,8 @@ func obsoleteCopies(peers []legacyPeer, namespaces map[string]*homeNamespace) []
 		active := false
 		for _, ns := range namespaces {
 			t := newTenantNamespace(peer, ns)
-			active = active || t.running || t.grant.Pods && t.grant.Rule.Verdict != residency.Excluded
+			allowsPods := t.grant.Pods && t.grant.Rule.Verdict != residency.Excluded
+			active = active || t.running || allowsPods
 			tenants = append(tenants, t)
 		}
 		for _, t := range tenants {
@@ -122,7 +123,7 @@ func newTenantNamespace(peer legacyPeer, home *homeNamespace) *tenantNamespace {
 
 // hasTwin reports whether pod is not terminal and its status shows a twin, even an unschedulable one.
 func hasTwin(pod *corev1.Pod) bool {
-	c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded)
+	c := podstatus.Condition(pod, v1alpha1.PodConditionOffloaded)
 	unschedulable := c != nil && c.Reason == v1alpha1.ReasonTwinUnschedulable
 	return !podstatus.IsTerminal(pod) && (unschedulable || pod.Status.Phase == corev1.PodRunning || pod.Status.StartTime != nil)
 }
@@ -177,37 +178,59 @@ func (t *tenantNamespace) isRetained(ref objectRef) bool {
 func (t *tenantNamespace) legacyCopies() map[objectRef]bool {
 	ns := t.home.Namespace
 	open := t.set.SharesServices(ns)
-	if ns.DeletionTimestamp != nil || !open && !t.bound && !t.peer.volumes[ns.Name] {
+	inUse := open || t.bound || t.peer.volumes[ns.Name]
+	if ns.DeletionTimestamp != nil || !inUse {
 		return nil
 	}
+
 	all, none := t.legacyKinds()
 	// Any pod on the virtual node opens a tenant namespace that exists, even that of a DaemonSet.
 	copiesKind := func(kind residency.Kind) bool { return !none[string(kind)] && (open || len(t.peer.pods[ns.Name]) > 0) }
+
 	copies := map[objectRef]bool{{residency.Namespace, ns.Name}: false}
 	if copiesKind(residency.Ingress) {
 		t.addIngresses(copies)
 	}
-	for ref, flags := range t.home.objects {
-		copied := copiesKind(ref.kind)
-		if ref.kind == residency.Secret || ref.kind == residency.ConfigMap {
-			copied = t.referred[ref] || all[string(ref.kind)] && !flags.onlyIfWanted
-		}
-		if copied && (ref != objectRef{residency.Service, "kubernetes"} || ns.Name != corev1.NamespaceDefault) {
-			copies[ref] = false
-		}
-	}
+	t.addLegacyObjects(copies, all, copiesKind)
 	for _, slice := range t.home.slices {
 		if copiesKind(residency.EndpointSlice) && t.hasEndpointsToCopy(slice) {
 			copies[objectRef{residency.EndpointSlice, slice.Name}] = false
 		}
 	}
-	tokens := !none[string(residency.Token)] && v1alpha1.TunnelModeOf(t.peer.peering.Spec.Tunnel) != v1alpha1.TunnelModeOff
-	for ref := range t.referred {
-		if tokens && ref.kind == residency.Token {
+	if !none[string(residency.Token)] {
+		t.addLegacyTokens(copies)
+	}
+
+	return copies
+}
+
+// addLegacyObjects adds the objects at home that a legacy controller copies. It copies a Secret or ConfigMap that is
+// referred to, or whose kind is in all. For the other kinds, copiesKind decides.
+func (t *tenantNamespace) addLegacyObjects(copies map[objectRef]bool, all map[string]bool, copiesKind func(residency.Kind) bool) {
+	for ref, flags := range t.home.objects {
+		copied := copiesKind(ref.kind)
+		if ref.kind == residency.Secret || ref.kind == residency.ConfigMap {
+			copied = t.referred[ref] || (all[string(ref.kind)] && !flags.onlyIfWanted)
+		}
+
+		isAPIServer := t.home.Namespace.Name == corev1.NamespaceDefault && ref == objectRef{residency.Service, "kubernetes"}
+		if copied && !isAPIServer {
 			copies[ref] = false
 		}
 	}
-	return copies
+}
+
+// addLegacyTokens adds the ServiceAccount tokens that are referred to. A legacy controller copies none if the tunnel is off.
+func (t *tenantNamespace) addLegacyTokens(copies map[objectRef]bool) {
+	if v1alpha1.TunnelModeOf(t.peer.peering.Spec.Tunnel) == v1alpha1.TunnelModeOff {
+		return
+	}
+
+	for ref := range t.referred {
+		if ref.kind == residency.Token {
+			copies[ref] = false
+		}
+	}
 }
 
 // legacyKinds returns the kinds of which a legacy controller copies every object, and those of which it copies none.

@@ -216,9 +216,7 @@ func (i *installRun) waitForDNSRollout(ctx context.Context, before *appsv1.Deplo
 	defer cancel()
 	for {
 		latest, err := i.home.Kube.AppsV1().Deployments(before.Namespace).Get(ctx, before.Name, metav1.GetOptions{})
-		if err == nil && latest.Status.ObservedGeneration >= latest.Generation && latest.Generation > before.Generation &&
-			latest.Status.UpdatedReplicas == latest.Status.Replicas &&
-			latest.Status.AvailableReplicas == latest.Status.Replicas && latest.Status.Replicas > 0 {
+		if err == nil && latest.Generation > before.Generation && isRolloutComplete(latest) {
 			return nil
 		}
 		select {
@@ -227,4 +225,14 @@ func (i *installRun) waitForDNSRollout(ctx context.Context, before *appsv1.Deplo
 		case <-time.After(500 * time.Millisecond):
 		}
 	}
+}
+
+// isRolloutComplete reports whether a Deployment has pods, and all of them are up to date and available.
+func isRolloutComplete(d *appsv1.Deployment) bool {
+	if d.Status.ObservedGeneration < d.Generation {
+		return false
+	}
+
+	replicas := d.Status.Replicas
+	return replicas > 0 && d.Status.UpdatedReplicas == replicas && d.Status.AvailableReplicas == replicas
 }

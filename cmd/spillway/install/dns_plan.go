@@ -108,8 +108,8 @@ func (c coreDNS) mountsCustom() bool {
 // authorizes.
 func (c coreDNS) readsServiceImports(plugin directive) bool {
 	pod := c.deployment.Spec.Template.Spec
-	return len(pod.Containers) > 0 && supportsMulticluster(pod.Containers[0].Image) &&
-		pod.ServiceAccountName == dnsName && !plugin.block.has("kubeconfig") && !plugin.block.has("endpoint")
+	imageSupported := len(pod.Containers) > 0 && supportsMulticluster(pod.Containers[0].Image)
+	return imageSupported && pod.ServiceAccountName == dnsName && !plugin.block.has("kubeconfig") && !plugin.block.has("endpoint")
 }
 
 // supportsMulticluster is false for an image whose tag is no full version.

@@ -67,7 +67,10 @@ func checkAccessSupported(ctx context.Context, c *cluster.Cluster, manifest stri
 // credentialObstacle says what to do if p's credential is missing from the only Secret that an older controller reads.
 func credentialObstacle(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (string, error) {
 	current := p.Status.Credential
-	if p.Spec.Borrow == nil || p.Spec.API == nil || current == nil || current.Name == "" || current.Name == v1alpha1.RenewalSecret {
+	if p.Spec.Borrow == nil || p.Spec.API == nil {
+		return "", nil
+	}
+	if current == nil || current.Name == "" || current.Name == v1alpha1.RenewalSecret {
 		return "", nil
 	}
 	from, to := v1alpha1.CredentialSecretPrefix+p.Name, p.Spec.API.SecretName

@@ -177,10 +177,11 @@ func pickRevision(history []*release.Release, current, requested int) (*release.
 		case requested != 0 && r.Version == requested:
 			return r, nil
 		// Helm calls a release superseded only when the next one has succeeded.
-		case requested == 0 && (r.Info.Status == release.StatusSuperseded || r.Info.Status == release.StatusDeployed) &&
-			!IsCleaning(r.Config) &&
-			(best == nil || r.Version > best.Version):
-			best = r
+		case requested == 0 && (r.Info.Status == release.StatusSuperseded || r.Info.Status == release.StatusDeployed):
+			newest := best == nil || r.Version > best.Version
+			if newest && !IsCleaning(r.Config) {
+				best = r
+			}
 		}
 	}
 	if best != nil {

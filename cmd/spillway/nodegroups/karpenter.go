@@ -59,9 +59,9 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 	// With these labels, home's own controllers would take the virtual node for one of their machines.
 	maps.DeleteFunc(g.Labels, func(key, _ string) bool {
 		domain, _, _ := strings.Cut(key, "/")
-		return key == labelNodePool || strings.HasSuffix("."+domain, ".kubernetes.io") ||
-			strings.HasSuffix("."+domain, ".k8s.io") || strings.HasSuffix("."+domain, "."+v1alpha1.GroupName) ||
-			domain == "eks.amazonaws.com"
+		ofKubernetes := strings.HasSuffix("."+domain, ".kubernetes.io") || strings.HasSuffix("."+domain, ".k8s.io")
+		ofSpillway := strings.HasSuffix("."+domain, "."+v1alpha1.GroupName)
+		return key == labelNodePool || ofKubernetes || ofSpillway || domain == "eks.amazonaws.com"
 	})
 	nodes := inv.NodesOf(g.NodeSelector)
 	machine, sizeKnown := p.machineSize(nodes)
@@ -99,8 +99,8 @@ func (p *nodePool) labels() map[string]string {
 func (p *nodePool) allows(key, value string) bool {
 	return !slices.ContainsFunc(p.Spec.Template.Spec.Requirements, func(r corev1.NodeSelectorRequirement) bool {
 		listed := slices.Contains(r.Values, value)
-		return r.Key == key &&
-			(r.Operator == corev1.NodeSelectorOpIn && !listed || r.Operator == corev1.NodeSelectorOpNotIn && listed)
+		rulesOut := r.Operator == corev1.NodeSelectorOpIn && !listed || r.Operator == corev1.NodeSelectorOpNotIn && listed
+		return r.Key == key && rulesOut
 	})
 }
 

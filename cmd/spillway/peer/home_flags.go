@@ -21,7 +21,7 @@ import (
 // noEntries, as the value of a flag that adds to a list, first empties the list.
 const noEntries = "none"
 
-// homeFlags are the unparsed flags for what twins use of home's surroundings.
+// homeFlags are the unparsed flags for what twins use at home outside the cluster, such as networks and DNS zones.
 type homeFlags struct {
 	networks, zones, mirrors []string
 	openPods                 string
@@ -127,8 +127,9 @@ func parseNetworkPort(text string) (port v1alpha1.NetworkPort, ok bool) {
 		last, lastErr := strconv.ParseUint(to, 10, 16)
 		port.EndPort, err = int32(last), cmp.Or(err, lastErr)
 	}
-	return port, err == nil && first > 0 && (!isRange || port.EndPort >= port.Port) &&
-		slices.Contains([]corev1.Protocol{"", corev1.ProtocolUDP, corev1.ProtocolSCTP}, port.Protocol)
+	validRange := first > 0 && (!isRange || port.EndPort >= port.Port)
+	validProtocol := slices.Contains([]corev1.Protocol{"", corev1.ProtocolUDP, corev1.ProtocolSCTP}, port.Protocol)
+	return port, err == nil && validRange && validProtocol
 }
 
 func parseZone(text string) (string, error) {

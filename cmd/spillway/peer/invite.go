@@ -160,8 +160,9 @@ func (r *inviteRun) writePeering(ctx context.Context) (string, error) {
 func (r *inviteRun) waitUntilJoinable(ctx context.Context) (string, error) {
 	err := r.waitForPeering(ctx, r.provider, &r.providerPeering, []string{v1alpha1.ConditionTenantReady}, func() bool {
 		c := peerings.Condition(r.providerPeering, v1alpha1.ConditionTenantReady)
-		return r.providerPeering.Spec.IsRevoked() || c != nil && (c.Status == metav1.ConditionTrue || c.Reason == v1alpha1.ReasonNotJoined ||
+		settled := c != nil && (c.Status == metav1.ConditionTrue || c.Reason == v1alpha1.ReasonNotJoined ||
 			c.Reason == v1alpha1.ReasonCredentialDenied)
+		return r.providerPeering.Spec.IsRevoked() || settled
 	})
 	if c := peerings.Condition(r.providerPeering, v1alpha1.ConditionTenantReady); err == nil && c != nil && c.Reason == v1alpha1.ReasonCredentialDenied {
 		return "", console.Problemf(peerings.Advise(r.provider.Ref(), r.providerPeering, *c), "%s", c.Message)

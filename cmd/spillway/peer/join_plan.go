@@ -28,11 +28,13 @@ func decodeInvitation(text []byte) (*invitation.Invitation, error) {
 		return nil, console.Problemf("Copy the whole output of spillway invite again, or ask for a new invitation.", "%s", err)
 	}
 	isUnprintable := func(r rune) bool { return r <= ' ' || r > unicode.MaxASCII-1 }
-	if !isHTTPS(inv.Server) || strings.ContainsFunc(inv.Server+inv.TLSServerName+strings.Join(inv.Pools, ""), isUnprintable) ||
-		len(inv.PeeringName) > peerings.MaxNameLength || len(inv.Pools) > 2*v1alpha1.MaxPools ||
-		slices.ContainsFunc(inv.Pools, func(pool string) bool { return pool == "" || len(pool) > validation.DNS1123LabelMaxLength }) ||
-		!slices.Contains([]v1alpha1.APIRoute{"", v1alpha1.APIDirect, v1alpha1.APIViaTunnel}, inv.Via) ||
-		!slices.Contains([]v1alpha1.TunnelMode{"", v1alpha1.TunnelModeOff, v1alpha1.TunnelModeExternal, v1alpha1.TunnelModeTunnel}, inv.TunnelMode) {
+	badText := !isHTTPS(inv.Server) || strings.ContainsFunc(inv.Server+inv.TLSServerName+strings.Join(inv.Pools, ""), isUnprintable) ||
+		len(inv.PeeringName) > peerings.MaxNameLength
+	badPools := len(inv.Pools) > 2*v1alpha1.MaxPools ||
+		slices.ContainsFunc(inv.Pools, func(pool string) bool { return pool == "" || len(pool) > validation.DNS1123LabelMaxLength })
+	badRoute := !slices.Contains([]v1alpha1.APIRoute{"", v1alpha1.APIDirect, v1alpha1.APIViaTunnel}, inv.Via)
+	badMode := !slices.Contains([]v1alpha1.TunnelMode{"", v1alpha1.TunnelModeOff, v1alpha1.TunnelModeExternal, v1alpha1.TunnelModeTunnel}, inv.TunnelMode)
+	if badText || badPools || badRoute || badMode {
 		return nil, console.Problemf(askForInvitation, "the invitation has missing or invalid fields")
 	}
 	return inv, nil
@@ -172,8 +174,10 @@ func invitationStatus(p *v1alpha1.Peering, id string) *v1alpha1.InvitationStatus
 // complete.
 func needsAnswer(p *v1alpha1.Peering) bool {
 	local, remote := peerings.LocalNetwork(p), peerings.RemoteNetwork(p)
-	if p.Spec.API == nil || p.Spec.API.Via != v1alpha1.APIViaTunnel || peerings.IsConditionTrue(p, v1alpha1.ConditionTunnelUp) ||
-		!hasGateways(local) || remote == nil {
+	if p.Spec.API == nil || p.Spec.API.Via != v1alpha1.APIViaTunnel || peerings.IsConditionTrue(p, v1alpha1.ConditionTunnelUp) {
+		return false
+	}
+	if !hasGateways(local) || remote == nil {
 		return false
 	}
 	return hasSeen(local, remote) && len(remote.SeenRanges) > 0 // the latter once the controller has computed the provider's aliases

@@ -308,13 +308,15 @@ func (p *peerRun) checkExisting(ctx context.Context) (string, error) {
 
 // checkLoginProxy rejects a provider address that is a login proxy, which would not accept the consumer's credential.
 func (p *peerRun) checkLoginProxy() error {
-	if e := p.consumerPeering; e != nil && e.Spec.API != nil && p.options.remoteServer == "" &&
-		(meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionAuthenticated) ||
-			p.options.via == nil && e.Spec.API.Via == v1alpha1.APIViaTunnel) {
-		return nil // the existing connection is kept
+	if e := p.consumerPeering; e != nil && e.Spec.API != nil && p.options.remoteServer == "" {
+		staysInTunnel := p.options.via == nil && e.Spec.API.Via == v1alpha1.APIViaTunnel
+		if staysInTunnel || meta.IsStatusConditionTrue(e.Status.Conditions, v1alpha1.ConditionAuthenticated) {
+			return nil // the existing connection is kept
+		}
 	}
-	if p.provider.LoginProxyReason == "" || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server ||
-		p.options.via != nil && *p.options.via == v1alpha1.APIViaTunnel {
+
+	wantsTunnel := p.options.via != nil && *p.options.via == v1alpha1.APIViaTunnel
+	if p.provider.LoginProxyReason == "" || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server || wantsTunnel {
 		return nil
 	}
 	return console.Problemf("Give the address of the API server itself, as pods of the consumer reach it: "+p.serverFlag()+" https://ADDRESS:6443",

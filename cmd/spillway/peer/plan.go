@@ -119,8 +119,8 @@ func desiredServer(existing *v1alpha1.Peering, options peerOptions, kubeconfig s
 // desiredTLSServerName returns the name to verify server's certificate against. A working Peering keeps its own. The
 // kubeconfig's name also applies to other addresses of the API server, unless it belongs to a login proxy.
 func desiredTLSServerName(existing *v1alpha1.Peering, server string, provider *cluster.Cluster) string {
-	if existing != nil && existing.Spec.API != nil && existing.Spec.API.Server == server &&
-		existing.Spec.API.Via != v1alpha1.APIViaTunnel &&
+	sameAddress := existing != nil && existing.Spec.API != nil && existing.Spec.API.Server == server
+	if sameAddress && existing.Spec.API.Via != v1alpha1.APIViaTunnel &&
 		meta.IsStatusConditionTrue(existing.Status.Conditions, v1alpha1.ConditionAuthenticated) {
 		return existing.Spec.API.TLSServerName
 	}
@@ -149,18 +149,22 @@ func checkNode(ref cluster.KubeconfigRef, existing *v1alpha1.Peering, name strin
 
 // isShareUpToDate reports whether existing matches want in the fields that writeShare sets.
 func isShareUpToDate(existing *v1alpha1.Peering, want *v1alpha1.Peering) bool {
-	return existing != nil && existing.Spec.ClusterID == want.Spec.ClusterID &&
-		equality.Semantic.DeepEqual(existing.Spec.Share, want.Spec.Share) &&
-		isTunnelUpToDate(existing, want.Spec.Tunnel) && equality.Semantic.DeepEqual(existing.Spec.Services, want.Spec.Services) &&
-		containsAll(existing.Annotations, want.Annotations)
+	return existing != nil && commonFieldsMatch(existing, want) &&
+		equality.Semantic.DeepEqual(existing.Spec.Share, want.Spec.Share)
 }
 
 // isBorrowUpToDate reports whether existing matches want in the fields that writeBorrow sets.
 func isBorrowUpToDate(existing *v1alpha1.Peering, want *v1alpha1.Peering) bool {
-	return existing != nil && existing.Spec.ClusterID == want.Spec.ClusterID &&
+	return existing != nil && commonFieldsMatch(existing, want) &&
 		equality.Semantic.DeepEqual(existing.Spec.API, want.Spec.API) &&
-		equality.Semantic.DeepEqual(existing.Spec.Borrow, want.Spec.Borrow) &&
-		isTunnelUpToDate(existing, want.Spec.Tunnel) && equality.Semantic.DeepEqual(existing.Spec.Services, want.Spec.Services) &&
+		equality.Semantic.DeepEqual(existing.Spec.Borrow, want.Spec.Borrow)
+}
+
+// commonFieldsMatch reports whether existing matches want in the fields that both writeShare and writeBorrow set.
+func commonFieldsMatch(existing, want *v1alpha1.Peering) bool {
+	return existing.Spec.ClusterID == want.Spec.ClusterID &&
+		isTunnelUpToDate(existing, want.Spec.Tunnel) &&
+		equality.Semantic.DeepEqual(existing.Spec.Services, want.Spec.Services) &&
 		containsAll(existing.Annotations, want.Annotations)
 }
 

@@ -79,28 +79,45 @@ func (f poolFlags) parse() ([]poolOptions, error) {
 		if f[flag.name] == nil {
 			continue
 		}
-		seen := map[string]bool{}
-		for _, text := range *f[flag.name] {
-			name, value, hasValue := strings.Cut(text, ":")
-			if name == "" || strings.ContainsAny(name, "=,") || !hasValue && flag.name != "pool" {
-				return nil, console.Usagef("Repeat the flag for each pool, as in --"+flag.name+" "+flag.example+".",
-					"--%s %q does not have the form NAME:VALUE", flag.name, text)
-			}
-			if seen[name] {
-				return nil, console.Usagef("Give it once, with commas between the values.",
-					"--%s is given twice for pool %s", flag.name, name)
-			}
-			seen[name] = true
-			i := slices.IndexFunc(pools, func(o poolOptions) bool { return o.name == name })
-			if i < 0 {
-				i, pools = len(pools), append(pools, poolOptions{name: name, chosen: flag.name == "pool"})
-			}
-			if !hasValue {
-				continue
-			}
-			if err := flag.parse(&pools[i], "--"+flag.name+" "+name, value); err != nil {
-				return nil, err
-			}
+
+		var err error
+		pools, err = flag.addTo(pools, *f[flag.name])
+		if err != nil {
+			return nil, err
+		}
+	}
+	return pools, nil
+}
+
+// addTo parses each NAME:VALUE of the flag into the options of the pool NAME, which it appends if pools lacks it.
+func (flag poolFlag) addTo(pools []poolOptions, values []string) ([]poolOptions, error) {
+	choosesPool := flag.name == "pool" // the only flag that accepts a NAME without a value
+	seen := map[string]bool{}
+
+	for _, text := range values {
+		name, value, hasValue := strings.Cut(text, ":")
+		invalidName := name == "" || strings.ContainsAny(name, "=,")
+		lacksValue := !hasValue && !choosesPool
+		if invalidName || lacksValue {
+			return nil, console.Usagef("Repeat the flag for each pool, as in --"+flag.name+" "+flag.example+".",
+				"--%s %q does not have the form NAME:VALUE", flag.name, text)
+		}
+		if seen[name] {
+			return nil, console.Usagef("Give it once, with commas between the values.",
+				"--%s is given twice for pool %s", flag.name, name)
+		}
+		seen[name] = true
+
+		i := slices.IndexFunc(pools, func(o poolOptions) bool { return o.name == name })
+		if i < 0 {
+			i = len(pools)
+			pools = append(pools, poolOptions{name: name, chosen: choosesPool})
+		}
+		if !hasValue {
+			continue
+		}
+		if err := flag.parse(&pools[i], "--"+flag.name+" "+name, value); err != nil {
+			return nil, err
 		}
 	}
 	return pools, nil

@@ -47,7 +47,8 @@ func (p *poolPlan) withLimit(options []poolOptions, limit corev1.ResourceList) [
 	return options
 }
 
-// adoptOrdinary chooses the proposed pools for ordinary pods, in their order, and the shared ones that grow.
+// adoptOrdinary returns the given options with the pools for ordinary pods marked as chosen, as if --pool had named
+// them. These are the shared pools that grow, and the proposed pools that have nodes or can grow.
 func (p *poolPlan) adoptOrdinary(given []poolOptions) (options []poolOptions) {
 	var names []string
 	for _, pool := range p.share.Pools {
@@ -58,7 +59,9 @@ func (p *poolPlan) adoptOrdinary(given []poolOptions) (options []poolOptions) {
 	proposed := p.proposed()
 	for _, g := range p.groups {
 		isNew := slices.ContainsFunc(proposed, func(o nodegroups.Group) bool { return o.Name == g.Name })
-		offers := isNew && (g.Nodes > 0 || g.Grows != nil) || g.Grows != nil && p.sharedIndex(g.Name) >= 0
+		hasCapacity := g.Nodes > 0 || g.Grows != nil
+		sharedAndGrows := g.Grows != nil && p.sharedIndex(g.Name) >= 0
+		offers := isNew && hasCapacity || sharedAndGrows
 		if offers && g.IsOrdinary(p.homeArchs) && !slices.Contains(names, g.Name) {
 			names = append(names, g.Name)
 		}
@@ -102,7 +105,8 @@ func isClamped(g *v1alpha1.PoolGrowth) bool {
 	return g.NodeSize.Cpu().Equal(*g.UpTo.Cpu()) || g.NodeSize.Memory().Equal(*g.UpTo.Memory())
 }
 
-// limitGrowth returns a pool's upTo. A resource that limit lacks keeps its proportion to the others in a node.
+// limitGrowth returns a pool's upTo for the limit of --up-to, capped by the autoscaler's own limit. A resource that
+// limit omits is scaled by the node size: a limit with the CPU of three nodes also gives the memory of three nodes.
 func limitGrowth(g *v1alpha1.PoolGrowth, limit corev1.ResourceList) corev1.ResourceList {
 	const mebibyte = 1 << 20
 	by := corev1.ResourceCPU

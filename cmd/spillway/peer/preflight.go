@@ -94,8 +94,10 @@ func (p *peerRun) loadBalancerFindings(ctx context.Context) (findings []console.
 // may hold the user's password.
 func (p *peerRun) proxyURLFindings() []console.Finding {
 	if !p.provider.HasProxyURL || desiredServer(p.consumerPeering, p.options, p.provider.Server) != p.provider.Server ||
-		desiredVia(p.consumerPeering, p.tunnel, p.options.via) == v1alpha1.APIViaTunnel ||
-		p.consumerPeering != nil && peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionAuthenticated) {
+		desiredVia(p.consumerPeering, p.tunnel, p.options.via) == v1alpha1.APIViaTunnel {
+		return nil
+	}
+	if p.consumerPeering != nil && peerings.IsConditionTrue(p.consumerPeering, v1alpha1.ConditionAuthenticated) {
 		return nil
 	}
 	return []console.Finding{console.Warn("proxy-url", "If its pods cannot reach that address, use "+p.serverFlag()+" or --api-via tunnel.",

@@ -13,7 +13,8 @@ import (
 // neither a joinTime nor a credentialIssueTime.
 func AwaitsJoin(p *v1alpha1.Peering) bool {
 	tenant := p.Status.Tenant
-	return p.Spec.Share != nil && (p.Spec.ClusterID == "" || tenant != nil && tenant.CredentialIssueTime != nil && tenant.JoinTime == nil)
+	credentialUnused := tenant != nil && tenant.CredentialIssueTime != nil && tenant.JoinTime == nil
+	return p.Spec.Share != nil && (p.Spec.ClusterID == "" || credentialUnused)
 }
 
 // InvitationAt returns the state of an invitation at now, which may be later than the last update of the status.

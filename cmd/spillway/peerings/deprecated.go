@@ -13,7 +13,7 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// The commands use package state instead of these.
+// These aliases remain for programs that import this package. The commands use package state directly.
 type (
 	// Hidden is the set of Services that pods in peers cannot resolve.
 	Hidden = state.Hidden

@@ -258,6 +258,7 @@ func waitForExport(ctx context.Context, exports mcsclient.ServiceExportInterface
 	updated string) ([]metav1.Condition, error) {
 	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
+
 	outdatedUntil := time.Now().Add(min(statusDelay, opts.timeout/2))
 	reason := "no controller has reconciled it: is Spillway installed with services.enabled=true?"
 	var conditions []metav1.Condition
@@ -265,16 +266,12 @@ func waitForExport(ctx context.Context, exports mcsclient.ServiceExportInterface
 		current, err := exports.Get(ctx, opts.service, metav1.GetOptions{})
 		if err == nil && (current.ResourceVersion != updated || time.Now().After(outdatedUntil)) {
 			conditions = current.Status.Conditions
-			for _, conditionType := range []mcs.ServiceExportConditionType{mcs.ServiceExportConditionReady,
-				mcs.ServiceExportConditionValid} {
-				if condition := meta.FindStatusCondition(conditions, string(conditionType)); condition != nil &&
-					condition.Status != metav1.ConditionTrue {
-					reason = condition.Message
-				} else if condition != nil && conditionType == mcs.ServiceExportConditionReady {
-					return conditions, nil
-				}
+			if meta.IsStatusConditionTrue(conditions, string(mcs.ServiceExportConditionReady)) {
+				return conditions, nil
 			}
+			reason = notReadyMessage(conditions, reason)
 		}
+
 		select {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.Canceled) {
@@ -285,4 +282,16 @@ func waitForExport(ctx context.Context, exports mcsclient.ServiceExportInterface
 		case <-time.After(200 * time.Millisecond):
 		}
 	}
+}
+
+// notReadyMessage returns why an export is not Ready, or fallback if no condition says so. The condition Valid comes
+// first, because an invalid export cannot become Ready.
+func notReadyMessage(conditions []metav1.Condition, fallback string) string {
+	for _, conditionType := range []mcs.ServiceExportConditionType{mcs.ServiceExportConditionValid, mcs.ServiceExportConditionReady} {
+		condition := meta.FindStatusCondition(conditions, string(conditionType))
+		if condition != nil && condition.Status != metav1.ConditionTrue {
+			return condition.Message
+		}
+	}
+	return fallback
 }

@@ -109,7 +109,10 @@ func portsNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 
 // protectionNotes reports a tenant with a growing pool that kept disruptionProtection: JobsOnly through an upgrade.
 func protectionNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
-	if p.Spec.Share == nil || p.Spec.Share.DisruptionProtection != "" || p.Status.Tenant == nil || p.Status.Tenant.Terms == nil ||
+	if p.Spec.Share == nil || p.Spec.Share.DisruptionProtection != "" {
+		return nil
+	}
+	if p.Status.Tenant == nil || p.Status.Tenant.Terms == nil ||
 		p.Status.Tenant.Terms.DisruptionProtection != v1alpha1.DisruptionProtectionJobsOnly ||
 		!slices.ContainsFunc(p.Spec.Share.Pools, func(pool v1alpha1.SharedPool) bool { return pool.Grows != nil }) {
 		return nil
@@ -132,7 +135,10 @@ func gatewayNotes(p *v1alpha1.Peering) []note {
 }
 
 func volumesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
-	if p.Spec.Share == nil || p.Spec.Share.Volumes != "" || p.Status.Tenant == nil || p.Status.Tenant.Terms == nil ||
+	if p.Spec.Share == nil || p.Spec.Share.Volumes != "" {
+		return nil
+	}
+	if p.Status.Tenant == nil || p.Status.Tenant.Terms == nil ||
 		p.Status.Tenant.Terms.Volumes != v1alpha1.TenantVolumesAny {
 		return nil
 	}
@@ -144,7 +150,10 @@ func volumesNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
 }
 
 func ingressNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
-	if p.Spec.Share == nil || p.Spec.Share.IngressExternalNames != "" || p.Spec.Share.IngressClassName == "" || p.Status.Tenant == nil ||
+	if p.Spec.Share == nil || p.Spec.Share.IngressExternalNames != "" || p.Spec.Share.IngressClassName == "" {
+		return nil
+	}
+	if p.Status.Tenant == nil ||
 		p.Status.Tenant.Terms == nil || p.Status.Tenant.Terms.IngressExternalNames != v1alpha1.ExternalNamesAllowed {
 		return nil
 	}

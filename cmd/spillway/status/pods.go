@@ -24,7 +24,10 @@ func (o *Overview) addFailingPods(objects Objects, peer string) {
 	var subjects []string
 	failing := map[string][]*corev1.Pod{}
 	for _, pod := range objects.Offloaded {
-		if podstatus.IsTerminal(pod) || cluster.IsDaemonSetPod(pod) || !podview.IsFailing(pod) || peer != "" && peer != peerOfPod(pod) {
+		if podstatus.IsTerminal(pod) || cluster.IsDaemonSetPod(pod) || !podview.IsFailing(pod) {
+			continue
+		}
+		if peer != "" && peer != peerOfPod(pod) {
 			continue
 		}
 		kind, name := podview.Controller(pod)

@@ -12,6 +12,7 @@ import (
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/transfers"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -61,29 +62,50 @@ func (o *Overview) addMigratedPods(objects Objects, peer string) {
 			peers[claim.Namespace+"/"+claim.Name] = pv.Labels[v1alpha1.LabelPeer]
 		}
 	}
+
 	for _, pod := range objects.Pods {
-		since, cause := pod.CreationTimestamp.Time, string(pod.Status.Phase)
-		if c := translate.Condition(pod.Status.Conditions, corev1.PodReady); c != nil {
-			since = c.LastTransitionTime.Time
-		}
-		if placement.IsInactive(pod) || placement.Ready(pod) || o.now.Sub(since) < startupGrace {
+		since, cause := downtimeOf(pod)
+		if placement.IsInactive(pod) || podstatus.IsReady(pod) || o.now.Sub(since) < startupGrace {
 			continue
 		}
-		for _, kind := range []corev1.PodConditionType{corev1.PodReady, v1alpha1.PodConditionOffloaded, corev1.PodScheduled} {
-			if c := translate.Condition(pod.Status.Conditions, kind); c != nil && c.Status == corev1.ConditionFalse && c.Message != "" {
-				cause = c.Message
-			}
+		location := peerWithData(pod, peers, peer)
+		if location == "" {
+			continue
 		}
-		for _, pvc := range translate.Claims(&pod.Spec) {
-			if in := peers[pod.Namespace+"/"+pvc]; in != "" && (peer == "" || peer == in) {
-				o.DownPods = append(o.DownPods, newProblem(SeverityError, "Pod "+pod.Namespace+"/"+pod.Name,
-					fmt.Sprintf("It has migrated to %s with its data, and has been down for %s: %s", in,
-						duration.HumanDuration(o.now.Sub(since)), console.Sentence(cause)),
-					"For details: "+o.flags.Spillway("explain", "pod/"+pod.Name, "-n", pod.Namespace)))
-				break
-			}
+
+		o.DownPods = append(o.DownPods, newProblem(SeverityError, "Pod "+pod.Namespace+"/"+pod.Name,
+			fmt.Sprintf("It has migrated to %s with its data, and has been down for %s: %s", location,
+				duration.HumanDuration(o.now.Sub(since)), console.Sentence(cause)),
+			"For details: "+o.flags.Spillway("explain", "pod/"+pod.Name, "-n", pod.Namespace)))
+	}
+}
+
+// downtimeOf returns since when, and why, a pod that is not Ready has been down.
+func downtimeOf(pod *corev1.Pod) (since time.Time, cause string) {
+	since = pod.CreationTimestamp.Time
+	if c := podstatus.Condition(pod, corev1.PodReady); c != nil {
+		since = c.LastTransitionTime.Time
+	}
+
+	// The conditions are in the order of a pod's start, because the first one that fails explains the later ones.
+	for _, conditionType := range []corev1.PodConditionType{corev1.PodScheduled, v1alpha1.PodConditionOffloaded, corev1.PodReady} {
+		c := podstatus.Condition(pod, conditionType)
+		if c != nil && c.Status == corev1.ConditionFalse && c.Message != "" {
+			return since, c.Message
 		}
 	}
+	return since, string(pod.Status.Phase)
+}
+
+// peerWithData returns the first peer that holds a PVC of the pod, or "". If onlyPeer is set, other peers do not count.
+func peerWithData(pod *corev1.Pod, peersByPVC map[string]string, onlyPeer string) string {
+	for _, pvc := range translate.Claims(&pod.Spec) {
+		peer := peersByPVC[pod.Namespace+"/"+pvc]
+		if peer != "" && (onlyPeer == "" || onlyPeer == peer) {
+			return peer
+		}
+	}
+	return ""
 }
 
 func (o Overview) printTransfers(w io.Writer, now time.Time) {

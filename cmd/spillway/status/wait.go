@@ -8,12 +8,11 @@ import (
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	nodeutil "k8s.io/component-helpers/node/util"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/cluster"
 	"github.com/spillway-dev/spillway/cmd/spillway/console"
+	"github.com/spillway-dev/spillway/internal/rules/nodestatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -90,8 +89,7 @@ func countNotReadyNodes(ctx context.Context, c *cluster.Cluster) (notReady int32
 		return 0
 	}
 	for i := range nodes.Items {
-		if _, ready := nodeutil.GetNodeCondition(&nodes.Items[i].Status, corev1.NodeReady); ready == nil ||
-			ready.Status != corev1.ConditionTrue {
+		if !nodestatus.IsReady(&nodes.Items[i]) {
 			notReady++
 		}
 	}

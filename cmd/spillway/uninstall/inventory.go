@@ -65,8 +65,8 @@ type inventory struct {
 }
 
 func (t inventory) isEmpty() bool {
-	return t.Release == "" && len(t.Peerings) == 0 && len(t.Offloaded) == 0 && len(t.TenantObjects) == 0 &&
-		len(t.Objects) == 0 && len(t.Created) == 0
+	items := len(t.Peerings) + len(t.Offloaded) + len(t.TenantObjects) + len(t.Objects) + len(t.Created)
+	return t.Release == "" && items == 0
 }
 
 // lines returns the inventory as text.
@@ -151,6 +151,7 @@ func (u *uninstallRun) findNodes(ctx context.Context, t *inventory) error {
 	if err != nil {
 		return cluster.WrapError(u.home, "list nodes", err)
 	}
+
 	for i := range nodes.Items {
 		node := &nodes.Items[i]
 		if node.Labels[v1alpha1.LabelGateway] == install.GatewayInstalled {
@@ -159,6 +160,7 @@ func (u *uninstallRun) findNodes(ctx context.Context, t *inventory) error {
 		if node.Labels[v1alpha1.LabelPeer] == "" {
 			continue
 		}
+
 		t.nodes = append(t.nodes, *node)
 		t.Created = append(t.Created, "Node "+node.Name)
 		pods, err := u.home.Kube.CoreV1().Pods(metav1.NamespaceAll).List(ctx, cluster.OffloadedTo(node.Name))
@@ -166,18 +168,28 @@ func (u *uninstallRun) findNodes(ctx context.Context, t *inventory) error {
 			return cluster.WrapError(u.home, "list the pods on node "+node.Name, err)
 		}
 		for j := range pods.Items {
-			if pod := &pods.Items[j]; !podstatus.IsTerminal(pod) && !cluster.IsDaemonSetPod(pod) {
-				t.Offloaded = append(t.Offloaded, pod.Namespace+"/"+pod.Name)
-				if peer := node.Labels[v1alpha1.LabelPeer]; !slices.Contains(t.offloadPeers, peer) {
-					t.offloadPeers = append(t.offloadPeers, peer)
-				}
-				if drain.SelectedPeer(pod) != "" && metav1.GetControllerOfNoCopy(pod) != nil {
-					t.Stranded = append(t.Stranded, pod.Namespace+"/"+pod.Name)
-				}
-			}
+			t.addOffloadedPod(&pods.Items[j], node.Labels[v1alpha1.LabelPeer])
 		}
 	}
 	return nil
+}
+
+// addOffloadedPod records a pod on a virtual node of peer, unless it is terminal or belongs to a DaemonSet.
+func (t *inventory) addOffloadedPod(pod *corev1.Pod, peer string) {
+	if podstatus.IsTerminal(pod) || cluster.IsDaemonSetPod(pod) {
+		return
+	}
+
+	name := pod.Namespace + "/" + pod.Name
+	t.Offloaded = append(t.Offloaded, name)
+	if !slices.Contains(t.offloadPeers, peer) {
+		t.offloadPeers = append(t.offloadPeers, peer)
+	}
+
+	// The replacement of a pod that selects a peer finds no node once the virtual nodes are gone.
+	if drain.SelectedPeer(pod) != "" && metav1.GetControllerOfNoCopy(pod) != nil {
+		t.Stranded = append(t.Stranded, name)
+	}
 }
 
 // findTenantWorkloads finds the running pods and the PVCs of other clusters, which would be lost.

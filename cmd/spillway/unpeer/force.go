@@ -197,8 +197,9 @@ func removeFinalizers(ctx context.Context, r removal) error {
 func (r removal) keptFinalizers(finalizers []string) []string {
 	kept := []string{}
 	for _, finalizer := range finalizers {
-		stays := finalizer == peerings.FinalizerConsumer && !r.borrow && r.peering.Spec.Borrow != nil ||
-			finalizer == peerings.FinalizerProvider && !r.share && r.peering.Spec.Share != nil
+		stillBorrows := !r.borrow && r.peering.Spec.Borrow != nil
+		stillShares := !r.share && r.peering.Spec.Share != nil
+		stays := finalizer == peerings.FinalizerConsumer && stillBorrows || finalizer == peerings.FinalizerProvider && stillShares
 		if stays || !strings.HasPrefix(finalizer, peerings.FinalizerPrefix) {
 			kept = append(kept, finalizer)
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// guardHandovers prints what handed-over namespaces still get from the consumer of r, and refuses while it owns one.
+// guardHandovers prints what handed-over namespaces still get from the consumer of r. It returns an error if a
+// handover is unfinished, because the consumer still owns that namespace.
 func (u *Run) guardHandovers(ctx context.Context, r removal) error {
 	s, err := handover.Summarize(ctx, r.cluster, r.peering)
 	if err != nil || s == nil {

@@ -88,7 +88,9 @@ func (u *Run) removeAtPeer(ctx context.Context) error {
 	if u.Peering.Spec.ClusterID == "" {
 		return nil
 	}
-	mayShare := u.other.cluster == nil && isBorrowing(u.Peering) || u.other.peering != nil && u.other.peering.Spec.Share != nil
+	presumedToShare := u.other.cluster == nil && isBorrowing(u.Peering)
+	knownToShare := u.other.peering != nil && u.other.peering.Spec.Share != nil
+	mayShare := presumedToShare || knownToShare
 	if mayShare && u.hasDataInProvider(ctx, u.Home, u.Peering) {
 		u.Leftovers = append(u.Leftovers, u.providerLeftoverMessage(), removalDeletesData)
 		return nil

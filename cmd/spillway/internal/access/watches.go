@@ -20,7 +20,8 @@ import (
 // the watches of a revoked tenant. Each process of an API server holds a Lease with a new holderIdentity (KEP-1965).
 const (
 	apiServerLeases = "apiserver.kubernetes.io/identity=kube-apiserver"
-	// apiServerTimeout is when a Lease counts as abandoned. It is renewed every 10 s, but deleted only after an hour.
+	// apiServerTimeout is how long after the last renewal of its Lease an API server counts as stopped. The Lease is
+	// renewed every 10 s. That it exists proves nothing, because it is deleted only after an hour.
 	apiServerTimeout = 2 * time.Minute
 )
 
@@ -41,8 +42,9 @@ func (r *revocation) runningAPIServers(ctx context.Context) (identities []string
 	return identities, nil
 }
 
-// earlierAPIServers returns the running API server processes that may have accepted a watch of the tenant. The first call
-// after a revocation has taken effect records the running ones, after the time of that revocation.
+// earlierAPIServers returns the running API server processes that may have accepted a watch of the tenant. The first
+// call after a revocation stores the time of the revocation and the running processes in an annotation of the
+// Peering. Later calls return those of the stored processes that still run.
 func (r *revocation) earlierAPIServers(ctx context.Context) ([]string, error) {
 	running, err := r.runningAPIServers(ctx)
 	if err != nil {

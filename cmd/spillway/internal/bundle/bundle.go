@@ -23,6 +23,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
+	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 	mcs "sigs.k8s.io/mcs-api/pkg/apis/v1beta1"
 	"sigs.k8s.io/yaml"
 
@@ -71,7 +72,7 @@ func (b *Bundle) record(name string, err error) bool {
 	return err != nil
 }
 
-// list is one file of objects.
+// list describes the API objects that go into one file of the archive.
 type list struct {
 	name      string
 	resource  schema.GroupVersionResource
@@ -140,16 +141,19 @@ func (b *Bundle) addVersions(ctx context.Context, c *cluster.Cluster, dir string
 	return nil
 }
 
-// addLogs adds the end of each container's log, and of its previous one. Of many agents it takes those on gateways and
-// those that are not Ready first.
+// addLogs adds the logs of at most maxLoggedPods pods of a namespace. Pods on gateways come first, and then pods
+// with a container that is not ready, because their logs are the most likely to explain a problem.
 func (b *Bundle) addLogs(ctx context.Context, c *cluster.Cluster, dir, namespace string) {
 	listCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	dir, api := path.Join(dir, namespace, "logs"), c.Kube.CoreV1().Pods(namespace)
+
+	dir = path.Join(dir, namespace, "logs")
+	api := c.Kube.CoreV1().Pods(namespace)
 	pods, err := api.List(listCtx, metav1.ListOptions{LabelSelector: "!" + v1alpha1.LabelGuard})
 	if b.record(dir, err) {
 		return
 	}
+
 	var gateways []string
 	if ns, err := c.Kube.CoreV1().Namespaces().Get(listCtx, namespace, metav1.GetOptions{}); err == nil {
 		gateways = strings.Split(ns.Annotations[v1alpha1.AnnotationGateways], ",")
@@ -167,23 +171,32 @@ func (b *Bundle) addLogs(ctx context.Context, c *cluster.Cluster, dir, namespace
 	if len(pods.Items) > maxLoggedPods {
 		b.record(dir, fmt.Errorf("only %d of %d pods are included", maxLoggedPods, len(pods.Items)))
 	}
+
 	if b.logs == nil {
 		b.logs = map[string]string{}
 	}
 	for _, pod := range pods.Items[:min(len(pods.Items), maxLoggedPods)] {
 		for _, container := range pod.Status.ContainerStatuses {
-			for suffix, previous := range map[string]bool{".log": false, ".previous.log": true} {
-				if previous && container.RestartCount == 0 {
-					continue
-				}
-				logCtx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
-				text, err := api.GetLogs(pod.Name, &corev1.PodLogOptions{Container: container.Name, Previous: previous,
-					TailLines: new(int64(maxLogLines)), LimitBytes: new(int64(maxLogBytes))}).DoRaw(logCtx)
-				cancel()
-				if name := path.Join(dir, pod.Name+"-"+container.Name+suffix); !b.record(name, err) {
-					b.logs[name] = string(text)
-				}
-			}
+			b.addContainerLogs(ctx, api, dir, pod.Name, container)
+		}
+	}
+}
+
+// addContainerLogs adds the end of a container's log and, if the container has restarted, of its previous log.
+func (b *Bundle) addContainerLogs(ctx context.Context, api corev1client.PodInterface, dir, pod string, container corev1.ContainerStatus) {
+	for suffix, previous := range map[string]bool{".log": false, ".previous.log": true} {
+		if previous && container.RestartCount == 0 {
+			continue
+		}
+
+		logCtx, cancel := context.WithTimeout(ctx, 2*cluster.RequestTimeout)
+		text, err := api.GetLogs(pod, &corev1.PodLogOptions{Container: container.Name, Previous: previous,
+			TailLines: new(int64(maxLogLines)), LimitBytes: new(int64(maxLogBytes))}).DoRaw(logCtx)
+		cancel()
+
+		name := path.Join(dir, pod+"-"+container.Name+suffix)
+		if !b.record(name, err) {
+			b.logs[name] = string(text)
 		}
 	}
 }

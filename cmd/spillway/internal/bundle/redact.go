@@ -51,7 +51,8 @@ func (r *redactor) remove(value string) string {
 	return redacted
 }
 
-// credentials match what must not be in any text. The first group is kept.
+// credentials are the patterns of secrets that are removed from every text in the archive. A pattern's first capture
+// group is the text before the secret, which is kept.
 var credentials = []*regexp.Regexp{
 	regexp.MustCompile(`()-----BEGIN [A-Z ]+-----(?s:.*?)(?:-----END [A-Z ]+-----|$)`),
 	regexp.MustCompile(`()eyJ[\w-]+\.[\w-]+\.[\w-]*`), // a JSON Web Token

@@ -32,7 +32,8 @@ type prometheus struct {
 // newPrometheus validates the flags that describe the server. It sends no request.
 func newPrometheus(o options) (*prometheus, error) {
 	address, err := url.Parse(o.prometheus)
-	if err != nil || address.Scheme != "http" && address.Scheme != "https" || address.Host == "" || address.RawQuery != "" {
+	isHTTP := err == nil && (address.Scheme == "http" || address.Scheme == "https")
+	if !isHTTP || address.Host == "" || address.RawQuery != "" {
 		return nil, console.Usagef("Use a URL like http://localhost:9090.", "--prometheus is not an http or https URL without a query")
 	}
 	if address.User != nil {

@@ -77,7 +77,7 @@ func (inv inventory) tenantNamespaces(peerings []v1alpha1.Peering) (all []tenant
 				byName[pod.Namespace] = &tenantNamespace{Tenant: tenant, Namespace: pod.Namespace, Origin: pod.Annotations[v1alpha1.AnnotationOriginNamespace]}
 			}
 			ns := byName[pod.Namespace]
-			if ns.Pods++; isReady(pod) {
+			if ns.Pods++; podstatus.IsReady(pod) {
 				ns.Ready++
 			}
 			requests := pod.Spec.Containers[0].Resources.Requests
@@ -111,7 +111,7 @@ func (inv inventory) workloads() []workload {
 		w.Namespace, w.Kind, w.Name = key.namespace, key.kind, key.name
 		if w.Pods++; inv.isUnknown(pod) {
 			w.Unknown++
-		} else if isReady(pod) {
+		} else if podstatus.IsReady(pod) {
 			w.Ready++
 		}
 		switch peer := inv.peerOf[pod.Spec.NodeName]; {
@@ -139,7 +139,7 @@ func listPods(s *snapshot, key workloadKey, filter string, limit int) podList {
 		if workloadOf(pod) != key || !strings.Contains(pod.Name, filter) {
 			continue
 		}
-		row := podRow{Name: pod.Name, Node: pod.Spec.NodeName, Peer: inv.peerOf[pod.Spec.NodeName], Ready: isReady(pod), Status: pod.Status.Reason}
+		row := podRow{Name: pod.Name, Node: pod.Spec.NodeName, Peer: inv.peerOf[pod.Spec.NodeName], Ready: podstatus.IsReady(pod), Status: pod.Status.Reason}
 		if inv.isUnknown(pod) {
 			row.Ready, row.Status = false, "Unknown"
 		}

@@ -10,7 +10,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// polled is what the dashboard lists periodically. A watch would hold the metadata of all Secrets and ConfigMaps.
+// polled holds the data that the dashboard lists periodically instead of watching it, because a watch would keep the
+// metadata of all Secrets and ConfigMaps in memory.
 type polled struct {
 	mistakes  []peerings.Mistake
 	handovers []*handover.Summary

@@ -10,6 +10,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/spillway-dev/spillway/cmd/spillway/internal/podview"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -50,7 +51,7 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 	if origin := pod.Annotations[v1alpha1.AnnotationOriginNamespace]; origin != "" {
 		out.Annotations = map[string]string{v1alpha1.AnnotationOriginNamespace: origin}
 	}
-	if !isReady(pod) { // what the status reports about a migrated pod that is down
+	if !podstatus.IsReady(pod) { // what the status reports about a migrated pod that is down
 		out.Spec.Volumes = slices.DeleteFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim == nil })
 		if len(out.Spec.Volumes) > 0 {
 			out.CreationTimestamp, out.DeletionTimestamp, out.Status.Conditions = pod.CreationTimestamp, pod.DeletionTimestamp, pod.Status.Conditions
@@ -59,11 +60,6 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 		}
 	}
 	return out
-}
-
-func isReady(pod *corev1.Pod) bool {
-	return slices.ContainsFunc(pod.Status.Conditions,
-		func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue })
 }
 
 func stripNode(node *corev1.Node) *corev1.Node {

@@ -67,7 +67,8 @@ func apply(ctx context.Context, c *cluster.Cluster, step handover.Step, dryRun b
 	resource, _ := meta.UnsafeGuessKindToResource(kind)
 	request.AbsPath(prefix, kind.GroupVersion().String()).NamespaceIfScoped(o.GetNamespace(), o.GetNamespace() != "").Resource(resource.Resource)
 	if step.Action != handover.Delete {
-		// An older cluster must refuse a field rather than drop it.
+		// Strict validation makes an older API server refuse an object with a field that it does not know, instead of
+		// dropping the field.
 		request.Param("fieldManager", handover.FieldManager).Param("fieldValidation", metav1.FieldValidationStrict)
 	}
 	if dryRun {

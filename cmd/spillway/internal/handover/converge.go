@@ -25,7 +25,8 @@ const (
 	leaseDuration = 15 * time.Second
 )
 
-// exclusively calls do while it holds the namespace's Lease. The Lease of a command that was killed expires first.
+// exclusively calls do while it holds the Lease of the namespace's handover, so that two commands do not write at
+// once. If an earlier command was killed, its Lease has to expire first.
 func (r *run) exclusively(ctx context.Context, do func(context.Context) error) error {
 	host, _ := os.Hostname() // only for the message
 	lock := &resourcelock.LeaseLock{Client: r.home.Kube.CoordinationV1(),
@@ -91,46 +92,71 @@ func (r *run) converge(ctx context.Context) error {
 // reach applies steps until the goal is reached. It retries after errors, until no write has succeeded for the timeout.
 func (r *run) reach(ctx context.Context, goal handover.Goal) error {
 	stages := stages{steps: r.steps, done: map[string]bool{}}
-	for stale, deadline := true, time.Now().Add(r.timeout); ; {
-		var step handover.Step
-		var err error
-		if stale {
-			err = r.read(ctx)
-		}
-		if stale = true; err == nil {
-			step = handover.Plan(r.facts, cmp.Or(r.record, r.checked), goal)
-			if step.Action == handover.Stop {
-				return stages.fail(r.problem(step, goal))
-			}
-			if stages.enter(step); step.Action == handover.Done {
-				return nil
-			}
-		}
-		if err == nil && step.Action != handover.Wait {
-			if err = r.write(ctx, step); err == nil {
-				// No decision depends on reading after a creation, and there may be thousands of those.
-				stale, deadline = step.Action != handover.Create || r.record == nil, time.Now().Add(r.timeout)
+	deadline := time.Now().Add(r.timeout)
+	stale := true
+
+	for {
+		step, err := r.nextStep(ctx, goal, stale)
+		switch {
+		case err != nil: // retried below, like a failed write
+		case step.Action == handover.Stop:
+			return stages.fail(r.problem(step, goal))
+		case step.Action == handover.Done:
+			stages.enter(step)
+			return nil
+		case step.Action == handover.Wait:
+			stages.enter(step)
+		default:
+			stages.enter(step)
+			err = r.write(ctx, step)
+			if err == nil {
+				// A handover may create thousands of objects, and no decision depends on reading one back. So once the
+				// record exists, the clusters are not read again after a creation.
+				stale = step.Action != handover.Create || r.record == nil
+				deadline = time.Now().Add(r.timeout)
 				continue
 			}
 		}
-		switch {
-		case ctx.Err() != nil:
-			return stages.fail(r.problem(handover.Step{Message: "interrupted: repeat the command to continue",
-				Remedy: "A pod that was stopped stays down until then."}, goal))
-		case apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || apierrors.IsUnauthorized(err):
+
+		if err := r.waitToRetry(ctx, step, goal, deadline, err); err != nil {
 			return stages.fail(err)
-		case time.Now().After(deadline):
-			return stages.fail(cmp.Or(err, r.timeoutError(step, goal)))
-		case err == nil:
-			r.steps.Progress("waiting for %s", step.Message)
-		case !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err):
-			r.steps.Progress("retrying: %s", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollInterval):
+		stale = true
+	}
+}
+
+// nextStep plans the next step toward the goal. If the facts are stale, it reads the clusters first.
+func (r *run) nextStep(ctx context.Context, goal handover.Goal, stale bool) (handover.Step, error) {
+	if stale {
+		if err := r.read(ctx); err != nil {
+			return handover.Step{}, err
 		}
 	}
+	return handover.Plan(r.facts, cmp.Or(r.record, r.checked), goal), nil
+}
+
+// waitToRetry pauses after a step that has failed with err or, if err is nil, that has to wait. It returns an error if
+// the command must end instead: it was interrupted, a retry cannot succeed, or the deadline has passed.
+func (r *run) waitToRetry(ctx context.Context, step handover.Step, goal handover.Goal, deadline time.Time, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return r.problem(handover.Step{Message: "interrupted: repeat the command to continue",
+			Remedy: "A pod that was stopped stays down until then."}, goal)
+	case apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || apierrors.IsUnauthorized(err):
+		return err
+	case time.Now().After(deadline):
+		return cmp.Or(err, r.timeoutError(step, goal))
+	case err == nil:
+		r.steps.Progress("waiting for %s", step.Message)
+	case !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err):
+		r.steps.Progress("retrying: %s", err)
+	}
+
+	select {
+	case <-ctx.Done():
+	case <-time.After(pollInterval):
+	}
+	return nil
 }
 
 func (r *run) timeoutError(step handover.Step, goal handover.Goal) error {

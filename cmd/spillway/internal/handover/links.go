@@ -80,7 +80,8 @@ func Summarize(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) (*S
 	return s, live.Err()
 }
 
-// checkFences sets Unfenced and Recreated, as far as the user may read what decides them.
+// checkFences finds the finished handovers whose workloads could start at home again (Unfenced) or exist there again
+// (Recreated). It skips a check if the user may not read the objects that it needs.
 func (s *Summary) checkFences(live *state.Live, records []*handover.Record) {
 	if len(s.Finished) == 0 {
 		return

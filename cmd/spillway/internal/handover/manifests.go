@@ -183,7 +183,8 @@ func (m *manifests) add(item runtime.Object) error {
 	return nil
 }
 
-// mergeStringData does what the API server would, so that the Secret can be compared with a stored one.
+// mergeStringData moves a Secret's stringData into its data, as the API server would, so that the Secret can be
+// compared with a stored one.
 func mergeStringData(secret *corev1.Secret) {
 	if secret.Data == nil {
 		secret.Data = map[string][]byte{}

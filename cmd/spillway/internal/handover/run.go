@@ -156,7 +156,7 @@ func peeringWith(live *state.Live, c, other *cluster.Cluster) (*v1alpha1.Peering
 	return nil, console.Problemf(peerings.HowToPeer(c.Ref()), "%s is not peered with the cluster of context %q", c.Title(), other.Context)
 }
 
-// prepareEnd says what rollback or finish gives up, and asks.
+// prepareEnd prints what the user gives up by a rollback or by finishing the handover, and asks for confirmation.
 func (r *run) prepareEnd(ctx context.Context) error {
 	step := handover.Plan(r.facts, r.record, r.goal)
 	if step.Action == handover.Stop {

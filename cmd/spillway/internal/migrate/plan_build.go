@@ -128,7 +128,8 @@ func (p *migrationPlan) addNamespace(home handover.Cluster, in migration.Input, 
 	p.Namespaces = append(p.Namespaces, ns)
 }
 
-// addMigrationRefusals returns the workloads that cannot migrate, and "" if they can only one by one or not at all.
+// addMigrationRefusals adds the refusals of a namespace's Migration to the plan, and returns the set of workloads
+// that cannot migrate. The set contains "" if a refusal is not due to any single workload.
 func (p *migrationPlan) addMigrationRefusals(in migration.Input, all migration.Verdict) map[string]bool {
 	stopped, explained, namespace := map[string]bool{}, map[string]bool{}, in.Namespace.Name
 	if len(all.Refusals) == 0 {
@@ -153,7 +154,8 @@ func (p *migrationPlan) addMigrationRefusals(in migration.Input, all migration.V
 	return stopped
 }
 
-// addHandoverRefusals returns the workloads that cannot be handed over after their Migration, and "" if none can.
+// addHandoverRefusals adds the refusals of a namespace's handover to the plan, and returns the set of workloads that
+// cannot be handed over after their Migration. The set contains "" if a refusal applies to the whole namespace.
 func (p *migrationPlan) addHandoverRefusals(home handover.Cluster, namespace string, workloads []workload) map[string]bool {
 	kept := map[string]bool{}
 	for _, r := range handover.Check(handover.Facts{Namespace: namespace, Home: home}, handover.Options{}).Refusals {
@@ -181,46 +183,62 @@ func (p *migrationPlan) block(stops, cause string, item blocked) {
 // assignWaves puts each namespace one wave after those that it calls, and namespaces that call each other into the same
 // wave. It is Tarjan's algorithm, which completes a strongly connected component after all that it reaches.
 func assignWaves(namespaces []plannedNamespace) {
-	byName, index := map[string]*plannedNamespace{}, map[*plannedNamespace]int{}
+	search := waveSearch{byName: map[string]*plannedNamespace{}, index: map[*plannedNamespace]int{}}
 	for i := range namespaces {
-		byName[namespaces[i].Name] = &namespaces[i]
+		search.byName[namespaces[i].Name] = &namespaces[i]
 	}
-	var stack []*plannedNamespace
-	var visit func(*plannedNamespace) int
-	visit = func(ns *plannedNamespace) (lowest int) {
-		lowest = len(index) + 1
-		index[ns] = lowest
-		bottom := len(stack)
-		stack = append(stack, ns)
-		for _, name := range ns.Calls {
-			switch callee := byName[name]; {
-			case callee == nil || callee.Wave > 0:
-			case index[callee] == 0:
-				lowest = min(lowest, visit(callee))
-			default:
-				lowest = min(lowest, index[callee])
-			}
-		}
-		if lowest < index[ns] {
-			return lowest
-		}
-		wave := 1
-		for _, member := range stack[bottom:] {
-			for _, name := range member.Calls {
-				if callee := byName[name]; callee != nil {
-					wave = max(wave, callee.Wave+1)
-				}
-			}
-		}
-		for _, member := range stack[bottom:] {
-			member.Wave = wave
-		}
-		stack = stack[:bottom]
-		return lowest
-	}
+
 	for i := range namespaces {
 		if namespaces[i].Wave == 0 {
-			visit(&namespaces[i])
+			search.visit(&namespaces[i])
 		}
+	}
+}
+
+// waveSearch is the state of the depth-first search of assignWaves.
+type waveSearch struct {
+	byName map[string]*plannedNamespace
+	index  map[*plannedNamespace]int // the order of the visits, from 1
+	stack  []*plannedNamespace       // the visited namespaces that have no wave yet
+}
+
+// visit searches the namespaces that ns calls. It returns the lowest index on the stack that ns reaches.
+func (s *waveSearch) visit(ns *plannedNamespace) int {
+	lowest := len(s.index) + 1
+	s.index[ns] = lowest
+	bottom := len(s.stack)
+	s.stack = append(s.stack, ns)
+
+	for _, name := range ns.Calls {
+		switch callee := s.byName[name]; {
+		case callee == nil || callee.Wave > 0: // outside the plan, or in a completed component
+		case s.index[callee] == 0:
+			lowest = min(lowest, s.visit(callee))
+		default:
+			lowest = min(lowest, s.index[callee])
+		}
+	}
+	if lowest < s.index[ns] {
+		return lowest // ns belongs to the component of a namespace that was visited earlier
+	}
+
+	s.assignWave(s.stack[bottom:])
+	s.stack = s.stack[:bottom]
+	return lowest
+}
+
+// assignWave puts the members of a strongly connected component into the first wave after all their other callees.
+func (s *waveSearch) assignWave(component []*plannedNamespace) {
+	wave := 1
+	for _, member := range component {
+		for _, name := range member.Calls {
+			if callee := s.byName[name]; callee != nil {
+				wave = max(wave, callee.Wave+1)
+			}
+		}
+	}
+
+	for _, member := range component {
+		member.Wave = wave
 	}
 }

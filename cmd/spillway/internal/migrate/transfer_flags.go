@@ -115,7 +115,7 @@ func parseRate(flag, value string) (*resource.Quantity, error) {
 	return &limit, nil
 }
 
-// parseEnum ignores case.
+// parseEnum matches a flag's value against the allowed values, ignoring case.
 func parseEnum[T ~string](flag, value string, all ...T) (T, error) {
 	var names []string
 	for _, v := range all {

@@ -34,7 +34,8 @@ func (l transferLog) lines(all []v1alpha1.MigratedVolumes, now time.Time, period
 	var lines []string
 	for _, t := range all {
 		last, text := l[t.Name], transfers.Describe(t)
-		if t.Phase != last.phase || t.Reason != last.reason || periodic && text != last.text && now.Sub(last.at) >= transferLogInterval {
+		progressDue := periodic && text != last.text && now.Sub(last.at) >= transferLogInterval
+		if t.Phase != last.phase || t.Reason != last.reason || progressDue {
 			l[t.Name], lines = loggedTransfer{t.Phase, t.Reason, text, now}, append(lines, "PVC "+text)
 		}
 	}
@@ -76,8 +77,9 @@ func downtimeAction(ref cluster.KubeconfigRef, m *v1alpha1.Migration) string {
 // isRollbackBlocked reports whether a transfer of m's rollback has failed, so that nothing happens until m is changed.
 func isRollbackBlocked(m *v1alpha1.Migration) bool {
 	c := meta.FindStatusCondition(m.Status.Conditions, v1alpha1.ConditionProgressing)
-	return m.Status.Phase == v1alpha1.MigrationRollingBack && m.Status.ObservedGeneration >= m.Generation && c != nil &&
-		c.Status == metav1.ConditionFalse && (c.Reason == v1alpha1.ReasonTransferAborted || c.Reason == v1alpha1.ReasonTransferRefused)
+	rollingBack := m.Status.Phase == v1alpha1.MigrationRollingBack && m.Status.ObservedGeneration >= m.Generation
+	stalled := c != nil && c.Status == metav1.ConditionFalse
+	return rollingBack && stalled && (c.Reason == v1alpha1.ReasonTransferAborted || c.Reason == v1alpha1.ReasonTransferRefused)
 }
 
 // reportedDisks returns the retained disks according to m's status, which has neither their sizes nor their names.

@@ -133,8 +133,8 @@ func formatProgress(m *v1alpha1.Migration, bar bool) string {
 	}
 	steps := stepsOf(m)
 	messageHasStep := m.Status.Detail == "" && m.Status.Message != "" // an older controller writes no detail
-	if step := m.Status.Step; step >= 1 && int(step) <= len(steps) && !messageHasStep && !IsFinished(m) &&
-		m.Status.Phase != v1alpha1.MigrationRollingBack {
+	movesForward := !IsFinished(m) && m.Status.Phase != v1alpha1.MigrationRollingBack
+	if step := m.Status.Step; step >= 1 && int(step) <= len(steps) && !messageHasStep && movesForward {
 		parts = append(parts, fmt.Sprintf("step %d of %d (%d %%)", step, len(steps), steps[step-1]))
 	}
 	text := string(phaseOf(m))

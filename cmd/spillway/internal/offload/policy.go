@@ -18,7 +18,7 @@ const (
 	anyPeer     = "*"
 )
 
-// findPolicy returns the policy that the options mean, or nil if it is new.
+// findPolicy returns the existing OffloadPolicy that the command updates, or nil if it has to create one.
 func findPolicy(policies []*v1alpha1.OffloadPolicy, o options) (*v1alpha1.OffloadPolicy, error) {
 	named := slices.IndexFunc(policies, func(p *v1alpha1.OffloadPolicy) bool { return p.Name == cmp.Or(o.name, defaultName) })
 	same := slices.IndexFunc(policies, func(p *v1alpha1.OffloadPolicy) bool {

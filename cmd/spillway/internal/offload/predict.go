@@ -75,7 +75,8 @@ func staysBecause(set policy.Set, namespace *corev1.Namespace, pod *corev1.Pod, 
 	if bursts && applies.Spec.Burst != nil && applies.Spec.Burst.ZoneSpread == v1alpha1.ZoneSpreadPrefer {
 		pod.Spec.TopologySpreadConstraints = nil
 	}
-	// The webhook turns a spread over hosts into a preference.
+	// The webhook turns a topology spread constraint over hosts into a preference, so the prediction must not treat it
+	// as a requirement.
 	pod.Spec.TopologySpreadConstraints = slices.DeleteFunc(pod.Spec.TopologySpreadConstraints,
 		func(c corev1.TopologySpreadConstraint) bool { return c.TopologyKey == corev1.LabelHostname })
 	var reasons []string

@@ -100,7 +100,8 @@ func (r *runner) apply(ctx context.Context, existing, want *v1alpha1.OffloadPoli
 	return r.steps.Run("it is Ready", func() (string, error) { return "", r.waitUntilReady(ctx, stored) })
 }
 
-// specPatch returns the merge patch from one spec to another. Unlike an update, it keeps fields of a later version.
+// specPatch returns the merge patch from one spec to another. Unlike an update, a patch keeps the fields that a
+// later version of Spillway has set and that this program does not know.
 func specPatch(from, to *v1alpha1.OffloadPolicy) []byte {
 	before, _ := json.Marshal(map[string]any{"spec": from.Spec}) // no field can fail
 	after, _ := json.Marshal(map[string]any{"spec": to.Spec})

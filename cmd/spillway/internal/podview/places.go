@@ -91,8 +91,8 @@ func MayTolerateVirtualNode(t corev1.Toleration) bool {
 // IsUnreachable reports whether the controller cannot see the pods in a peer, so that their status at home is stale.
 func IsUnreachable(p *v1alpha1.Peering) bool {
 	node := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionNodeReady)
-	return p.Spec.Borrow != nil && (meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionAuthenticated) ||
-		node != nil && node.Status != metav1.ConditionTrue && node.Reason == v1alpha1.ReasonUnreachable)
+	nodeUnreachable := node != nil && node.Status != metav1.ConditionTrue && node.Reason == v1alpha1.ReasonUnreachable
+	return p.Spec.Borrow != nil && (meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionAuthenticated) || nodeUnreachable)
 }
 
 // The locations of pods.

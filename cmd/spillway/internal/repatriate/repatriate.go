@@ -276,8 +276,10 @@ func (r *runner) countOffloaded(pods map[string]*corev1.Pod) (moving map[string]
 	for _, pod := range pods {
 		set := r.sets[pod.Namespace]
 		p := set.For(pod.Labels)
-		if podstatus.IsTerminal(pod) || cluster.IsDaemonSetPod(pod) || !r.virtualNodes[pod.Spec.NodeName] || pod.CreationTimestamp.After(r.requestedAt) ||
-			p == nil || !r.selected[p.Namespace+"/"+p.Name] {
+		if podstatus.IsTerminal(pod) || cluster.IsDaemonSetPod(pod) || !r.virtualNodes[pod.Spec.NodeName] {
+			continue
+		}
+		if pod.CreationTimestamp.After(r.requestedAt) || p == nil || !r.selected[p.Namespace+"/"+p.Name] {
 			continue
 		}
 		if name, why := p.Namespace+"/"+p.Name, set.StaysInPeer(pod); why == "" {

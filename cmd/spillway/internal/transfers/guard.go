@@ -108,8 +108,33 @@ func AtConsumer(ctx context.Context, c *cluster.Cluster, peer string) ([]Blocker
 	return s.blockers(c.Ref()), nil
 }
 
-// blockers goes by the PersistentVolumes, because a released transfer leaves no other record.
+// blockers returns the PVCs whose data depends on a peer, sorted by name. It finds moved data by its
+// PersistentVolume, because a released transfer leaves no other record.
 func (s consumerState) blockers(ref cluster.KubeconfigRef) []Blocker {
+	out := s.transferBlockers(ref)
+
+	for _, pv := range s.pvs {
+		name := pv.Name
+		if claim := pv.Spec.ClaimRef; claim != nil {
+			name = claim.Namespace + "/" + claim.Name
+		}
+		transfer := pv.Annotations[v1alpha1.AnnotationTransferredBy]
+		listed := slices.ContainsFunc(out, func(b Blocker) bool { return b.Name == name })
+		deleted := pv.Status.Phase == corev1.VolumeReleased && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+		migrated := transfer != "" || volumes.IsNewOrdinal(&pv)
+		if migrated && !listed && !deleted && !isFenced(&pv) {
+			out = append(out, s.onlyCopy(ref, name, pv.Labels[v1alpha1.LabelPeer], transfer))
+		}
+	}
+
+	out = append(out, s.retainedBlockers(ref)...)
+	slices.SortStableFunc(out, func(a, b Blocker) int { return strings.Compare(a.Name, b.Name) })
+	return out
+}
+
+// transferBlockers returns the PVCs whose transfer is in progress. If the PersistentVolumes are unknown, it also returns
+// the PVCs that a committed transfer has moved to a peer.
+func (s consumerState) transferBlockers(ref cluster.KubeconfigRef) []Blocker {
 	var out []Blocker
 	for i := range s.transfers {
 		t := &s.transfers[i]
@@ -122,18 +147,12 @@ func (s consumerState) blockers(ref cluster.KubeconfigRef) []Blocker {
 			}
 		}
 	}
-	for _, pv := range s.pvs {
-		name := pv.Name
-		if claim := pv.Spec.ClaimRef; claim != nil {
-			name = claim.Namespace + "/" + claim.Name
-		}
-		transfer := pv.Annotations[v1alpha1.AnnotationTransferredBy]
-		listed := slices.ContainsFunc(out, func(b Blocker) bool { return b.Name == name })
-		deleted := pv.Status.Phase == corev1.VolumeReleased && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
-		if (transfer != "" || volumes.IsNewOrdinal(&pv)) && !listed && !deleted && !isFenced(&pv) {
-			out = append(out, s.onlyCopy(ref, name, pv.Labels[v1alpha1.LabelPeer], transfer))
-		}
-	}
+	return out
+}
+
+// retainedBlockers returns the PVCs that still have a retained disk in a peer.
+func (s consumerState) retainedBlockers(ref cluster.KubeconfigRef) []Blocker {
+	var out []Blocker
 	for _, disk := range Retained(ref, s.transfers) {
 		exists := !s.pvsKnown || slices.ContainsFunc(s.pvs, func(pv corev1.PersistentVolume) bool { return pv.Name == disk.Volume })
 		if disk.Peer != "" && exists {
@@ -142,7 +161,6 @@ func (s consumerState) blockers(ref cluster.KubeconfigRef) []Blocker {
 				Loss: "its retained disk in " + disk.Peer + " is lost"})
 		}
 	}
-	slices.SortStableFunc(out, func(a, b Blocker) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }
 

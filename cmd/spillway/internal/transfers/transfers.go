@@ -111,26 +111,37 @@ func Retained(ref cluster.KubeconfigRef, all []v1alpha1.VolumeTransfer) []Retain
 		if !Retains(t.Status.Phase) || isReverted(t, all) {
 			continue
 		}
+
 		for _, pvc := range t.Spec.PVCs {
-			disk := RetainedDisk{Namespace: t.Spec.Namespace, PVC: pvc.Name, Peer: t.Spec.From, Transfer: t.Name,
-				Release: ref.Spillway("migrate release volumetransfer/" + t.Name)}
-			if t.Status.CommitTime != nil {
-				disk.Since = console.TimeOf(*t.Status.CommitTime)
-			}
-			if t.Spec.Release && t.Status.Reason != "" || t.Status.Audit == v1alpha1.AuditFailed {
-				disk.HeldBack = t.Status.Message
-			}
-			for _, v := range t.Status.Volumes {
-				if v.PVC == pvc.Name {
-					disk.Volume, disk.Size = v.RetainedVolume, v.Capacity.String()
-				}
-			}
+			disk := newRetainedDisk(ref, t, pvc.Name)
 			if disk.Volume != "" || len(t.Status.Volumes) == 0 { // a Migration's status has no volumes
 				disks = append(disks, disk)
 			}
 		}
 	}
 	return disks
+}
+
+// newRetainedDisk describes the source disk of one PVC of a transfer. Volume is empty if the status names no such disk.
+func newRetainedDisk(ref cluster.KubeconfigRef, t *v1alpha1.VolumeTransfer, pvc string) RetainedDisk {
+	disk := RetainedDisk{Namespace: t.Spec.Namespace, PVC: pvc, Peer: t.Spec.From, Transfer: t.Name,
+		Release: ref.Spillway("migrate release volumetransfer/" + t.Name)}
+	if t.Status.CommitTime != nil {
+		disk.Since = console.TimeOf(*t.Status.CommitTime)
+	}
+
+	releaseBlocked := t.Spec.Release && t.Status.Reason != ""
+	if releaseBlocked || t.Status.Audit == v1alpha1.AuditFailed {
+		disk.HeldBack = t.Status.Message
+	}
+
+	for _, v := range t.Status.Volumes {
+		if v.PVC == pvc {
+			disk.Volume = v.RetainedVolume
+			disk.Size = v.Capacity.String()
+		}
+	}
+	return disk
 }
 
 // Orphaned returns the other disks that transfers retain: those whose PVC was deleted during or after a transfer.

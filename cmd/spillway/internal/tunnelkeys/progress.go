@@ -103,7 +103,8 @@ func (r Result) pendingAfterSwitch(wasUp []string) []string {
 		if p.Forced || p.terminating || p.State == v1alpha1.PeerKeysNoTunnel {
 			continue
 		}
-		if !p.switched || p.State != v1alpha1.PeerKeysAcknowledged || !p.TunnelUp && slices.Contains(wasUp, p.Name) {
+		wentDown := !p.TunnelUp && slices.Contains(wasUp, p.Name)
+		if !p.switched || p.State != v1alpha1.PeerKeysAcknowledged || wentDown {
 			out = append(out, p.describe())
 		}
 	}
