@@ -159,10 +159,10 @@ func components() []component {
 			"internal/runtime/loop", "peering/clusterset", "peering/v1alpha1",
 		}, "exchange syncs exports and is given its clients"},
 		{"peering/internal/credential", []string{
-			"internal/rules/invitation", "internal/runtime/loop", "peering/internal/handover", "peering/v1alpha1",
+			"internal/rules/invitation", "internal/runtime/loop", "peering/internal/credentialdelivery", "peering/v1alpha1",
 		},
 			"credential is given its link, and does not reconcile Peerings"},
-		{"peering/internal/handover", nil, "handover is pure: the consumer and the provider share it"},
+		{"peering/internal/credentialdelivery", nil, "credentialdelivery is pure: the consumer and the provider share it"},
 		{"peering/internal/netcontroller", []string{
 			"internal/network/address", "internal/runtime/informer", "internal/runtime/loop", "peering/clusterset", "peering/network",
 			"peering/podnet", "peering/tenant", "peering/v1alpha1",
@@ -190,7 +190,7 @@ func components() []component {
 		{"peering/tenant", []string{
 			"internal/rules/autoscaler", "internal/rules/invitation", "internal/rules/nodepool", "internal/rules/podstatus",
 			"internal/rules/volumes", "internal/runtime/fairqueue", "internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics",
-			"peering/internal/handover", "peering/network", "peering/podnet", "peering/v1alpha1",
+			"peering/internal/credentialdelivery", "peering/network", "peering/podnet", "peering/v1alpha1",
 		}, "tenant creates the objects of a tenant and never connects to the consumer"},
 		{"peering/v1alpha1", nil, "the API types do not depend on their users"},
 		{"provider", []string{

@@ -15,7 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/spillway-dev/spillway/peering/internal/handover"
+	"github.com/spillway-dev/spillway/peering/internal/credentialdelivery"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -177,7 +177,7 @@ func (t *Tenants) applyCredentialStep(ctx context.Context, want Tenant, in crede
 		return patchData(ctx, secrets.Patch, secret,
 			map[string][]byte{corev1.ServiceAccountTokenKey: secret.Data[revokedTokenKey], revokedTokenKey: nil})
 	case actionRefuse:
-		return t.respond(ctx, in.invitation, handover.Response{Refusal: step.refusal})
+		return t.respond(ctx, in.invitation, credentialdelivery.Response{Refusal: step.refusal})
 	case actionEndRotation:
 		return patchData(ctx, t.Client.CoreV1().ConfigMaps(want.Namespace()).Patch, in.rotation, nil)
 	}
@@ -240,8 +240,8 @@ func (t *Tenants) annotateIdentity(ctx context.Context, want Tenant, annotations
 	return err
 }
 
-func (t *Tenants) respond(ctx context.Context, cm *corev1.ConfigMap, response handover.Response) error {
-	return patchData(ctx, t.Client.CoreV1().ConfigMaps(cm.Namespace).Patch, cm, map[string]string{handover.ResponseKey: response.Encode()})
+func (t *Tenants) respond(ctx context.Context, cm *corev1.ConfigMap, response credentialdelivery.Response) error {
+	return patchData(ctx, t.Client.CoreV1().ConfigMaps(cm.Namespace).Patch, cm, map[string]string{credentialdelivery.ResponseKey: response.Encode()})
 }
 
 // patchData merges data into a ConfigMap or Secret, if that is unchanged since it was read.

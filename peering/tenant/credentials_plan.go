@@ -13,7 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/invitation"
-	"github.com/spillway-dev/spillway/peering/internal/handover"
+	"github.com/spillway-dev/spillway/peering/internal/credentialdelivery"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -73,7 +73,7 @@ const (
 type credentialStep struct {
 	action  credentialAction
 	secret  string
-	request handover.Request
+	request credentialdelivery.Request
 	refusal string
 	discard bool          // the commit discards a credential that has been used
 	after   time.Duration // with actionNone: when to plan again, or 0
@@ -110,10 +110,10 @@ func (in credentialInput) anyUsed() bool {
 	return false
 }
 
-// planCredentials returns the next write. Every step follows from the objects, so a new process continues a handover.
+// planCredentials returns the next write. Every step follows from the objects, so a new process continues a delivery.
 func planCredentials(in credentialInput) credentialStep {
-	_, requested := in.invitation.Data[handover.RequestKey]
-	_, responded := in.invitation.Data[handover.ResponseKey]
+	_, requested := in.invitation.Data[credentialdelivery.RequestKey]
+	_, responded := in.invitation.Data[credentialdelivery.ResponseKey]
 	if in.clusterID != "" {
 		if step := planCurrent(in); step.action != actionNone {
 			return step
@@ -173,7 +173,7 @@ func planInvalidation(in credentialInput) credentialStep {
 // planRedemption answers the request in the invitation. The new credential replaces all others before it is handed
 // over, so that the holder of an older one cannot interfere.
 func planRedemption(in credentialInput) credentialStep {
-	request, ok := handover.ParseRequest(in.invitation.Data)
+	request, ok := credentialdelivery.ParseRequest(in.invitation.Data)
 	name := credentialName(in.invitation.Data[v1alpha1.InvitationIDKey], string(request.PublicKey))
 	expiration := parseTime(in.invitation.Data[v1alpha1.InvitationExpirationKey])
 	switch {
@@ -202,7 +202,7 @@ func planRedemption(in credentialInput) credentialStep {
 // current credential stays valid until the consumer has confirmed the next.
 func planRotation(in credentialInput) credentialStep {
 	current := currentCredential(in.annotations)
-	request, ok := handover.ParseRequest(in.rotation.Data)
+	request, ok := credentialdelivery.ParseRequest(in.rotation.Data)
 	if !ok || !request.Proves(in.token(current)) {
 		return deleteOthers(in, current)
 	}
@@ -210,14 +210,14 @@ func planRotation(in credentialInput) credentialStep {
 	if step := deleteOthers(in, current, next); step.action != actionNone {
 		return step
 	}
-	response, _ := handover.ParseResponse(in.rotation.Data)
+	response, _ := credentialdelivery.ParseResponse(in.rotation.Data)
 	switch token, wait := in.token(next), in.lastCreation.Add(rotationInterval).Sub(in.now); {
 	case in.secrets[next] == nil && wait > 0:
 		return credentialStep{after: wait}
 	case in.secrets[next] == nil:
 		return credentialStep{action: actionCreate, secret: next}
 	case token == "":
-	case subtle.ConstantTimeCompare([]byte(in.rotation.Data[handover.ConfirmationKey]), []byte(handover.Confirmation(token))) == 1:
+	case subtle.ConstantTimeCompare([]byte(in.rotation.Data[credentialdelivery.ConfirmationKey]), []byte(credentialdelivery.Confirmation(token))) == 1:
 		return credentialStep{action: actionCommit, secret: next}
 	case response.Name != next || response.UID != in.secrets[next].UID:
 		return credentialStep{action: actionRotate, secret: next, request: request}

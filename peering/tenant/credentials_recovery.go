@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/peering/internal/handover"
+	"github.com/spillway-dev/spillway/peering/internal/credentialdelivery"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -23,9 +23,9 @@ var ErrCredentialDenied = errors.New("the provider denies Secrets of type " + st
 // handleDenial tells a joining cluster why it gets no credential. It returns denial unless the tenant has a credential,
 // with which it goes on.
 func (t *Tenants) handleDenial(ctx context.Context, in credentialInput, state *State, denial error) error {
-	_, requested := in.invitation.Data[handover.RequestKey]
-	if _, responded := in.invitation.Data[handover.ResponseKey]; requested && !responded {
-		if err := t.respond(ctx, in.invitation, handover.Response{Refusal: fmt.Sprintf("%.400s", denial)}); err != nil {
+	_, requested := in.invitation.Data[credentialdelivery.RequestKey]
+	if _, responded := in.invitation.Data[credentialdelivery.ResponseKey]; requested && !responded {
+		if err := t.respond(ctx, in.invitation, credentialdelivery.Response{Refusal: fmt.Sprintf("%.400s", denial)}); err != nil {
 			return errors.Join(denial, err)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/spillway-dev/spillway/peering/internal/handover"
+	"github.com/spillway-dev/spillway/peering/internal/credentialdelivery"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -126,7 +126,7 @@ func (f *credentialFixture) valid() (out []string) {
 }
 
 // send writes a key of a ConfigMap as the consumer, reconciles, and returns the response.
-func (f *credentialFixture) send(name, key, value string) handover.Response {
+func (f *credentialFixture) send(name, key, value string) credentialdelivery.Response {
 	f.Helper()
 	configMaps := f.client.CoreV1().ConfigMaps(identityNamespace)
 	_, err := configMaps.Patch(f.Context(), name, types.MergePatchType, fmt.Appendf(nil, `{"data":{%q:%q}}`, key, value), metav1.PatchOptions{})
@@ -134,7 +134,7 @@ func (f *credentialFixture) send(name, key, value string) handover.Response {
 	f.reconcile()
 	cm, err := configMaps.Get(f.Context(), name, metav1.GetOptions{})
 	f.must(err)
-	response, _ := handover.ParseResponse(cm.Data)
+	response, _ := credentialdelivery.ParseResponse(cm.Data)
 	return response
 }
 
@@ -149,9 +149,9 @@ func (f *credentialFixture) invite() {
 }
 
 // request asks for a credential and returns it, or "" if none is granted.
-func (f *credentialFixture) request(name string, key handover.Key, request handover.Request) string {
+func (f *credentialFixture) request(name string, key credentialdelivery.Key, request credentialdelivery.Request) string {
 	f.Helper()
-	response := f.send(name, handover.RequestKey, request.Encode())
+	response := f.send(name, credentialdelivery.RequestKey, request.Encode())
 	if !response.IsFor(key) {
 		return ""
 	}
@@ -162,8 +162,8 @@ func (f *credentialFixture) request(name string, key handover.Key, request hando
 
 func (f *credentialFixture) requestRotation(current string) string {
 	f.Helper()
-	key := handover.NewKey()
-	return f.request(v1alpha1.RotationConfigMap, key, handover.RotationRequest(key, current))
+	key := credentialdelivery.NewKey()
+	return f.request(v1alpha1.RotationConfigMap, key, credentialdelivery.RotationRequest(key, current))
 }
 
 func (f *credentialFixture) deletedAccount(name string) bool {
@@ -182,9 +182,9 @@ func TestCredentials_Rotation(t *testing.T) {
 	}
 	f.requestRotation(firstCredential) // abandoned
 	next := f.requestRotation(firstCredential)
-	f.send(v1alpha1.RotationConfigMap, handover.ConfirmationKey, handover.Confirmation(firstCredential))
+	f.send(v1alpha1.RotationConfigMap, credentialdelivery.ConfirmationKey, credentialdelivery.Confirmation(firstCredential))
 	f.expectValid("before the confirmation", firstCredential, next)
-	f.send(v1alpha1.RotationConfigMap, handover.ConfirmationKey, handover.Confirmation(next))
+	f.send(v1alpha1.RotationConfigMap, credentialdelivery.ConfirmationKey, credentialdelivery.Confirmation(next))
 	f.expectValid("after the confirmation", next)
 	if f.requestRotation(firstCredential) != "" {
 		t.Error("the replaced credential got a successor")
@@ -223,8 +223,8 @@ func TestCredentials_Redemption(t *testing.T) {
 			if row.wantRefusal == "expired" {
 				f.now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 			}
-			before, key := f.valid(), handover.NewKey()
-			credential := f.request(v1alpha1.InvitationConfigMap, key, handover.Request{PublicKey: key.Public(), ClusterID: row.claimed})
+			before, key := f.valid(), credentialdelivery.NewKey()
+			credential := f.request(v1alpha1.InvitationConfigMap, key, credentialdelivery.Request{PublicKey: key.Public(), ClusterID: row.claimed})
 			status := f.state.invitationStatus(time.Time{})
 			if row.wantRefusal != "" {
 				f.expectValid("after a refusal", before...)
@@ -293,7 +293,7 @@ func TestPlanCredentials_InvalidatesTokensAfterTheCacheTime(t *testing.T) {
 func TestPlanCredentials_LimitsRotations(t *testing.T) {
 	in := credentialInput{
 		clusterID: "id-home", invitation: &corev1.ConfigMap{}, lastCreation: time.Unix(1, 0), now: time.Unix(1, 0),
-		rotation:    &corev1.ConfigMap{Data: map[string]string{handover.RequestKey: handover.RotationRequest(handover.NewKey(), "t").Encode()}},
+		rotation:    &corev1.ConfigMap{Data: map[string]string{credentialdelivery.RequestKey: credentialdelivery.RotationRequest(credentialdelivery.NewKey(), "t").Encode()}},
 		annotations: map[string]string{v1alpha1.AnnotationCredentialIssueTime: ""},
 		secrets:     map[string]*corev1.Secret{v1alpha1.RenewalSecret: {Data: map[string][]byte{"token": []byte("t")}}},
 	}
@@ -303,11 +303,11 @@ func TestPlanCredentials_LimitsRotations(t *testing.T) {
 }
 
 func TestCredentials_IgnoresForgedInvitation(t *testing.T) {
-	f, key := newCredentialFixture(t, "id-home"), handover.NewKey()
+	f, key := newCredentialFixture(t, "id-home"), credentialdelivery.NewKey()
 	f.invite()
 	_, err := f.client.CoreV1().ConfigMaps(identityNamespace).Patch(t.Context(), v1alpha1.InvitationConfigMap, types.MergePatchType,
 		[]byte(`{"metadata":{"labels":null}}`), metav1.PatchOptions{})
 	f.must(err)
-	f.request(v1alpha1.InvitationConfigMap, key, handover.Request{PublicKey: key.Public(), ClusterID: "id-home"})
+	f.request(v1alpha1.InvitationConfigMap, key, credentialdelivery.Request{PublicKey: key.Public(), ClusterID: "id-home"})
 	f.expectValid("after a request without the tenant label", firstCredential)
 }

@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/spillway-dev/spillway/peering/internal/handover"
+	"github.com/spillway-dev/spillway/peering/internal/credentialdelivery"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -50,7 +50,7 @@ func (s *State) invitationStatus(now time.Time) *v1alpha1.InvitationStatus {
 	out := &v1alpha1.InvitationStatus{
 		ID: data[v1alpha1.InvitationIDKey], State: v1alpha1.InvitationOpen, ExpirationTime: parseTime(data[v1alpha1.InvitationExpirationKey]),
 	}
-	switch response, responded := handover.ParseResponse(data); {
+	switch response, responded := credentialdelivery.ParseResponse(data); {
 	case response.Refusal != "":
 		out.State, out.Message = v1alpha1.InvitationRefused, response.Refusal
 	case responded:

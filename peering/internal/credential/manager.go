@@ -22,14 +22,14 @@ const (
 	// resyncInterval is how often the Secrets, the provider's CA and the age of the credential are checked.
 	resyncInterval = 10 * time.Minute
 	syncTimeout    = 20 * time.Second
-	// A handover is polled every minPollInterval at first, and less often the longer it takes.
+	// A delivery is polled every minPollInterval at first, and less often the longer it takes.
 	minPollInterval = 200 * time.Millisecond
 	maxPollInterval = 30 * time.Second
 	// responseTimeout is how long a provider may take to respond before a rotation is reported as failing.
 	responseTimeout = 30 * time.Second
 )
 
-// errWaiting means that a handover waits for the provider's controller.
+// errWaiting means that a delivery waits for the provider's controller.
 var errWaiting = errors.New("the provider's controller has not responded yet")
 
 // Link is the connection to the provider. *link.Link implements it.

@@ -19,7 +19,7 @@ import (
 	certutil "k8s.io/client-go/util/cert"
 
 	"github.com/spillway-dev/spillway/internal/rules/invitation"
-	"github.com/spillway-dev/spillway/peering/internal/handover"
+	"github.com/spillway-dev/spillway/peering/internal/credentialdelivery"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -102,19 +102,19 @@ func (f *fixture) respond() {
 	tenant := f.provider.Status.Tenant
 	for _, name := range []string{v1alpha1.InvitationConfigMap, v1alpha1.RotationConfigMap} {
 		data := f.data(name)
-		request, ok := handover.ParseRequest(data)
+		request, ok := credentialdelivery.ParseRequest(data)
 		if !ok || f.silent || name == v1alpha1.RotationConfigMap && !request.Proves(tenant.RenewalSecretName) {
 			continue
 		}
-		response, _ := handover.ParseResponse(data)
-		commit := data[handover.ConfirmationKey] == handover.Confirmation(response.Name)
+		response, _ := credentialdelivery.ParseResponse(data)
+		commit := data[credentialdelivery.ConfirmationKey] == credentialdelivery.Confirmation(response.Name)
 		if !slices.Equal(response.PublicKey, request.PublicKey) {
 			f.issued++
 			next := fmt.Sprint("issued-", f.issued)
 			var err error
 			response, err = request.Grant(next, next, "")
 			f.must(err)
-			data[handover.ResponseKey], f.accepted, commit = response.Encode(), append(f.accepted, next), name == v1alpha1.InvitationConfigMap
+			data[credentialdelivery.ResponseKey], f.accepted, commit = response.Encode(), append(f.accepted, next), name == v1alpha1.InvitationConfigMap
 			f.setData(name, data)
 		}
 		if commit {
@@ -187,7 +187,7 @@ func TestManager_Redeems(t *testing.T) {
 
 func TestManager_RefusedInvitationDoesNoHarm(t *testing.T) {
 	type inv = invitation.Invitation
-	other := handover.Request{PublicKey: handover.NewKey().Public(), ClusterID: "id-edge"}.Encode()
+	other := credentialdelivery.Request{PublicKey: credentialdelivery.NewKey().Public(), ClusterID: "id-edge"}.Encode()
 	for name, row := range map[string]struct {
 		text, key, value, want string // key and value are set in the provider's ConfigMap
 	}{
@@ -197,8 +197,8 @@ func TestManager_RefusedInvitationDoesNoHarm(t *testing.T) {
 		"from another provider": {text: newInvitation(func(i *inv) { i.ProviderID = "id-edge" }), want: "but spec names"},
 		"withdrawn":             {text: newInvitation(func(i *inv) { i.Token = "deleted" }), want: "withdrawn"},
 		"replaced":              {text: newInvitation(nil), key: v1alpha1.InvitationIDKey, value: "inv-2", want: "replaced"},
-		"used":                  {text: newInvitation(nil), key: handover.RequestKey, value: other, want: `already used, by cluster "id-edge"`},
-		"refused": {text: newInvitation(nil), key: handover.ResponseKey, value: handover.Response{Refusal: "no thanks"}.Encode(),
+		"used":                  {text: newInvitation(nil), key: credentialdelivery.RequestKey, value: other, want: `already used, by cluster "id-edge"`},
+		"refused": {text: newInvitation(nil), key: credentialdelivery.ResponseKey, value: credentialdelivery.Response{Refusal: "no thanks"}.Encode(),
 			want: "no thanks"},
 	} {
 		t.Run(name, func(t *testing.T) {

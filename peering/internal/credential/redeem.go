@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/spillway-dev/spillway/internal/rules/invitation"
-	"github.com/spillway-dev/spillway/peering/internal/handover"
+	"github.com/spillway-dev/spillway/peering/internal/credentialdelivery"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -94,10 +94,10 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 	case err != nil:
 		return fmt.Errorf("read the invitation at the provider: %w", err)
 	}
-	_, requested := cm.Data[handover.RequestKey]
-	request, _ := handover.ParseRequest(cm.Data)
-	response, responded := handover.ParseResponse(cm.Data)
-	key := handover.Key(secrets.stored.invitationKey)
+	_, requested := cm.Data[credentialdelivery.RequestKey]
+	request, _ := credentialdelivery.ParseRequest(cm.Data)
+	response, responded := credentialdelivery.ParseResponse(cm.Data)
+	key := credentialdelivery.Key(secrets.stored.invitationKey)
 	switch {
 	case requested && (len(key) == 0 || !bytes.Equal(request.PublicKey, key.Public())):
 		return m.alreadyUsed(inv, request.ClusterID)
@@ -117,14 +117,14 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 	}
 	if len(key) == 0 {
 		next := secrets.stored
-		key = handover.NewKey()
+		key = credentialdelivery.NewKey()
 		next.invitationKey = string(key)
 		if err := m.store(ctx, secrets, next); err != nil {
 			return err
 		}
 	}
-	request = handover.Request{PublicKey: key.Public(), ClusterID: m.cfg.ClusterID}
-	if err := patchKey(ctx, client, cm, handover.RequestKey, request.Encode()); err != nil {
+	request = credentialdelivery.Request{PublicKey: key.Public(), ClusterID: m.cfg.ClusterID}
+	if err := patchKey(ctx, client, cm, credentialdelivery.RequestKey, request.Encode()); err != nil {
 		return fmt.Errorf("request a credential from the provider: %w", err)
 	}
 	return errWaiting

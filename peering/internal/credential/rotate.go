@@ -12,7 +12,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 
-	"github.com/spillway-dev/spillway/peering/internal/handover"
+	"github.com/spillway-dev/spillway/peering/internal/credentialdelivery"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -68,21 +68,21 @@ func (m *Manager) rotate(ctx context.Context, in input, secrets *Secrets) error 
 		return err
 	}
 	if next.rotationKey == "" || accepted != next.token && accepted != next.previous {
-		next.rotationKey, next.name, next.token, next.previous = string(handover.NewKey()), "", "", accepted
+		next.rotationKey, next.name, next.token, next.previous = string(credentialdelivery.NewKey()), "", "", accepted
 		next.localRequest, next.remoteRequest = in.localRequest, digest(in.remoteRequest)
 		if err := m.store(ctx, secrets, next); err != nil {
 			return err
 		}
 	}
-	key := handover.Key(next.rotationKey)
-	response, _ := handover.ParseResponse(cm.Data)
-	switch request := handover.RotationRequest(key, next.previous).Encode(); {
-	case cm.Data[handover.RequestKey] != request:
-		err = patchKey(ctx, client, cm, handover.RequestKey, request)
+	key := credentialdelivery.Key(next.rotationKey)
+	response, _ := credentialdelivery.ParseResponse(cm.Data)
+	switch request := credentialdelivery.RotationRequest(key, next.previous).Encode(); {
+	case cm.Data[credentialdelivery.RequestKey] != request:
+		err = patchKey(ctx, client, cm, credentialdelivery.RequestKey, request)
 	case response.IsFor(key):
 		if err = m.receive(ctx, response, secrets); err == nil {
-			if confirmation := handover.Confirmation(secrets.stored.token); cm.Data[handover.ConfirmationKey] != confirmation {
-				err = patchKey(ctx, client, cm, handover.ConfirmationKey, confirmation)
+			if confirmation := credentialdelivery.Confirmation(secrets.stored.token); cm.Data[credentialdelivery.ConfirmationKey] != confirmation {
+				err = patchKey(ctx, client, cm, credentialdelivery.ConfirmationKey, confirmation)
 			}
 		}
 	}
@@ -93,8 +93,8 @@ func (m *Manager) rotate(ctx context.Context, in input, secrets *Secrets) error 
 }
 
 // receive stores the new credential, checks that the provider accepts it, and gives it to the link.
-func (m *Manager) receive(ctx context.Context, response handover.Response, secrets *Secrets) error {
-	token, err := response.Decrypt(handover.Key(secrets.stored.rotationKey))
+func (m *Manager) receive(ctx context.Context, response credentialdelivery.Response, secrets *Secrets) error {
+	token, err := response.Decrypt(credentialdelivery.Key(secrets.stored.rotationKey))
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,7 @@
 // the credential, and picks up a new CA of the provider.
 //
 // It only reads the Secret that spec.api names, which may come from Git, and keeps what it receives in a second Secret.
-// Each step is stored there before the provider can act on it, so that a new process continues a handover.
+// Each step is stored there before the provider can act on it, so that a new process continues a delivery.
 package credential
 
 import (

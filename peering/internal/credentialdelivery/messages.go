@@ -1,10 +1,10 @@
-// Package handover defines the messages with which a consumer obtains a credential from its provider. They are the
+// Package credentialdelivery defines the messages with which a consumer obtains a credential from its provider. They are the
 // values of a ConfigMap in the provider. The package makes no API requests.
 //
 // The consumer writes a Request with a new public key. The provider writes a Response with the credential, encrypted
 // to that key (HPKE, RFC 9180), so that other readers of the ConfigMap learn nothing. For a rotation, the request
 // proves possession of the current credential, and the consumer confirms that it has stored the new one.
-package handover
+package credentialdelivery
 
 import (
 	"bytes"
@@ -36,7 +36,7 @@ const info = "spillway.dev/credential/v1"
 
 func kem() hpke.KEM { return hpke.DHKEM(ecdh.X25519()) }
 
-// Key is the secret from which a consumer derives the key pair of one handover.
+// Key is the secret from which a consumer derives the key pair of one delivery.
 type Key []byte
 
 // NewKey returns a random Key.

@@ -1,4 +1,4 @@
-package handover
+package credentialdelivery
 
 import (
 	"strings"
