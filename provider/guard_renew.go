@@ -35,21 +35,23 @@ func (g *guardManager) openNamespacesChanged() {
 	loop.Trigger(g.openChanges)
 }
 
-// retryRejectedPods renews the guards if a newly opened namespace has pods that were rejected by anti-affinity. It
-// checks twice: right away, and after the scheduler has had time to try the namespace's first pods.
+// retryRejectedPods renews the guards if a newly opened namespace has pods that were rejected by anti-affinity.
 func (g *guardManager) retryRejectedPods(ctx context.Context) {
 	known := map[string]bool{}
-	for {
+	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
 			return
 		case <-g.openChanges:
 		}
+
 		open, ok := g.home.Open()
 		if !ok {
 			continue
 		}
-		opened, current := map[string]bool{}, map[string]bool{}
+
+		opened := map[string]bool{}
+		current := map[string]bool{}
 		for _, ns := range open {
 			current[ns.Name] = true
 			if !known[ns.Name] {
@@ -57,22 +59,29 @@ func (g *guardManager) retryRejectedPods(ctx context.Context) {
 			}
 		}
 		known = current
-		for _, delay := range [...]time.Duration{200 * time.Millisecond, 3 * time.Second} {
-			if len(opened) == 0 {
-				break
-			}
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(delay):
-			}
-			rejected, err := g.hasRejectedPods(ctx, opened)
-			if err != nil {
-				g.cfg.Log.Debug("cannot list pending pods", zap.Error(err))
-			}
-			if rejected {
-				g.renew()
-			}
+
+		if len(opened) > 0 {
+			g.renewIfRejected(ctx, opened)
+		}
+	}
+}
+
+// renewIfRejected renews the guards if anti-affinity has rejected a pod in one of the namespaces. It checks twice: right
+// away, and after the scheduler has had time to try the namespaces' first pods.
+func (g *guardManager) renewIfRejected(ctx context.Context, namespaces map[string]bool) {
+	for _, delay := range [...]time.Duration{200 * time.Millisecond, 3 * time.Second} {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(delay):
+		}
+
+		rejected, err := g.hasRejectedPods(ctx, namespaces)
+		if err != nil {
+			g.cfg.Log.Debug("cannot list pending pods", zap.Error(err))
+		}
+		if rejected {
+			g.renew()
 		}
 	}
 }

@@ -47,50 +47,73 @@ func isNotFound(err error) bool {
 // applyLink adds or deletes a link. It creates VXLAN and dummy links. WireGuard links are created by package device, so
 // it only sets their MTU and brings them up.
 func applyLink(l Link, add bool) error {
-	old, err := netlink.LinkByName(l.Name)
 	if !add {
+		link, err := netlink.LinkByName(l.Name)
 		if err != nil {
 			return err
 		}
-		return netlink.LinkDel(old)
+		return netlink.LinkDel(link)
 	}
-	if v, ok := old.(*netlink.Vxlan); ok && err == nil && l.VXLAN {
-		local, _ := netip.AddrFromSlice(v.SrcAddr)
-		if local.Unmap() != l.Local { // the source address is immutable
-			if err := netlink.LinkDel(old); err != nil {
-				return err
-			}
-			err = syscall.ENODEV
-		}
-	}
-	if l.VXLAN && (old == nil || err != nil) {
-		err = netlink.LinkAdd(&netlink.Vxlan{
-			LinkAttrs: netlink.LinkAttrs{Name: l.Name, MTU: l.MTU, HardwareAddr: parseMAC(nodeMAC(l.Local))},
-			VxlanId:   vxlanID, SrcAddr: l.Local.AsSlice(), Port: vxlanPort, Learning: false, UDPCSum: true,
-		})
-		if err != nil {
-			return err
-		}
-		if err := disableAddrGen(l.Name); err != nil {
-			return err
-		}
-		old, err = netlink.LinkByName(l.Name)
-	}
-	if l.Dummy && err != nil {
-		if err := addDummy(l); err != nil {
-			return err
-		}
-		old, err = netlink.LinkByName(l.Name)
-	}
+
+	link, err := ensureLink(l)
 	if err != nil {
 		return err
 	}
-	if old.Attrs().MTU != l.MTU {
-		if err := netlink.LinkSetMTU(old, l.MTU); err != nil {
+
+	if link.Attrs().MTU != l.MTU {
+		if err := netlink.LinkSetMTU(link, l.MTU); err != nil {
 			return err
 		}
 	}
-	return netlink.LinkSetUp(old)
+	return netlink.LinkSetUp(link)
+}
+
+// ensureLink returns the kernel's link for l, after creating it if it is a missing VXLAN or dummy link.
+func ensureLink(l Link) (netlink.Link, error) {
+	link, err := netlink.LinkByName(l.Name)
+	missing := err != nil
+
+	switch {
+	case l.VXLAN && missing:
+		return createVXLAN(l)
+	case l.VXLAN && hasOtherVXLANSource(link, l.Local): // the source address is immutable
+		if err := netlink.LinkDel(link); err != nil {
+			return nil, err
+		}
+		return createVXLAN(l)
+	case l.Dummy && missing:
+		if err := addDummy(l); err != nil {
+			return nil, err
+		}
+		return netlink.LinkByName(l.Name)
+	}
+	return link, err
+}
+
+// hasOtherVXLANSource reports whether link is a VXLAN link whose source address differs from want.
+func hasOtherVXLANSource(link netlink.Link, want netip.Addr) bool {
+	vxlan, ok := link.(*netlink.Vxlan)
+	if !ok {
+		return false
+	}
+
+	source, _ := netip.AddrFromSlice(vxlan.SrcAddr)
+	return source.Unmap() != want
+}
+
+func createVXLAN(l Link) (netlink.Link, error) {
+	err := netlink.LinkAdd(&netlink.Vxlan{
+		LinkAttrs: netlink.LinkAttrs{Name: l.Name, MTU: l.MTU, HardwareAddr: parseMAC(nodeMAC(l.Local))},
+		VxlanId:   vxlanID, SrcAddr: l.Local.AsSlice(), Port: vxlanPort, Learning: false, UDPCSum: true,
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	if err := disableAddrGen(l.Name); err != nil {
+		return nil, err
+	}
+	return netlink.LinkByName(l.Name)
 }
 
 // disableAddrGen stops the kernel from generating an IPv6 link-local address for the link; the plan assigns one.

@@ -279,53 +279,80 @@ func (e *Engine) applyAll(want Config) (have Config, repaired []string, err erro
 		}
 		e.legacyRemoved = true
 	}
-	var errs []error
-	record := func(what string, differs bool, err error) {
-		if differs {
-			repaired = append(repaired, what)
-		}
-		if err != nil {
-			errs = append(errs, err)
-		}
-	}
+
+	var result applyResult
 	opened, err := e.ensureDevices(want)
-	record("wireguard device", opened, err)
-	if have, err = observe(); err != nil {
-		return have, repaired, errors.Join(append(errs, err)...)
+	result.record("wireguard device", opened, err)
+
+	have, err = observe()
+	if err != nil {
+		result.recordError(err)
+		return have, result.repaired, errors.Join(result.errs...)
 	}
+
 	// NAT rules go before routes: a connection's first packet determines its NAT.
 	changed, err := e.nft.sync(want.Packets)
-	record("nftables table", changed, err)
+	result.record("nftables table", changed, err)
+
+	// Diff lists additions first. Deletions wait until WireGuard is configured, so that packets always have a route.
 	changes := Diff(have, want)
-	added := 0
-	for added < len(changes) && changes[added].Add {
-		record(changes[added].String(), true, apply(changes[added]))
-		added++
+	for len(changes) > 0 && changes[0].Add {
+		result.record(changes[0].String(), true, apply(changes[0]))
+		changes = changes[1:]
 	}
-	record("", false, applySysctls(e.opts.Sysctls, want))
-	for _, d := range want.Devices {
-		if e.endpoints[d.Link] == nil {
-			e.endpoints[d.Link] = map[wgtypes.Key]configuredEndpoint{}
-		}
-		changed, err := syncDevice(e.wg, d, e.endpoints[d.Link])
-		record("wireguard peers of "+d.Link, changed, err)
-		if opened := e.opened[d.Link]; opened != nil {
-			record("", false, opened.CountArrivals(d.Port))
-		}
+	result.recordError(applySysctls(e.opts.Sysctls, want))
+	e.configureDevices(want.Devices, &result)
+	for _, c := range changes {
+		result.record(c.String(), true, apply(c))
 	}
-	for _, c := range changes[added:] {
-		record(c.String(), true, apply(c))
+
+	// Scanning conntrack takes seconds on a busy gateway. A pending Topology may have the endpoint of a new slot, so it
+	// postpones the scan, but never twice in a row.
+	e.flushPostponed = !e.flushPostponed && len(e.wake) > 0
+	if !e.flushPostponed {
+		result.recordError(e.nft.flushConntrack())
 	}
-	// The scan takes seconds on a busy gateway. A pending Topology goes first: it may have the endpoint of a new slot.
-	if e.flushPostponed = !e.flushPostponed && len(e.wake) > 0; !e.flushPostponed {
-		record("", false, e.nft.flushConntrack())
-	}
-	if len(repaired) > 0 { // reports must show the state after the changes
+
+	if len(result.repaired) > 0 { // reports must show the state after the changes
 		if current, err := observe(); err == nil {
 			have = current
 		}
 	}
-	return have, repaired, errors.Join(errs...)
+	return have, result.repaired, errors.Join(result.errs...)
+}
+
+// applyResult collects the outcomes of the steps of applyAll, which continues after a step has failed.
+type applyResult struct {
+	repaired []string
+	errs     []error
+}
+
+func (r *applyResult) record(what string, differs bool, err error) {
+	if differs {
+		r.repaired = append(r.repaired, what)
+	}
+	r.recordError(err)
+}
+
+func (r *applyResult) recordError(err error) {
+	if err != nil {
+		r.errs = append(r.errs, err)
+	}
+}
+
+// configureDevices sets the key, port and peers of each WireGuard device, and has it count the packets at its port.
+func (e *Engine) configureDevices(devices []Device, result *applyResult) {
+	for _, d := range devices {
+		if e.endpoints[d.Link] == nil {
+			e.endpoints[d.Link] = map[wgtypes.Key]configuredEndpoint{}
+		}
+		changed, err := syncDevice(e.wg, d, e.endpoints[d.Link])
+		result.record("wireguard peers of "+d.Link, changed, err)
+
+		if opened := e.opened[d.Link]; opened != nil {
+			result.recordError(opened.CountArrivals(d.Port))
+		}
+	}
 }
 
 // ensureDevices opens the desired WireGuard devices and closes all others.

@@ -195,20 +195,33 @@ func (f family) intervalElements(cidrs []netip.Prefix, value func(netip.Prefix, 
 // CIDR, alias) to the local CIDR.
 func (f family) natElements(peers []PacketPeer) (snat, dnat []nftables.SetElement) {
 	for _, p := range peers {
-		for _, r := range p.Remote {
-			for _, m := range p.Translate {
-				if !f.has(r.Addr()) || !f.has(m.Range.Addr()) {
-					continue
-				}
-				snat = append(snat, natElement(r, m.Range, m.As))
-				dnat = append(dnat, natElement(r, m.As, m.Range))
+		for _, remote := range p.Remote {
+			if !f.has(remote.Addr()) {
+				continue
 			}
-			for _, o := range p.Opened {
-				for _, m := range o.Translate {
-					if f.has(r.Addr()) && f.has(m.Range.Addr()) {
-						dnat = append(dnat, natElement(r, m.As, m.Range))
-					}
-				}
+
+			toAlias, fromAlias := f.natElementsFor(p, remote)
+			snat = append(snat, toAlias...)
+			dnat = append(dnat, fromAlias...)
+		}
+	}
+	return snat, dnat
+}
+
+// natElementsFor returns the elements of the NAT maps for one CIDR of a peer. The CIDRs in p.Opened are only
+// destinations of the peer's connections, so they get no SNAT element.
+func (f family) natElementsFor(p PacketPeer, remote netip.Prefix) (snat, dnat []nftables.SetElement) {
+	for _, m := range p.Translate {
+		if f.has(m.Range.Addr()) {
+			snat = append(snat, natElement(remote, m.Range, m.As))
+			dnat = append(dnat, natElement(remote, m.As, m.Range))
+		}
+	}
+
+	for _, o := range p.Opened {
+		for _, m := range o.Translate {
+			if f.has(m.Range.Addr()) {
+				dnat = append(dnat, natElement(remote, m.As, m.Range))
 			}
 		}
 	}
@@ -272,6 +285,7 @@ func (b *tableBuilder) addSlotMarking() {
 	if maxSlots < 2 {
 		return
 	}
+
 	var slots []nftables.SetElement
 	for k := range maxSlots {
 		c := b.addChain(fmt.Sprintf("slot-%d", k), "", nil, 0)
@@ -281,39 +295,49 @@ func (b *tableBuilder) addSlotMarking() {
 		})
 	}
 	b.addSet(&nftables.Set{Name: "slots", IsMap: true, KeyType: nftables.TypeMark, DataType: nftables.TypeVerdict}, slots)
+
 	flows := b.addChain("flows", "", nil, 0)
 	b.keepNetworkRepliesHere(flows)
-	choose := []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: "slots", IsDestRegSet: true}}
 	for _, f := range families() {
 		// Replies of the API server leave by this gateway: their source is not translated back yet, so their hash would
 		// be wrong.
 		b.addRule(flows, f.match(), b.matchAPIServer(f), []expr.Any{accept()})
-		// masqueraded here: another gateway could hash it back
+		// A packet from one peer to another is masqueraded here. Another gateway could hash it back to this one.
 		b.addRule(flows, f.match(), []expr.Any{f.loadSource(1), lookupFamily("remote", f), accept()})
 		for n := 2; n <= maxSlots; n++ {
 			for _, first := range []bool{true, false} {
-				name := fmt.Sprintf("flows-%d-%t-%s", n, first, f.name)
-				var cidrs []netip.Prefix
-				for _, p := range b.packets.Peers {
-					if p.Slots == n && p.First == first {
-						cidrs = append(cidrs, p.Remote...)
-					}
-				}
-				elements := f.intervalElements(cidrs, nil)
-				if len(elements) == 0 {
-					continue
-				}
-				b.addSet(&nftables.Set{Name: name, KeyType: f.keyType(), Interval: true}, elements)
-				for _, proto := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP} {
-					b.addRule(flows, f.match(), matchProtocol(proto), []expr.Any{f.loadDestination(1), lookup(name)},
-						f.flowHash(true, first, n), choose)
-				}
-				b.addRule(flows, f.match(), []expr.Any{f.loadDestination(1), lookup(name)}, f.flowHash(false, first, n), choose)
+				b.addFlowHashing(flows, f, n, first)
 			}
 		}
 	}
+
 	const priorityAfterDNAT = -90 // Service IPs have been translated to endpoints
 	jump := []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: flows.Name}}
 	b.addRule(b.addChain("flows-forwarded", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAfterDNAT), jump)
 	b.addRule(b.addChain("flows-own", nftables.ChainTypeRoute, nftables.ChainHookOutput, priorityAfterDNAT), jump)
+}
+
+// addFlowHashing adds the rules that hash a flow to a slot, for the peers with the given values of Slots and First.
+// These peers use the same hash, so they share one set of CIDRs and its rules.
+func (b *tableBuilder) addFlowHashing(flows *nftables.Chain, f family, slots int, first bool) {
+	var cidrs []netip.Prefix
+	for _, p := range b.packets.Peers {
+		if p.Slots == slots && p.First == first {
+			cidrs = append(cidrs, p.Remote...)
+		}
+	}
+	elements := f.intervalElements(cidrs, nil)
+	if len(elements) == 0 {
+		return
+	}
+
+	name := fmt.Sprintf("flows-%d-%t-%s", slots, first, f.name)
+	b.addSet(&nftables.Set{Name: name, KeyType: f.keyType(), Interval: true}, elements)
+
+	choose := []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: "slots", IsDestRegSet: true}}
+	for _, proto := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP} {
+		b.addRule(flows, f.match(), matchProtocol(proto), []expr.Any{f.loadDestination(1), lookup(name)},
+			f.flowHash(true, first, slots), choose)
+	}
+	b.addRule(flows, f.match(), []expr.Any{f.loadDestination(1), lookup(name)}, f.flowHash(false, first, slots), choose)
 }

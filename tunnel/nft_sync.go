@@ -55,44 +55,70 @@ func (s *tableSyncer) sync(want Packets) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	want.PodsAnswer = s.rejectUnsupported
 	unchanged := s.written != nil && reflect.DeepEqual(*s.written, want)
-	if unchanged {
-		generation, err := rulesetGeneration()
-		if err == nil && generation == s.generation {
-			return false, nil
-		}
-		if current, err := tableFingerprint(conn); err == nil && current == s.fingerprint {
-			s.generation = generation
-			return false, nil
-		}
+	if unchanged && s.verifyTable(conn) {
+		return false, nil
 	}
+
 	if s.written != nil {
 		s.stale.add(staleFlowsBetween(*s.written, want))
 	} else {
 		s.stale.add(staleFlowsBetween(installedNAT(conn), want))
 	}
+
+	// Pods change often, and need only new set elements. If that update fails, the whole table is written below.
 	if !unchanged && s.written != nil && differsOnlyInPods(*s.written, want) {
 		if err := s.updatePodSets(conn, want); err == nil {
 			return true, s.recordWrite(conn, want)
 		}
 	}
-	if s.written == nil && len(want.Peers) == 0 {
-		if t, err := conn.ListTableOfFamily(tableName, nftables.TableFamilyINet); err != nil || t == nil {
-			return false, nil // no table exists, and none is needed
-		}
+
+	if s.written == nil && len(want.Peers) == 0 && !isTableInstalled(conn) {
+		return false, nil // a node without peers needs no table
 	}
+	return true, s.rewriteTable(conn, want)
+}
+
+// verifyTable reports whether the kernel's table is still as it was written. A change to any table advances the
+// ruleset's generation, so a new generation is recorded if the fingerprint of this table is the same.
+func (s *tableSyncer) verifyTable(conn *nftables.Conn) bool {
+	generation, err := rulesetGeneration()
+	if err == nil && generation == s.generation {
+		return true
+	}
+
+	current, err := tableFingerprint(conn)
+	if err != nil || current != s.fingerprint {
+		return false
+	}
+
+	s.generation = generation
+	return true
+}
+
+func isTableInstalled(conn *nftables.Conn) bool {
+	t, err := conn.ListTableOfFamily(tableName, nftables.TableFamilyINet)
+	return err == nil && t != nil
+}
+
+// rewriteTable writes the whole table. If the kernel cannot reject packets, it writes a table without such rules.
+func (s *tableSyncer) rewriteTable(conn *nftables.Conn, want Packets) error {
 	s.saveCounts(conn, want)
-	err = writeTable(conn, want)
+
+	err := writeTable(conn, want)
 	if errors.Is(err, unix.ENOENT) && !want.PodsAnswer { // for example, the nft_reject module is missing
-		s.rejectUnsupported, want.PodsAnswer = true, true
+		s.rejectUnsupported = true
+		want.PodsAnswer = true
 		err = writeTable(conn, want)
 	}
 	if err != nil {
 		s.written = nil
-		return true, fmt.Errorf("write nftables table %s: %w", tableName, err)
+		return fmt.Errorf("write nftables table %s: %w", tableName, err)
 	}
-	return true, s.recordWrite(conn, want)
+
+	return s.recordWrite(conn, want)
 }
 
 // flushConntrack deletes the conntrack entries whose NAT has changed since the last call. Scanning conntrack is slow on
@@ -158,41 +184,66 @@ func differsOnlyInPods(a, b Packets) bool {
 	return reflect.DeepEqual(withoutPods(a), withoutPods(b))
 }
 
+// updatePodSets replaces, in one transaction, the elements of the sets that have changed since the last write.
 func (s *tableSyncer) updatePodSets(conn *nftables.Conn, want Packets) error {
 	for i, p := range want.Peers {
-		old := s.written.Peers[i]
-		for _, f := range families() {
-			for _, set := range []struct {
-				name      string
-				old, want []netip.Addr
-			}{{reachableSet(i, f), old.Reachable, p.Reachable}, {twinSet(i, f), old.Twins, p.Twins},
-				{nonTenantSet(i, f), old.Strangers, p.Strangers}, {openTwinSet(i, f), old.OpenTwins, p.OpenTwins}} {
-				if slices.Equal(set.old, set.want) {
-					continue
-				}
-				if err := replaceElements(conn, &nftables.Set{Table: tunnelTable(), Name: set.name, KeyType: f.keyType()},
-					f.addrElements(set.want)); err != nil {
-					return err
-				}
-			}
+		if err := updatePeerSets(conn, i, s.written.Peers[i], p); err != nil {
+			return err
 		}
-		if !slices.Equal(old.Ports, p.Ports) {
-			if err := updatePortSets(conn, i, p.Ports); err != nil {
-				return err
-			}
+	}
+	return conn.Flush()
+}
+
+// updatePeerSets queues the updates of one peer's sets.
+func updatePeerSets(conn *nftables.Conn, peer int, old, want PacketPeer) error {
+	if err := updateAddressSets(conn, peer, old, want); err != nil {
+		return err
+	}
+
+	if !slices.Equal(old.Ports, want.Ports) {
+		if err := updatePortSets(conn, peer, want.Ports); err != nil {
+			return err
 		}
-		if !reflect.DeepEqual(old.Opened, p.Opened) {
-			if err := updateAllowedCIDRSets(conn, i, p); err != nil {
-				return err
-			}
+	}
+
+	if !reflect.DeepEqual(old.Opened, want.Opened) {
+		if err := updateAllowedCIDRSets(conn, peer, want); err != nil {
+			return err
 		}
-		if p.Guarded && p.Exchanges && !(slices.Equal(old.Offers, p.Offers) && slices.Equal(old.Offered, p.Offered)) {
-			if err := updateExportSets(conn, i, p); err != nil {
+	}
+
+	hasExportSets := want.Guarded && want.Exchanges
+	sameExports := slices.Equal(old.Offers, want.Offers) && slices.Equal(old.Offered, want.Offered)
+	if !hasExportSets || sameExports {
+		return nil
+	}
+	return updateExportSets(conn, peer, want)
+}
+
+// updateAddressSets queues the updates of a peer's sets of pod IPs.
+func updateAddressSets(conn *nftables.Conn, peer int, old, want PacketPeer) error {
+	for _, f := range families() {
+		updates := []struct {
+			name      string
+			old, want []netip.Addr
+		}{
+			{reachableSet(peer, f), old.Reachable, want.Reachable},
+			{twinSet(peer, f), old.Twins, want.Twins},
+			{nonTenantSet(peer, f), old.Strangers, want.Strangers},
+			{openTwinSet(peer, f), old.OpenTwins, want.OpenTwins},
+		}
+		for _, update := range updates {
+			if slices.Equal(update.old, update.want) {
+				continue
+			}
+
+			set := &nftables.Set{Table: tunnelTable(), Name: update.name, KeyType: f.keyType()}
+			if err := replaceElements(conn, set, f.addrElements(update.want)); err != nil {
 				return err
 			}
 		}
 	}
-	return conn.Flush()
+	return nil
 }
 
 func updatePortSets(conn *nftables.Conn, peer int, ports []AllowedPort) error {

@@ -279,33 +279,50 @@ func (p *planner) planInboundRoutes() {
 	if len(p.heldSlots) == 0 {
 		return
 	}
+
 	planned := map[netip.Prefix]bool{}
-	addRoute := func(dst netip.Prefix, n Node) {
-		if !planned[dst] {
+	for _, n := range p.topo.Nodes {
+		if _, ok := p.vxlanEndpoint(n); !ok || n.Name == p.topo.Self {
+			continue
+		}
+
+		for _, dst := range p.inboundPrefixes(n) {
+			if planned[dst] {
+				continue
+			}
+
 			planned[dst] = true
 			p.config.Routes = append(p.config.Routes, Route{
 				Table: tableInbound, Dst: dst, Link: underlayLink, Via: nextHop(n, dst.Addr().Is6()), Metric: metricPrimary,
 			})
 		}
 	}
-	for _, n := range p.topo.Nodes {
-		if _, ok := p.vxlanEndpoint(n); !ok || n.Name == p.topo.Self {
-			continue
-		}
-		for _, dst := range p.nodePrefixes(n) {
-			addRoute(dst, n)
-			for _, peer := range p.topo.Peers {
-				if alias, ok := aliasOf(peer.Local, dst); ok {
-					addRoute(alias, n)
-				}
-				for _, o := range peer.Opened {
-					if alias, ok := aliasOf([]address.Alias{o.Alias}, dst); ok {
-						addRoute(alias, n)
-					}
-				}
-			}
+}
+
+// inboundPrefixes returns each prefix of a node, followed by the aliases that peers use for it. Aliases may repeat.
+func (p *planner) inboundPrefixes(n Node) []netip.Prefix {
+	var out []netip.Prefix
+	for _, dst := range p.nodePrefixes(n) {
+		out = append(out, dst)
+		for _, peer := range p.topo.Peers {
+			out = append(out, aliasesUsedBy(peer, dst)...)
 		}
 	}
+	return out
+}
+
+// aliasesUsedBy returns the aliases under which a peer addresses a local subnet.
+func aliasesUsedBy(peer Peer, subnet netip.Prefix) []netip.Prefix {
+	var out []netip.Prefix
+	if alias, ok := aliasOf(peer.Local, subnet); ok {
+		out = append(out, alias)
+	}
+	for _, o := range peer.Opened {
+		if alias, ok := aliasOf([]address.Alias{o.Alias}, subnet); ok {
+			out = append(out, alias)
+		}
+	}
+	return out
 }
 
 // aliasOf maps a subnet of a local CIDR to the corresponding subnet of its alias.

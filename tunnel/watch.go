@@ -28,35 +28,46 @@ func watchDrift(ctx context.Context) (<-chan struct{}, error) {
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to changes of links, addresses, routes and rules: %w", err)
 	}
+
 	mtus := linkMTUs{}
 	if links, err := netlink.LinkList(); err == nil { // on error, a link's first MTU change is left to the resync
 		for _, link := range links {
 			mtus[int32(link.Attrs().Index)] = uint32(link.Attrs().MTU)
 		}
 	}
+
 	stop := context.AfterFunc(ctx, socket.Close)
 	out := make(chan struct{}, 1)
 	go func() {
 		defer stop()
-		for ctx.Err() == nil {
-			messages, _, err := socket.Receive()
-			if err != nil && !errors.Is(err, syscall.ENOBUFS) { // ENOBUFS means that messages were dropped
-				return // the socket is closed or broken; resyncs continue
-			}
-			for _, m := range messages {
-				if resized := mtus.update(m); resized || indicatesDrift(m) {
-					err = syscall.ENOBUFS
-				}
-			}
-			if err != nil {
-				select {
-				case out <- struct{}{}:
-				default:
-				}
-			}
-		}
+		signalDrift(ctx, socket, mtus, out)
 	}()
 	return out, nil
+}
+
+// signalDrift reads netlink messages, and signals out without blocking after each batch that calls for a reconcile.
+func signalDrift(ctx context.Context, socket *nl.NetlinkSocket, mtus linkMTUs, out chan<- struct{}) {
+	for ctx.Err() == nil {
+		messages, _, err := socket.Receive()
+		dropped := errors.Is(err, syscall.ENOBUFS)
+		if err != nil && !dropped {
+			return // the socket is closed or broken; resyncs continue
+		}
+
+		drifted := dropped // a message that the kernel dropped may have reported drift
+		for _, m := range messages {
+			resized := mtus.update(m)
+			drifted = drifted || resized || indicatesDrift(m)
+		}
+		if !drifted {
+			continue
+		}
+
+		select {
+		case out <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // linkMTUs maps link indexes to MTUs.

@@ -77,42 +77,53 @@ func peerChanges(have []wgtypes.Peer, want []DevicePeer, configured map[wgtypes.
 	for _, p := range have {
 		existing[p.PublicKey] = p
 	}
+
 	var out []wgtypes.PeerConfig
 	wanted := map[wgtypes.Key]bool{}
-	interval := keepaliveInterval
 	for _, p := range want {
 		wanted[p.Key] = true
-		old, ok := existing[p.Key]
-		if ok && old.Endpoint == nil && p.Endpoint.IsValid() {
+		old, exists := existing[p.Key]
+		if exists && old.Endpoint == nil && p.Endpoint.IsValid() {
 			// Recreate the peer: it has attempted a handshake without an endpoint, and would wait 5 s to retry.
 			out = append(out, wgtypes.PeerConfig{PublicKey: p.Key, Remove: true})
-			ok = false
+			exists = false
 		}
-		last, known := configured[p.Key]
-		onPreviousRelay := ok && old.Endpoint != nil && last.previousRelay.IsValid() && old.Endpoint.AddrPort() == last.previousRelay
-		c := wgtypes.PeerConfig{PublicKey: p.Key, UpdateOnly: ok}
-		if !ok || !slices.Equal(allowedIPs(old), p.Allowed) {
-			c.ReplaceAllowedIPs = true
-			for _, r := range p.Allowed {
-				c.AllowedIPs = append(c.AllowedIPs, *toIPNet(r))
-			}
-		}
-		if p.Endpoint.IsValid() && (!ok || !known || onPreviousRelay || last.endpoint != p.Endpoint) {
-			c.Endpoint = net.UDPAddrFromAddrPort(p.Endpoint)
-		}
-		if !ok || old.PersistentKeepaliveInterval != keepaliveInterval {
-			c.PersistentKeepaliveInterval = &interval
-		}
-		if c.ReplaceAllowedIPs || c.Endpoint != nil || c.PersistentKeepaliveInterval != nil {
+
+		if c, differs := diffPeer(old, exists, p, configured[p.Key]); differs {
 			out = append(out, c)
 		}
 	}
+
 	for _, p := range have {
 		if !wanted[p.PublicKey] {
 			out = append(out, wgtypes.PeerConfig{PublicKey: p.PublicKey, Remove: true})
 		}
 	}
 	return out
+}
+
+// diffPeer returns the settings of want that differ from old, or all of them if the peer does not exist on the device.
+// last is zero if no endpoint has been configured for the peer.
+func diffPeer(old wgtypes.Peer, exists bool, want DevicePeer, last configuredEndpoint) (c wgtypes.PeerConfig, differs bool) {
+	c = wgtypes.PeerConfig{PublicKey: want.Key, UpdateOnly: exists}
+	if !exists || !slices.Equal(allowedIPs(old), want.Allowed) {
+		c.ReplaceAllowedIPs = true
+		for _, r := range want.Allowed {
+			c.AllowedIPs = append(c.AllowedIPs, *toIPNet(r))
+		}
+	}
+
+	// A peer that has roamed keeps its new address, unless that is a relay that is no longer in use.
+	onPreviousRelay := old.Endpoint != nil && last.previousRelay.IsValid() && old.Endpoint.AddrPort() == last.previousRelay
+	needsEndpoint := !exists || onPreviousRelay || last.endpoint != want.Endpoint
+	if needsEndpoint && want.Endpoint.IsValid() {
+		c.Endpoint = net.UDPAddrFromAddrPort(want.Endpoint)
+	}
+
+	if !exists || old.PersistentKeepaliveInterval != keepaliveInterval {
+		c.PersistentKeepaliveInterval = new(keepaliveInterval)
+	}
+	return c, c.ReplaceAllowedIPs || c.Endpoint != nil || c.PersistentKeepaliveInterval != nil
 }
 
 func allowedIPs(p wgtypes.Peer) []netip.Prefix {

@@ -40,31 +40,47 @@ var errUnterminatedLine = errors.New("the last line has no newline")
 func (l *lineScanner) next() (line, error) {
 	for {
 		err := l.fill()
-		if len(l.buf) == 0 || err != nil && !errors.Is(err, io.EOF) {
+		atEOF := errors.Is(err, io.EOF)
+		if len(l.buf) == 0 || (err != nil && !atEOF) {
 			return line{}, err
 		}
-		text := l.buf
-		if !l.midLine {
-			if stamp, rest, ok := bytes.Cut(text, []byte(" ")); ok {
-				if parsed, parseErr := time.Parse(time.RFC3339Nano, string(stamp)); parseErr == nil {
-					l.timestamp, text = parsed.UnixNano(), rest
-				}
-			}
-		}
+
+		text := l.consumeTimestamp()
 		text, terminated := bytes.CutSuffix(text, []byte("\n"))
-		l.midLine = !terminated && err == nil
+		l.midLine = !terminated && !atEOF
 		if l.timestamp == 0 {
-			if err != nil {
+			if atEOF {
 				return line{}, err
 			}
 			continue
 		}
+
 		out := line{timestamp: l.timestamp, text: strings.ToValidUTF8(string(text), "\uFFFD"), partial: l.midLine}
-		if !terminated && err != nil {
+		if !terminated && atEOF {
 			return out, errUnterminatedLine
 		}
 		return out, nil
 	}
+}
+
+// consumeTimestamp records the timestamp at the start of buf, and returns the text after it. A later fragment of a long
+// line, or a line without a timestamp, is returned whole and keeps the previous timestamp.
+func (l *lineScanner) consumeTimestamp() []byte {
+	if l.midLine {
+		return l.buf
+	}
+
+	stamp, rest, ok := bytes.Cut(l.buf, []byte(" "))
+	if !ok {
+		return l.buf
+	}
+	parsed, err := time.Parse(time.RFC3339Nano, string(stamp))
+	if err != nil {
+		return l.buf
+	}
+
+	l.timestamp = parsed.UnixNano()
+	return rest
 }
 
 // fill reads a line, or the next fragment of a long one, into buf.

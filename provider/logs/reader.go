@@ -78,61 +78,82 @@ func (r *containerReader) run(ctx context.Context) {
 	backoff := newBackoff()
 	for ctx.Err() == nil {
 		pod, deleted := r.latest()
-		var request logRequest
-		var ok bool
-		if s := findContainerStatus(pod, r.container); s != nil {
-			request, ok = nextRequest(s, done)
-		}
+		request, ok := r.pendingRequest(pod, done)
 		if !ok {
-			if deleted || !r.wait(ctx, nil) {
+			if deleted {
 				return
 			}
+			r.wait(ctx, nil)
 			continue
 		}
+
 		n, err := r.read(ctx, pod, request)
 		switch {
 		case ctx.Err() != nil:
 			return
-		// fully read, or deleted at the peer
-		case !request.follow && (err == nil || apierrors.IsBadRequest(err) || apierrors.IsNotFound(err)):
-			if request.previous {
-				done.previous = request.containerID
-			} else {
-				done.current = request.containerID
-			}
+		case isLogExhausted(request, err):
+			done.add(request)
 		case deleted:
 			return
 		default:
-			if err != nil {
-				r.collector.cfg.Log.Debug("retrying log request", zap.String("namespace", pod.Namespace), zap.String("pod", pod.Name),
-					zap.String("container", r.container), zap.Error(err))
-			}
 			if n > 0 {
 				backoff = newBackoff()
 			}
-			timer := time.NewTimer(backoff.Step())
-			ok = r.wait(ctx, timer.C)
-			timer.Stop()
-			if !ok {
-				return
-			}
+			r.waitToRetry(ctx, pod, err, backoff.Step())
 		}
 	}
+}
+
+// pendingRequest returns the request for the container's next unread log, or false if there is none yet.
+func (r *containerReader) pendingRequest(pod *corev1.Pod, done completedLogs) (logRequest, bool) {
+	status := findContainerStatus(pod, r.container)
+	if status == nil {
+		return logRequest{}, false
+	}
+	return nextRequest(status, done)
+}
+
+// isLogExhausted reports whether a request that ended with err need not be repeated: its container has terminated, and
+// the log was either read to its end or deleted at the peer.
+func isLogExhausted(request logRequest, err error) bool {
+	if request.follow {
+		return false
+	}
+	return err == nil || apierrors.IsBadRequest(err) || apierrors.IsNotFound(err)
+}
+
+// add marks the log that a request asked for as completed.
+func (c *completedLogs) add(request logRequest) {
+	if request.previous {
+		c.previous = request.containerID
+	} else {
+		c.current = request.containerID
+	}
+}
+
+// waitToRetry logs the error of a request, if any, and blocks until the delay has passed, the pod changes or ctx is done.
+func (r *containerReader) waitToRetry(ctx context.Context, pod *corev1.Pod, err error, delay time.Duration) {
+	if err != nil {
+		r.collector.cfg.Log.Debug("retrying log request", zap.String("namespace", pod.Namespace), zap.String("pod", pod.Name),
+			zap.String("container", r.container), zap.Error(err))
+	}
+
+	timer := time.NewTimer(delay)
+	defer timer.Stop()
+	r.wait(ctx, timer.C)
 }
 
 func newBackoff() wait.Backoff {
 	return wait.Backoff{Duration: minRetryDelay, Cap: maxRetryDelay, Steps: math.MaxInt, Factor: 2, Jitter: 0.5}
 }
 
-// wait blocks until the pod changes or the timer fires. It returns false if ctx is done.
-func (r *containerReader) wait(ctx context.Context, timer <-chan time.Time) bool {
+// wait blocks until the pod changes, the timer fires or ctx is done.
+func (r *containerReader) wait(ctx context.Context, timer <-chan time.Time) {
 	select {
 	case <-ctx.Done():
-		return false
 	case <-r.changed:
 	case <-timer:
 	}
-	return true
 }
 
 // read opens one stream, passes its new lines to the sender, and returns their number.
@@ -211,36 +232,47 @@ type streamForwarder struct {
 	source    *source
 	chunk     *chunk
 	lineCount int
+
+	midLine   bool // the last fragment did not end its line
+	lineIsNew bool // the current line has not been forwarded before
 }
 
 // forward consumes a stream and returns the number of new lines. It forwards an unterminated last line only if the
 // container has terminated.
 func (f *streamForwarder) forward(ctx context.Context, in *lineScanner, terminated bool) (int, error) {
-	midLine, isNew := false, false // carried across the fragments of a long line
 	for {
 		l, err := in.next()
 		unterminated := errors.Is(err, errUnterminatedLine)
-		if err != nil && (!unterminated || !terminated) {
-			if errors.Is(err, io.EOF) || unterminated {
-				err = nil
-			}
+		switch {
+		case unterminated && terminated:
+			f.addIfNew(l)
+			return f.lineCount, f.flush(ctx)
+		case unterminated || errors.Is(err, io.EOF):
+			return f.lineCount, f.flush(ctx)
+		case err != nil:
 			return f.lineCount, errors.Join(err, f.flush(ctx))
 		}
-		if !midLine {
-			isNew = f.dedup.isNew(l.timestamp)
-		}
-		midLine = l.partial
-		if isNew {
-			f.add(l)
-		}
+
+		f.addIfNew(l)
+
+		// Without a buffered line, the next read may block, and the chunk must not wait for it.
 		if f.chunk != nil && (f.chunk.size >= maxChunkSize || !in.hasBufferedLine()) {
 			if err := f.flush(ctx); err != nil {
 				return f.lineCount, err
 			}
 		}
-		if unterminated {
-			return f.lineCount, f.flush(ctx)
-		}
+	}
+}
+
+// addIfNew adds a line to the chunk unless it is a duplicate. The first fragment of a long line decides for all of them.
+func (f *streamForwarder) addIfNew(l line) {
+	if !f.midLine {
+		f.lineIsNew = f.dedup.isNew(l.timestamp)
+	}
+	f.midLine = l.partial
+
+	if f.lineIsNew {
+		f.add(l)
 	}
 }
 

@@ -4,6 +4,7 @@ package endpoint
 
 import (
 	"context"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -69,34 +70,47 @@ func (c *Chooser) resolveLocked(ctx context.Context, r *runner, now time.Time) t
 	var next time.Time
 	used := map[string]bool{}
 	for _, e := range c.entries {
-		for _, name := range e.candidates.UDP {
-			host, _, ok := splitHostPort(name)
-			if _, err := netip.ParseAddr(host); !ok || err == nil {
-				continue
-			}
+		for _, host := range hostNames(e.candidates.UDP) {
 			used[host] = true
-			l := c.hosts[host]
-			if l == nil {
-				l = &hostEntry{}
-				c.hosts[host] = l
-			}
-			if l.running || e.state.up && len(l.addrs) > 0 {
-				continue
-			}
-			if !now.Before(l.next) {
+			l := c.hostEntryLocked(host)
+			working := e.state.up && len(l.addrs) > 0
+
+			switch {
+			case l.running || working: // no lookup is needed
+			case !now.Before(l.next):
 				l.running = true
 				r.wg.Go(func() { c.resolveHost(ctx, host) })
-			} else if next.IsZero() || l.next.Before(next) {
+			case next.IsZero() || l.next.Before(next):
 				next = l.next
 			}
 		}
 	}
-	for host, l := range c.hosts {
-		if !used[host] && !l.running {
-			delete(c.hosts, host)
+
+	maps.DeleteFunc(c.hosts, func(host string, l *hostEntry) bool { return !used[host] && !l.running })
+	return next
+}
+
+// hostNames returns the hosts of the well-formed candidates that have a DNS name instead of an IP address.
+func hostNames(candidates []string) []string {
+	var hosts []string
+	for _, name := range candidates {
+		host, _, ok := splitHostPort(name)
+		if !ok {
+			continue
+		}
+		if _, err := netip.ParseAddr(host); err != nil {
+			hosts = append(hosts, host)
 		}
 	}
-	return next
+	return hosts
+}
+
+// hostEntryLocked returns the cache entry of a host name, and creates it if it is missing.
+func (c *Chooser) hostEntryLocked(host string) *hostEntry {
+	if c.hosts[host] == nil {
+		c.hosts[host] = &hostEntry{}
+	}
+	return c.hosts[host]
 }
 
 // resolveHost performs one lookup of a host name and updates the paths that use it.

@@ -2,7 +2,10 @@
 
 package gateway
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // candidate is a gateway that is eligible to hold slots.
 type candidate struct {
@@ -18,42 +21,36 @@ func assign(candidates []candidate, holders []string) map[int]string {
 	if len(candidates) == 0 {
 		return moves
 	}
-	slices.SortFunc(candidates, func(a, b candidate) int {
-		if a.name < b.name {
-			return -1
-		}
-		return 1
-	})
+
 	held := make(map[string][]int, len(candidates))
 	for slot, name := range holders {
 		held[name] = append(held[name], slot)
 	}
+
+	// MinFunc and MaxFunc return the first of equal candidates, so sorting makes every node break ties alike.
+	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.name, b.name) })
+	byLoad := func(a, b candidate) int { return cmp.Compare(len(held[a.name]), len(held[b.name])) }
+
 	for slot, name := range holders {
 		if name != "" {
 			continue
 		}
-		leastLoaded := candidates[0].name
-		for _, c := range candidates {
-			if len(held[c.name]) < len(held[leastLoaded]) {
-				leastLoaded = c.name
-			}
-		}
+
+		leastLoaded := slices.MinFunc(candidates, byLoad).name
 		moves[slot] = leastLoaded
 		held[leastLoaded] = append(held[leastLoaded], slot)
 	}
+
 	for _, c := range candidates {
 		if !c.stable || len(held[c.name]) > 0 {
 			continue
 		}
-		mostLoaded := c.name
-		for _, other := range candidates {
-			if len(held[other.name]) > len(held[mostLoaded]) {
-				mostLoaded = other.name
-			}
-		}
+
+		mostLoaded := slices.MaxFunc(candidates, byLoad).name
 		if len(held[mostLoaded]) < 2 {
 			break
 		}
+
 		slot := slices.Max(held[mostLoaded])
 		moves[slot] = c.name
 		held[mostLoaded] = slices.DeleteFunc(held[mostLoaded], func(s int) bool { return s == slot })
