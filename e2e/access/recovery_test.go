@@ -120,7 +120,7 @@ func TestStolenCredential(t *testing.T) {
 		return err
 	})
 	var seen []string
-	for event := range watch.ResultChan() { // it has ended, unless it gets the new password
+	for event := range watch.ResultChan() { // the thief's watch must have ended; an open one would deliver the new password
 		if secret, ok := event.Object.(*corev1.Secret); ok {
 			if seen = append(seen, string(secret.Data["password"])); slices.Contains(seen, "new") {
 				t.Fatal("the thief's watch has received the new password")

@@ -47,7 +47,7 @@ const slowServer = `---
 type servedWorkload struct {
 	namespace    string
 	runsIn       *testCluster
-	podNamespace string // in runsIn
+	podNamespace string // the namespace of the running pods in the cluster runsIn
 	client       *loadClient
 }
 
@@ -58,8 +58,8 @@ type ordinaryDay struct {
 	offloaded, control servedWorkload
 }
 
-// TestOrdinaryDay does to two clusters what a cloud does every day. The offloaded workload may lose no more requests than
-// the control. The long form stops the controllers for ten minutes.
+// TestOrdinaryDay puts two clusters through routine disruptions, such as evictions, drains and restarts. The offloaded
+// workload may lose no more requests than the control. The long form stops the controllers for ten minutes.
 func TestOrdinaryDay(t *testing.T) {
 	env := sharedEnv(t)
 	env.ensurePeered(t)

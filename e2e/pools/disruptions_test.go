@@ -26,7 +26,7 @@ import (
 type disruption struct {
 	*scenario
 	nodePool string
-	owner    *cluster // which has the Deployment
+	owner    *cluster // the cluster that has the Deployment
 	history  *podhistory.Recorder
 }
 

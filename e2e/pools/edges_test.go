@@ -55,7 +55,8 @@ func (e *edge) allow(fields ...string) {
 	}
 }
 
-// awaitRunning waits until a workload has exactly the given numbers of running and pending pods.
+// awaitRunning waits until a workload has exactly the given numbers of pods: running counts those that are Running and
+// not terminating, and pending all others.
 func (e *edge) awaitRunning(app string, running, pending int) {
 	e.Helper()
 	e.settles(fmt.Sprintf("%d pods of %s run, and %d do not", running, app, pending), func(ctx context.Context) error {
@@ -116,7 +117,8 @@ func TestKarpenterRoomAtHome(t *testing.T) {
 	})
 }
 
-// TestKarpenterOneMisfit has a pod that fits nodeSize, but no node with its DaemonSet. Then the peak comes.
+// TestKarpenterOneMisfit has a pod that fits the pool's nodeSize, but no real node beside the DaemonSet's pod. Smaller
+// pods that come later must still run.
 func TestKarpenterOneMisfit(t *testing.T) {
 	compareWithOneCluster(t, func(e *edge) {
 		if e.bursts() {

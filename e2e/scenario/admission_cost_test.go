@@ -140,7 +140,7 @@ func (c admissionCluster) expectPlacement(t *testing.T, namespace, node, want st
 // evaluations, and no call of a webhook. It retries, because guard pods are counted too.
 func (c admissionCluster) expectAdmissionWork(t *testing.T, evaluations int) {
 	t.Helper()
-	const requests = 3 // of place
+	const requests = 3 // the number of API requests that c.place sends
 	framework.Eventually(t, longTimeout, fmt.Sprintf("a plain pod causes %d evaluations", evaluations), func(ctx context.Context) error {
 		before, errBefore := c.admissionWork(ctx)
 		errPlace := c.place(ctx, "plain", realNode, "")

@@ -39,7 +39,7 @@ type extendedRun struct {
 	status, check bool
 
 	checkout checkout
-	commit   string // at the start of the run
+	commit   string // the commit that was checked out when the run started
 	dirty    bool
 	passes   record
 	capacity requirements

@@ -19,7 +19,7 @@ import (
 type extendedFixture struct {
 	*testing.T
 	checkout checkout
-	failing  string // the name of a part
+	failing  string // the name of the part that fails
 }
 
 func newExtendedFixture(t *testing.T) *extendedFixture {
@@ -93,7 +93,7 @@ func TestExtended_ResumesUntilCurrent(t *testing.T) {
 	f := newExtendedFixture(t)
 	f.expectPiece(nil, "short a", "short b")
 	f.expectPiece(nil, "make test-race", "make test-versions VERSIONS=1.31")
-	f.commit() // of the record
+	f.commit() // commits only the record
 	f.expectPiece(nil, "make test-versions VERSIONS=1.31,1.37", "make test-versions VERSIONS=1.37,1.31")
 	f.expectPiece(nil, "make unprivileged-demo", "make unprivileged-images")
 	f.expectPiece([]string{"-piece", "1m"}, "long a")

@@ -67,7 +67,7 @@ type checker struct {
 	*planner
 	options Options
 	verdict Verdict
-	seen    map[string]bool // what Options.Leave can name
+	seen    map[string]bool // the names that are valid in Options.Leave
 	// clusterRoleBindings are those that name a ServiceAccount of the namespace.
 	clusterRoleBindings []*rbacv1.ClusterRoleBinding
 }
@@ -210,7 +210,8 @@ func (c *checker) checkSplit(w Workload, set Object) {
 	}
 }
 
-// isRolloutComplete reports whether a workload has exactly this many pods, all updated and Ready. A CronJob has no rollout.
+// isRolloutComplete reports whether a workload has exactly this many pods, all updated and Ready. It is false for a
+// paused Deployment, and true for a CronJob, which has no rollout.
 func isRolloutComplete(o Object, replicas int32) bool {
 	switch o := o.(type) {
 	case *appsv1.Deployment:

@@ -90,7 +90,7 @@ func (c *checker) callerCIDRs() (cidrs []string) {
 	}
 	add := func(ranges []v1alpha1.NetworkRange, aliases []v1alpha1.Alias, nodes []string) {
 		for _, r := range ranges {
-			cidr, _ := netip.ParsePrefix(r.CIDR) // an invalid one contains nothing
+			cidr, _ := netip.ParsePrefix(r.CIDR) // an invalid CIDR contains no address
 			if r.Kind != v1alpha1.RangePods && !slices.ContainsFunc(nodes, func(node string) bool {
 				addr, err := netip.ParseAddr(node)
 				return err == nil && cidr.Contains(addr)
@@ -115,7 +115,7 @@ func missingCIDRs(peers []networkingv1.NetworkPolicyPeer, cidrs []string) []stri
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(cidrs), func(cidr string) bool {
-		want, _ := netip.ParsePrefix(cidr) // an invalid one is in no block
+		want, _ := netip.ParsePrefix(cidr) // an invalid CIDR is in no ipBlock
 		return slices.ContainsFunc(peers, func(p networkingv1.NetworkPolicyPeer) bool {
 			if p.IPBlock == nil {
 				return false

@@ -154,7 +154,7 @@ func (p *planner) linkService(home *corev1.Service) *Step {
 	case have == nil:
 		return create(Cloud, p.mirrorService(home))
 	case !isLink(have) && !isCopy(have):
-		return nil // Check has warned
+		return nil // the Service in the cloud is a user's, and Check has warned about it
 	}
 	return p.export(Home, home)
 }
@@ -188,13 +188,13 @@ func (p *planner) joinService(s *corev1.Service) *Step {
 	switch have := Get[corev1.Service](p.Cloud.Objects, s.Namespace, s.Name); {
 	case have == nil:
 		return create(Cloud, want)
-	case isMirror(have): // its callers keep the cluster IP
+	case isMirror(have): // patch the mirror instead of replacing it, so that its callers keep the cluster IP
 		return patch(Cloud, have, func(o *corev1.Service) {
 			o.Labels = want.Labels
 			o.Annotations = want.Annotations
 			o.Spec.Selector = want.Spec.Selector
 			o.Spec.Ports = want.Spec.Ports
-			makeSingleStack(o) // version 0.4 created mirrors with the default
+			makeSingleStack(o) // version 0.4 created mirrors with the default ipFamilyPolicy
 		})
 	}
 	return first(func() *Step { return p.export(Home, s) }, func() *Step { return p.export(Cloud, s) }, func() *Step {

@@ -96,7 +96,7 @@ func unmarkCopy(o Object) {
 	delete(o.GetAnnotations(), v1alpha1.AnnotationHandoverHold)
 	delete(o.GetAnnotations(), v1alpha1.AnnotationHandoverSource)
 	if !isManagedByArgoCD(o) {
-		dropTracking(o.GetAnnotations()) // version 0.4 copied them
+		dropTracking(o.GetAnnotations()) // version 0.4 copied Argo CD's tracking annotations
 	}
 }
 
@@ -127,7 +127,7 @@ func (p *planner) copyOf(original Object) Object {
 
 	switch o := o.(type) {
 	case *corev1.ServiceAccount:
-		o.Secrets = nil // tokens of home
+		o.Secrets = nil // these Secrets are tokens that are valid only at home
 	case *corev1.Service:
 		o.Spec = internalSpec(&o.Spec)
 	case *appsv1.StatefulSet:
@@ -144,9 +144,9 @@ func (p *planner) copyOf(original Object) Object {
 	return o
 }
 
-// adaptClass gives a volumeClaimTemplate the StorageClass of its disks, if the cloud lacks the class that the template
-// names. Otherwise the class is kept: the field is immutable, so the user's manifests could not be applied after a
-// change.
+// adaptClass gives a volumeClaimTemplate the StorageClass of its disks, if the class that the template names is
+// missing in the cloud or has Spillway's provisioner. Otherwise the class is kept: the field is immutable, so the
+// user's manifests could not be applied after a change.
 func (p *planner) adaptClass(set *appsv1.StatefulSet, template *corev1.PersistentVolumeClaim) {
 	name := volumes.ClassOf(template)
 	if class := Get[storagev1.StorageClass](p.Cloud.Objects, "", name); name == "" || class != nil && class.Provisioner != v1alpha1.VolumeProvisioner {

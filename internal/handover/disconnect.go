@@ -34,7 +34,7 @@ func (p *planner) disconnect() *Step {
 			o.Annotations = want.Annotations
 			o.Spec.Selector = nil
 			makeSingleStack(o)
-			o.ManagedFields = slices.DeleteFunc(o.ManagedFields, isForeignSpecManager) // or it would count as adopted
+			o.ManagedFields = slices.DeleteFunc(o.ManagedFields, isForeignSpecManager) // otherwise isMirror would take the Service for adopted
 		})
 	}); s != nil {
 		return s

@@ -103,8 +103,8 @@ func deletesPVCs(o Object) bool {
 	return policy != nil && *policy != *retainPVCs()
 }
 
-// removeWithoutPVCs deletes an object. If it is a StatefulSet whose retention policy would delete its PVCs too, that
-// policy is changed first.
+// removeWithoutPVCs returns the next step in deleting an object. A StatefulSet whose retention policy would delete its
+// PVCs too is first held at zero replicas, which also makes it retain them.
 func (p *planner) removeWithoutPVCs(side Side, o Object) *Step {
 	if deletesPVCs(o) {
 		return patch(side, o, func(o Object) { p.hold(side, o, 0) })

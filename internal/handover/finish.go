@@ -90,7 +90,7 @@ func (p *planner) adoptCopies() *Step {
 			}
 		}
 		if entries = slices.DeleteFunc(entries, func(e metav1.ManagedFieldsEntry) bool { return e.Manager == FieldManager }); len(entries) == 0 {
-			entries = []metav1.ManagedFieldsEntry{{}} // an empty list would leave them unchanged
+			entries = []metav1.ManagedFieldsEntry{{}} // an empty list would leave the managed fields unchanged
 		}
 		return patch(Cloud, o, func(o Object) {
 			unmarkCopy(o)
@@ -149,7 +149,7 @@ func (p *planner) deleteWorkloads() *Step {
 
 		home := p.workload(Home, w)
 		if !p.isHeld(home) && len(p.pods(Home, w)) == 0 {
-			return nil // a tool has created it behind the fence, and would do so again
+			return nil // a tool has recreated the workload and would do so again; the fence keeps its pods from starting
 		}
 		return p.removeWithoutPVCs(Home, home)
 	})

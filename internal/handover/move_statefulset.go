@@ -91,7 +91,7 @@ func (p *planner) awaitSafeStop(w Workload, n int32, pod *corev1.Pod) *Step {
 		return nil
 	}
 	if p.to == Home && !isReady(pod) {
-		return p.awaitReplacement(w) // the others may need this pod to become Ready
+		return p.awaitReplacement(w) // do not wait for the other pods, which may need this one to become Ready
 	}
 
 	return first(

@@ -42,8 +42,8 @@ const (
 // Cluster is what was read from one cluster.
 type Cluster struct {
 	*Objects
-	Peering *v1alpha1.Peering // for the other cluster
-	Now     time.Time         // by its own clock
+	Peering *v1alpha1.Peering // this cluster's Peering for the other cluster
+	Now     time.Time         // the time by this cluster's clock
 }
 
 // Facts are the input of Check and Plan. The cloud's PersistentVolumes must have been read before its pods.
@@ -88,7 +88,7 @@ const (
 // Step is the next action of a handover.
 type Step struct {
 	Action      Action
-	Stage       string // what the step works towards, for progress
+	Stage       string // what the step works towards, for the progress output
 	Side        Side
 	Object, Old Object
 	Subresource string

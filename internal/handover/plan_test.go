@@ -132,7 +132,7 @@ func TestFinish_StoppedAndResumed(t *testing.T) {
 func TestCronJob_DueAtEverySecond(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(60) {
-		w := newWorld(t, seed) // fails if a time runs twice
+		w := newWorld(t, seed) // the world fails the test if a scheduled time runs twice
 		before := w.dump()
 		w.complete(shop, Start)
 		w.expectRollback(before)
@@ -206,7 +206,7 @@ func TestManifestsAreAppliedEarly(t *testing.T) {
 func TestNamespaceIsDeletedAtHome(t *testing.T) {
 	afterEveryWrite(t, Start, func(w *world, _ []string) {
 		if w.cloud.get(&batchv1.CronJob{}, shop, "report") == nil {
-			return // TestDisksAreRetainedFirst
+			return // TestDisksAreRetainedFirst covers the writes before this point
 		}
 		w.disturbed = true
 		for _, o := range w.home.list(shop, CopiedKinds()...) {

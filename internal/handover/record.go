@@ -63,7 +63,7 @@ func (w Workload) String() string { return strings.ToLower(string(w.Kind)) + "/"
 
 // Disk is a PersistentVolume of the cloud that passes from a twin PVC to a native one.
 type Disk struct {
-	PVC           string                               `json:"pvc"` // at home, and native
+	PVC           string                               `json:"pvc"` // the name of both the PVC at home and the native PVC
 	Volume        string                               `json:"volume"`
 	ReclaimPolicy corev1.PersistentVolumeReclaimPolicy `json:"reclaimPolicy"`
 	HomeVolume    string                               `json:"homeVolume"`
@@ -104,7 +104,7 @@ func Records(home *Objects, peering string) (out []*Record) {
 		if o.Labels[v1alpha1.LabelHandoverLink] != peering {
 			continue
 		}
-		if r, err := decodeRecord(o); err == nil { // the commands of its own namespace report the error
+		if r, err := decodeRecord(o); err == nil { // an invalid Record is reported by the commands for its namespace
 			out = append(out, r)
 		}
 	}
@@ -112,7 +112,7 @@ func Records(home *Objects, peering string) (out []*Record) {
 }
 
 func (r *Record) configMap() *corev1.ConfigMap {
-	data, _ := json.MarshalIndent(r, "", "  ") // plain data
+	data, _ := json.MarshalIndent(r, "", "  ") // a Record always encodes
 	return &corev1.ConfigMap{Data: map[string]string{recordKey: string(data)}, ObjectMeta: metav1.ObjectMeta{
 		Namespace: v1alpha1.SystemNamespace, Name: RecordName(r.Namespace), Labels: map[string]string{v1alpha1.LabelHandoverLink: r.Peering},
 	}}

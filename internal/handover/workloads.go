@@ -86,7 +86,8 @@ func replicasOf(o Object) int32 {
 	return 0
 }
 
-// release undoes hold: it sets the replicas of a workload, and lets users change them again.
+// release sets the replicas of a workload and removes the annotation of hold, so that a later change of the replicas
+// no longer stops the handover.
 func release(o Object, replicas int32) {
 	delete(o.GetAnnotations(), v1alpha1.AnnotationHandoverHold)
 	switch o := o.(type) {

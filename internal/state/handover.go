@@ -142,7 +142,7 @@ func HandoverCloud(l *Live, namespace string, p *v1alpha1.Peering, r *handover.R
 	read[mcs.ServiceImport](s, "ServiceImports", "", listMCS[mcs.ServiceImportList](l, "serviceimports"))
 	add[*corev1.Node](s)(l.Nodes())
 	tenant := []string{handover.TenantNamespace(p, namespace)}
-	if r == nil { // for handover.Check
+	if r == nil { // without a Record, handover.Check runs next and needs more objects
 		add[*corev1.Pod](s)(l.Pods(metav1.NamespaceAll))
 		add[*corev1.PersistentVolumeClaim](s)(l.PVCs(metav1.NamespaceAll))
 	} else {
@@ -187,7 +187,8 @@ func (s snapshot) readWorkloads(ns string) {
 	read[batchv1.CronJob](s, "the CronJobs", ns, kube.BatchV1().CronJobs(ns).List)
 }
 
-// HiddenFrom returns the Services that are hidden from one peer, or nil like HiddenServices.
+// HiddenFrom returns the Services that are hidden from one peer, or nil if the user lacks the permissions to determine
+// them.
 func HiddenFrom(l *Live, peer string, nodes []*corev1.Node) *Hidden {
 	if h, found := l.hidden[peer]; found {
 		return h

@@ -76,7 +76,8 @@ func HiddenServices(l *Live, targets []Target) *Hidden {
 		return nil
 	}
 	services, servicesKnown := l.Services(metav1.NamespaceAll)
-	if _, policiesKnown := grantSet(l, metav1.NamespaceAll); !servicesKnown || !policiesKnown { // also reads them for each namespace
+	// One list of all namespaces also serves the loop below.
+	if _, policiesKnown := grantSet(l, metav1.NamespaceAll); !servicesKnown || !policiesKnown {
 		return nil
 	}
 	h := &Hidden{services: map[[2]string]bool{}, reasons: map[string]string{}}

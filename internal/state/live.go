@@ -49,7 +49,7 @@ type session struct {
 type request struct{ what, namespace string }
 
 type answer struct {
-	byNamespace map[string]any // []*T; metav1.NamespaceAll has all
+	byNamespace map[string]any // each value is a []*T; the key metav1.NamespaceAll has all objects
 	forbidden   error
 	notServed   bool
 }

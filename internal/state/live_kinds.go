@@ -28,7 +28,8 @@ func (l *Live) Namespace(name string) (*corev1.Namespace, bool) {
 		}
 	}
 	found, known := List[corev1.Namespace](l, "namespace "+name, "", func(ctx context.Context, _ metav1.ListOptions) (*corev1.NamespaceList, error) {
-		ns, err := l.clients.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{}) // its users may get it, but list none
+		// A namespace's users may get it, but not list namespaces.
+		ns, err := l.clients.Kube.CoreV1().Namespaces().Get(ctx, name, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			return &corev1.NamespaceList{}, nil
 		}

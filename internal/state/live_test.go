@@ -16,7 +16,7 @@ func TestList(t *testing.T) {
 	for name, row := range map[string]struct {
 		err      error
 		required bool
-		want     string // after lists of all namespaces, and twice of one
+		want     string // the result after listing all namespaces, and then one namespace twice
 	}{
 		"answered":               {want: "1 items, known true, 1 requests, <nil>"},
 		"not served":             {err: notServed, required: true, want: "0 items, known true, 1 requests, <nil>"},

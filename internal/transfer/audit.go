@@ -22,7 +22,7 @@ func (p *planner) audit() *Step {
 	p.status.Audit = v1alpha1.AuditRunning
 	waiting := wait(v1alpha1.ReasonTransferAuditing, "the release waits for the audit of the retained disks")
 	if p.transfer.Status.Audit != v1alpha1.AuditRunning {
-		return waiting // other transfers, and admission, must see that first
+		return waiting // AuditRunning is stored first, so that other transfers and admission see it before the audit starts
 	}
 	for _, v := range p.volumes() {
 		if isLive(v.retained) && v.sourcePVC == nil && isReservedFor(v.retained, p.spec.Namespace, v.SourcePVC) {

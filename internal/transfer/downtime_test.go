@@ -66,7 +66,7 @@ func TestPlan_KeepsTheHolderUntilThePodStarts(t *testing.T) {
 func TestPlan_FetchesAPodThatIsNotReady(t *testing.T) {
 	w := newWorld(t, 1, shape{})
 	w.move(copyMethod)
-	w.pods.update("db-0", func(pod *corev1.Pod) { pod.Status.Conditions = nil }) // it goes on writing
+	w.pods.update("db-0", func(pod *corev1.Pod) { pod.Status.Conditions = nil }) // the pod is not Ready, but goes on writing
 	w.beginFault(budgetExhausted)
 	w.expect(w.move(copyMethod, noDowntime), v1alpha1.TransferCompleted, "", "")
 }
@@ -182,7 +182,7 @@ func TestPlan_KeepsADiskThatFailsTheAudit(t *testing.T) {
 	w := newWorld(t, 1, shape{skips: true})
 	source := w.volumes[0].current
 	name := w.move(copyMethod)
-	source.writes++ // that the final round has missed
+	source.writes++ // a write that the final round has missed
 	w.transfers.update(name, func(t *simTransfer) { t.Spec.Release = true })
 	w.run(100)
 	w.expect(name, v1alpha1.TransferCompleted, v1alpha1.ReasonTransferAuditFailed, "--skip-checks=Audit")

@@ -11,8 +11,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// A transfer back to the previous cluster waits for reservationTimeout until its receiver is ready, and then continues
-// without reserving capacity for the pod. The shorter timeout applies while the workload's pod is down.
+// A transfer that goes home or is a rollback stops reserving capacity for the pod if its receiver is still not ready
+// after reservationTimeout without progress. The shorter timeout applies while the workload's pod is down.
 const reservationTimeout, reservationTimeoutIfDown = 3 * time.Minute, 30 * time.Second
 
 // moverSpec returns what all movers need to know.
@@ -98,8 +98,8 @@ func (p *planner) awaitReceiver() *Step {
 	return nil
 }
 
-// limitReservation gives up reserving capacity for the pod if the receiver of a way back is not ready in time, so that
-// a full destination cannot block a rollback.
+// limitReservation gives up reserving capacity for the pod if the receiver is not ready in time. It applies only to a
+// transfer that goes home or is a rollback, which a full destination must not block.
 func (p *planner) limitReservation() {
 	timeout := reservationTimeout
 	if p.status.PodDown {

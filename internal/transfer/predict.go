@@ -82,7 +82,7 @@ func (p *planner) downtimeAdvice() string {
 
 // readTime returns how long reading skipped data would take.
 func readTime(skips mover.Skips, bytes int64) time.Duration {
-	const minRate, maxSeconds = 1 << 20, 1 << 24 // the values may come from a peer
+	const minRate, maxSeconds = 1 << 20, 1 << 24 // bounds, because the statistics may come from a peer
 	return time.Duration(min(max(float64(bytes), 0)/float64(max(skips.BytesPerSecond, minRate)), maxSeconds) * float64(time.Second))
 }
 
@@ -103,7 +103,7 @@ func predict(rounds []mover.Round) (predicted time.Duration, converged bool) {
 	case last.SentBytes <= last.TotalBytes/100:
 		return predicted, true
 	case len(rounds) == 1:
-		return 0, false // it may have sent everything
+		return 0, false // the first round may have sent all data, so it does not predict the next
 	}
 	return predicted, last.Duration >= rounds[len(rounds)-2].Duration/4*3
 }

@@ -31,7 +31,7 @@ type Policy struct {
 type node struct {
 	*corev1.Node
 	agentReady bool
-	warm       bool // it has been a gateway for warmUp
+	warm       bool // the node has been a gateway for at least warmUp
 	hasTwins   bool
 }
 

@@ -55,7 +55,7 @@ func TestLint(t *testing.T) {
 	for _, tc := range []struct {
 		kind                Kind
 		labels, annotations keys
-		want                string // the change
+		want                string // the kubectl verb and argument that correct the mistake
 	}{
 		{Namespace, keys{v1alpha1.LabelOffload: "enabled", "team": "a"}, keys{Annotation: "region=eu"}, ""},
 		{Namespace, keys{v1alpha1.LabelOffload: "false"}, nil, "label --overwrite spillway.dev/offload=disabled"},

@@ -26,7 +26,8 @@ func Replace[T, S any](ctx context.Context, client Client[T], o metav1.Object, b
 		"metadata": map[string]any{"resourceVersion": o.GetResourceVersion(), "uid": o.GetUID()}, "status": after,
 	})
 	if err = cmp.Or(err, encodeErr); err == nil {
-		patch, err = jsonpatch.MergeMergePatches(patch, whole) // a zero in before may be absent from the object
+		// Send unchanged fields too: one that is zero in before may be absent from the object.
+		patch, err = jsonpatch.MergeMergePatches(patch, whole)
 	}
 	if err != nil {
 		return updated, err

@@ -30,7 +30,7 @@ type restrictions struct {
 	disabled   map[residency.Kind]*metadataCache
 
 	mu     sync.Mutex
-	counts map[string]int // of disabled objects, by namespace
+	counts map[string]int // the number of Secrets and ConfigMaps that must stay at home, by namespace
 }
 
 // newRestrictions calls changed for each namespace whose rules may have changed.

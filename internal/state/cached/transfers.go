@@ -18,7 +18,7 @@ import (
 // that a cluster without transfers has none. It is empty if the CRD or the permission is missing.
 type transferCache struct {
 	*informer.Cache[*v1alpha1.VolumeTransfer]
-	requested chan struct{} // closed by request
+	requested chan struct{} // closed by the method request, to start the watch
 	request   func()
 }
 

@@ -11,7 +11,7 @@ func (l *listing) checkFSGroup(fsGroup int64) error {
 	found, applied := int32(noEntry), false
 	for i, e := range l.entries {
 		if e.Parent == noEntry {
-			var top unix.Stat_t // a restricted mover's entry has no metadata
+			var top unix.Stat_t // read from the disk, because a restricted mover lists the top directory without metadata
 			applied = unix.Fstat(l.volumeOf(int32(i)).fd, &top) == nil && int64(top.Gid) == fsGroup && top.Mode&unix.S_ISGID != 0
 			continue
 		}

@@ -10,7 +10,7 @@ const throttleStep = 100 * time.Millisecond
 
 // throttle is a token bucket whose rate can change at any time.
 type throttle struct {
-	debt float64 // bytes
+	debt float64 // the bytes that were charged beyond what the rate has allowed so far
 	last time.Time
 }
 

@@ -23,7 +23,7 @@ import (
 // The methods for rounds and proofs do nothing for a nil tracker.
 type tracker struct {
 	timing
-	devices map[uint64]bool // of those volumes that satisfy rule 4
+	devices map[uint64]bool // the device numbers of the volumes on ext4 or xfs (rule 4)
 	files   map[fileID]*trackedFile
 
 	skips Skips
@@ -39,16 +39,16 @@ type fileStat struct{ size, mtime, ctime int64 }
 type trackedFile struct {
 	id      fileID
 	stat    fileStat
-	seen    time.Time  // after the stat was first read
-	groups  []groupSum // of the content, once it is settled
-	round   int        // that last saw it
+	seen    time.Time  // a time just after this stat was first read
+	groups  []groupSum // the checksums of the content, once the file is settled
+	round   int        // the last round whose scan saw the file
 	changed bool       // the first scan did not see this stat
 	settled bool
 }
 
 // groupSum is the checksum of a group of groupBlocks consecutive blocks of a file. Blocks of only zeros are left out.
 type groupSum struct {
-	first int64 // a multiple of groupBlocks
+	first int64 // the index of the group's first block, a multiple of groupBlocks
 	sum   checksum
 }
 
@@ -143,7 +143,7 @@ func (t *tracker) startProof(fd int, f *trackedFile) *proof {
 type proof struct {
 	file    *trackedFile
 	groups  []groupSum
-	pending []blockSum // of one group
+	pending []blockSum // the checksums of the group that is being read
 }
 
 // add records the checksum of a block. Blocks must be added in ascending order.

@@ -70,7 +70,7 @@ func reserve(out *corev1.PodSpec, spec Spec) {
 		raise(resources.Requests, requestsOf(s))
 		raise(resources.Limits, resource.PodLimits(&corev1.Pod{Spec: *s}, resource.PodResourcesOptions{}))
 	}
-	raise(resources.Limits, resources.Requests) // also because devices and huge pages require a limit
+	raise(resources.Limits, resources.Requests) // no limit may be below its request, and devices and huge pages require a limit
 	out.Containers[0].Resources = *resources
 }
 
