@@ -71,9 +71,11 @@ func TestGuard_SelectionWithKarpenter(t *testing.T) {
 	}
 	guards := testGuard().desiredPods(in)
 	for name, row := range rows {
-		if got := selectedByGuards(t, guards, row.pod); got != row.want {
-			t.Errorf("%s: selected is %v, want %v", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := selectedByGuards(t, guards, row.pod); got != row.want {
+				t.Errorf("%s: selected is %v, want %v", name, got, row.want)
+			}
+		})
 	}
 }
 

@@ -192,39 +192,41 @@ func TestGuard_RenewedForRejectedPods(t *testing.T) {
 		"0/2 nodes are available: 1 Insufficient cpu, 1 node(s) didn't satisfy existing pods anti-affinity rules.": true,
 		"0/2 nodes are available: 2 Insufficient cpu.":                                                             false,
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "media"},
-				Status: corev1.PodStatus{Conditions: []corev1.PodCondition{
-					{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: message},
-				}}}
-			client := informertest.NewClientset(namespaceWith("media", ""), pending)
-			rules := &openRules{open: map[string]bool{}}
-			n := NewNodes(Config{
-				Client: client, ClusterID: "id-1", Rules: rules, VolumeNamespace: "spillway-system",
-				Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
-			})
-			ctx, cancel := context.WithCancel(t.Context())
-			ready, done := make(chan struct{}), make(chan struct{})
-			go func() { defer close(done); n.Run(ctx, ready) }()
-			<-ready
-			settle := func() { <-time.After(10 * time.Second); synctest.Wait() }
-			n.Ensure(peerNamed("cloud"))
-			settle()
-			first := onlyGuard(t, client)
+		t.Run(message, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "media"},
+					Status: corev1.PodStatus{Conditions: []corev1.PodCondition{
+						{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable, Message: message},
+					}}}
+				client := informertest.NewClientset(namespaceWith("media", ""), pending)
+				rules := &openRules{open: map[string]bool{}}
+				n := NewNodes(Config{
+					Client: client, ClusterID: "id-1", Rules: rules, VolumeNamespace: "spillway-system",
+					Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
+				})
+				ctx, cancel := context.WithCancel(t.Context())
+				ready, done := make(chan struct{}), make(chan struct{})
+				go func() { defer close(done); n.Run(ctx, ready) }()
+				<-ready
+				settle := func() { <-time.After(10 * time.Second); synctest.Wait() }
+				n.Ensure(peerNamed("cloud"))
+				settle()
+				first := onlyGuard(t, client)
 
-			rules.mu.Lock()
-			rules.open["media"] = true
-			rules.mu.Unlock()
-			open := namespaceWith("media", v1alpha1.OffloadEnabled)
-			if _, err := client.CoreV1().Namespaces().Update(t.Context(), open, metav1.UpdateOptions{}); err != nil {
-				t.Fatal(err)
-			}
-			settle()
-			if current := onlyGuard(t, client); (current.Name != first.Name) != wantRenewed {
-				t.Errorf("%s: the guard was %s and is %s", message, first.Name, current.Name)
-			}
-			cancel()
-			<-done
+				rules.mu.Lock()
+				rules.open["media"] = true
+				rules.mu.Unlock()
+				open := namespaceWith("media", v1alpha1.OffloadEnabled)
+				if _, err := client.CoreV1().Namespaces().Update(t.Context(), open, metav1.UpdateOptions{}); err != nil {
+					t.Fatal(err)
+				}
+				settle()
+				if current := onlyGuard(t, client); (current.Name != first.Name) != wantRenewed {
+					t.Errorf("%s: the guard was %s and is %s", message, first.Name, current.Name)
+				}
+				cancel()
+				<-done
+			})
 		})
 	}
 }

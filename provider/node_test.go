@@ -123,17 +123,19 @@ func TestNode_AddressOnOpenShift(t *testing.T) {
 	for want, resources := range map[corev1.NodeAddressType][]*metav1.APIResourceList{
 		corev1.NodeHostName: nil, corev1.NodeInternalIP: {{GroupVersion: openShiftAPI}},
 	} {
-		client := informertest.NewClientset()
-		client.Resources = resources
-		n := newNodeController("spillway-cloud", client, ownNodeState(peerWithOffer()), func() {})
-		n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
-		if err := n.discoverCluster(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		addresses := n.desiredNode().Status.Addresses
-		if len(addresses) != 1 || addresses[0] != (corev1.NodeAddress{Type: want, Address: "192.0.2.7"}) {
-			t.Errorf("addresses %v, want one %s", addresses, want)
-		}
+		t.Run(string(want), func(t *testing.T) {
+			client := informertest.NewClientset()
+			client.Resources = resources
+			n := newNodeController("spillway-cloud", client, ownNodeState(peerWithOffer()), func() {})
+			n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
+			if err := n.discoverCluster(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			addresses := n.desiredNode().Status.Addresses
+			if len(addresses) != 1 || addresses[0] != (corev1.NodeAddress{Type: want, Address: "192.0.2.7"}) {
+				t.Errorf("addresses %v, want one %s", addresses, want)
+			}
+		})
 	}
 }
 

@@ -236,45 +236,49 @@ func TestNode_CapacityWrites(t *testing.T) {
 			pool.Labels[v1alpha1.LabelMaxPodPrefix+"cpu"] = fmt.Sprint(step)
 		}, 10, 11},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			stateAt := func(step int32) nodeState {
-				pool := poolNode(ownNode, "cpu")
-				row.edit(&pool, step)
-				return desiredNodeState(peerWithOffer(), pool)
-			}
-			client := informertest.NewClientset()
-			n := newNodeController(ownNode, client, stateAt(0), func() {})
-			go n.run(t.Context())
-			settle()
-			client.ClearActions()
-			for step := range int32(100) {
-				n.setState(stateAt(step + 1))
-				<-time.After(100 * time.Millisecond)
-			}
-			settle()
-			writes := len(slices.DeleteFunc(client.Actions(), func(a clienttesting.Action) bool { return !a.Matches("patch", "nodes") }))
-			node, err := client.CoreV1().Nodes().Get(t.Context(), ownNode, metav1.GetOptions{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if diff := cmp.Diff(stateAt(100).capacity, node.Annotations[v1alpha1.AnnotationCapacity]); diff != "" ||
-				writes < row.min || writes > row.max {
-				t.Errorf("%s: %d writes, want %d to %d; capacity (-want +got):\n%s", name, writes, row.min, row.max, diff)
-			}
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				stateAt := func(step int32) nodeState {
+					pool := poolNode(ownNode, "cpu")
+					row.edit(&pool, step)
+					return desiredNodeState(peerWithOffer(), pool)
+				}
+				client := informertest.NewClientset()
+				n := newNodeController(ownNode, client, stateAt(0), func() {})
+				go n.run(t.Context())
+				settle()
+				client.ClearActions()
+				for step := range int32(100) {
+					n.setState(stateAt(step + 1))
+					<-time.After(100 * time.Millisecond)
+				}
+				settle()
+				writes := len(slices.DeleteFunc(client.Actions(), func(a clienttesting.Action) bool { return !a.Matches("patch", "nodes") }))
+				node, err := client.CoreV1().Nodes().Get(t.Context(), ownNode, metav1.GetOptions{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if diff := cmp.Diff(stateAt(100).capacity, node.Annotations[v1alpha1.AnnotationCapacity]); diff != "" ||
+					writes < row.min || writes > row.max {
+					t.Errorf("%s: %d writes, want %d to %d; capacity (-want +got):\n%s", name, writes, row.min, row.max, diff)
+				}
+			})
 		})
 	}
 }
 
 func TestNode_SizeLabelsDoNotWakeGuards(t *testing.T) {
 	for label, want := range map[string]bool{v1alpha1.LabelMaxPodPrefix + "cpu": false, "team": true} {
-		pool := poolNode(ownNode, "cpu")
-		n := newNodeController(ownNode, nil, desiredNodeState(peerWithOffer(), pool), func() {})
-		n.guard = &guardReconciler{wake: make(chan struct{}, 1)}
-		pool.Labels[label] = "1"
-		n.setState(desiredNodeState(peerWithOffer(), pool))
-		if got := takeSignal(n.guard.wake); got != want {
-			t.Errorf("label %s: guards reconciled is %t, want %t", label, got, want)
-		}
+		t.Run(label, func(t *testing.T) {
+			pool := poolNode(ownNode, "cpu")
+			n := newNodeController(ownNode, nil, desiredNodeState(peerWithOffer(), pool), func() {})
+			n.guard = &guardReconciler{wake: make(chan struct{}, 1)}
+			pool.Labels[label] = "1"
+			n.setState(desiredNodeState(peerWithOffer(), pool))
+			if got := takeSignal(n.guard.wake); got != want {
+				t.Errorf("label %s: guards reconciled is %t, want %t", label, got, want)
+			}
+		})
 	}
 }
 
@@ -292,29 +296,31 @@ func TestGuard_TemplateDomainIsOneNode(t *testing.T) {
 			corev1.LabelInstanceTypeStable + "=spillway.cloud", corev1.LabelInstanceTypeStable + "=spillway.cloud.gpu",
 		}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			client, peer := newPoolClient(), peerNamed("cloud")
-			if client.Resources = row.served; row.pools {
-				peer = withPools(peer)
-			}
-			n, stop := runNodes(t, client, nil)
-			defer stop()
-			n.Ensure(peer)
-			settle()
-			var got []string
-			for _, nodeName := range slices.Sorted(maps.Keys(n.guards.reconcilers)) {
-				g := n.guards.reconcilers[nodeName]
-				in, err := g.input([]reflector.Template{{Namespace: "shop", Label: "pod-template-hash", Value: "a"}})
-				node, exists := g.owner.observed().Get("", nodeName)
-				if err != nil || !exists {
-					t.Fatalf("%s: node exists is %t, error %v", name, exists, err)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				client, peer := newPoolClient(), peerNamed("cloud")
+				if client.Resources = row.served; row.pools {
+					peer = withPools(peer)
 				}
-				key := antiAffinityTerms(g.desiredPods(in)[1])[0].TopologyKey
-				got = append(got, key+"="+node.Labels[key])
-			}
-			if !slices.Equal(got, row.want) {
-				t.Errorf("%s: the domains are %v, want %v", name, got, row.want)
-			}
+				n, stop := runNodes(t, client, nil)
+				defer stop()
+				n.Ensure(peer)
+				settle()
+				var got []string
+				for _, nodeName := range slices.Sorted(maps.Keys(n.guards.reconcilers)) {
+					g := n.guards.reconcilers[nodeName]
+					in, err := g.input([]reflector.Template{{Namespace: "shop", Label: "pod-template-hash", Value: "a"}})
+					node, exists := g.owner.observed().Get("", nodeName)
+					if err != nil || !exists {
+						t.Fatalf("%s: node exists is %t, error %v", name, exists, err)
+					}
+					key := antiAffinityTerms(g.desiredPods(in)[1])[0].TopologyKey
+					got = append(got, key+"="+node.Labels[key])
+				}
+				if !slices.Equal(got, row.want) {
+					t.Errorf("%s: the domains are %v, want %v", name, got, row.want)
+				}
+			})
 		})
 	}
 }

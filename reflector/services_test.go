@@ -226,11 +226,13 @@ func TestKeepMarks(t *testing.T) {
 		"granted, and recreated with another": {service("1", "10.96.0.3", ""), "2", "10.96.0.7"},
 		"recreated with the same":             {service("1", "10.96.0.7", ""), "2", ""},
 	} {
-		want := service(row.uid, "", "")
-		translate.KeepOriginAddress(want, row.have, service(row.uid, "10.96.0.7", ""))
-		if got := want.Annotations[v1alpha1.AnnotationOriginAddress]; got != row.want {
-			t.Errorf("%s: %q is recorded, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			want := service(row.uid, "", "")
+			translate.KeepOriginAddress(want, row.have, service(row.uid, "10.96.0.7", ""))
+			if got := want.Annotations[v1alpha1.AnnotationOriginAddress]; got != row.want {
+				t.Errorf("%s: %q is recorded, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 

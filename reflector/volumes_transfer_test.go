@@ -153,13 +153,15 @@ func TestPair_TwinIsReclaimedWithItsLastVolume(t *testing.T) {
 	for policy, want := range map[corev1.PersistentVolumeReclaimPolicy]bool{
 		corev1.PersistentVolumeReclaimDelete: true, corev1.PersistentVolumeReclaimRetain: false,
 	} {
-		withTransferredVolume(t, func(env *testEnv) {
-			env.releaseVolume("pvc-t1", corev1.PersistentVolumeReclaimDelete)
-			env.expectPeerWrites("the target is gone")
-			env.releaseVolume("disk", policy)
-			if got := slices.Contains(env.writes(env.peer), deleteTwin); got != want {
-				t.Errorf("%s: the twin is deleted: %t", policy, got)
-			}
+		t.Run(string(policy), func(t *testing.T) {
+			withTransferredVolume(t, func(env *testEnv) {
+				env.releaseVolume("pvc-t1", corev1.PersistentVolumeReclaimDelete)
+				env.expectPeerWrites("the target is gone")
+				env.releaseVolume("disk", policy)
+				if got := slices.Contains(env.writes(env.peer), deleteTwin); got != want {
+					t.Errorf("%s: the twin is deleted: %t", policy, got)
+				}
+			})
 		})
 	}
 }

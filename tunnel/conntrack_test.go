@@ -113,10 +113,12 @@ func TestRerouted(t *testing.T) {
 		"a handshake with a Service": {packets(1), packets(1, "a"), tcp("10.96.0.9", "10.2.0.7", nl.TCP_CONNTRACK_SYN_SENT), true, false},
 		"a handshake in the cluster": {packets(1), packets(1, "a"), tcp("10.1.0.6", "10.1.0.6", nl.TCP_CONNTRACK_SYN_SENT), false, false},
 	} {
-		s := staleFlowsBetween(*row.before, *row.after)
-		if rerouted, deleted := s.isRerouted(row.flow), s.MatchConntrackFlow(row.flow); rerouted != row.rerouted || deleted != row.deleted {
-			t.Errorf("%s: rerouted %t and deleted %t, want %t and %t", name, rerouted, deleted, row.rerouted, row.deleted)
-		}
+		t.Run(name, func(t *testing.T) {
+			s := staleFlowsBetween(*row.before, *row.after)
+			if rerouted, deleted := s.isRerouted(row.flow), s.MatchConntrackFlow(row.flow); rerouted != row.rerouted || deleted != row.deleted {
+				t.Errorf("%s: rerouted %t and deleted %t, want %t and %t", name, rerouted, deleted, row.rerouted, row.deleted)
+			}
+		})
 	}
 }
 
@@ -152,11 +154,13 @@ func TestNATGracePeriod(t *testing.T) {
 		"the rule is back":          {natGracePeriod, direct, "10.71.0.5", false},
 		"opened under the new rule": {natGracePeriod, viaHome, "10.72.0.5", false},
 	} {
-		var periods gracePeriods
-		periods.start(detour.changes, time.Time{})
-		expired := staleFlows{changes: periods.expire(row.rules.Peers, time.Time{}.Add(row.after))}
-		if got := expired.MatchConntrackFlow(established(row.seenAs)); got != row.deleted {
-			t.Errorf("%s: deleted %t, want %t", name, got, row.deleted)
-		}
+		t.Run(name, func(t *testing.T) {
+			var periods gracePeriods
+			periods.start(detour.changes, time.Time{})
+			expired := staleFlows{changes: periods.expire(row.rules.Peers, time.Time{}.Add(row.after))}
+			if got := expired.MatchConntrackFlow(established(row.seenAs)); got != row.deleted {
+				t.Errorf("%s: deleted %t, want %t", name, got, row.deleted)
+			}
+		})
 	}
 }

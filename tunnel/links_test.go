@@ -46,9 +46,11 @@ func TestIsOwnLink(t *testing.T) {
 		"cni-spill0": true, "cni-spill-vx": true, "spillway0": true, "spillway-dns": true, "cni0": false,
 		"cni-podman0": false, "eth0": false,
 	} {
-		if got := isOwnLink(name); got != want {
-			t.Errorf("isOwnLink(%q) = %t, want %t", name, got, want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := isOwnLink(name); got != want {
+				t.Errorf("isOwnLink(%q) = %t, want %t", name, got, want)
+			}
+		})
 	}
 }
 

@@ -29,12 +29,14 @@ func TestExpandNextKeys(t *testing.T) {
 		"a handshake with the next key":    {have: []wgtypes.Peer{old, {PublicKey: next, LastHandshakeTime: time.Now()}}, want: switched, due: true},
 		"switched, and the session reset":  {have: []wgtypes.Peer{{PublicKey: next, AllowedIPs: routed}}, want: switched},
 	} {
-		peers := []DevicePeer{{Key: current, NextKey: next, Endpoint: endpoint, Allowed: allowed}}
-		if got := expandNextKeys(row.have, peers); !reflect.DeepEqual(got, row.want) {
-			t.Errorf("%s: peers %v, want %v", name, got, row.want)
-		}
-		if due := needsKeySwitch(row.have, peers); due != row.due {
-			t.Errorf("%s: switch due %v, want %v", name, due, row.due)
-		}
+		t.Run(name, func(t *testing.T) {
+			peers := []DevicePeer{{Key: current, NextKey: next, Endpoint: endpoint, Allowed: allowed}}
+			if got := expandNextKeys(row.have, peers); !reflect.DeepEqual(got, row.want) {
+				t.Errorf("%s: peers %v, want %v", name, got, row.want)
+			}
+			if due := needsKeySwitch(row.have, peers); due != row.due {
+				t.Errorf("%s: switch due %v, want %v", name, due, row.due)
+			}
+		})
 	}
 }

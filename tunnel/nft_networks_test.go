@@ -85,7 +85,7 @@ func testNetworks(t *testing.T, slots int) {
 			"an undeclared port": netip.MustParseAddr("10.77.8.8"), "a pod": home.podAddr(0), "another pod": home.podAddr(1), "the gateway": home.nodeAddr(0),
 			"a node": home.nodeAddr(1), "a virtual IP": home.nodeAddr(50), "the other tenant's alias": mapAddr(host, aliases(1 - i)[0].Range, aliases(1 - i)[0].As),
 		} {
-			if got := call(i, to, true); !strings.HasPrefix(got, "error") && !(slots == 2 && what == "a virtual IP") { // only its holder knows it
+			if got := call(i, to, true); !strings.HasPrefix(got, "error") && !(slots == 2 && what == "a virtual IP") { // only the gateway that has the virtual IP can block it
 				t.Errorf("twin of tenant %d reaches %s: %s", i, what, got)
 			}
 		}

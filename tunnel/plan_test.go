@@ -144,9 +144,11 @@ func TestPlan_NothingToDo(t *testing.T) {
 	noPeers, unknownNode := baseTopology("gw-1"), baseTopology("unknown")
 	noPeers.Peers = nil
 	for name, topology := range map[string]Topology{"no peers": noPeers, "not among the nodes": unknownNode} {
-		if got := Diff(Config{}, Plan(topology, 1500)); len(got) > 0 {
-			t.Errorf("%s: %v, want nothing", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := Diff(Config{}, Plan(topology, 1500)); len(got) > 0 {
+				t.Errorf("%s: %v, want nothing", name, got)
+			}
+		})
 	}
 }
 

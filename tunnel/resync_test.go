@@ -18,8 +18,10 @@ func TestResyncInterval(t *testing.T) {
 		"a very large cluster":     {3 * time.Second, 10_000, time.Minute},
 		"a base above the maximum": {time.Hour, 1000, time.Hour},
 	} {
-		if got := resyncInterval(row.base, row.neighbors); got != row.want {
-			t.Errorf("%s: got %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := resyncInterval(row.base, row.neighbors); got != row.want {
+				t.Errorf("%s: got %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }

@@ -60,9 +60,11 @@ func TestHasHandshakeSince(t *testing.T) {
 		"session with another peer": {have: []wgtypes.Peer{{PublicKey: wgtypes.Key{1}},
 			{PublicKey: wgtypes.Key{2}, LastHandshakeTime: failedAt.Add(time.Second)}}},
 	} {
-		if got := hasHandshakeSince(row.have, wgtypes.Key{1}, failedAt); got != row.want {
-			t.Errorf("%s: got %t, want %t", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := hasHandshakeSince(row.have, wgtypes.Key{1}, failedAt); got != row.want {
+				t.Errorf("%s: got %t, want %t", name, got, row.want)
+			}
+		})
 	}
 }
 

@@ -79,18 +79,20 @@ kubelet_running_pods 1
 
 func TestHandler_Pods(t *testing.T) {
 	for path, want := range map[string]string{"/pods": "web waiting", "/runningpods": "web", "/runningpods/": "web"} {
-		w := respond(nil, http.MethodGet, path)
-		var list corev1.PodList
-		if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || list.Kind != "PodList" || list.APIVersion != "v1" {
-			t.Errorf("%s: %v, kind %s of %s", path, err, list.Kind, list.APIVersion)
-		}
-		var names []string
-		for _, pod := range list.Items {
-			names = append(names, pod.Name)
-		}
-		if got := strings.Join(names, " "); got != want || w.Header().Get("Content-Type") != "application/json" {
-			t.Errorf("%s: %s of type %s, want %s", path, got, w.Header().Get("Content-Type"), want)
-		}
+		t.Run(path, func(t *testing.T) {
+			w := respond(nil, http.MethodGet, path)
+			var list corev1.PodList
+			if err := json.Unmarshal(w.Body.Bytes(), &list); err != nil || list.Kind != "PodList" || list.APIVersion != "v1" {
+				t.Errorf("%s: %v, kind %s of %s", path, err, list.Kind, list.APIVersion)
+			}
+			var names []string
+			for _, pod := range list.Items {
+				names = append(names, pod.Name)
+			}
+			if got := strings.Join(names, " "); got != want || w.Header().Get("Content-Type") != "application/json" {
+				t.Errorf("%s: %s of type %s, want %s", path, got, w.Header().Get("Content-Type"), want)
+			}
+		})
 	}
 }
 

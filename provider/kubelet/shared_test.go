@@ -145,16 +145,20 @@ func TestShared_Routing(t *testing.T) {
 		f.ResourcePath("west"):                    "west/metrics/resource",
 		"/nodes/east/nodes/west/metrics/resource": "east/nodes/west/metrics/resource",
 	} {
-		f.expect(t, path, "alice", http.StatusOK, want)
-		f.expect(t, path, "", http.StatusUnauthorized, "Unauthorized")
+		t.Run(path, func(t *testing.T) {
+			f.expect(t, path, "alice", http.StatusOK, want)
+			f.expect(t, path, "", http.StatusUnauthorized, "Unauthorized")
+		})
 	}
 	for path, status := range map[string]int{
 		"/metrics": http.StatusBadRequest, "/metrics/cadvisor": http.StatusBadRequest,
 		"/stats/summary": http.StatusBadRequest, "/pods": http.StatusBadRequest,
 		"/nodes/north/metrics": http.StatusNotFound,
 	} {
-		f.expect(t, path, "alice", status, "virtual node")
-		f.expect(t, path, "", http.StatusUnauthorized, "Unauthorized")
+		t.Run(path, func(t *testing.T) {
+			f.expect(t, path, "alice", status, "virtual node")
+			f.expect(t, path, "", http.StatusUnauthorized, "Unauthorized")
+		})
 	}
 	stopWest()
 	f.expect(t, "/nodes/west/metrics", "alice", http.StatusNotFound, `"west" is not served here`)

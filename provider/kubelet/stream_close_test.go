@@ -186,20 +186,22 @@ func TestStreams_SilentPeer(t *testing.T) {
 	node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: &rest.Config{Host: "http://" + silentListener(t)}}
 	s := &streamProxy{node: node, log: zap.NewNop(), responseTimeout: 100 * time.Millisecond}
 	for name, h := range map[string]http.HandlerFunc{"exec": s.upgradeHandler("exec", execQuery), "logs": s.serveLogs} {
-		r := httptest.NewRequest(http.MethodGet, "/", nil)
-		r.Header = upgradeRequest()
-		r.SetPathValue("namespace", "shop")
-		r.SetPathValue("pod", "web")
-		r.SetPathValue("container", "main")
-		w := httptest.NewRecorder()
-		h(w, r)
-		if got := fmt.Sprintf("%d %s", w.Code, w.Body.String()); w.Code < 502 || !strings.Contains(got, "peer west does not answer: ") {
-			t.Errorf("%s: %s", name, got)
-		}
-		s.peer, s.responseTimeout = nil, time.Hour
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		h(httptest.NewRecorder(), r.WithContext(ctx)) // must not block
-		cancel()
-		s.peer, s.responseTimeout = nil, 100*time.Millisecond
+		t.Run(name, func(t *testing.T) {
+			r := httptest.NewRequest(http.MethodGet, "/", nil)
+			r.Header = upgradeRequest()
+			r.SetPathValue("namespace", "shop")
+			r.SetPathValue("pod", "web")
+			r.SetPathValue("container", "main")
+			w := httptest.NewRecorder()
+			h(w, r)
+			if got := fmt.Sprintf("%d %s", w.Code, w.Body.String()); w.Code < 502 || !strings.Contains(got, "peer west does not answer: ") {
+				t.Errorf("%s: %s", name, got)
+			}
+			s.peer, s.responseTimeout = nil, time.Hour
+			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			h(httptest.NewRecorder(), r.WithContext(ctx)) // must not block
+			cancel()
+			s.peer, s.responseTimeout = nil, 100*time.Millisecond
+		})
 	}
 }

@@ -46,13 +46,15 @@ func TestPeerClient_Location(t *testing.T) {
 		"http://west.example":              "http://west.example:80/api/v1/namespaces/n/pods/p/exec?",
 		"west.example:8080":                "http://west.example:8080/api/v1/namespaces/n/pods/p/exec?",
 	} {
-		p, err := newPeerClient(&rest.Config{Host: host}, streamResponseTimeout)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := p.location("n", "p", "exec", nil).String() + "?"; got != want {
-			t.Errorf("%s: %s, want %s", host, got, want)
-		}
+		t.Run(host, func(t *testing.T) {
+			p, err := newPeerClient(&rest.Config{Host: host}, streamResponseTimeout)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := p.location("n", "p", "exec", nil).String() + "?"; got != want {
+				t.Errorf("%s: %s, want %s", host, got, want)
+			}
+		})
 	}
 }
 
@@ -74,29 +76,31 @@ func TestPeerClient_UsesTheProxy(t *testing.T) {
 	config.Proxy = http.ProxyURL(proxytest.Start(t, "peer.invalid:443", strings.TrimPrefix(config.Host, "https://")))
 	config.ServerName = "127.0.0.1"
 	for host, refused := range map[string]bool{"peer.invalid": false, "other.invalid": true} {
-		config.Host = "https://" + host
-		p, err := newPeerClient(config, streamResponseTimeout)
-		if err != nil {
-			t.Fatal(err)
-		}
-		response, err := (&http.Client{Transport: p.logs}).Get(p.location("west-shop", "web", "log", nil).String())
-		if refused {
-			if err == nil || !strings.Contains(err.Error(), "403") || strings.Contains(err.Error(), "secret") {
-				t.Errorf("%s: %v, want the proxy's refusal without its password", host, err)
+		t.Run(host, func(t *testing.T) {
+			config.Host = "https://" + host
+			p, err := newPeerClient(config, streamResponseTimeout)
+			if err != nil {
+				t.Fatal(err)
 			}
-			continue
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		body, _ := io.ReadAll(response.Body)
-		if _ = response.Body.Close(); string(body) != "a line" {
-			t.Errorf("got the log %q", body)
-		}
-		conn, err := p.dialUpgrade(t.Context(), "tcp", p.base.Host)
-		if err != nil {
-			t.Fatalf("exec and port-forward: %v", err)
-		}
-		_ = conn.Close()
+			response, err := (&http.Client{Transport: p.logs}).Get(p.location("west-shop", "web", "log", nil).String())
+			if refused {
+				if err == nil || !strings.Contains(err.Error(), "403") || strings.Contains(err.Error(), "secret") {
+					t.Errorf("%s: %v, want the proxy's refusal without its password", host, err)
+				}
+				return
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, _ := io.ReadAll(response.Body)
+			if _ = response.Body.Close(); string(body) != "a line" {
+				t.Errorf("got the log %q", body)
+			}
+			conn, err := p.dialUpgrade(t.Context(), "tcp", p.base.Host)
+			if err != nil {
+				t.Fatalf("exec and port-forward: %v", err)
+			}
+			_ = conn.Close()
+		})
 	}
 }

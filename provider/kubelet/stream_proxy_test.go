@@ -269,9 +269,11 @@ func TestStreams_LogOptions(t *testing.T) {
 		"?container=other&insecureSkipTLSVerifyBackend=true&tail=3":                                        "container=main&tailLines=3",
 		"?tail=all&tailLines=4": "container=main",
 	} {
-		if _, body := f.get(t, "/containerLogs/shop/web/main"+query, nil); body != "/api/v1/namespaces/west-shop/pods/web/log "+want {
-			t.Errorf("%s: %s, want %s", query, body, want)
-		}
+		t.Run(query, func(t *testing.T) {
+			if _, body := f.get(t, "/containerLogs/shop/web/main"+query, nil); body != "/api/v1/namespaces/west-shop/pods/web/log "+want {
+				t.Errorf("%s: %s, want %s", query, body, want)
+			}
+		})
 	}
 }
 

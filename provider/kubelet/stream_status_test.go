@@ -60,21 +60,23 @@ func TestStatusConn_Write(t *testing.T) {
 	sent := slices.Concat(before, output, dataFrame(1, `{"status":`), dataFrame(1, `{}}`))
 	changed := slices.Concat(before, dataFrame(1, statusPrefix), output, dataFrame(1, ` "status":`), dataFrame(1, `{}}`))
 	for protocol, want := range map[string][]byte{"v4.channel.k8s.io": changed, "v3.channel.k8s.io": sent, "portforward.k8s.io": sent} {
-		for size := 1; size <= len(sent); size++ {
-			buffer := &bufferConn{}
-			conn := &statusConn{Conn: buffer}
-			fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nX-Stream-Protocol-Version: %s\r\n\r\n", protocol)
-			buffer.written.Reset()
-			conn.errorStream.Store(1)
-			for part := range slices.Chunk(sent, size) {
-				if n, err := conn.Write(part); n != len(part) || err != nil {
-					t.Fatalf("wrote %d of %d bytes: %v", n, len(part), err)
+		t.Run(protocol, func(t *testing.T) {
+			for size := 1; size <= len(sent); size++ {
+				buffer := &bufferConn{}
+				conn := &statusConn{Conn: buffer}
+				fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nX-Stream-Protocol-Version: %s\r\n\r\n", protocol)
+				buffer.written.Reset()
+				conn.errorStream.Store(1)
+				for part := range slices.Chunk(sent, size) {
+					if n, err := conn.Write(part); n != len(part) || err != nil {
+						t.Fatalf("wrote %d of %d bytes: %v", n, len(part), err)
+					}
+				}
+				if got := buffer.written.Bytes(); !bytes.Equal(got, want) {
+					t.Fatalf("%s in writes of %d bytes:\n%q, want\n%q", protocol, size, got, want)
 				}
 			}
-			if got := buffer.written.Bytes(); !bytes.Equal(got, want) {
-				t.Fatalf("%s in writes of %d bytes:\n%q, want\n%q", protocol, size, got, want)
-			}
-		}
+		})
 	}
 }
 

@@ -124,9 +124,11 @@ func TestStore_Classify(t *testing.T) {
 		200: Taken, 204: Taken, 301: Failed, 400: Refused, 401: Failed, 403: Failed, 404: Failed, 408: Failed,
 		413: TooLarge, 422: Refused, 429: Failed, 500: Failed, 503: Failed,
 	} {
-		if got, _ := store.classify(code, nil); got != want {
-			t.Errorf("%d: %s, want %s", code, got, want)
-		}
+		t.Run(fmt.Sprint(code), func(t *testing.T) {
+			if got, _ := store.classify(code, nil); got != want {
+				t.Errorf("%d: %s, want %s", code, got, want)
+			}
+		})
 	}
 }
 

@@ -228,10 +228,12 @@ func TestCleanupMoves(t *testing.T) {
 		"a@home b@home,released c@home,released d@west":          "Evict b, Evict c",
 		"a@home,starting b@home,released c@home,released d@west": "",
 	} {
-		w := Workload{Kind: "Deployment", Replicas: 2, Members: parseMembers(pods)}
-		if diff := cmp.Diff(want, formatMoves(CleanupMoves(w, moveTime()), false)); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", pods, diff)
-		}
+		t.Run(pods, func(t *testing.T) {
+			w := Workload{Kind: "Deployment", Replicas: 2, Members: parseMembers(pods)}
+			if diff := cmp.Diff(want, formatMoves(CleanupMoves(w, moveTime()), false)); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", pods, diff)
+			}
+		})
 	}
 }
 
@@ -259,16 +261,18 @@ func TestPlaceOf(t *testing.T) {
 		"overflowed, the last entry": {corev1.PodSpec{}, sent, "west"},
 		"nowhere":                    {corev1.PodSpec{}, nil, Home},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: row.annotations}, Spec: row.spec}
-		got := PlaceOf(pod, func(node string) string {
-			peer, _ := strings.CutPrefix(node, "spillway-")
-			if peer == node {
-				return Home
+		t.Run(name, func(t *testing.T) {
+			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: row.annotations}, Spec: row.spec}
+			got := PlaceOf(pod, func(node string) string {
+				peer, _ := strings.CutPrefix(node, "spillway-")
+				if peer == node {
+					return Home
+				}
+				return peer
+			})
+			if got != row.want {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
 			}
-			return peer
 		})
-		if got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
 	}
 }

@@ -64,9 +64,11 @@ func TestCleanupMoves_MinReady(t *testing.T) {
 	w := Workload{Kind: "Deployment", Replicas: 2, MinReady: 15 * time.Second, Members: parseMembers("a@home b@home c@west,released")}
 	w.Members[1].Status.Conditions[0].LastTransitionTime = metav1.NewTime(moveTime())
 	for after, want := range map[time.Duration]int{14 * time.Second: 0, 15 * time.Second: 1} {
-		if moves := CleanupMoves(w, moveTime().Add(after)); len(moves) != want {
-			t.Errorf("after %s: %d evictions, want %d", after, len(moves), want)
-		}
+		t.Run(after.String(), func(t *testing.T) {
+			if moves := CleanupMoves(w, moveTime().Add(after)); len(moves) != want {
+				t.Errorf("after %s: %d evictions, want %d", after, len(moves), want)
+			}
+		})
 	}
 }
 
@@ -97,10 +99,12 @@ func TestNext_RestoresUnreplacedPod(t *testing.T) {
 // Released pods must not use up the quota that the replacements need.
 func TestCleanupMoves_FullQuota(t *testing.T) {
 	for refused, want := range map[string]int{"": 0, "exceeded quota: small": 1} {
-		w := Workload{Kind: "Deployment", Replicas: 3, Refused: refused,
-			Members: parseMembers("a@home b@home c@west,released d@west,released")}
-		if moves := CleanupMoves(w, movingOf(w.Members[2]).At); len(moves) != want || want > 0 && moves[0].Kind != Evict {
-			t.Errorf("refused %q: moves %v, want %d", refused, moves, want)
-		}
+		t.Run(refused, func(t *testing.T) {
+			w := Workload{Kind: "Deployment", Replicas: 3, Refused: refused,
+				Members: parseMembers("a@home b@home c@west,released d@west,released")}
+			if moves := CleanupMoves(w, movingOf(w.Members[2]).At); len(moves) != want || want > 0 && moves[0].Kind != Evict {
+				t.Errorf("refused %q: moves %v, want %d", refused, moves, want)
+			}
+		})
 	}
 }

@@ -37,8 +37,10 @@ func TestWhyNotReady(t *testing.T) {
 		"the peer refuses": {falseCondition(v1alpha1.PodConditionOffloaded, "RefusedByProvider", "exceeded quota"),
 			"RefusedByProvider: exceeded quota"},
 	} {
-		if got := WhyNotReady(&corev1.Pod{Status: row.status}); got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := WhyNotReady(&corev1.Pod{Status: row.status}); got != row.want {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }

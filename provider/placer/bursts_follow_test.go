@@ -106,16 +106,18 @@ func TestBursts_PodsFollowVolumes(t *testing.T) {
 		"bound at the destination":   {"moved", changes{on("spillway-west")}, ""},
 		"a mover":                    {"aborted", changes{mover, markUnschedulable}, ""},
 	} {
-		for _, when := range []v1alpha1.OffloadWhen{"", v1alpha1.OffloadAlways, v1alpha1.OffloadBurst, v1alpha1.OffloadNever} {
-			var policies []*v1alpha1.OffloadPolicy
-			if when != "" {
-				policies = append(policies, burstPolicy())
-				policies[0].Spec.When = when
+		t.Run(name, func(t *testing.T) {
+			for _, when := range []v1alpha1.OffloadWhen{"", v1alpha1.OffloadAlways, v1alpha1.OffloadBurst, v1alpha1.OffloadNever} {
+				var policies []*v1alpha1.OffloadPolicy
+				if when != "" {
+					policies = append(policies, burstPolicy())
+					policies[0].Spec.When = when
+				}
+				if got := followOutcome(t, policy.NewSet(policies, nil), row.pvc, row.changes...); got != row.want {
+					t.Errorf("%s, policy %q: got %q, want %q", name, when, got, row.want)
+				}
 			}
-			if got := followOutcome(t, policy.NewSet(policies, nil), row.pvc, row.changes...); got != row.want {
-				t.Errorf("%s, policy %q: got %q, want %q", name, when, got, row.want)
-			}
-		}
+		})
 	}
 
 	m := &v1alpha1.Migration{Spec: v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "west"}}}

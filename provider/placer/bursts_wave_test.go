@@ -145,19 +145,21 @@ func TestBursts_WritesAGroupInOnePass(t *testing.T) {
 
 func TestBursts_PauseDependsOnDecidingOnly(t *testing.T) {
 	for deciding, want := range map[time.Duration]time.Duration{0: batchDelay, time.Second: idleFactor * time.Second} {
-		pod := webPod("web-1")
-		w := newBurstFixture(t, nil, pod)
-		w.decide = func(placement.Input) placement.Outcome {
-			w.clock.Step(deciding)
-			return placement.Outcome{Decisions: []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west"}}}
-		}
-		w.client.PrependReactor("patch", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
-			w.clock.Step(time.Minute)
-			return false, nil, nil
+		t.Run(deciding.String(), func(t *testing.T) {
+			pod := webPod("web-1")
+			w := newBurstFixture(t, nil, pod)
+			w.decide = func(placement.Input) placement.Outcome {
+				w.clock.Step(deciding)
+				return placement.Outcome{Decisions: []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west"}}}
+			}
+			w.client.PrependReactor("patch", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
+				w.clock.Step(time.Minute)
+				return false, nil, nil
+			})
+			if w.reconcile(t.Context()); w.pause != want || len(w.patches()) != 1 {
+				t.Errorf("pause = %s after deciding for %s, want %s and one patch", w.pause, deciding, want)
+			}
 		})
-		if w.reconcile(t.Context()); w.pause != want || len(w.patches()) != 1 {
-			t.Errorf("pause = %s after deciding for %s, want %s and one patch", w.pause, deciding, want)
-		}
 	}
 }
 

@@ -529,10 +529,12 @@ func TestMigrations_NewestOwns(t *testing.T) {
 		"old": {at("new", 1, "Refused"), at("old", 2, "Completed")},
 		"a":   {at("b", 1, "Moving"), at("a", 1, "Moving")},
 	} {
-		m := newMigrationController(Config{REST: &rest.Config{}}, nil, nil)
-		if got := migrationOwners(m.latest(all))["shop/Deployment/web"].Name; got != want {
-			t.Errorf("%s owns it, want %s", got, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			m := newMigrationController(Config{REST: &rest.Config{}}, nil, nil)
+			if got := migrationOwners(m.latest(all))["shop/Deployment/web"].Name; got != want {
+				t.Errorf("%s owns it, want %s", got, want)
+			}
+		})
 	}
 }
 
@@ -598,10 +600,12 @@ func TestAssignPatch(t *testing.T) {
 			`{"key":"node.kubernetes.io/network-unavailable","operator":"Exists","effect":"NoSchedule"},` +
 			`{"key":"spillway.dev/pool","operator":"Exists","effect":"NoSchedule"}]}}`,
 	} {
-		got, err := assignPatch(migration.Assignment{Pod: pod, To: to, Why: "so"})
-		if err != nil || cmp.Compare(string(got), want) != 0 {
-			t.Errorf("%v\nhave %s\nwant %s", err, got, want)
-		}
+		t.Run(to, func(t *testing.T) {
+			got, err := assignPatch(migration.Assignment{Pod: pod, To: to, Why: "so"})
+			if err != nil || cmp.Compare(string(got), want) != 0 {
+				t.Errorf("%v\nhave %s\nwant %s", err, got, want)
+			}
+		})
 	}
 	anywhere := pod.DeepCopy()
 	anywhere.Spec.Tolerations = []corev1.Toleration{{Operator: corev1.TolerationOpExists}}

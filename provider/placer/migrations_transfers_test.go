@@ -228,17 +228,19 @@ func TestMigrations_RefusedWithoutTransfers(t *testing.T) {
 
 func TestMigrations_DeletedAbortsUncommittedTransfers(t *testing.T) {
 	for phase, aborted := range map[v1alpha1.TransferPhase]bool{v1alpha1.TransferCopying: true, v1alpha1.TransferSwitching: false} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newTransferFixture(t)
-			c.run(10)
-			c.api.items[0].Status.Phase = phase
-			c.syncCaches()
-			if c.restart(); !c.m.needsTransferWatch(t.Context(), nil) {
-				t.Error("a new process does not watch the transfer")
-			}
-			if c.m.reconcileAll(t.Context(), nil); c.api.items[0].Spec.Abort != aborted {
-				t.Errorf("%s: abort = %t", phase, !aborted)
-			}
+		t.Run(string(phase), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newTransferFixture(t)
+				c.run(10)
+				c.api.items[0].Status.Phase = phase
+				c.syncCaches()
+				if c.restart(); !c.m.needsTransferWatch(t.Context(), nil) {
+					t.Error("a new process does not watch the transfer")
+				}
+				if c.m.reconcileAll(t.Context(), nil); c.api.items[0].Spec.Abort != aborted {
+					t.Errorf("%s: abort = %t", phase, !aborted)
+				}
+			})
 		})
 	}
 }

@@ -164,24 +164,26 @@ func TestMover_APIErrors(t *testing.T) {
 		"forbidden":               {apiErr: apierrors.NewForbidden(pods, "web-0", nil), failed: true},
 		"a budget":                {apiErr: apierrors.NewTooManyRequests("budget", 10), refused: true},
 	} {
-		for _, move := range []placement.Move{
-			{Kind: placement.Evict, Pod: cachedPod("web-0", "node-1", nil)},
-			{Kind: placement.Release, Pod: cachedPod("web-0", "node-1", ownerOf("apps/v1", "ReplicaSet", "web")),
-				Moving: &placement.Moving{}},
-		} {
-			client, events := informertest.NewClientset(move.Pod), record.NewFakeRecorder(10)
-			recordPodWrites(client, row.apiErr)
-			refused, err := NewMover(client, events).Move(t.Context(), move)
-			if row.patch && move.Kind == placement.Evict || apierrors.IsTooManyRequests(row.apiErr) && move.Kind != placement.Evict {
-				continue
+		t.Run(name, func(t *testing.T) {
+			for _, move := range []placement.Move{
+				{Kind: placement.Evict, Pod: cachedPod("web-0", "node-1", nil)},
+				{Kind: placement.Release, Pod: cachedPod("web-0", "node-1", ownerOf("apps/v1", "ReplicaSet", "web")),
+					Moving: &placement.Moving{}},
+			} {
+				client, events := informertest.NewClientset(move.Pod), record.NewFakeRecorder(10)
+				recordPodWrites(client, row.apiErr)
+				refused, err := NewMover(client, events).Move(t.Context(), move)
+				if row.patch && move.Kind == placement.Evict || apierrors.IsTooManyRequests(row.apiErr) && move.Kind != placement.Evict {
+					continue
+				}
+				if refused != (row.refused && move.Kind == placement.Evict) || (err != nil) != row.failed {
+					t.Errorf("%s, %s: refused %v, %v", move.Kind, name, refused, err)
+				}
+				if got := drainEvents(events); got != nil {
+					t.Errorf("%s, %s: unexpected Events %q", move.Kind, name, got)
+				}
 			}
-			if refused != (row.refused && move.Kind == placement.Evict) || (err != nil) != row.failed {
-				t.Errorf("%s, %s: refused %v, %v", move.Kind, name, refused, err)
-			}
-			if got := drainEvents(events); got != nil {
-				t.Errorf("%s, %s: unexpected Events %q", move.Kind, name, got)
-			}
-		}
+		})
 	}
 	if _, err := NewMover(informertest.NewClientset(), record.NewFakeRecorder(1)).Move(t.Context(),
 		placement.Move{Pod: &corev1.Pod{}}); err == nil {

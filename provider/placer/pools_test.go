@@ -51,12 +51,14 @@ func TestPatches_Pools(t *testing.T) {
 		"restricted overflow": {overflowPatch(restricted, now), selector},
 		"over the threshold":  {overflowPatch(overThreshold, now), selector},
 	} {
-		if got := specField(t, row.patch, "tolerations"); !strings.HasSuffix(got, toleration) {
-			t.Errorf("%s: tolerations = %s", name, got)
-		}
-		if got := specField(t, row.patch, "nodeSelector"); got != row.selector {
-			t.Errorf("%s: nodeSelector = %s, want %s", name, got, row.selector)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := specField(t, row.patch, "tolerations"); !strings.HasSuffix(got, toleration) {
+				t.Errorf("%s: tolerations = %s", name, got)
+			}
+			if got := specField(t, row.patch, "nodeSelector"); got != row.selector {
+				t.Errorf("%s: nodeSelector = %s, want %s", name, got, row.selector)
+			}
+		})
 	}
 	if got := overflowPatch(d, now).Metadata.Annotations[v1alpha1.AnnotationBurst]; got != "west/gpu=2026-01-02T15:04:05Z" {
 		t.Errorf("burst annotation = %q", got)
@@ -190,9 +192,11 @@ func TestPlacer_StartsForPodsThatKeepWaiting(t *testing.T) {
 
 func TestTrimTemplate_APoolPinsTheWorkload(t *testing.T) {
 	for key, want := range map[string]bool{v1alpha1.LabelPool: true, v1alpha1.LabelPeer: true, "disk": false} {
-		template := &corev1.PodTemplateSpec{Spec: corev1.PodSpec{NodeSelector: map[string]string{key: "x"}}}
-		if trimTemplate(template); selectsPeer(template) != want {
-			t.Errorf("a template that selects %s: pinned is not %t", key, want)
-		}
+		t.Run(key, func(t *testing.T) {
+			template := &corev1.PodTemplateSpec{Spec: corev1.PodSpec{NodeSelector: map[string]string{key: "x"}}}
+			if trimTemplate(template); selectsPeer(template) != want {
+				t.Errorf("a template that selects %s: pinned is not %t", key, want)
+			}
+		})
 	}
 }

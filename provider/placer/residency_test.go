@@ -86,16 +86,18 @@ func TestBursts_Residency(t *testing.T) {
 func TestMigrations_RefusedByResidency(t *testing.T) {
 	for selector, want := range map[string]string{"region=eu": "may not use peer west", "region=": "is invalid",
 		"region=us": "needs secret keys"} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newMigrationFixture(t, 2, toWest(100))
-			needsKeys(c.pods[0])
-			c.rules = func(*v1alpha1.Migration) policy.Set { return policy.Set{} } // Policies has not seen the Migration yet
-			c.until(v1alpha1.MigrationPending)
-			c.restrict(selector)
-			if c.until(v1alpha1.MigrationRefused); !strings.Contains(c.mg.Status.Message, want) {
-				t.Errorf("%s: refused with %q", selector, c.mg.Status.Message)
-			}
-			c.expect(2, 0, 0)
+		t.Run(selector, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newMigrationFixture(t, 2, toWest(100))
+				needsKeys(c.pods[0])
+				c.rules = func(*v1alpha1.Migration) policy.Set { return policy.Set{} } // Policies has not seen the Migration yet
+				c.until(v1alpha1.MigrationPending)
+				c.restrict(selector)
+				if c.until(v1alpha1.MigrationRefused); !strings.Contains(c.mg.Status.Message, want) {
+					t.Errorf("%s: refused with %q", selector, c.mg.Status.Message)
+				}
+				c.expect(2, 0, 0)
+			})
 		})
 	}
 }

@@ -25,13 +25,15 @@ func TestEndpointSlice_CustomEndpoints(t *testing.T) {
 		"in another peer":                   {endpoint("other", "10.3.2.5"), serviceEnv, "100.73.2.5"},
 		"at home":                           {endpoint("home-1", "10.1.2.3"), serviceEnv, "100.71.2.3"},
 	} {
-		for _, manager := range []string{"", "endpointslicemirroring-controller.k8s.io", "operator.example.org"} {
-			slice := localSlice(row.endpoint)
-			slice.Labels[discoveryv1.LabelManagedBy] = manager
-			twin := translate.EndpointSlice(slice, row.env)
-			if twin == nil || twin.Endpoints[0].Addresses[0] != row.want || twin.Labels[v1alpha1.LabelCustomEndpoints] == "" {
-				t.Errorf("%s, managed by %q: got %v, want the label and address %s", name, manager, twin, row.want)
+		t.Run(name, func(t *testing.T) {
+			for _, manager := range []string{"", "endpointslicemirroring-controller.k8s.io", "operator.example.org"} {
+				slice := localSlice(row.endpoint)
+				slice.Labels[discoveryv1.LabelManagedBy] = manager
+				twin := translate.EndpointSlice(slice, row.env)
+				if twin == nil || twin.Endpoints[0].Addresses[0] != row.want || twin.Labels[v1alpha1.LabelCustomEndpoints] == "" {
+					t.Errorf("%s, managed by %q: got %v, want the label and address %s", name, manager, twin, row.want)
+				}
 			}
-		}
+		})
 	}
 }

@@ -108,9 +108,11 @@ func TestEvent_Name(t *testing.T) {
 		"another reason":                 {func(e *corev1.Event, _ *corev1.Pod) { e.Reason = "Failed" }, false},
 		"another pod with the same name": {func(_ *corev1.Event, local *corev1.Pod) { local.UID += "2" }, false},
 	} {
-		if got := name(row.change); (got == base) != row.same {
-			t.Errorf("%s: name %s, original name %s", what, got, base)
-		}
+		t.Run(what, func(t *testing.T) {
+			if got := name(row.change); (got == base) != row.same {
+				t.Errorf("%s: name %s, original name %s", what, got, base)
+			}
+		})
 	}
 	long := name(func(_ *corev1.Event, local *corev1.Pod) {
 		local.Name = strings.Repeat("a", 219) + "." + strings.Repeat("b", 33)

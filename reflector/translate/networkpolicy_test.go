@@ -169,14 +169,16 @@ func TestNetworkPolicy_AllPods(t *testing.T) {
 			NamespaceSelector: &metav1.LabelSelector{}, PodSelector: withLabel("app", "web"),
 		},
 	} {
-		local.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{peer}}}
-		var got []string
-		for _, p := range NetworkPolicy(local, env).Spec.Ingress[0].From {
-			got = append(got, peerText(p))
-		}
-		if diff := gocmp.Diff(want, strings.Join(got, " ")); diff != "" {
-			t.Errorf("peers (-want +got):\n%s", diff)
-		}
+		t.Run(want, func(t *testing.T) {
+			local.Spec.Ingress = []networkingv1.NetworkPolicyIngressRule{{From: []networkingv1.NetworkPolicyPeer{peer}}}
+			var got []string
+			for _, p := range NetworkPolicy(local, env).Spec.Ingress[0].From {
+				got = append(got, peerText(p))
+			}
+			if diff := gocmp.Diff(want, strings.Join(got, " ")); diff != "" {
+				t.Errorf("peers (-want +got):\n%s", diff)
+			}
+		})
 	}
 }
 
@@ -231,11 +233,13 @@ func TestNetworkPolicyEqual(t *testing.T) {
 		"port":   func(p *networkingv1.NetworkPolicy) { p.Spec.Egress[0].Ports = nil },
 		"origin": func(p *networkingv1.NetworkPolicy) { p.Annotations[v1alpha1.AnnotationOriginUID] = "other" },
 	} {
-		have := stored.DeepCopy()
-		change(have)
-		if NetworkPolicyEqual(want, have) {
-			t.Errorf("a different %s is not detected", name)
-		}
+		t.Run(name, func(t *testing.T) {
+			have := stored.DeepCopy()
+			change(have)
+			if NetworkPolicyEqual(want, have) {
+				t.Errorf("a different %s is not detected", name)
+			}
+		})
 	}
 }
 
@@ -290,9 +294,11 @@ func TestDrift_Isolated(t *testing.T) {
 		"policy removed": {yes, no, `{"metadata":{"labels":{"spillway.dev/isolated":null}}}`},
 		"no change":      {yes, yes, ""},
 	} {
-		patch, _, err := Drift(webPod(), Twin(webPod(), row.before), row.now)
-		if err != nil || string(patch) != row.want {
-			t.Errorf("%s: %s, %v, want %s", name, patch, err, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			patch, _, err := Drift(webPod(), Twin(webPod(), row.before), row.now)
+			if err != nil || string(patch) != row.want {
+				t.Errorf("%s: %s, %v, want %s", name, patch, err, row.want)
+			}
+		})
 	}
 }

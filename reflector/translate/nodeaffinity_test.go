@@ -43,18 +43,20 @@ func TestTwin_NodeRequirements(t *testing.T) {
 		"a term for this peer":      {required("{matchExpressions: [{key: env, operator: In, values: [prod]}]}, " + noSpot), "01"},
 		"it cannot widen the pool":  {"nodeSelector: {pool: b}", "01"},
 	} {
-		var local corev1.Pod
-		if err := yaml.UnmarshalStrict([]byte("{"+row.spec+"}"), &local.Spec); err != nil {
-			t.Fatal(err)
-		}
-		twin, got := Twin(&local, env), ""
-		for i, labels := range nodes {
-			if ok, _ := nodeaffinity.GetRequiredNodeAffinity(twin).Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: labels}}); ok {
-				got += string(rune('0' + i))
+		t.Run(name, func(t *testing.T) {
+			var local corev1.Pod
+			if err := yaml.UnmarshalStrict([]byte("{"+row.spec+"}"), &local.Spec); err != nil {
+				t.Fatal(err)
 			}
-		}
-		if got != row.want {
-			t.Errorf("%s: the twin fits the nodes %q, want %q: %v", name, got, row.want, twin.Spec.Affinity)
-		}
+			twin, got := Twin(&local, env), ""
+			for i, labels := range nodes {
+				if ok, _ := nodeaffinity.GetRequiredNodeAffinity(twin).Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: labels}}); ok {
+					got += string(rune('0' + i))
+				}
+			}
+			if got != row.want {
+				t.Errorf("%s: the twin fits the nodes %q, want %q: %v", name, got, row.want, twin.Spec.Affinity)
+			}
+		})
 	}
 }

@@ -70,11 +70,13 @@ func TestEvent_ScaleUpPrevented(t *testing.T) {
 		"Failed to schedule pod, node selector term with matchFields is not supported": false,
 		"0/3 nodes are available": true,
 	} {
-		e := &corev1.Event{Type: corev1.EventTypeWarning, Reason: "FailedScheduling", Message: message}
-		e.InvolvedObject.Kind = "Pod"
-		if got := Event(e, &corev1.Pod{}, Env{}) != nil; got != want {
-			t.Errorf("%q is forwarded: %v", message, got)
-		}
+		t.Run(message, func(t *testing.T) {
+			e := &corev1.Event{Type: corev1.EventTypeWarning, Reason: "FailedScheduling", Message: message}
+			e.InvolvedObject.Kind = "Pod"
+			if got := Event(e, &corev1.Pod{}, Env{}) != nil; got != want {
+				t.Errorf("%q is forwarded: %v", message, got)
+			}
+		})
 	}
 }
 
@@ -84,14 +86,16 @@ func TestTwin_Kueue(t *testing.T) {
 		Labels: map[string]string{queue: "team"}, Annotations: map[string]string{parent: "deployment"},
 	}}
 	for pool, want := range map[string]bool{"": true, "gpu": false} {
-		env := Env{Pool: Pool{Name: pool}}
-		twin := Twin(local, env)
-		if (twin.Labels[queue] != "") != want || (twin.Annotations[parent] != "") != want {
-			t.Errorf("pool %q: the twin has %v and %v", pool, twin.Labels, twin.Annotations)
-		}
-		if patch, _, err := Drift(local, twin, env); patch != nil || err != nil {
-			t.Errorf("pool %q: patch %s, %v", pool, patch, err)
-		}
+		t.Run(pool, func(t *testing.T) {
+			env := Env{Pool: Pool{Name: pool}}
+			twin := Twin(local, env)
+			if (twin.Labels[queue] != "") != want || (twin.Annotations[parent] != "") != want {
+				t.Errorf("pool %q: the twin has %v and %v", pool, twin.Labels, twin.Annotations)
+			}
+			if patch, _, err := Drift(local, twin, env); patch != nil || err != nil {
+				t.Errorf("pool %q: patch %s, %v", pool, patch, err)
+			}
+		})
 	}
 }
 

@@ -40,10 +40,12 @@ func TestTwin_Protection(t *testing.T) {
 		"All, a provider that has no pools":     {v1alpha1.DisruptionProtectionAll, "ReplicaSet", Pool{}, kept},
 		"None, even for a Job in a growing one": {v1alpha1.DisruptionProtectionNone, "Job", growing, dropped},
 	} {
-		got := Twin(protectedPod(row.owner), Env{Pool: row.pool, Terms: Terms{Protection: row.protection}}).Annotations
-		if got[autoscaler.AnnotationDoNotDisrupt]+"/"+got[autoscaler.AnnotationSafeToEvict] != row.want {
-			t.Errorf("%s: annotations %v, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := Twin(protectedPod(row.owner), Env{Pool: row.pool, Terms: Terms{Protection: row.protection}}).Annotations
+			if got[autoscaler.AnnotationDoNotDisrupt]+"/"+got[autoscaler.AnnotationSafeToEvict] != row.want {
+				t.Errorf("%s: annotations %v, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -66,10 +68,12 @@ func TestDrift_Protection(t *testing.T) {
 		"the terms are not known":   {written, Env{}, ""},
 		"it has held a node enough": {expired, all, ""},
 	} {
-		patch, _, err := Drift(local, row.twin, row.env)
-		if err != nil || (patch == nil) != (row.want == "") || !strings.Contains(string(patch), row.want) {
-			t.Errorf("%s: patch %s, error %v; want %s", name, patch, err, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			patch, _, err := Drift(local, row.twin, row.env)
+			if err != nil || (patch == nil) != (row.want == "") || !strings.Contains(string(patch), row.want) {
+				t.Errorf("%s: patch %s, error %v; want %s", name, patch, err, row.want)
+			}
+		})
 	}
 }
 
@@ -85,8 +89,10 @@ func TestBudget_Selector(t *testing.T) {
 		"app=web,spillway.dev/pool=spot": true, "app=web,spillway.dev/pool=fixed": false, "app=db,spillway.dev/pool=spot": false,
 		"app=web,spillway.dev/pool=spot,spillway.dev/hold-expired=true": false,
 	} {
-		if twin, _ := labels.ConvertSelectorToLabelsMap(set); selector.Matches(twin) != want {
-			t.Errorf("the budget selects %s: %t", set, !want)
-		}
+		t.Run(set, func(t *testing.T) {
+			if twin, _ := labels.ConvertSelectorToLabelsMap(set); selector.Matches(twin) != want {
+				t.Errorf("the budget selects %s: %t", set, !want)
+			}
+		})
 	}
 }

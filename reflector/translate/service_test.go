@@ -242,15 +242,17 @@ func TestService_ExternalName(t *testing.T) {
 		"data.svc.cluster.local":          "data.svc.cluster.local",
 		"data.db.svc.cluster.local.a.org": "data.db.svc.cluster.local.a.org",
 	} {
-		local := localService(func(s *corev1.ServiceSpec) {
-			*s = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: name, SessionAffinity: "None"}
+		t.Run(name, func(t *testing.T) {
+			local := localService(func(s *corev1.ServiceSpec) {
+				*s = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: name, SessionAffinity: "None"}
+			})
+			twin := translate.Service(local, env)
+			if twin.Spec.ExternalName != want {
+				t.Errorf("%s is %s at the peer, want %s", name, twin.Spec.ExternalName, want)
+			}
+			if !translate.ServiceEqual(translate.Service(local, env), twin) {
+				t.Errorf("%s would be updated endlessly", name)
+			}
 		})
-		twin := translate.Service(local, env)
-		if twin.Spec.ExternalName != want {
-			t.Errorf("%s is %s at the peer, want %s", name, twin.Spec.ExternalName, want)
-		}
-		if !translate.ServiceEqual(translate.Service(local, env), twin) {
-			t.Errorf("%s would be updated endlessly", name)
-		}
 	}
 }

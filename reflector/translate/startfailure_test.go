@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -31,21 +32,23 @@ func TestPodStatus_CannotStart(t *testing.T) {
 		"a failed mount":                 {job, creating, "FailedMount: no driver", "FailedMount: no driver"},
 		"a mount that has succeeded now": {job, creating + ", conditions: [{type: PodReadyToStartContainers, status: 'True'}]", "FailedMount: no driver", ""},
 	} {
-		var local, twin corev1.Pod
-		if err := yaml.Unmarshal([]byte(row.local+"}"), &local); err != nil {
-			t.Fatal(err)
-		}
-		if err := yaml.Unmarshal([]byte("{spec: {nodeName: a}, status: {phase: Pending, "+row.twin+"}}"), &twin); err != nil {
-			t.Fatal(err)
-		}
-		var got string
-		status := PodStatus(&local, &twin, Env{Now: time.Unix(1, 0), SandboxFailure: row.sandbox})
-		if c := Condition(status.Conditions, v1alpha1.PodConditionOffloaded); c != nil && c.Reason == v1alpha1.ReasonTwinCannotStart {
-			got = c.Message
-		}
-		if got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			var local, twin corev1.Pod
+			if err := yaml.Unmarshal([]byte(row.local+"}"), &local); err != nil {
+				t.Fatal(err)
+			}
+			if err := yaml.Unmarshal([]byte("{spec: {nodeName: a}, status: {phase: Pending, "+row.twin+"}}"), &twin); err != nil {
+				t.Fatal(err)
+			}
+			var got string
+			status := PodStatus(&local, &twin, Env{Now: time.Unix(1, 0), SandboxFailure: row.sandbox})
+			if c := Condition(status.Conditions, v1alpha1.PodConditionOffloaded); c != nil && c.Reason == v1alpha1.ReasonTwinCannotStart {
+				got = c.Message
+			}
+			if got != row.want {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -57,9 +60,11 @@ func TestSandboxFailure(t *testing.T) {
 		after  time.Duration
 		want   string
 	}{{"FailedMount", time.Minute, "FailedMount: why"}, {"FailedMount", time.Second, ""}, {"DNSConfigForming", time.Minute, ""}} {
-		e := &corev1.Event{Reason: row.reason, Message: "why", FirstTimestamp: start, LastTimestamp: metav1.NewTime(start.Add(row.after))}
-		if got := SandboxFailure(e, twin); got != row.want {
-			t.Errorf("%s after %s: %q", row.reason, row.after, got)
-		}
+		t.Run(fmt.Sprintf("%s after %s", row.reason, row.after), func(t *testing.T) {
+			e := &corev1.Event{Reason: row.reason, Message: "why", FirstTimestamp: start, LastTimestamp: metav1.NewTime(start.Add(row.after))}
+			if got := SandboxFailure(e, twin); got != row.want {
+				t.Errorf("%s after %s: %q", row.reason, row.after, got)
+			}
+		})
 	}
 }

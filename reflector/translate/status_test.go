@@ -177,11 +177,13 @@ func TestPodStatus_TwinNotYetScheduled_NothingToWrite(t *testing.T) {
 		"just created": nil,
 		"scheduled":    {podCondition(corev1.PodScheduled, corev1.ConditionTrue, 2)},
 	} {
-		twin := admittedTwin(local)
-		twin.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: corev1.PodQOSBurstable, Conditions: conditions}
-		if patch, _ := StatusPatch(local, PodStatus(local, twin, testEnv())); patch != nil {
-			t.Errorf("%s: patch %s", name, patch)
-		}
+		t.Run(name, func(t *testing.T) {
+			twin := admittedTwin(local)
+			twin.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: corev1.PodQOSBurstable, Conditions: conditions}
+			if patch, _ := StatusPatch(local, PodStatus(local, twin, testEnv())); patch != nil {
+				t.Errorf("%s: patch %s", name, patch)
+			}
+		})
 	}
 }
 

@@ -30,9 +30,11 @@ func TestMirrorImage(t *testing.T) {
 		"bitnami/kafka": "m.test/hub/bitnami/kafka", "corp.internal:5000/web": "corp.internal:5000/web",
 		"corp.internal.example/web": "corp.internal.example/web", "localhost/web": "localhost/web",
 	} {
-		if got := MirrorImage(image, policy, peering); got != want {
-			t.Errorf("%s becomes %s, want %s", image, got, want)
-		}
+		t.Run(image, func(t *testing.T) {
+			if got := MirrorImage(image, policy, peering); got != want {
+				t.Errorf("%s becomes %s, want %s", image, got, want)
+			}
+		})
 	}
 }
 
@@ -81,15 +83,17 @@ func TestTwin_ExemptsAPIServerFromProxy(t *testing.T) {
 		"NO_PROXY=*": {Env: []corev1.EnvVar{{Name: "NO_PROXY", Value: "*"}}},
 		"":           {},
 	} {
-		var got []string
-		for _, v := range Twin(oneContainerPod(c), env).Spec.Containers[0].Env {
-			if !strings.HasPrefix(v.Name, "KUBERNETES_") {
-				got = append(got, v.Name+"="+v.Value)
+		t.Run(want, func(t *testing.T) {
+			var got []string
+			for _, v := range Twin(oneContainerPod(c), env).Spec.Containers[0].Env {
+				if !strings.HasPrefix(v.Name, "KUBERNETES_") {
+					got = append(got, v.Name+"="+v.Value)
+				}
 			}
-		}
-		if strings.Join(got, " ") != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
+			if strings.Join(got, " ") != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		})
 	}
 }
 
@@ -115,15 +119,17 @@ func TestNetworkPolicy_HomeNetworks(t *testing.T) {
 		"0.0.0.0/0[192.168.7.0/24 240.1.0.0/16] 240.1.0.0/16[240.1.7.0/24]": {CIDR: "0.0.0.0/0", Except: []string{"192.168.7.0/24"}},
 		"": {CIDR: "240.1.0.0/24"},
 	} {
-		local := &networkingv1.NetworkPolicy{Spec: networkingv1.NetworkPolicySpec{
-			Egress: []networkingv1.NetworkPolicyEgressRule{{To: []networkingv1.NetworkPolicyPeer{{IPBlock: &block}}}},
-		}}
-		var got []string
-		for _, peer := range peersOf(NetworkPolicy(local, env)) {
-			got = append(got, fmt.Sprint(peer.IPBlock.CIDR, peer.IPBlock.Except))
-		}
-		if strings.Join(got, " ") != want {
-			t.Errorf("%v becomes %q, want %q", block, got, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			local := &networkingv1.NetworkPolicy{Spec: networkingv1.NetworkPolicySpec{
+				Egress: []networkingv1.NetworkPolicyEgressRule{{To: []networkingv1.NetworkPolicyPeer{{IPBlock: &block}}}},
+			}}
+			var got []string
+			for _, peer := range peersOf(NetworkPolicy(local, env)) {
+				got = append(got, fmt.Sprint(peer.IPBlock.CIDR, peer.IPBlock.Except))
+			}
+			if strings.Join(got, " ") != want {
+				t.Errorf("%v becomes %q, want %q", block, got, want)
+			}
+		})
 	}
 }

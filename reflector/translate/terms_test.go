@@ -119,10 +119,12 @@ func TestTwin_Tolerations(t *testing.T) {
 		"the provider allows only another value": {Terms{Namespace: "ns-uid", Taints: []string{"guests=many"}},
 			[]corev1.Toleration{unreachable}},
 	} {
-		env.Terms = row.terms
-		if diff := gocmp.Diff(row.want, Twin(local, env).Spec.Tolerations); diff != "" {
-			t.Errorf("%s: tolerations (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			env.Terms = row.terms
+			if diff := gocmp.Diff(row.want, Twin(local, env).Spec.Tolerations); diff != "" {
+				t.Errorf("%s: tolerations (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 

@@ -104,11 +104,13 @@ func TestTwin_TokenPathCollision(t *testing.T) {
 		"token first": {[]corev1.VolumeProjection{token, own}, "own"},
 		"two tokens":  {[]corev1.VolumeProjection{token, token}, "spillway-token-1111"},
 	} {
-		local.Spec.Volumes[1].Projected.Sources = row.sources
-		got := translate.Twin(local, env).Spec.Volumes[1].Projected.Sources
-		if len(got) != 1 || got[0].Secret.Name != row.want || len(got[0].Secret.Items) != 1 {
-			t.Errorf("%s: %+v", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			local.Spec.Volumes[1].Projected.Sources = row.sources
+			got := translate.Twin(local, env).Spec.Volumes[1].Projected.Sources
+			if len(got) != 1 || got[0].Secret.Name != row.want || len(got[0].Secret.Items) != 1 {
+				t.Errorf("%s: %+v", name, got)
+			}
+		})
 	}
 }
 
@@ -134,12 +136,14 @@ func TestTwin_TokenForOneUser(t *testing.T) {
 			s.InitContainers = []corev1.Container{{Name: "init", SecurityContext: &corev1.SecurityContext{RunAsUser: ptr.To(int64(7))}}}
 		}, nil},
 	} {
-		local := podWithToken()
-		row.change(&local.Spec)
-		got := translate.Twin(local, env).Spec.Volumes[1].Projected.Sources[0].Secret.Items[0].Mode
-		if diff := cmp.Diff(row.want, got); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			local := podWithToken()
+			row.change(&local.Spec)
+			got := translate.Twin(local, env).Spec.Volumes[1].Projected.Sources[0].Secret.Items[0].Mode
+			if diff := cmp.Diff(row.want, got); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 

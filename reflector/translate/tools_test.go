@@ -40,12 +40,14 @@ func TestTwin_DropsToolAnnotations(t *testing.T) {
 		"Pod": twin.ObjectMeta, "ConfigMap": translate.ConfigMap(&corev1.ConfigMap{ObjectMeta: meta}, serviceEnv).ObjectMeta,
 		"Service": translate.Service(&corev1.Service{ObjectMeta: meta}, serviceEnv).ObjectMeta,
 	} {
-		if diff := cmp.Diff(want, got.Annotations); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", kind, diff)
-		}
-		if got.Labels["app.kubernetes.io/instance"] != "shop" {
-			t.Errorf("%s lost a label that Services select on: %v", kind, got.Labels)
-		}
+		t.Run(kind, func(t *testing.T) {
+			if diff := cmp.Diff(want, got.Annotations); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", kind, diff)
+			}
+			if got.Labels["app.kubernetes.io/instance"] != "shop" {
+				t.Errorf("%s lost a label that Services select on: %v", kind, got.Labels)
+			}
+		})
 	}
 }
 

@@ -90,9 +90,11 @@ func TestTwin_MatchLabelKeys(t *testing.T) {
 		"merged at home": len(spec.TopologySpreadConstraints[0].LabelSelector.MatchExpressions),
 		"merged here":    len(spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0].LabelSelector.MatchExpressions),
 	} {
-		if s != 1 {
-			t.Errorf("%s: %d expressions, want 1", name, s)
-		}
+		t.Run(name, func(t *testing.T) {
+			if s != 1 {
+				t.Errorf("%s: %d expressions, want 1", name, s)
+			}
+		})
 	}
 }
 

@@ -41,13 +41,15 @@ func TestRead_ZeroChecksum(t *testing.T) {
 		"not UDP":           {datagram(6, 41966, 0), datagram(6, 41966, 0)},
 		"truncated":         {datagram(17, 41966, 0)[:47], datagram(17, 41966, 0)[:47]},
 	} {
-		const offset = 16
-		bufs, sizes := [][]byte{make([]byte, 200)}, []int{0}
-		if _, err := (&countingTUN{Device: fakeTUN{packet: row.packet}}).Read(bufs, sizes, offset); err != nil {
-			t.Fatal(err)
-		}
-		if got := bufs[0][offset : offset+sizes[0]]; !bytes.Equal(got, row.want) {
-			t.Errorf("%s: got %x, want %x", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			const offset = 16
+			bufs, sizes := [][]byte{make([]byte, 200)}, []int{0}
+			if _, err := (&countingTUN{Device: fakeTUN{packet: row.packet}}).Read(bufs, sizes, offset); err != nil {
+				t.Fatal(err)
+			}
+			if got := bufs[0][offset : offset+sizes[0]]; !bytes.Equal(got, row.want) {
+				t.Errorf("%s: got %x, want %x", name, got, row.want)
+			}
+		})
 	}
 }

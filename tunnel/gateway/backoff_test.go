@@ -147,13 +147,15 @@ func TestFailoverBackoff_WaitsForTCPProbe(t *testing.T) {
 		"probe succeeds":        {map[string]bool{"b": true}, initialFailoverBackoff, 0},
 		"probe is refused":      {map[string]bool{"b": false}, 0, 1},
 	} {
-		tab, now := newTestTable(1)
-		tab.recordAnnouncement("b", announcement{session: 2, version: 1, claims: claims(3)}, now)
-		tab.leave("b", now)
-		tab.backoff.slow = row.slow
-		if due := tab.slotsToTake(now.Add(row.after)); len(due) != row.wantSlots {
-			t.Errorf("%s: takes %v after %s, want %d slots", name, due, row.after, row.wantSlots)
-		}
+		t.Run(name, func(t *testing.T) {
+			tab, now := newTestTable(1)
+			tab.recordAnnouncement("b", announcement{session: 2, version: 1, claims: claims(3)}, now)
+			tab.leave("b", now)
+			tab.backoff.slow = row.slow
+			if due := tab.slotsToTake(now.Add(row.after)); len(due) != row.wantSlots {
+				t.Errorf("%s: takes %v after %s, want %d slots", name, due, row.after, row.wantSlots)
+			}
+		})
 	}
 }
 
@@ -175,19 +177,21 @@ func TestTCPProbeTargets_OnlyGatewaysProbe(t *testing.T) {
 // does not clear its slow mark.
 func TestFailoverBackoff_TCPProbeInFlight(t *testing.T) {
 	for name, gossip := range map[string]bool{"without gossip": false, "with gossip": true} {
-		tab, now := newTestTable(1)
-		announced := announcement{session: 2, version: 1, claims: claims(3)}
-		tab.recordAnnouncement("b", announced, now)
-		tab.recordPing("b", false, now)
-		tab.tcpProbeTargets(now)
-		if gossip {
+		t.Run(name, func(t *testing.T) {
+			tab, now := newTestTable(1)
+			announced := announcement{session: 2, version: 1, claims: claims(3)}
 			tab.recordAnnouncement("b", announced, now)
-		}
-		for range lostThreshold {
 			tab.recordPing("b", false, now)
-		}
-		if due := tab.slotsToTake(now); len(due) != 0 {
-			t.Errorf("%s: takes %v before the TCP probe completed", name, due)
-		}
+			tab.tcpProbeTargets(now)
+			if gossip {
+				tab.recordAnnouncement("b", announced, now)
+			}
+			for range lostThreshold {
+				tab.recordPing("b", false, now)
+			}
+			if due := tab.slotsToTake(now); len(due) != 0 {
+				t.Errorf("%s: takes %v before the TCP probe completed", name, due)
+			}
+		})
 	}
 }

@@ -5,6 +5,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -64,9 +65,11 @@ func TestHasQuorum(t *testing.T) {
 		present, known int
 		want           bool
 	}{{1, 1, true}, {1, 2, true}, {2, 2, true}, {1, 3, false}, {2, 3, true}, {2, 4, false}, {3, 4, true}, {0, 0, false}, {1, 0, true}} {
-		if got := hasQuorum(row.present, row.known); got != row.want {
-			t.Errorf("hasQuorum(%d of %d) = %v, want %v", row.present, row.known, got, row.want)
-		}
+		t.Run(fmt.Sprintf("%d of %d", row.present, row.known), func(t *testing.T) {
+			if got := hasQuorum(row.present, row.known); got != row.want {
+				t.Errorf("hasQuorum(%d of %d) = %v, want %v", row.present, row.known, got, row.want)
+			}
+		})
 	}
 }
 
@@ -121,12 +124,14 @@ func TestTable_HigherEpochSupersedesClaim(t *testing.T) {
 // so other gateways take the free slots.
 func TestTable_SkipsUnreadyGateway(t *testing.T) {
 	for isGateway, want := range map[bool][]int{true: {0}, false: {0, 1}} {
-		tab, now := newTestTable(2)
-		tab.leave("c", now)
-		tab.recordAnnouncement("b", announcement{session: 2, version: 1, gateway: isGateway}, now)
-		if diff := cmp.Diff(want, tab.slotsToTake(now)); diff != "" {
-			t.Errorf("b announces gateway=%v: due (-want +got):\n%s", isGateway, diff)
-		}
+		t.Run(fmt.Sprint("isGateway=", isGateway), func(t *testing.T) {
+			tab, now := newTestTable(2)
+			tab.leave("c", now)
+			tab.recordAnnouncement("b", announcement{session: 2, version: 1, gateway: isGateway}, now)
+			if diff := cmp.Diff(want, tab.slotsToTake(now)); diff != "" {
+				t.Errorf("b announces gateway=%v: due (-want +got):\n%s", isGateway, diff)
+			}
+		})
 	}
 }
 
@@ -308,16 +313,18 @@ func TestTable_WaitsForADemotedHolder(t *testing.T) {
 		"it knows":             {func(m *member) { m.announced.gateway = false }, 0, 1},
 		"it is lost":           {func(m *member) { m.lost = true }, 0, 1},
 	} {
-		tab, now := newTestTable(1)
-		tab.recordAnnouncement("b", announcement{session: 2, version: 1, gateway: true, claims: claims(3)}, now)
-		tab.gateways = []string{"a"}
-		if due := tab.slotsToTake(now); len(due) > 0 {
-			t.Fatalf("%s: takes the slot at once", name)
-		}
-		row.change(tab.members["b"])
-		if due := tab.slotsToTake(now.Add(row.after)); len(due) != row.want {
-			t.Errorf("%s: takes the slots %v", name, due)
-		}
+		t.Run(name, func(t *testing.T) {
+			tab, now := newTestTable(1)
+			tab.recordAnnouncement("b", announcement{session: 2, version: 1, gateway: true, claims: claims(3)}, now)
+			tab.gateways = []string{"a"}
+			if due := tab.slotsToTake(now); len(due) > 0 {
+				t.Fatalf("%s: takes the slot at once", name)
+			}
+			row.change(tab.members["b"])
+			if due := tab.slotsToTake(now.Add(row.after)); len(due) != row.want {
+				t.Errorf("%s: takes the slots %v", name, due)
+			}
+		})
 	}
 }
 

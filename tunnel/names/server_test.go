@@ -415,10 +415,12 @@ func TestServer_RewritesPerClient(t *testing.T) {
 	table.Askers[netip.MustParseAddr("127.0.0.2")] = Of(map[string]string{"app": "app-2"})
 	s.Set(table)
 	for from, want := range map[string]string{"127.0.0.1": "10.2.0.1", "127.0.0.2": "10.2.0.2"} {
-		client := dns.Client{Timeout: 10 * time.Second, Dialer: &net.Dialer{LocalAddr: &net.UDPAddr{IP: net.ParseIP(from)}}}
-		got, _, err := client.Exchange(newQuery("svc.app.svc.cluster.local.", dns.TypeA), addr.String())
-		if err != nil || len(got.Answer) != 1 || got.Answer[0].(*dns.A).A.String() != want {
-			t.Errorf("client %s got %v, %v, want %s", from, got, err, want)
-		}
+		t.Run(from, func(t *testing.T) {
+			client := dns.Client{Timeout: 10 * time.Second, Dialer: &net.Dialer{LocalAddr: &net.UDPAddr{IP: net.ParseIP(from)}}}
+			got, _, err := client.Exchange(newQuery("svc.app.svc.cluster.local.", dns.TypeA), addr.String())
+			if err != nil || len(got.Answer) != 1 || got.Answer[0].(*dns.A).A.String() != want {
+				t.Errorf("client %s got %v, %v, want %s", from, got, err, want)
+			}
+		})
 	}
 }

@@ -18,7 +18,7 @@ func TestZones(t *testing.T) {
 	})
 	home := newUpstream(t, map[string][]string{"db.corp.internal.": {"db.corp.internal. 5 IN A 192.168.77.10"}})
 	s, addr := startServer(t)
-	last := func(name string) string {
+	last := func(t *testing.T, name string) string {
 		answer := exchange(t, "udp", addr, newQuery(name, dns.TypeA)).Answer
 		if len(answer) == 0 {
 			return ""
@@ -27,7 +27,7 @@ func TestZones(t *testing.T) {
 	}
 	table := tenantTable(provider, "t-app")
 	s.Set(table)
-	if got := last("db.corp.internal."); got != "203.0.113.1" {
+	if got := last(t, "db.corp.internal."); got != "203.0.113.1" {
 		t.Errorf("a client without zones gets %q, want the provider's answer", got)
 	}
 	table.Askers = map[netip.Addr]*Names{loopback: table.Askers[loopback].WithZones([]string{"corp.internal", "local"}, home.addr)}
@@ -35,9 +35,11 @@ func TestZones(t *testing.T) {
 	for name, want := range map[string]string{
 		"db.corp.internal.": "192.168.77.10", "db.app.svc.cluster.local.": "192.168.77.10", "web.app.svc.cluster.local.": "10.96.0.9",
 	} {
-		if got := last(name); got != want {
-			t.Errorf("%s is %q, want %s", name, got, want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := last(t, name); got != want {
+				t.Errorf("%s is %q, want %s", name, got, want)
+			}
+		})
 	}
 }
 
@@ -56,8 +58,10 @@ func TestServePeer_OnlyItsZones(t *testing.T) {
 		{"10.1.0.1", "db.corp.internal.", dns.RcodeRefused}, {"100.64.0.1", "db.xcorp.internal.", dns.RcodeRefused},
 		{"100.64.0.1", "vault.vault.svc.CLUSTER.local.", dns.RcodeRefused}, {"100.64.0.1", "web.shop.svc.clusterset.local.", dns.RcodeRefused},
 	} {
-		if got := s.servePeer(t.Context(), netip.MustParseAddr(row.from), newQuery(row.name, dns.TypeA), false).Rcode; got != row.want {
-			t.Errorf("%s asks for %s: %s, want %s", row.from, row.name, dns.RcodeToString[got], dns.RcodeToString[row.want])
-		}
+		t.Run(row.name+" from "+row.from, func(t *testing.T) {
+			if got := s.servePeer(t.Context(), netip.MustParseAddr(row.from), newQuery(row.name, dns.TypeA), false).Rcode; got != row.want {
+				t.Errorf("%s asks for %s: %s, want %s", row.from, row.name, dns.RcodeToString[got], dns.RcodeToString[row.want])
+			}
+		})
 	}
 }

@@ -14,25 +14,27 @@ import (
 
 func TestAdvance_RestoredMigrationDoesNotStartAgain(t *testing.T) {
 	for phase, gate := range map[v1alpha1.MigrationPhase]GateState{v1alpha1.MigrationCompleted: GateHolds, v1alpha1.MigrationRolledBack: GateFails} {
-		x := newFixture(2, 100)
-		x.gate.State = gate
-		x.until(t, phase)
-		before := x.m.Status
-		x.m.Annotations = map[string]string{v1alpha1.AnnotationFinalStatus: FinalStatus(x.m, func(v1alpha1.WorkloadName) bool { return true })}
-		x.m.Status, x.moves = v1alpha1.MigrationStatus{}, 0
-		for range 5 {
-			x.tick()
-		}
-		if s := x.m.Status; s.Phase != phase || x.moves > 0 || !cmp.Equal(s.Workloads, before.Workloads) {
-			t.Errorf("%s: after a restore, it has made %d moves, and has the status %+v", phase, x.moves, s)
-		}
-		if stalled := meta.IsStatusConditionTrue(x.m.Status.Conditions, v1alpha1.ConditionStalled); stalled != (gate == GateFails) {
-			t.Errorf("%s: Stalled is %t", phase, stalled)
-		}
-		x.m.Name, x.m.Status = "copy", v1alpha1.MigrationStatus{}
-		if x.tick(); x.m.Status.Phase != v1alpha1.MigrationMoving {
-			t.Errorf("%s: a copy under another name is %s", phase, x.m.Status.Phase)
-		}
+		t.Run(string(phase), func(t *testing.T) {
+			x := newFixture(2, 100)
+			x.gate.State = gate
+			x.until(t, phase)
+			before := x.m.Status
+			x.m.Annotations = map[string]string{v1alpha1.AnnotationFinalStatus: FinalStatus(x.m, func(v1alpha1.WorkloadName) bool { return true })}
+			x.m.Status, x.moves = v1alpha1.MigrationStatus{}, 0
+			for range 5 {
+				x.tick()
+			}
+			if s := x.m.Status; s.Phase != phase || x.moves > 0 || !cmp.Equal(s.Workloads, before.Workloads) {
+				t.Errorf("%s: after a restore, it has made %d moves, and has the status %+v", phase, x.moves, s)
+			}
+			if stalled := meta.IsStatusConditionTrue(x.m.Status.Conditions, v1alpha1.ConditionStalled); stalled != (gate == GateFails) {
+				t.Errorf("%s: Stalled is %t", phase, stalled)
+			}
+			x.m.Name, x.m.Status = "copy", v1alpha1.MigrationStatus{}
+			if x.tick(); x.m.Status.Phase != v1alpha1.MigrationMoving {
+				t.Errorf("%s: a copy under another name is %s", phase, x.m.Status.Phase)
+			}
+		})
 	}
 }
 

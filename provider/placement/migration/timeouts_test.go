@@ -147,15 +147,17 @@ func TestStranded(t *testing.T) {
 			m.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
 		}, 0},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-			Annotations:     map[string]string{v1alpha1.AnnotationPlacement: "Migration m sends it to west"},
-			OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web-x", Controller: new(true)}},
-		}}
-		member := placement.Member{Pod: pod, Place: "west"}
-		row.change(&member)
-		if moves := Stranded(m, []placement.Workload{{Members: []placement.Member{member}}}); len(moves) != row.want {
-			t.Errorf("a pod that %s: %d moves, want %d", name, len(moves), row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+				Annotations:     map[string]string{v1alpha1.AnnotationPlacement: "Migration m sends it to west"},
+				OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web-x", Controller: new(true)}},
+			}}
+			member := placement.Member{Pod: pod, Place: "west"}
+			row.change(&member)
+			if moves := Stranded(m, []placement.Workload{{Members: []placement.Member{member}}}); len(moves) != row.want {
+				t.Errorf("a pod that %s: %d moves, want %d", name, len(moves), row.want)
+			}
+		})
 	}
 }
 

@@ -34,9 +34,11 @@ func TestWriteHistory_Duplicate(t *testing.T) {
 		"a newer object":  {k, next, newer, at, false},
 		"for another pod": {core.Key{Name: "db"}, next, pod, at, false},
 	} {
-		if got := h.isDuplicate(row.k, newAppliedStep(row.next, row.pod, nil, row.at)); got != row.want {
-			t.Errorf("%s: done %v, want %v", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := h.isDuplicate(row.k, newAppliedStep(row.next, row.pod, nil, row.at)); got != row.want {
+				t.Errorf("%s: done %v, want %v", name, got, row.want)
+			}
+		})
 	}
 	if h.forget(k); h.isDuplicate(k, newAppliedStep(next, pod, nil, at)) {
 		t.Error("the step of a deleted pod is still recorded")
