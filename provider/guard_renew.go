@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/internal/runtime/loop"
 )
@@ -126,10 +127,10 @@ func (g *guardManager) hasRejectedPods(ctx context.Context, namespaces map[strin
 }
 
 func isRejectedByAntiAffinity(pod *corev1.Pod) bool {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse && pod.Spec.NodeName == "" && pod.DeletionTimestamp == nil {
-			return strings.Contains(c.Message, antiAffinityMessage)
-		}
+	if pod.Spec.NodeName != "" || pod.DeletionTimestamp != nil {
+		return false
 	}
-	return false
+
+	c := podstatus.Condition(pod, corev1.PodScheduled)
+	return c != nil && c.Status == corev1.ConditionFalse && strings.Contains(c.Message, antiAffinityMessage)
 }

@@ -88,7 +88,7 @@ func (c nodeSnapshot) collect(s *metrics.Sink) {
 		if podstatus.IsTerminal(pod) {
 			continue
 		}
-		if isPodReady(pod) {
+		if podstatus.IsReady(pod) {
 			ready++
 		}
 		addResources(requested, resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{}))
@@ -111,15 +111,6 @@ func addResources(total, resources corev1.ResourceList) {
 		sum.Add(q)
 		total[name] = sum
 	}
-}
-
-func isPodReady(pod *corev1.Pod) bool {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
 }
 
 // resourceUnit returns the unit of a resource, as kube-state-metrics names it.

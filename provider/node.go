@@ -66,10 +66,12 @@ type nodeState struct {
 
 // sameStatus compares everything except the taints, which a status update cannot write.
 func (s nodeState) sameStatus(o nodeState) bool {
-	return maps.Equal(s.labels, o.labels) && apiequality.Semantic.DeepEqual(s.allocatable, o.allocatable) &&
-		slices.Equal(s.features, o.features) && s.capacity == o.capacity && s.storage == o.storage && s.tunnelDown == o.tunnelDown &&
-		s.version == o.version && s.podSecurity == o.podSecurity && s.volumes == o.volumes &&
-		s.ready == o.ready && s.reason == o.reason && s.message == o.message
+	sameResources := apiequality.Semantic.DeepEqual(s.allocatable, o.allocatable) && s.capacity == o.capacity
+	sameStorage := s.storage == o.storage && s.volumes == o.volumes
+	sameProperties := maps.Equal(s.labels, o.labels) && slices.Equal(s.features, o.features) &&
+		s.version == o.version && s.podSecurity == o.podSecurity
+	sameHealth := s.ready == o.ready && s.reason == o.reason && s.message == o.message && s.tunnelDown == o.tunnelDown
+	return sameResources && sameStorage && sameProperties && sameHealth
 }
 
 // nodeController keeps one Node and its Lease in the desired state, using virtual-kubelet's NodeController. It

@@ -40,8 +40,9 @@ func apply(c Change) error {
 
 func isNotFound(err error) bool {
 	var missing netlink.LinkNotFoundError
-	return errors.As(err, &missing) || errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ESRCH) ||
-		errors.Is(err, syscall.ENODEV) || errors.Is(err, syscall.EADDRNOTAVAIL)
+	noLink := errors.As(err, &missing) || errors.Is(err, syscall.ENODEV)
+	noEntry := errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ESRCH) || errors.Is(err, syscall.EADDRNOTAVAIL)
+	return noLink || noEntry
 }
 
 // applyLink adds or deletes a link. It creates VXLAN and dummy links. WireGuard links are created by package device, so

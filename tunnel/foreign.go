@@ -31,7 +31,8 @@ func ForeignRoutes() ([]netip.Prefix, error) {
 		allTables := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
 		err := netlink.RouteListFilteredIter(family, allTables, netlink.RT_FILTER_TABLE, func(r netlink.Route) bool {
 			dst, ok := prefixOf(r.Dst)
-			if ok && dst.Bits() > 0 && r.Protocol != routeProtocol && !ownLinks[r.LinkIndex] && isUnicast(r) {
+			isOwn := r.Protocol == routeProtocol || ownLinks[r.LinkIndex]
+			if ok && dst.Bits() > 0 && !isOwn && isUnicast(r) {
 				out = append(out, dst.Masked())
 			}
 			return true

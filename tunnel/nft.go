@@ -302,7 +302,7 @@ func (b *tableBuilder) addSlotMarking() {
 		// Replies of the API server leave by this gateway: their source is not translated back yet, so their hash would
 		// be wrong.
 		b.addRule(flows, f.match(), b.matchAPIServer(f), []expr.Any{accept()})
-		// A packet from one peer to another is masqueraded here. Another gateway could hash it back to this one.
+		// A packet with a peer's source address is masqueraded here, because another gateway could hash it back.
 		b.addRule(flows, f.match(), []expr.Any{f.loadSource(1), lookupFamily("remote", f), accept()})
 		for n := 2; n <= maxSlots; n++ {
 			for _, first := range []bool{true, false} {

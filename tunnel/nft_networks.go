@@ -168,8 +168,9 @@ func (b *tableBuilder) addDNSRedirect(dnat *nftables.Chain, api netip.Addr, serv
 	}
 }
 
-// keepNetworkRepliesHere lets the replies from networks and from the DNS forwarder leave by this gateway. Their source
-// is not translated back yet, so their hash would be wrong.
+// keepNetworkRepliesHere exempts the replies from networks and from the DNS forwarder from slot marking, so that they
+// leave by this gateway. Their source is not yet translated back to the alias, so the flow hash could select a
+// different slot than it did for the request.
 func (b *tableBuilder) keepNetworkRepliesHere(flows *nftables.Chain) {
 	for i, p := range b.packets.Peers {
 		for _, f := range families() {
@@ -184,8 +185,8 @@ func (b *tableBuilder) keepNetworkRepliesHere(flows *nftables.Chain) {
 	}
 }
 
-// revokedNetworks returns the aliases of the networks in which a peer has lost access to something. Connections that are
-// still allowed resume with the client's next packet.
+// revokedNetworks returns the aliases of the networks to which a peer's access has been reduced, so that their
+// conntrack entries can be deleted. Connections that are still allowed resume with the client's next packet.
 func revokedNetworks(before, after []PacketPeer) (out []netip.Prefix) {
 	for _, old := range before {
 		var now Networks

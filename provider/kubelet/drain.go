@@ -68,8 +68,8 @@ func (d *Drain) track(next http.Handler) http.Handler {
 	})
 }
 
-// run calls serve, and cancels it when ctx is done. If the process is terminating then, it returns and leaves that to
-// Wait.
+// run calls serve, and cancels it when ctx is done. If the process is terminating at that moment, run returns while
+// serve continues, so that open streams can finish. Wait cancels serve later.
 func (d *Drain) run(ctx context.Context, serve func(context.Context) error) error {
 	if d == nil {
 		return serve(ctx)

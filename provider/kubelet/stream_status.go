@@ -17,10 +17,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/remotecommand"
 )
 
-// A command's result is a JSON Status on the error stream of an SPDY connection. Clients, and the API server on behalf
-// of WebSocket clients, take a connection that closes without one for success. So the beginning of the Status is sent as
-// soon as the stream exists, and the peer's own completes it. However the connection is cut, even by the death of this
-// process, the client then fails to parse the Status, and quotes it in its error.
+// statusPrefix makes a client report an error if its connection is cut before the command has ended. A command's
+// result is a JSON Status on the error stream of an SPDY connection. Clients, and the API server on behalf of
+// WebSocket clients, treat a connection that closes without a Status as a success. So this prefix is sent as soon as
+// the error stream exists, and the peer's Status completes the JSON object. If the connection is cut earlier, even by
+// the death of this process, the client fails to parse the prefix, and quotes it in its error.
 const statusPrefix = `{"message":"the connection to the pod was lost before the command ended",`
 
 // frameHeaderSize is the size of the header of every SPDY frame. In a SYN_REPLY, the stream ID follows it.
@@ -32,7 +33,7 @@ type statusConn struct {
 	net.Conn
 	responded   bool
 	active      bool
-	errorStream atomic.Uint32 // its ID; 0 while it is unknown
+	errorStream atomic.Uint32 // the ID of the error stream; 0 while it is unknown
 	frames      frameScanner
 	prefixSent  bool
 
@@ -122,8 +123,8 @@ func dataFrame(stream uint32, data string) []byte {
 
 // frameScanner finds the boundaries of SPDY frames in a byte stream, without buffering their payload.
 type frameScanner struct {
-	start [frameHeaderSize + streamIDSize]byte // of the current frame
-	read  int                                  // bytes of it that were scanned
+	start [frameHeaderSize + streamIDSize]byte // the first bytes of the current frame
+	read  int                                  // how many bytes of the current frame were scanned
 	ended bool
 }
 

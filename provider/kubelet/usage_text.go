@@ -172,7 +172,10 @@ func (p *metricParser) storeTail(tail []byte) (from, to uint32) {
 func isNewer(one, other []byte) bool {
 	value, millis, ok := parseValue(one)
 	otherValue, otherMillis, otherOK := parseValue(other)
-	return ok && (!otherOK || millis > otherMillis || millis == otherMillis && value > otherValue)
+	if !ok || !otherOK {
+		return ok
+	}
+	return millis > otherMillis || (millis == otherMillis && value > otherValue)
 }
 
 // parseComment handles a HELP or TYPE line. The first of each per family wins.

@@ -217,11 +217,9 @@ func (c *candidatePod) owner() types.UID {
 
 // unschedulableCondition returns the PodScheduled condition if the scheduler found no node for the pod, or nil.
 func (c *candidatePod) unschedulableCondition() *corev1.PodCondition {
-	for i := range c.Status.Conditions {
-		cond := &c.Status.Conditions[i]
-		if cond.Type == corev1.PodScheduled && cond.Status == corev1.ConditionFalse && cond.Reason == corev1.PodReasonUnschedulable {
-			return cond
-		}
+	cond := podstatus.Condition(c.Pod.Pod, corev1.PodScheduled)
+	if cond != nil && cond.Status == corev1.ConditionFalse && cond.Reason == corev1.PodReasonUnschedulable {
+		return cond
 	}
 	return nil
 }

@@ -114,10 +114,9 @@ func (v *moveView) available() (n int) {
 }
 
 func readySince(pod *corev1.Pod) time.Time {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReady {
-			return c.LastTransitionTime.Time
-		}
+	cond := podstatus.Condition(pod, corev1.PodReady)
+	if cond != nil {
+		return cond.LastTransitionTime.Time
 	}
 	return time.Time{}
 }
@@ -157,9 +156,7 @@ func countReady(members []Member) int {
 
 // Ready reports whether a pod's Ready condition is True and the pod is not terminating.
 func Ready(pod *corev1.Pod) bool {
-	return pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
+	return pod.DeletionTimestamp == nil && podstatus.IsReady(pod)
 }
 
 // IsInactive reports whether a pod is terminal or terminating.

@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/nodestatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -96,5 +97,5 @@ func (p *pass) expectsCapacity(c *candidatePod) bool {
 // isJoining reports whether a local node is new and not Ready yet.
 func isJoining(n *corev1.Node, now time.Time) bool {
 	notReady := func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeNotReady }
-	return now.Sub(n.CreationTimestamp.Time) < joinTimeout && (NodeReady(n) == nil || slices.ContainsFunc(n.Spec.Taints, notReady))
+	return now.Sub(n.CreationTimestamp.Time) < joinTimeout && (!nodestatus.IsReady(n) || slices.ContainsFunc(n.Spec.Taints, notReady))
 }

@@ -13,9 +13,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// All twins of a pool have one priority in the provider, so preemption among them happens at home. If the virtual node is
-// full, the scheduler does it for a pod that tolerates the node. If the virtual node has capacity that the provider cannot
-// deliver, the scheduler sees no reason to, and preempt does it.
+// All twins of a pool have the same priority in the provider, so preemption among them must happen at home. If the
+// virtual node is full, home's scheduler preempts for a pod that tolerates the node. If the virtual node shows
+// capacity that the provider cannot deliver, the scheduler binds the pod without preempting, and the twin stays
+// pending. pass.preempt evicts a victim in that case.
 
 const (
 	// preemptionTimeout is how long a pod waits for the capacity of its victims before it tries something else.
@@ -59,15 +60,16 @@ func (p *pass) fitsByPreemption(c *candidatePod, n *node) bool {
 	return false
 }
 
-// victimFor returns the running pod with the lowest priority whose place c could take, or nil. The twins' nodes are not
-// known, so one victim must be enough, and c must not require more of a node than it does.
+// victimFor returns the running pod with the lowest priority whose eviction would free a node for the twin of c, or
+// nil. Home does not know which twins share a node, so a single victim must request at least as much as c, and have
+// the same node requirements.
 func (p *pass) victimFor(c *candidatePod, n *node) *candidatePod {
 	if c.constrained || c.hasPVC() || c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil &&
 		len(c.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) > 0 {
 		return nil
 	}
 	for _, o := range slices.Backward(n.lowerPods(c)) {
-		_, tried := p.preempted[o.UID] // its PodDisruptionBudget may have refused
+		_, tried := p.preempted[o.UID] // a PodDisruptionBudget may have refused this pod's eviction
 		if !tried && !o.leaving && !o.isTerminating() && !pinnedToNode(o.Pod.Pod) && o.Status.StartTime != nil && o.pendingTwin() == nil &&
 			o.shape.requests.firstInsufficient(c.shape.requests) < 0 && nodeRequirementsKey(o.Pod.Pod) == nodeRequirementsKey(c.Pod.Pod) {
 			return o
@@ -94,15 +96,17 @@ func nodeRequirementsKey(pod *corev1.Pod) string {
 	return key
 }
 
-// needsNode reports whether the provider's scheduler lacks the resources for the pod's twin, and the pod is not about to go.
+// needsNode reports whether the pod's twin is unschedulable for lack of resources, so that preemption could help. It
+// is false for a pod that is already leaving, terminating or being taken back.
 func (c *candidatePod) needsNode() bool {
 	cond := c.pendingTwin()
 	return cond != nil && cond.Reason == v1alpha1.ReasonTwinUnschedulable && !c.leaving && !c.isTerminating() && !c.isTakenBack() &&
 		(strings.Contains(cond.Message, "Insufficient ") || strings.Contains(cond.Message, "Too many pods"))
 }
 
-// loadPreemptions drops the records of deleted pods and old ones of running pods, and finds the pods that still wait for the
-// capacity of their victims.
+// loadPreemptions copies the preemption history into the pass, except for pods that are no longer in a peer, and for
+// old records of pods whose twins are not pending. It marks a pod that still waits for its victims' capacity as the
+// preemptor of its virtual node, which keeps pods of lower priority off that node.
 func (p *pass) loadPreemptions() {
 	p.preempted = map[types.UID]Return{}
 	for _, c := range p.pods {

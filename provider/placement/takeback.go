@@ -11,6 +11,7 @@ import (
 
 	"github.com/spillway-dev/spillway/internal/rules/autoscaler"
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -25,11 +26,9 @@ const (
 // pendingTwin returns the Offloaded condition of a pod whose twin is unschedulable, was refused or cannot start,
 // or nil.
 func pendingTwin(pod *corev1.Pod) *corev1.PodCondition {
-	for i := range pod.Status.Conditions {
-		cond := &pod.Status.Conditions[i]
-		if cond.Type == v1alpha1.PodConditionOffloaded && cond.Status == corev1.ConditionFalse && pendingProblem(cond.Reason) != "" {
-			return cond
-		}
+	cond := podstatus.Condition(pod, v1alpha1.PodConditionOffloaded)
+	if cond != nil && cond.Status == corev1.ConditionFalse && pendingProblem(cond.Reason) != "" {
+		return cond
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -81,20 +82,18 @@ func WhyWorkloadNotReady(w Workload, place string, now time.Time) string {
 
 // unreadySince returns when a pod that is not Ready entered that state.
 func unreadySince(pod *corev1.Pod) time.Time {
-	for _, cond := range pod.Status.Conditions {
-		if cond.Type == corev1.PodReady && cond.LastTransitionTime.After(pod.CreationTimestamp.Time) {
-			return cond.LastTransitionTime.Time
-		}
+	cond := podstatus.Condition(pod, corev1.PodReady)
+	if cond != nil && cond.LastTransitionTime.After(pod.CreationTimestamp.Time) {
+		return cond.LastTransitionTime.Time
 	}
 	return pod.CreationTimestamp.Time
 }
 
 // boundSince returns when a pod was bound, or the zero time if that is unknown.
 func boundSince(pod *corev1.Pod) time.Time {
-	for _, cond := range pod.Status.Conditions {
-		if cond.Type == corev1.PodScheduled && cond.Status == corev1.ConditionTrue {
-			return cond.LastTransitionTime.Time
-		}
+	cond := podstatus.Condition(pod, corev1.PodScheduled)
+	if cond != nil && cond.Status == corev1.ConditionTrue {
+		return cond.LastTransitionTime.Time
 	}
 	return time.Time{}
 }

@@ -238,10 +238,8 @@ func isUnschedulable(pod *corev1.Pod) bool {
 }
 
 func conditionOf(pod *corev1.Pod, conditionType corev1.PodConditionType) corev1.PodCondition {
-	for _, c := range pod.Status.Conditions {
-		if c.Type == conditionType {
-			return c
-		}
+	if c := podstatus.Condition(pod, conditionType); c != nil {
+		return *c
 	}
 	return corev1.PodCondition{}
 }

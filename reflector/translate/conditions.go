@@ -81,7 +81,7 @@ func desiredConditions(local, twin *corev1.Pod, phase corev1.PodPhase, observed 
 // observedGeneration of PodScheduled.
 func localCondition(local, twin *corev1.Pod, i int, observed int64) corev1.PodCondition {
 	c := local.Status.Conditions[i]
-	remote := Condition(twin.Status.Conditions, c.Type)
+	remote := podstatus.Condition(twin, c.Type)
 	if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionTrue && remote != nil && remote.Status == corev1.ConditionTrue {
 		c.ObservedGeneration = conditionGeneration(local, c.Type, remote.ObservedGeneration, observed)
 	}
@@ -90,7 +90,7 @@ func localCondition(local, twin *corev1.Pod, i int, observed int64) corev1.PodCo
 
 // mirroredCondition derives a condition of local from the twin. It returns nil if local should not have the condition.
 func mirroredCondition(local, twin *corev1.Pod, kind corev1.PodConditionType, observed int64) *corev1.PodCondition {
-	remote := Condition(twin.Status.Conditions, kind)
+	remote := podstatus.Condition(twin, kind)
 	if remote == nil {
 		return nil
 	}
@@ -113,7 +113,7 @@ func conditionGeneration(local *corev1.Pod, kind corev1.PodConditionType, remote
 	if remote != 0 {
 		return observed
 	}
-	if old := Condition(local.Status.Conditions, kind); old != nil {
+	if old := podstatus.Condition(local, kind); old != nil {
 		return old.ObservedGeneration // the API server does not allow clearing it
 	}
 	return 0
@@ -128,7 +128,7 @@ func applyReadinessGates(local *corev1.Pod, ready corev1.PodCondition) corev1.Po
 	var missing []string
 	since := ready.LastTransitionTime
 	for _, gate := range local.Spec.ReadinessGates {
-		c := Condition(local.Status.Conditions, gate.ConditionType)
+		c := podstatus.Condition(local, gate.ConditionType)
 		if c != nil && since.Before(&c.LastTransitionTime) {
 			since = c.LastTransitionTime
 		}
@@ -145,7 +145,7 @@ func applyReadinessGates(local *corev1.Pod, ready corev1.PodCondition) corev1.Po
 		ready.Message = strings.Join(missing, ", ")
 	}
 	ready.LastTransitionTime = since
-	if old := Condition(local.Status.Conditions, corev1.PodReady); old != nil && old.Status == ready.Status {
+	if old := podstatus.Condition(local, corev1.PodReady); old != nil && old.Status == ready.Status {
 		ready.LastTransitionTime = old.LastTransitionTime
 	}
 	return ready
@@ -159,7 +159,7 @@ func pendingCondition(local, twin *corev1.Pod, env Env) *corev1.PodCondition {
 		message := LocalizeMessage(why, twin.Namespace, local.Namespace)
 		return new(notOffloadedCondition(local, v1alpha1.ReasonTwinCannotStart, message, metav1.NewTime(now)))
 	}
-	remote := Condition(twin.Status.Conditions, corev1.PodScheduled)
+	remote := podstatus.Condition(twin, corev1.PodScheduled)
 	if remote == nil || remote.Status != corev1.ConditionFalse || remote.Reason != corev1.PodReasonUnschedulable {
 		return nil
 	}
@@ -177,7 +177,7 @@ func notOffloadedCondition(local *corev1.Pod, reason, message string, now metav1
 		Type: v1alpha1.PodConditionOffloaded, Status: corev1.ConditionFalse, Reason: reason, Message: message,
 		LastTransitionTime: now.Rfc3339Copy(),
 	}
-	if old := Condition(local.Status.Conditions, c.Type); old != nil {
+	if old := podstatus.Condition(local, c.Type); old != nil {
 		c.ObservedGeneration = old.ObservedGeneration // the API server does not allow clearing it
 		if old.Status == c.Status && old.Reason == reason {
 			c.LastTransitionTime = old.LastTransitionTime
@@ -193,7 +193,7 @@ func disruptionCondition(local, twin *corev1.Pod, phase corev1.PodPhase, observe
 	if phase != corev1.PodFailed || local.DeletionTimestamp != nil {
 		return nil
 	}
-	if remote := Condition(twin.Status.Conditions, corev1.DisruptionTarget); remote != nil && remote.Status == corev1.ConditionTrue {
+	if remote := podstatus.Condition(twin, corev1.DisruptionTarget); remote != nil && remote.Status == corev1.ConditionTrue {
 		c := *remote
 		c.Message = LocalizeMessage(c.Message, twin.Namespace, local.Namespace)
 		c.ObservedGeneration = conditionGeneration(local, c.Type, remote.ObservedGeneration, observed)

@@ -63,8 +63,8 @@ func twinEndpoint(local *discoveryv1.Endpoint, slice *discoveryv1.EndpointSlice,
 	if inThisPeer && !exported && !CustomEndpoints(slice) {
 		return nil
 	}
-	outsideHome := inThisPeer || exported && local.NodeName == nil ||
-		local.NodeName != nil && env.Virtual != nil && env.Virtual(*local.NodeName)
+	onVirtualNode := local.NodeName != nil && env.Virtual != nil && env.Virtual(*local.NodeName)
+	outsideHome := inThisPeer || onVirtualNode || (exported && local.NodeName == nil)
 	if inThisPeer && !exported && env.MapOwn == nil {
 		outsideHome = false // without a tunnel, home shows the twin's own address
 	}

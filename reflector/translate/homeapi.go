@@ -80,8 +80,12 @@ func hasEnvVar(userEnv []corev1.EnvVar, envFrom []corev1.EnvFromSource, name str
 	}
 	return env.HasKey != nil && slices.ContainsFunc(envFrom, func(from corev1.EnvFromSource) bool {
 		key, ok := strings.CutPrefix(name, from.Prefix)
-		return ok && (from.ConfigMapRef != nil && env.HasKey(false, from.ConfigMapRef.Name, key) ||
-			from.SecretRef != nil && env.HasKey(true, from.SecretRef.Name, key))
+		if !ok {
+			return false
+		}
+
+		inConfigMap := from.ConfigMapRef != nil && env.HasKey(false, from.ConfigMapRef.Name, key)
+		return inConfigMap || (from.SecretRef != nil && env.HasKey(true, from.SecretRef.Name, key))
 	})
 }
 

@@ -15,8 +15,9 @@ func MirrorImage(image string, lists ...[]v1alpha1.ImageMirror) string {
 		name, longest, out := fullImageName(image), 0, ""
 		for _, m := range mirrors {
 			rest, matches := strings.CutPrefix(name, m.Prefix)
-			// After a bare registry, a colon would start a port and not a tag.
-			atBoundary := rest == "" || rest[0] == '/' || (rest[0] == ':' || rest[0] == '@') && strings.Contains(m.Prefix, "/")
+			atTagOrDigest := strings.HasPrefix(rest, ":") || strings.HasPrefix(rest, "@")
+			hasRepository := strings.Contains(m.Prefix, "/") // after a bare registry, a colon would start a port and not a tag
+			atBoundary := rest == "" || rest[0] == '/' || (atTagOrDigest && hasRepository)
 			if matches && atBoundary && len(m.Prefix) > longest {
 				longest, out = len(m.Prefix), m.Replacement+rest
 			}

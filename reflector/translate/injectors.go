@@ -8,8 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// A twin has been through admission at home, so the provider's injectors must skip it. They act only on new pods. Selectors
-// may use the labels that ask for an injection, so a twin is created without them and then gets them from Drift.
+// A twin already has the sidecars that were injected at home, so the provider's injection webhooks must skip it. The
+// labels that request an injection cannot simply be dropped, because selectors may use them. The webhooks act only on
+// new pods, so a twin is created without these labels, and Drift adds them afterwards.
 
 // Keys that turn injectors on or off.
 const (
@@ -32,7 +33,7 @@ func isInjectionAnnotation(key string) bool {
 	return strings.HasPrefix(key, "instrumentation.opentelemetry.io/inject-")
 }
 
-// isOptOutLabel reports whether skipInjectors adds a label.
+// isOptOutLabel reports whether a label is one that skipInjectors adds to turn an injector off.
 func isOptOutLabel(key, value string) bool {
 	return key == istioInject && value == "false" || key == kumaInject && value == "disabled"
 }
@@ -40,7 +41,8 @@ func isOptOutLabel(key, value string) bool {
 // skipInjectors keeps the known injectors from a new twin, including those that inject into all pods of a namespace.
 func skipInjectors(twin *corev1.Pod) {
 	maps.DeleteFunc(twin.Labels, func(key, value string) bool { return isInjectionLabel(key) && value != "false" })
-	// Istio's CNI plugin honors the same label, and istio-validation fails unless the plugin has redirected the traffic.
+	// Istio's opt-out label also makes its CNI plugin skip the pod. A twin with the init container istio-validation
+	// must not get the label, because that container fails unless the plugin has redirected the traffic.
 	if !slices.ContainsFunc(twin.Spec.InitContainers, func(c corev1.Container) bool { return c.Name == "istio-validation" }) {
 		twin.Labels[istioInject] = "false"
 	}

@@ -55,7 +55,9 @@ func LocalizeMessage(message, remote, home string) string {
 
 // isNameChar reports whether c is a letter, a digit or a hyphen, and so continues a name.
 func isNameChar(c byte) bool {
-	return c == '-' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+	isLetter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
+	isDigit := '0' <= c && c <= '9'
+	return isLetter || isDigit || c == '-'
 }
 
 // localizeStatuses applies LocalizeMessage to the kubelet's messages in container statuses. It copies the slice only if

@@ -23,8 +23,10 @@ func isPlatformLabel(key string) bool {
 	return false
 }
 
-// appliesInPeer reports whether a requirement is about the peer's nodes. The binding has met all others. A virtual node
-// meets an exclusion merely by lacking the label, so that always applies.
+// appliesInPeer reports whether a node requirement is about the peer's real nodes, so that the twin must keep it. Any
+// other requirement served to select the virtual node, and home's scheduler checked it when it bound the pod. NotIn
+// and DoesNotExist are kept, except on the hostname and Spillway's labels: the virtual node passes them merely by
+// lacking a label that a real node may have.
 func appliesInPeer(r corev1.NodeSelectorRequirement, env Env) bool {
 	switch {
 	case isPlatformLabel(r.Key):
@@ -66,14 +68,15 @@ func translateNodeRequirements(spec *corev1.PodSpec, env Env) {
 	}
 }
 
-// requiredInPeer reduces a required node affinity. Its terms are ORed, so one that has nothing left removes the whole
-// requirement. That is right only if the virtual node meets the term, so the others are dropped first.
+// requiredInPeer reduces a required node affinity to the requirements that apply in the peer. Terms are ORed, so a
+// term with no requirement left allows every node, and the result is nil. A term that the virtual node does not match
+// must not have that effect, so such terms are dropped first.
 func requiredInPeer(required *corev1.NodeSelector, env Env) *corev1.NodeSelector {
 	if required == nil {
 		return nil
 	}
 	terms := slices.DeleteFunc(slices.Clone(required.NodeSelectorTerms), func(t corev1.NodeSelectorTerm) bool { return excludesNode(t, env) })
-	if len(terms) == 0 { // the node has labels that Spillway has not set
+	if len(terms) == 0 { // the pod was bound, so the virtual node must have labels that Spillway has not set
 		terms = required.NodeSelectorTerms
 	}
 	for i := range terms {
@@ -86,7 +89,8 @@ func requiredInPeer(required *corev1.NodeSelector, env Env) *corev1.NodeSelector
 	return &corev1.NodeSelector{NodeSelectorTerms: terms}
 }
 
-// excludesNode reports whether the virtual node is known to fail a part of a term that the twin does not keep.
+// excludesNode reports whether a term is known not to match the virtual node. It checks only the requirements that the
+// twin does not keep, because the provider's scheduler checks the others.
 func excludesNode(term corev1.NodeSelectorTerm, env Env) bool {
 	if env.NodeLabels == nil {
 		return false

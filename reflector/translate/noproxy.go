@@ -6,8 +6,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// exemptAPIServerFromProxy adds the API server's name to a container's NO_PROXY. At home KUBERNETES_SERVICE_HOST is an IP
-// address, which the pod's own value exempts. A container without the variable is left alone, because its image may set it.
+// exemptAPIServerFromProxy adds the API server's name to a container's NO_PROXY. At home, KUBERNETES_SERVICE_HOST is
+// an IP address that the pod's NO_PROXY covers. In a twin it is a name, so requests would go to the proxy. A container
+// without NO_PROXY is left alone, because a new variable would override one that its image sets.
 func exemptAPIServerFromProxy(c *corev1.Container, env Env) {
 	if !slices.Contains(c.Env, corev1.EnvVar{Name: "KUBERNETES_SERVICE_HOST", Value: apiHost}) {
 		return

@@ -11,8 +11,8 @@ import (
 // protectionAnnotation is an annotation of a twin that autoscalers read. An empty value means that it is absent.
 type protectionAnnotation struct{ key, value string }
 
-// protectionAnnotations returns the annotations with which the provider's autoscalers treat a twin as its terms say:
-// like the local pod, or as always evictable.
+// protectionAnnotations returns the annotations that tell the provider's autoscalers whether they may evict a twin.
+// The tenant's terms decide whether the twin keeps the local pod's protection, or is always evictable.
 func protectionAnnotations(local *corev1.Pod, env Env) [2]protectionAnnotation {
 	safeToEvict, doNotDisrupt := "true", ""
 	switch env.Terms.Protection {
@@ -53,7 +53,8 @@ func protectionDrift(local, twin *corev1.Pod, env Env, annotations patchMap) pat
 		case a.value != "":
 			annotations = setKey(annotations, a.key, a.value)
 		case a.key == autoscaler.AnnotationSafeToEvict || parseManagedKeys(twin.ManagedFields).hasAnnotation(a.key):
-			annotations = setKey(annotations, a.key, nil) // but not a protection that the provider has added
+			// do-not-disrupt is removed only if Spillway has set it, because the provider may protect a twin too.
+			annotations = setKey(annotations, a.key, nil)
 		}
 	}
 	return annotations

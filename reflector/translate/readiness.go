@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -26,7 +27,7 @@ func hasReadyAtHomeGate(twin *corev1.Pod) bool {
 // readyAtHome returns "true" if all readiness gates of local are satisfied, and "false" otherwise.
 func readyAtHome(local *corev1.Pod) string {
 	blocked := slices.ContainsFunc(local.Spec.ReadinessGates, func(g corev1.PodReadinessGate) bool {
-		c := Condition(local.Status.Conditions, g.ConditionType)
+		c := podstatus.Condition(local, g.ConditionType)
 		return c == nil || c.Status != corev1.ConditionTrue
 	})
 	return strconv.FormatBool(!blocked)
@@ -39,7 +40,7 @@ const reasonReadinessGatesNotReady = "ReadinessGatesNotReady"
 // readyIgnoringGate returns the Ready condition that a twin would have without its gate, which only mirrors the gates
 // at home.
 func readyIgnoringGate(twin *corev1.Pod, ready corev1.PodCondition) corev1.PodCondition {
-	containers := Condition(twin.Status.Conditions, corev1.ContainersReady)
+	containers := podstatus.Condition(twin, corev1.ContainersReady)
 	if !hasReadyAtHomeGate(twin) || containers == nil || ready.Reason != reasonReadinessGatesNotReady {
 		return ready
 	}

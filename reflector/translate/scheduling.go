@@ -62,8 +62,10 @@ func isReflectedToleration(t *corev1.Toleration) bool {
 	if t.Key != corev1.TaintNodeNotReady && t.Key != corev1.TaintNodeUnreachable {
 		return false
 	}
-	return t.Operator != corev1.TolerationOpExists || t.Effect != corev1.TaintEffectNoExecute ||
-		t.TolerationSeconds == nil || *t.TolerationSeconds != defaultTolerationSeconds && *t.TolerationSeconds != v1alpha1.HeldSeconds
+	if t.Operator != corev1.TolerationOpExists || t.Effect != corev1.TaintEffectNoExecute || t.TolerationSeconds == nil {
+		return true
+	}
+	return *t.TolerationSeconds != defaultTolerationSeconds && *t.TolerationSeconds != v1alpha1.HeldSeconds
 }
 
 // toleratesAll reports whether the tolerations would admit a pod to every virtual node of the provider.

@@ -6,6 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 )
 
 // sandboxFailureDelay is how long a mount or a sandbox must have been failing. Both often fail for the first seconds.
@@ -15,8 +17,12 @@ const sandboxFailureDelay = 30 * time.Second
 // create its sandbox, or "". The status of a pod does not show that.
 func SandboxFailure(e *corev1.Event, twin *corev1.Pod) string {
 	_, last := EventSeen(e)
-	if e.Reason != "FailedMount" && e.Reason != "FailedCreatePodSandBox" || twin.Status.Phase != corev1.PodPending ||
-		twin.Status.StartTime == nil || last.Sub(twin.Status.StartTime.Time) < sandboxFailureDelay {
+	if e.Reason != "FailedMount" && e.Reason != "FailedCreatePodSandBox" {
+		return ""
+	}
+
+	starting := twin.Status.Phase == corev1.PodPending && twin.Status.StartTime != nil
+	if !starting || last.Sub(twin.Status.StartTime.Time) < sandboxFailureDelay {
 		return ""
 	}
 	return truncateMessage(e.Reason + ": " + e.Message)
@@ -28,8 +34,13 @@ func StartFailure(local, twin *corev1.Pod, env Env) string {
 	hasRun := func(c corev1.ContainerStatus) bool {
 		return c.State.Waiting == nil || c.LastTerminationState.Terminated != nil
 	}
-	if twin.Status.Phase != corev1.PodPending || twin.Spec.NodeName == "" || metav1.GetControllerOfNoCopy(local) == nil || len(Claims(&local.Spec)) > 0 ||
-		local.Spec.RestartPolicy != corev1.RestartPolicyAlways && slices.ContainsFunc(twin.Status.ContainerStatuses, hasRun) {
+	if twin.Status.Phase != corev1.PodPending || twin.Spec.NodeName == "" {
+		return ""
+	}
+
+	replaceable := metav1.GetControllerOfNoCopy(local) != nil && len(Claims(&local.Spec)) == 0
+	wouldLoseWork := local.Spec.RestartPolicy != corev1.RestartPolicyAlways && slices.ContainsFunc(twin.Status.ContainerStatuses, hasRun)
+	if !replaceable || wouldLoseWork {
 		return ""
 	}
 	all := slices.Concat(twin.Status.InitContainerStatuses, twin.Status.ContainerStatuses)
@@ -38,7 +49,7 @@ func StartFailure(local, twin *corev1.Pod, env Env) string {
 			return w.Reason + ": " + w.Message
 		}
 	}
-	if sandbox := Condition(twin.Status.Conditions, corev1.PodReadyToStartContainers); slices.ContainsFunc(all, hasRun) ||
+	if sandbox := podstatus.Condition(twin, corev1.PodReadyToStartContainers); slices.ContainsFunc(all, hasRun) ||
 		sandbox != nil && sandbox.Status == corev1.ConditionTrue {
 		return ""
 	}

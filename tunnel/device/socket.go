@@ -34,9 +34,10 @@ func removeSocket(directory, name string) error {
 		return fmt.Errorf("remove the configuration socket of device %s: %w", name, err)
 	}
 	err = os.Remove(directory)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTEMPTY) && !errors.Is(err, syscall.EBUSY) &&
-		// owned by another user, or a mount of the container
-		!errors.Is(err, syscall.EROFS) && !errors.Is(err, fs.ErrPermission) {
+	gone := err == nil || errors.Is(err, fs.ErrNotExist)
+	inUse := errors.Is(err, syscall.ENOTEMPTY) || errors.Is(err, syscall.EBUSY)
+	readOnly := errors.Is(err, syscall.EROFS) || errors.Is(err, fs.ErrPermission) // a mount of the container, or owned by another user
+	if !gone && !inUse && !readOnly {
 		return fmt.Errorf("remove %s: %w", directory, err)
 	}
 	return nil

@@ -61,8 +61,13 @@ func newUserspace(o Options, link tun.Device) *Device {
 // logError logs wireguard-go's errors. It skips those about unreachable peers, which the probes report better.
 func (d *Device) logError(format string, args ...any) {
 	for _, a := range args {
-		if err, ok := a.(error); ok && (errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EHOSTUNREACH) ||
-			errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EADDRINUSE)) {
+		err, ok := a.(error)
+		if !ok {
+			continue
+		}
+
+		noRoute := errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EHOSTUNREACH)
+		if noRoute || errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EADDRINUSE) {
 			return
 		}
 	}

@@ -104,8 +104,11 @@ func (c *Chooser) Exclude(cidrs []netip.Prefix) {
 // isForbidden reports whether an address cannot be a peer's: it is excluded, or local to this node or its links.
 func (c *Chooser) isForbidden(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
-	return !c.opts.Near && (a.IsUnspecified() || a.IsLoopback() || a.IsLinkLocalUnicast() || a.IsMulticast()) ||
-		slices.ContainsFunc(*c.excluded.Load(), func(cidr netip.Prefix) bool { return cidr.Contains(a) })
+	isLocal := a.IsUnspecified() || a.IsLoopback() || a.IsLinkLocalUnicast() || a.IsMulticast()
+	if isLocal && !c.opts.Near {
+		return true
+	}
+	return slices.ContainsFunc(*c.excluded.Load(), func(cidr netip.Prefix) bool { return cidr.Contains(a) })
 }
 
 // Set replaces the set of paths, and may be called repeatedly. An existing path keeps its state, and keeps its endpoint

@@ -34,7 +34,10 @@ type Holder struct {
 // supersedes reports whether h wins against other. Claims made without the fence can have equal epochs; the lower node
 // name then wins.
 func (h Holder) supersedes(other Holder) bool {
-	return h.Epoch > other.Epoch || h.Epoch == other.Epoch && h.Node != "" && (other.Node == "" || h.Node < other.Node)
+	if h.Epoch != other.Epoch {
+		return h.Epoch > other.Epoch
+	}
+	return h.Node != "" && (other.Node == "" || h.Node < other.Node)
 }
 
 // member is the state of another node in the pool.
@@ -286,7 +289,8 @@ func (t *slotTable) mayJoin(h Holder, slot int, now time.Time) bool {
 // it uses the slot's key and routes its own pods through it, so taking the slot would only start the outage earlier.
 func (t *slotTable) mayRelease(holder string, now time.Time) bool {
 	m, isMember := t.members[holder]
-	return isMember && m.announced.gateway && !m.announced.leaving && !m.lost && now.Sub(m.demotedAt) < demotionGracePeriod
+	isActiveGateway := isMember && m.announced.gateway && !m.announced.leaving && !m.lost
+	return isActiveGateway && now.Sub(m.demotedAt) < demotionGracePeriod
 }
 
 // releaseStale releases slots that no longer exist, and all slots once this node has not been a gateway for

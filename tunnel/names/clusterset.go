@@ -72,7 +72,9 @@ func (i importQuery) newRewrite(z zones, names *Names, qname string) rewrite {
 // Service.
 func (i importQuery) restoreName(name string) string {
 	head := len(name) - len(i.derivedService)
-	if i.derivedService == "" || head < 0 || !strings.EqualFold(name[head:], i.derivedService) || head > 0 && name[head-1] != '.' {
+	hasSuffix := i.derivedService != "" && head >= 0 && strings.EqualFold(name[head:], i.derivedService)
+	splitsLabel := head > 0 && name[head-1] != '.'
+	if !hasSuffix || splitsLabel {
 		return name
 	}
 	if head > 0 && i.pod != nil {

@@ -23,7 +23,8 @@ func (n *Names) WithZones(zones []string, home netip.AddrPort) *Names {
 	return &out
 }
 
-// inZones reports whether a name is in one of zones. The names of Services never are.
+// inZones reports whether a name is in one of zones. It is false for the name of a Service, even if a zone contains
+// it.
 func (s *Server) inZones(name string, zones ...string) bool {
 	contains := func(zone string) bool { return dns.IsSubDomain(dns.CanonicalName(zone), dns.CanonicalName(name)) }
 	return slices.ContainsFunc(zones, contains) && !contains(s.domain) && !s.set.contains(name)
@@ -51,8 +52,13 @@ func (s *Server) servePeer(ctx context.Context, from netip.Addr, query *dns.Msg,
 // withExternalName returns a response with the CNAME record of an ExternalName Service whose target is in one of the
 // client's zones, or else resp. The cluster DNS cannot resolve such a target, and may then omit the record.
 func (s *Server) withExternalName(ctx context.Context, upstream []netip.AddrPort, r rewrite, resp *dns.Msg, tcp bool) *dns.Msg {
-	if r.names == nil || len(r.names.homeZones) == 0 || len(resp.Answer) > 0 || resp.Rcode == dns.RcodeNameError ||
-		!dns.IsSubDomain(r.zones[0][1:], dns.CanonicalName(r.upstreamName)) {
+	hasZones := r.names != nil && len(r.names.homeZones) > 0
+	if !hasZones {
+		return resp
+	}
+
+	conclusive := len(resp.Answer) > 0 || resp.Rcode == dns.RcodeNameError
+	if conclusive || !dns.IsSubDomain(r.zones[0][1:], dns.CanonicalName(r.upstreamName)) {
 		return resp
 	}
 	cname, err := queryUpstream(ctx, upstream, (&dns.Msg{}).SetQuestion(r.upstreamName, dns.TypeCNAME), tcp)

@@ -103,7 +103,9 @@ func parse(b []byte, overhead int) (message, error) {
 		nonce:  binary.BigEndian.Uint64(b[24:]),
 		echo:   binary.BigEndian.Uint64(b[32:]),
 	}
-	if m.kind < kindRequest || m.kind > kindHello || m.loss > 100 || m.nonce == 0 && m.kind != kindReply || m.size != len(b)+overhead {
+	unknownKind := m.kind < kindRequest || m.kind > kindHello
+	lacksNonce := m.nonce == 0 && m.kind != kindReply
+	if unknownKind || lacksNonce || m.loss > 100 || m.size != len(b)+overhead {
 		return message{}, errField
 	}
 	return m, nil

@@ -26,8 +26,8 @@ type record struct {
 }
 
 // FinalStatus returns the value that v1alpha1.AnnotationFinalStatus should have, which is "" unless the Migration has
-// started and ended. It omits the workloads for which controls is false, because a restore changes which Migration is the
-// newest.
+// started and ended. controls reports whether the Migration still controls a workload. Other workloads are omitted: a
+// restore from a backup changes the creation times, so this Migration could become the newest and control them again.
 func FinalStatus(m *v1alpha1.Migration, controls func(v1alpha1.WorkloadName) bool) string {
 	s, c := &m.Status, meta.FindStatusCondition(m.Status.Conditions, v1alpha1.ConditionCompleted)
 	if !isFinal(s.Phase) || s.StartTime == nil || c == nil {
@@ -42,8 +42,8 @@ func FinalStatus(m *v1alpha1.Migration, controls func(v1alpha1.WorkloadName) boo
 	return string(text)
 }
 
-// restore gives a Migration that has ended and lost its status in a restore its final phase again, and reports whether
-// it did.
+// restore rebuilds the status of a finished Migration from v1alpha1.AnnotationFinalStatus, and reports whether it did.
+// A Migration that is restored from a backup can lack its status, and would otherwise run again.
 func (a *stateMachine) restore() bool {
 	var r record
 	if a.status.Phase != "" || json.Unmarshal([]byte(a.m.Annotations[v1alpha1.AnnotationFinalStatus]), &r) != nil ||

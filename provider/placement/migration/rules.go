@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/spillway-dev/spillway/internal/rules/fit"
+	"github.com/spillway-dev/spillway/internal/rules/nodestatus"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
@@ -83,7 +84,7 @@ func (c *checker) checkDestination() {
 		c.refuse("there is no peer %s with a virtual node: spillway status lists the peers", c.to)
 		return
 	}
-	if !slices.ContainsFunc(c.nodes, func(n *corev1.Node) bool { return placement.NodeReady(n) != nil }) {
+	if !slices.ContainsFunc(c.nodes, nodestatus.IsReady) {
 		c.refuse("peer %s is not Ready: wait until it is; spillway status shows why", c.to)
 	} else if len(c.schedulableNodes()) == 0 {
 		c.refuse("peer %s is cordoned: run spillway uncordon %s", c.to, c.to)
@@ -94,7 +95,7 @@ func (c *checker) checkDestination() {
 func (c *checker) schedulableNodes() []*corev1.Node {
 	var out []*corev1.Node
 	for _, n := range c.nodes {
-		if placement.NodeReady(n) != nil && !n.Spec.Unschedulable {
+		if nodestatus.IsReady(n) && !n.Spec.Unschedulable {
 			out = append(out, n)
 		}
 	}

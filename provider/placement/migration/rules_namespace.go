@@ -31,7 +31,7 @@ func (c *checker) checkLeftBehind() {
 		if owner != nil {
 			controller = owner.Kind + " " + owner.Name
 		}
-		idle := owner != nil && owner.Kind == "DaemonSet" && m.Place != placement.Home // such a pod has no twin
+		idle := owner != nil && owner.Kind == "DaemonSet" && m.Place != placement.Home // a DaemonSet's pod on a virtual node has no twin
 		if m.Place != c.to && !idle && !placement.Released(m.Pod) && m.Labels[v1alpha1.LabelVolumeTransfer] == "" {
 			c.verdict.LeftBehind = append(c.verdict.LeftBehind, fmt.Sprintf("%s (%s) stays %s", m.Name, controller, locative(m.Place)))
 		}

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"github.com/spillway-dev/spillway/internal/rules/nodestatus"
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -141,7 +142,7 @@ func (c *checker) unreadySource(from string) string {
 func ReadyPeers(nodes []*corev1.Node) []string {
 	var peers []string
 	for _, n := range nodes {
-		if peer := n.Labels[v1alpha1.LabelPeer]; peer != "" && placement.NodeReady(n) != nil {
+		if peer := n.Labels[v1alpha1.LabelPeer]; peer != "" && nodestatus.IsReady(n) {
 			peers = append(peers, peer)
 		}
 	}

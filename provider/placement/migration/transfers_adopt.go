@@ -21,8 +21,8 @@ func Owns(m *v1alpha1.Migration, t *v1alpha1.VolumeTransfer) bool {
 		slices.ContainsFunc(m.Status.Workloads, func(w v1alpha1.MigratedWorkload) bool { return w.WorkloadName == t.Spec.Workload })
 }
 
-// adoptSources sets the source of a workload that the Migration has found at its destination, if one of its transfers has
-// taken it there.
+// adoptSources sets the source of each workload that was already at the destination when the Migration started, if a
+// transfer that the Migration owns moved it there. A rollback needs the source to move the workload back.
 func (a *stateMachine) adoptSources() {
 	for i, mw := range a.status.Workloads {
 		if t := a.findTransfer(mw, a.isCommittedForward); t != nil && mw.From == placeOf(a.spec.To) {

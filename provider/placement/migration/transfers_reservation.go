@@ -8,10 +8,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/rules/volumes"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/provider/placement"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // Kubernetes cannot pass capacity from one pod to another, so a waiting pod can take what a transfer's receiver has
@@ -76,12 +76,12 @@ func (a *stateMachine) capacityShortage(pod *corev1.Pod) *corev1.PodCondition {
 	}
 
 	// Only the message tells a full virtual node from one that an outage has tainted.
-	scheduled := translate.Condition(pod.Status.Conditions, corev1.PodScheduled)
+	scheduled := podstatus.Condition(pod, corev1.PodScheduled)
 	if scheduled != nil && strings.Contains(scheduled.Message, "Insufficient ") {
 		return scheduled
 	}
 
-	offloaded := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded)
+	offloaded := podstatus.Condition(pod, v1alpha1.PodConditionOffloaded)
 	if offloaded == nil {
 		return nil
 	}

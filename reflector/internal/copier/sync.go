@@ -221,7 +221,9 @@ func handleError[T informer.Object](ns *core.RemoteNamespace, k core.Key, in Inp
 	if k.Kind == core.KindPVC && in.Want != none && in.Have != none {
 		syncErr.Message = fmt.Sprintf("%s does not update the PVC, whose volume stays usable: %s", p.Config.Node, ns.FailureMessage(err))
 	}
-	if report && p.SetSyncError(k, syncErr) && (in.CopyAll || in.Overrides != nil) && in.Local != none {
+	isNewError := report && p.SetSyncError(k, syncErr)
+	warnsOnObject := (in.CopyAll || in.Overrides != nil) && in.Local != none
+	if isNewError && warnsOnObject {
 		p.Home.Config.Events.Event(in.Local, corev1.EventTypeWarning, syncErr.Reason, syncErr.Message)
 	}
 	if rejected {

@@ -8,8 +8,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// EventFindings passes one kind of finding from the Events of twins to their pods. The zero value is ready to use. Set
-// must not be called concurrently with itself.
+// EventFindings stores, for each local pod, the latest message of one kind from the Events of its twin. Events show
+// problems that the twin's status lacks, such as a failed mount. The zero value is ready to use. Set must not be
+// called concurrently with itself.
 type EventFindings struct{ byLocalUID sync.Map }
 
 type eventFinding struct {
@@ -18,8 +19,8 @@ type eventFinding struct {
 	at   time.Time
 }
 
-// Set records what an Event of that time says about a twin, unless text is empty or a later Event is known. It reports
-// whether the result of Get has changed.
+// Set records text as the finding about a twin, unless text is empty or the recorded Event is later than at. It
+// reports whether the result of Get has changed.
 func (f *EventFindings) Set(twin *corev1.Pod, text string, at time.Time) bool {
 	last := f.last(twin)
 	if text == "" || at.Before(last.at) {

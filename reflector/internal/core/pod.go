@@ -37,11 +37,14 @@ func HasStarted(local *corev1.Pod) bool {
 
 // IsReportedRunning reports whether a pod's status says that it has a twin.
 func IsReportedRunning(pod *corev1.Pod) bool {
-	return pod != nil && !IsIdle(pod) && !podstatus.IsTerminal(pod) && HasStarted(pod) && !isNotAllowed(pod)
+	if pod == nil || IsIdle(pod) || podstatus.IsTerminal(pod) {
+		return false
+	}
+	return HasStarted(pod) && !isNotAllowed(pod)
 }
 
 func isNotAllowed(pod *corev1.Pod) bool {
-	c := translate.Condition(pod.Status.Conditions, v1alpha1.PodConditionOffloaded)
+	c := podstatus.Condition(pod, v1alpha1.PodConditionOffloaded)
 	return c != nil && c.Reason == ReasonNotAllowed
 }
 

@@ -27,9 +27,10 @@ func (p *Pair) Set(after State) (namespacesChanged bool) {
 	if before.Lost && !after.Lost {
 		loop.Trigger(p.reconnected)
 	}
-	if !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) ||
-		len(before.Networks) != len(after.Networks) || before.HomeZones != after.HomeZones ||
-		before.Terms.Protection != after.Terms.Protection || !apiequality.Semantic.DeepEqual(before.Pools, after.Pools) {
+	networkChanged := !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.NodeIPs, after.NodeIPs) ||
+		len(before.Networks) != len(after.Networks) || before.HomeZones != after.HomeZones
+	offerChanged := before.Terms.Protection != after.Terms.Protection || !apiequality.Semantic.DeepEqual(before.Pools, after.Pools)
+	if networkChanged || offerChanged {
 		for _, pod := range p.Pods.List() {
 			p.Home.Queue.Add(p.PodKey(pod.Namespace, pod.Name))
 		}
@@ -73,8 +74,10 @@ func affectedKinds(before, after *State) (out []Kind) {
 	if ownChanged {
 		out = append(out, KindEndpointSlice)
 	}
-	if ownChanged || !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.OwnPods, after.OwnPods) ||
-		!slices.Equal(before.Networks, after.Networks) || !slices.Equal(before.Nameservers, after.Nameservers) { // policies that allow DNS must allow the nameservers
+	cidrsChanged := !before.Addresses.Equal(after.Addresses) || !slices.Equal(before.OwnPods, after.OwnPods) ||
+		!slices.Equal(before.Networks, after.Networks)
+	nameserversChanged := !slices.Equal(before.Nameservers, after.Nameservers) // policies that allow DNS must allow the nameservers
+	if ownChanged || cidrsChanged || nameserversChanged {
 		out = append(out, KindNetworkPolicy)
 	}
 	if before.IngressClass != after.IngressClass || before.NoIngressToNames != after.NoIngressToNames {

@@ -284,7 +284,10 @@ func (ns *RemoteNamespace) kindsWhere(match func(*kindState) bool) (kinds []Kind
 // stopIfIdle stops the watch of a kind that has not been in use for WatchIdleTimeout.
 func (ns *RemoteNamespace) stopIfIdle(ctx context.Context, k Kind) error {
 	state := ns.kinds[k]
-	if state.source.Len() > 0 || k == KindPod && ns.hasPods() || k == KindPVC && ns.Pair.Hooks.HasVolumes(ns) {
+	inUse := state.source.Len() > 0 ||
+		(k == KindPod && ns.hasPods()) ||
+		(k == KindPVC && ns.Pair.Hooks.HasVolumes(ns))
+	if inUse {
 		ns.Watch(k)
 		return nil
 	}

@@ -55,7 +55,8 @@ func (c *Controller) Run(ctx context.Context) {
 		namespaces := p.AllNamespaces()
 		starting := time.Since(startedAt) < inventorySyncTimeout &&
 			slices.ContainsFunc(namespaces, func(ns *core.RemoteNamespace) bool { return !ns.HasSynced() })
-		if starting || p.IsListing() || !p.Home.HasSynced() || !p.Pods.HasSynced() || p.IsLost() || p.IsSuspended() {
+		cachesIncomplete := starting || p.IsListing() || !p.Home.HasSynced() || !p.Pods.HasSynced()
+		if cachesIncomplete || p.IsLost() || p.IsSuspended() {
 			p.MarkInventoryStale()
 			continue
 		}

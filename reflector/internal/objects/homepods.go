@@ -68,8 +68,12 @@ func trimHomePod(pod *corev1.Pod) {
 // isAddressable reports whether a policy can select a pod on a real node by its IPs. A host-network pod has the node's
 // IPs, and those of a terminal pod may have been reused.
 func (c *Controller) isAddressable(pod *corev1.Pod) bool {
-	return pod != nil && len(pod.Status.PodIPs) > 0 && !pod.Spec.HostNetwork && !podstatus.IsTerminal(pod) &&
-		c.home.Pair(pod.Spec.NodeName) == nil
+	if pod == nil {
+		return false
+	}
+
+	hasOwnIPs := len(pod.Status.PodIPs) > 0 && !pod.Spec.HostNetwork && !podstatus.IsTerminal(pod)
+	return hasOwnIPs && c.home.Pair(pod.Spec.NodeName) == nil
 }
 
 // podAddresses returns the IPs, as home sees them, of the selected pods on real nodes.
@@ -91,8 +95,13 @@ func (c *Controller) podAddresses(namespace string, selector labels.Selector) []
 // onHomePodChange enqueues the policies that may select a pod, if its labels or IPs have changed.
 func (c *Controller) onHomePodChange(before, after *corev1.Pod) {
 	wasAddressable, addressable := c.isAddressable(before), c.isAddressable(after)
-	if !wasAddressable && !addressable || wasAddressable && addressable && maps.Equal(before.Labels, after.Labels) &&
-		slices.Equal(before.Status.PodIPs, after.Status.PodIPs) {
+	if !wasAddressable && !addressable {
+		return
+	}
+
+	unchanged := wasAddressable && addressable &&
+		maps.Equal(before.Labels, after.Labels) && slices.Equal(before.Status.PodIPs, after.Status.PodIPs)
+	if unchanged {
 		return
 	}
 	namespace := cmp.Or(after, before).Namespace

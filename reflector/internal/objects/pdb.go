@@ -5,13 +5,13 @@ import (
 	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/rules/residency"
 	"github.com/spillway-dev/spillway/internal/runtime/informer"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -106,9 +106,11 @@ func countHealthyPods(p *core.Pair, budget *policyv1.PodDisruptionBudget) int32 
 	var n int32
 	pools := p.State().Terms.BudgetPools
 	for _, pod := range p.Pods.Index(cache.NamespaceIndex, budget.Namespace) {
-		ready := translate.Condition(pod.Status.Conditions, corev1.PodReady)
-		if pod.DeletionTimestamp == nil && ready != nil && ready.Status == corev1.ConditionTrue &&
-			selector.Matches(labels.Set(pod.Labels)) && (len(pools) == 0 || slices.Contains(pools, p.Pool(pod.Spec.NodeName).Name)) {
+		healthy := pod.DeletionTimestamp == nil && podstatus.IsReady(pod)
+		if !healthy || !selector.Matches(labels.Set(pod.Labels)) {
+			continue
+		}
+		if len(pools) == 0 || slices.Contains(pools, p.Pool(pod.Spec.NodeName).Name) {
 			n++
 		}
 	}

@@ -67,13 +67,8 @@ func (d *disruptedOwners) isReplacement(pod *corev1.Pod) bool {
 // isTerminating reports whether a twin is being deleted. The pod garbage collector fails the pods of a missing node
 // first, and deletes them afterwards.
 func isTerminating(twin *corev1.Pod) bool {
-	target := translate.Condition(twin.Status.Conditions, corev1.DisruptionTarget)
+	target := podstatus.Condition(twin, corev1.DisruptionTarget)
 	return twin.DeletionTimestamp != nil || twin.Status.Phase == corev1.PodFailed && target != nil && target.Reason == reasonPodGC
-}
-
-func isReady(pod *corev1.Pod) bool {
-	ready := translate.Condition(pod.Status.Conditions, corev1.PodReady)
-	return ready != nil && ready.Status == corev1.ConditionTrue
 }
 
 // planDisruption handles a local pod whose twin the provider deletes.
@@ -102,7 +97,7 @@ func planDisruption(local *corev1.Pod, cause corev1.PodCondition, env planEnv) s
 // planStopServing copies the loss of readiness from the twin of a terminating pod. A Service without ready endpoints
 // uses those that are terminating, for as long as their pods are Ready.
 func planStopServing(local, twin *corev1.Pod, env planEnv) step {
-	if !isReady(local) || isReady(twin) || env.peerLost {
+	if !podstatus.IsReady(local) || podstatus.IsReady(twin) || env.peerLost {
 		return step{kind: core.StepNone}
 	}
 	notReady := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: "ContainersNotReady"}
@@ -112,7 +107,7 @@ func planStopServing(local, twin *corev1.Pod, env planEnv) step {
 // disruptionMessage returns the message of an Event for a change of status that the provider has caused without deleting
 // the twin, or "" if there is no such change.
 func disruptionMessage(local *corev1.Pod, status *corev1.PodStatus, node string) string {
-	before, ready := translate.Condition(local.Status.Conditions, corev1.PodReady), translate.Condition(status.Conditions, corev1.PodReady)
+	before, ready := podstatus.Condition(local, corev1.PodReady), translate.Condition(status.Conditions, corev1.PodReady)
 	switch {
 	case status.Phase == corev1.PodFailed && !podstatus.IsTerminal(local) && status.Reason != "":
 		return fmt.Sprintf("%s has failed this pod: %s", node, cmp.Or(status.Message, status.Reason))

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/runtime/eviction"
 	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
@@ -59,10 +60,10 @@ func (t *podTimers) observe(pod types.UID, inState bool, now time.Time) time.Tim
 // unschedulable or was rejected.
 func isDisplaced(local, twin *corev1.Pod, twinSeenGone bool) bool {
 	if twin == nil {
-		offloaded := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
+		offloaded := podstatus.Condition(local, v1alpha1.PodConditionOffloaded)
 		return twinSeenGone && offloaded != nil && offloaded.Reason == v1alpha1.ReasonTwinRefused
 	}
-	scheduled := translate.Condition(twin.Status.Conditions, corev1.PodScheduled)
+	scheduled := podstatus.Condition(twin, corev1.PodScheduled)
 	return twin.Annotations[v1alpha1.AnnotationRescheduleCount] != "" && twin.DeletionTimestamp == nil && twin.Spec.NodeName == "" &&
 		scheduled != nil && scheduled.Status == corev1.ConditionFalse && scheduled.Reason == corev1.PodReasonUnschedulable
 }

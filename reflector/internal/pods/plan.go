@@ -321,5 +321,5 @@ func isSettled(twin *corev1.Pod) bool {
 	if podstatus.IsTerminal(twin) || twin.DeletionTimestamp != nil {
 		return true
 	}
-	return isReady(twin)
+	return podstatus.IsReady(twin)
 }

@@ -16,10 +16,10 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"github.com/spillway-dev/spillway/internal/rules/nodepool"
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/runtime/serverclock"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // A peer may reject a pod permanently, for example through Pod Security admission or a policy engine. If the pod can
@@ -67,7 +67,7 @@ func isMovable(local *corev1.Pod) bool {
 
 // isPermanentlyRejected reports whether a pod without a twin is to be evicted because the peer rejects its template.
 func (c *Controller) isPermanentlyRejected(local *corev1.Pod) bool {
-	offloaded := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
+	offloaded := podstatus.Condition(local, v1alpha1.PodConditionOffloaded)
 	if offloaded == nil || offloaded.Reason != v1alpha1.ReasonTwinRefused || !isMovable(local) || isJobPod(local) {
 		return false
 	}

@@ -38,7 +38,7 @@ func hasTakeBack(local *corev1.Pod) bool {
 // canTakeBack reports whether a pod waits for the peer and would be replaced. A pod that got the annotation from its
 // template has no Offloaded condition yet; deleting it and each replacement would never end.
 func canTakeBack(local, twin *corev1.Pod, env translate.Env) bool {
-	offloaded := translate.Condition(local.Status.Conditions, v1alpha1.PodConditionOffloaded)
+	offloaded := podstatus.Condition(local, v1alpha1.PodConditionOffloaded)
 	switch {
 	case offloaded == nil || !hasReplacement(local):
 		return false

@@ -11,7 +11,6 @@ import (
 	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 	"github.com/spillway-dev/spillway/internal/runtime/tracing"
 	"github.com/spillway-dev/spillway/reflector/internal/core"
-	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
 // timestampResolution is the uncertainty of API timestamps, which are whole seconds. Within it, the time of observation
@@ -74,7 +73,7 @@ func (t *startupTraces) startSpan(local *corev1.Pod, bound time.Time) *tracing.S
 
 // boundAt returns when a pod was bound. That is now, unless its PodScheduled condition is clearly older.
 func boundAt(local *corev1.Pod, now time.Time) time.Time {
-	if c := translate.Condition(local.Status.Conditions, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionTrue &&
+	if c := podstatus.Condition(local, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionTrue &&
 		now.Sub(c.LastTransitionTime.Time) > timestampResolution {
 		return c.LastTransitionTime.Time
 	}
@@ -139,7 +138,7 @@ func (t *startupTrace) advance(twin *corev1.Pod, now time.Time) {
 		t.scheduled = now
 		t.span.AddChild("schedule at peer", t.created, now, tracing.String("spillway.remote.node", twin.Spec.NodeName))
 	}
-	if t.ready.IsZero() && isReady(twin) {
+	if t.ready.IsZero() && podstatus.IsReady(twin) {
 		t.ready = now
 		t.span.AddChild("start containers", t.scheduled, now)
 	}
@@ -161,7 +160,7 @@ func (t *startupTraces) onStatusWritten(local, twin *corev1.Pod) {
 	case podstatus.IsTerminal(twin):
 		trace.span.AddChild("report", trace.ready, now)
 		trace.span.AddEvent("ended", now, tracing.String("k8s.pod.phase", string(twin.Status.Phase)))
-	case !isReady(twin):
+	case !podstatus.IsReady(twin):
 		return // even if the watch has already seen a later version that is Ready
 	default:
 		trace.span.AddChild("report", trace.ready, now)

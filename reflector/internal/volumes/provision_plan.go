@@ -82,8 +82,10 @@ type provisionInput struct {
 
 // needsVolume reports whether a PVC waits for a volume of Spillway's provisioner.
 func needsVolume(pvc *corev1.PersistentVolumeClaim) bool {
-	return pvc != nil && pvc.DeletionTimestamp == nil && pvc.Spec.VolumeName == "" && usesOurProvisioner(pvc) &&
-		pvc.Spec.StorageClassName != nil
+	if pvc == nil || pvc.DeletionTimestamp != nil {
+		return false
+	}
+	return pvc.Spec.VolumeName == "" && usesOurProvisioner(pvc) && pvc.Spec.StorageClassName != nil
 }
 
 // planVolume returns the next step for a PVC that needs a volume and has none.
@@ -212,7 +214,9 @@ func planBacking(in provisionInput) volumeStep {
 		return volumeStep{kind: volumeNone} // it is being bound
 	case selected != "" && (backingNode == "" || in.node == nil):
 		return volumeStep{kind: volumeReschedule} // a provisioner removes the annotation when it cannot serve that node
-	case selected == "" || selected != backingNode || isEmpty(in.backing) && in.localClass != nil && in.localClass.Name != class:
+	case selected == "" || selected != backingNode:
+		return volumeStep{kind: volumeDeleteBacking, backing: in.backing}
+	case isEmpty(in.backing) && in.localClass != nil && in.localClass.Name != class:
 		return volumeStep{kind: volumeDeleteBacking, backing: in.backing}
 	}
 	if left := in.backing.CreationTimestamp.Add(backingTimeout).Sub(in.now); left > 0 {

@@ -106,7 +106,9 @@ func planRecord(pv *corev1.PersistentVolume, twin *corev1.PersistentVolumeClaim,
 		return map[string]string{v1alpha1.AnnotationTwinState: string(twinReplacing), v1alpha1.KeyRemoteClass: class}
 	case twin == nil && state == twinReplacing:
 		return map[string]string{v1alpha1.AnnotationTwinState: string(twinPending)}
-	case twin == nil || twin.DeletionTimestamp != nil || state == twinCreated || state == twinReplacing && isEmpty(twin):
+	case twin == nil || twin.DeletionTimestamp != nil:
+		return nil
+	case state == twinCreated || (state == twinReplacing && isEmpty(twin)):
 		return nil
 	}
 	return map[string]string{
