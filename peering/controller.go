@@ -231,19 +231,9 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 	if err != nil {
 		return batchDelay, nil // conflict with a concurrent write
 	}
-	status := p.Status.DeepCopy()
-	status.ObservedGeneration, status.ClusterID = p.Generation, c.cfg.ClusterID
-	obs := observation{spec: p.Spec, generation: p.Generation, localClusterID: c.cfg.ClusterID, paths: network.Paths(status)}
+
+	status, obs := c.initialStatus(ctx, p, tunnel, deleting)
 	var after time.Duration
-	if !deleting {
-		c.network.UpdateStatus(ctx, p, &tunnel, status)
-	}
-	if p.Spec.IsRevoked() && status.Tunnel != nil {
-		status.Tunnel.Local, status.Tunnel.Paths = nil, nil // agents keep a tunnel only while the local network is published
-	}
-	if obs.tunnel = tunnel; status.Tunnel != nil {
-		obs.announced = status.Tunnel.Local
-	}
 	if shares {
 		after = c.reconcileProvider(ctx, p, status, &obs)
 	}
@@ -264,6 +254,26 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 		c.farEndpoints.Set(p.Spec.ClusterID, network.IsTunnelDown(status.Conditions), network.ReachedDirectly(p, c.peerings.List()))
 	}
 	return tenant.Soonest(after, removalDelay), c.status.write(ctx, p, status)
+}
+
+// initialStatus returns a copy of a Peering's status and an observation, both with the tunnel's state. The provider's
+// and the consumer's steps add to them.
+func (c *Controller) initialStatus(ctx context.Context, p *v1alpha1.Peering, tunnel netcontroller.Result,
+	deleting bool) (*v1alpha1.PeeringStatus, observation) {
+	status := p.Status.DeepCopy()
+	status.ObservedGeneration, status.ClusterID = p.Generation, c.cfg.ClusterID
+	obs := observation{spec: p.Spec, generation: p.Generation, localClusterID: c.cfg.ClusterID, paths: network.Paths(status)}
+	if !deleting {
+		c.network.UpdateStatus(ctx, p, &tunnel, status)
+	}
+	if p.Spec.IsRevoked() && status.Tunnel != nil {
+		status.Tunnel.Local, status.Tunnel.Paths = nil, nil // agents keep a tunnel only while the local network is published
+	}
+	obs.tunnel = tunnel
+	if status.Tunnel != nil {
+		obs.announced = status.Tunnel.Local
+	}
+	return status, obs
 }
 
 // forget drops the state of a Peering that no longer exists.

@@ -151,19 +151,7 @@ func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExist
 			n.NamespaceUIDs[ns.RemoteName] = ns.UID
 		}
 		if terms := tenant.Terms; terms != nil {
-			n.TwinClass, n.TwinNodes, n.TwinGrace = terms.PriorityClassName, terms.NodeSelector, ptr.Deref(terms.MaxGracePeriodSeconds, 0)
-			n.TwinTaints, n.TwinBudgets = terms.TolerableTaints, terms.KeepsBudgets
-			n.TwinBudgetPools, n.TwinProtection = terms.BudgetPools, string(terms.DisruptionProtection)
-			for _, pool := range pools {
-				if pool.Info != nil && pool.Info.Grows == nil {
-					pool.Info.Priority = terms.Priority
-				}
-			}
-			n.TwinReadiness, n.TwinSecurity = terms.HomeReadiness, string(terms.PodSecurity)
-			if terms.Enforced {
-				n.TwinVolumes = string(terms.Volumes)
-			}
-			n.NoIngressToNames = terms.IngressExternalNames == v1alpha1.ExternalNamesRefused
+			n.setTerms(terms)
 		}
 		n.Nameservers, n.ClusterDomain = network.AnnouncedDNS(tenant.DNS)
 	}
@@ -171,6 +159,23 @@ func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExist
 		n.Reason, n.Message = "PeerUnreachable", lostMessage(l.Server(), s.Err)
 	}
 	return n
+}
+
+// setTerms copies the provider's terms for twins to the node and its pools.
+func (n *Node) setTerms(terms *v1alpha1.PodTerms) {
+	n.TwinClass, n.TwinNodes, n.TwinGrace = terms.PriorityClassName, terms.NodeSelector, ptr.Deref(terms.MaxGracePeriodSeconds, 0)
+	n.TwinTaints, n.TwinBudgets = terms.TolerableTaints, terms.KeepsBudgets
+	n.TwinBudgetPools, n.TwinProtection = terms.BudgetPools, string(terms.DisruptionProtection)
+	for _, pool := range n.Pools {
+		if pool.Info != nil && pool.Info.Grows == nil {
+			pool.Info.Priority = terms.Priority
+		}
+	}
+	n.TwinReadiness, n.TwinSecurity = terms.HomeReadiness, string(terms.PodSecurity)
+	if terms.Enforced {
+		n.TwinVolumes = string(terms.Volumes)
+	}
+	n.NoIngressToNames = terms.IngressExternalNames == v1alpha1.ExternalNamesRefused
 }
 
 // podRestrictions returns the terms of a node's peer that this version knows, or nil if there are none.

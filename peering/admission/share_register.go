@@ -31,33 +31,53 @@ func (s *Server) EnforceShares(ctx context.Context, shares Shares) {
 	defer s.shares.Store(nil)
 	ticker := time.NewTicker(tenantPollInterval)
 	defer ticker.Stop()
-	var last appliedConfig
-	var lastSync time.Time
+
+	var last shareRegistration
 	for {
-		lends, known := shares.Lends()
-		if cert := s.cert.current.Load(); known && cert != nil {
-			inputs := fmt.Sprintf("%t %s %s", lends, cert.shareKey, cert.ca)
-			if inputs != last.inputs || time.Since(lastSync) > resyncInterval {
-				if inputs != last.inputs {
-					last = appliedConfig{inputs: inputs}
-				}
-				lastSync = time.Now()
-				var err error
-				last.resourceVersion, err = s.applyShareConfig(ctx, cert, lends, last)
-				// a missing permission needs an upgrade, so do not retry before the next resync
-				if err != nil && !apierrors.IsForbidden(err) {
-					last = appliedConfig{}
-				}
-				if err != nil && lends && ctx.Err() == nil {
-					s.cfg.Log.Warn("share webhook not registered: tenants that create pods in several namespaces at once can exceed their share", zap.Error(err))
-				}
-			}
-		}
+		s.syncShareWebhook(ctx, shares, &last)
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
+	}
+}
+
+// shareRegistration records the latest attempt to apply the share webhook's configuration.
+type shareRegistration struct {
+	config   appliedConfig
+	syncTime time.Time
+}
+
+// syncShareWebhook applies the share webhook's configuration if its inputs have changed or a resync is due.
+func (s *Server) syncShareWebhook(ctx context.Context, shares Shares, last *shareRegistration) {
+	lends, known := shares.Lends()
+	cert := s.cert.current.Load()
+	if !known || cert == nil {
+		return
+	}
+
+	inputs := fmt.Sprintf("%t %s %s", lends, cert.shareKey, cert.ca)
+	if inputs != last.config.inputs {
+		last.config = appliedConfig{inputs: inputs}
+	} else if time.Since(last.syncTime) <= resyncInterval {
+		return
+	}
+
+	last.syncTime = time.Now()
+	var err error
+	last.config.resourceVersion, err = s.applyShareConfig(ctx, cert, lends, last.config)
+	if err == nil {
+		return
+	}
+
+	// A missing permission needs an upgrade, so only other errors are retried before the next resync.
+	if !apierrors.IsForbidden(err) {
+		last.config = appliedConfig{}
+	}
+	if lends && ctx.Err() == nil {
+		s.cfg.Log.Warn("share webhook not registered: tenants that create pods in several namespaces at once can exceed their share", zap.Error(err))
 	}
 }
 

@@ -144,15 +144,7 @@ func (e Export) Translate(translate func(netip.Addr) (netip.Addr, bool), unreach
 		origins := map[string]string{}
 		for _, from := range e.Slices[i].Endpoints {
 			to := from
-			to.Addresses = nil
-			for _, text := range from.Addresses {
-				if a, err := netip.ParseAddr(text); err == nil {
-					if alias, ok := translate(a); ok {
-						to.Addresses = append(to.Addresses, alias.String())
-						origins[alias.String()] = a.String()
-					}
-				}
-			}
+			to.Addresses = translateAddresses(from.Addresses, translate, origins)
 			if len(to.Addresses) > 0 {
 				endpoints = append(endpoints, to)
 			}
@@ -163,6 +155,21 @@ func (e Export) Translate(translate func(netip.Addr) (netip.Addr, bool), unreach
 		e.Slices[i].Endpoints, e.Slices[i].Origins = endpoints, origins
 	}
 	return e
+}
+
+// translateAddresses returns the aliases of the addresses that have one, and records each alias's address in origins.
+func translateAddresses(addresses []string, translate func(netip.Addr) (netip.Addr, bool), origins map[string]string) (aliases []string) {
+	for _, text := range addresses {
+		addr, err := netip.ParseAddr(text)
+		if err != nil {
+			continue
+		}
+		if alias, ok := translate(addr); ok {
+			aliases = append(aliases, alias.String())
+			origins[alias.String()] = addr.String()
+		}
+	}
+	return aliases
 }
 
 // MarkNotReady returns a copy of the endpoints that are neither ready nor serving.

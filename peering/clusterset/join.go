@@ -63,45 +63,55 @@ func parseSharing(service *corev1.Service) (Sharing, []Warning) {
 	if service == nil || service.Labels[v1alpha1.LabelExchange] != "" || service.Labels[v1alpha1.LabelOrigin] != "" {
 		return Sharing{}, nil
 	}
-	var warnings []Warning
-	unsupported := func(key, value, advice string) {
-		warnings = append(warnings,
-			Warning{ReasonUnsupportedValue, fmt.Sprintf("%s: %q is not supported: %s", key, abbreviate(value), advice)})
-	}
-	// read returns the lower-case value of the first key that is set.
-	read := func(from map[string]string, keys []string, supported ...string) string {
-		for _, key := range keys {
-			if value := strings.ToLower(from[key]); value != "" {
-				if !slices.Contains(supported, value) {
-					unsupported(key, from[key], "use "+strings.Join(supported, " or "))
-				}
-				return value
-			}
-		}
-		return ""
-	}
-	linkerd := read(service.Labels, []string{linkerdExported}, "true", "remote-discovery", "false")
+
+	var parser sharingParser
+	linkerd := parser.read(service.Labels, []string{linkerdExported}, "true", "remote-discovery", "false")
 	s := Sharing{Export: linkerd == "true" || linkerd == "remote-discovery"}
-	if read(service.Labels, []string{istioGlobal}, "true", "false") == "true" {
+	if parser.read(service.Labels, []string{istioGlobal}, "true", "false") == "true" {
 		s.Export, s.Join = true, v1alpha1.JoinAlways
 	}
 	value := service.Annotations[v1alpha1.AnnotationJoin]
 	join, share := parseJoin(value)
 	if join == "" && value != "" {
-		unsupported(v1alpha1.AnnotationJoin, value, "use Fallback, Always or a share from 1% to 99%")
+		parser.unsupported(v1alpha1.AnnotationJoin, value, "use Fallback, Always or a share from 1% to 99%")
 	}
-	if read(service.Annotations, []string{ciliumGlobal, ciliumGlobalOld}, "true", "false") == "true" {
-		shared := read(service.Annotations, []string{ciliumShared, ciliumSharedOld}, "true", "false")
+	if parser.read(service.Annotations, []string{ciliumGlobal, ciliumGlobalOld}, "true", "false") == "true" {
+		shared := parser.read(service.Annotations, []string{ciliumShared, ciliumSharedOld}, "true", "false")
 		s.Export, s.Join = s.Export || shared == "" || shared == "true", v1alpha1.JoinAlways
 		// The affinity "remote" cannot be honoured: kube-proxy always uses the ready local pods of a Service.
-		if join == "" && read(service.Annotations, []string{ciliumAffinity, ciliumAffinityOld}, "local", "none") == "local" {
+		if join == "" && parser.read(service.Annotations, []string{ciliumAffinity, ciliumAffinityOld}, "local", "none") == "local" {
 			s.Join = v1alpha1.JoinFallback
 		}
 	}
 	if join != "" {
 		s.Join, s.Share = join, share
 	}
-	return s, warnings
+	return s, parser.warnings
+}
+
+// sharingParser reads a Service's labels and annotations, and collects a warning for each unsupported value.
+type sharingParser struct {
+	warnings []Warning
+}
+
+// read returns the lower-case value of the first key that is set.
+func (p *sharingParser) read(from map[string]string, keys []string, supported ...string) string {
+	for _, key := range keys {
+		value := strings.ToLower(from[key])
+		if value == "" {
+			continue
+		}
+		if !slices.Contains(supported, value) {
+			p.unsupported(key, from[key], "use "+strings.Join(supported, " or "))
+		}
+		return value
+	}
+	return ""
+}
+
+func (p *sharingParser) unsupported(key, value, advice string) {
+	message := fmt.Sprintf("%s: %q is not supported: %s", key, abbreviate(value), advice)
+	p.warnings = append(p.warnings, Warning{ReasonUnsupportedValue, message})
 }
 
 // parseJoin parses a value of the annotation spillway.dev/join. join is empty if the value is invalid.

@@ -32,27 +32,42 @@ func (e Export) Truncate(limit Size) (part Export, omitted int) {
 	if size.Slices <= limit.Slices && size.Addresses <= limit.Addresses {
 		return e, 0
 	}
-	kept := make([][]discoveryv1.Endpoint, len(e.Slices))
-	for _, ready := range []bool{true, false} {
-		for i, s := range e.Slices {
-			for _, endpoint := range s.Endpoints {
-				switch first := len(kept[i]) == 0; {
-				case ready != (endpoint.Conditions.Ready == nil || *endpoint.Conditions.Ready):
-				case len(endpoint.Addresses) > limit.Addresses || first && limit.Slices == 0:
-					omitted++
-				default:
-					kept[i], limit.Addresses = append(kept[i], endpoint), limit.Addresses-len(endpoint.Addresses)
-					if first {
-						limit.Slices--
-					}
-				}
-			}
-		}
-	}
+
+	kept, omitted := selectEndpoints(e.Slices, limit)
 	e.Slices = slices.Clone(e.Slices)
 	for i := range e.Slices {
 		e.Slices[i].Endpoints = kept[i]
 	}
 	e.Slices = slices.DeleteFunc(e.Slices, func(s Slice) bool { return len(s.Endpoints) == 0 })
 	return e, omitted
+}
+
+// selectEndpoints returns, for each slice, the endpoints that fit into remaining. Ready endpoints are selected first.
+func selectEndpoints(all []Slice, remaining Size) (kept [][]discoveryv1.Endpoint, omitted int) {
+	kept = make([][]discoveryv1.Endpoint, len(all))
+	keepIfFits := func(i int, endpoint discoveryv1.Endpoint) {
+		needsSlice := len(kept[i]) == 0
+		if len(endpoint.Addresses) > remaining.Addresses || (needsSlice && remaining.Slices == 0) {
+			omitted++
+			return
+		}
+
+		kept[i] = append(kept[i], endpoint)
+		remaining.Addresses -= len(endpoint.Addresses)
+		if needsSlice {
+			remaining.Slices--
+		}
+	}
+
+	for _, wantReady := range []bool{true, false} {
+		for i, s := range all {
+			for _, endpoint := range s.Endpoints {
+				ready := endpoint.Conditions.Ready == nil || *endpoint.Conditions.Ready
+				if ready == wantReady {
+					keepIfFits(i, endpoint)
+				}
+			}
+		}
+	}
+	return kept, omitted
 }

@@ -40,56 +40,74 @@ var ErrInvalidExport = errors.New("invalid export")
 // Validate returns an ErrInvalidExport if the API server would reject the objects built from an export. Exports are
 // merged, so an invalid one would otherwise block the exports of other clusters.
 func Validate(e Export) error {
-	invalid := func(format string, args ...any) error {
-		return fmt.Errorf("%w: "+format, append([]any{ErrInvalidExport}, args...)...)
-	}
 	switch {
 	case len(validation.IsDNS1123Label(e.Namespace)) > 0:
-		return invalid("namespace %q", e.Namespace)
+		return invalidExportf("namespace %q", e.Namespace)
 	case len(validation.IsDNS1123Label(e.Name)) > 0:
-		return invalid("name %q", e.Name)
+		return invalidExportf("name %q", e.Name)
 	case e.Created.IsZero():
-		return invalid("no creation time")
+		return invalidExportf("no creation time")
 	case e.Type != mcs.ClusterSetIP && e.Type != mcs.Headless:
-		return invalid("type %q", e.Type)
+		return invalidExportf("type %q", e.Type)
 	case e.SessionAffinity != "" && e.SessionAffinity != corev1.ServiceAffinityNone && e.SessionAffinity != corev1.ServiceAffinityClientIP:
-		return invalid("session affinity %q", e.SessionAffinity)
+		return invalidExportf("session affinity %q", e.SessionAffinity)
 	case e.Type == mcs.ClusterSetIP && len(e.Ports) == 0:
-		return invalid("no ports")
+		return invalidExportf("no ports")
 	case len(e.Ports) > maxPorts:
-		return invalid("%d ports", len(e.Ports))
+		return invalidExportf("%d ports", len(e.Ports))
 	}
-	if c := e.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
-		if t := *c.ClientIP.TimeoutSeconds; t <= 0 || t > maxAffinitySeconds {
-			return invalid("session affinity timeout of %d s", t)
-		}
-	}
-	if p := e.InternalTrafficPolicy; p != nil && *p != corev1.ServiceInternalTrafficPolicyCluster &&
-		*p != corev1.ServiceInternalTrafficPolicyLocal {
-		return invalid("internal traffic policy %q", *p)
+	if err := validateRouting(e); err != nil {
+		return err
 	}
 	for i, p := range e.Ports {
 		if err := validatePort(p, e.Ports[:i]); err != nil {
 			return err
 		}
 	}
+	if err := validateMetadata(e); err != nil {
+		return err
+	}
+	for _, family := range e.IPFamilies {
+		if family != corev1.IPv4Protocol && family != corev1.IPv6Protocol {
+			return invalidExportf("IP family %q", family)
+		}
+	}
+	return validateSlices(e.Slices)
+}
+
+// validateRouting checks the session affinity timeout and the internal traffic policy.
+func validateRouting(e Export) error {
+	if c := e.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
+		if t := *c.ClientIP.TimeoutSeconds; t <= 0 || t > maxAffinitySeconds {
+			return invalidExportf("session affinity timeout of %d s", t)
+		}
+	}
+	if p := e.InternalTrafficPolicy; p != nil && *p != corev1.ServiceInternalTrafficPolicyCluster &&
+		*p != corev1.ServiceInternalTrafficPolicyLocal {
+		return invalidExportf("internal traffic policy %q", *p)
+	}
+	return nil
+}
+
+// validateMetadata checks the labels and annotations of an export.
+func validateMetadata(e Export) error {
 	for key, value := range e.Labels {
 		if len(content.IsLabelKey(key)) > 0 || len(content.IsLabelValue(value)) > 0 {
-			return invalid("label %q", key)
+			return invalidExportf("label %q", key)
 		}
 	}
 	size := 0
 	for key, value := range e.Annotations {
-		if size += len(key) + len(value); size > maxAnnotationBytes || len(content.IsLabelKey(strings.ToLower(key))) > 0 {
-			return invalid("annotation %q", key)
+		size += len(key) + len(value)
+		if size > maxAnnotationBytes || len(content.IsLabelKey(strings.ToLower(key))) > 0 {
+			return invalidExportf("annotation %q", key)
 		}
 	}
-	for _, family := range e.IPFamilies {
-		if family != corev1.IPv4Protocol && family != corev1.IPv6Protocol {
-			return invalid("IP family %q", family)
-		}
-	}
-	return validateSlices(e.Slices)
+	return nil
+}
+
+func invalidExportf(format string, args ...any) error {
+	return fmt.Errorf("%w: "+format, append([]any{ErrInvalidExport}, args...)...)
 }
 
 func validatePort(p mcs.ServicePort, before []mcs.ServicePort) error {
@@ -113,17 +131,13 @@ func isValidProtocol(p corev1.Protocol) bool {
 func validateSlices(all []Slice) error {
 	count, names := 0, sets.New[string]()
 	for _, s := range all {
-		if s.AddressType != discoveryv1.AddressTypeIPv4 && s.AddressType != discoveryv1.AddressTypeIPv6 {
-			return fmt.Errorf("%w: addresses of type %q", ErrInvalidExport, s.AddressType)
-		}
-		if len(validation.IsDNS1123Subdomain(s.Name)) > 0 {
-			return fmt.Errorf("%w: an EndpointSlice named %q", ErrInvalidExport, s.Name)
-		}
-		if names.Has(s.Name) {
-			return fmt.Errorf("%w: two EndpointSlices named %q", ErrInvalidExport, s.Name)
+		if err := validateSliceHeader(s, names); err != nil {
+			return err
 		}
 		names.Insert(s.Name)
-		if count += len(s.Endpoints); count > MaxEndpoints || len(s.Endpoints) > maxEndpointsPerSlice {
+
+		count += len(s.Endpoints)
+		if count > MaxEndpoints || len(s.Endpoints) > maxEndpointsPerSlice {
 			return fmt.Errorf("%w: more than %d endpoints, or more than %d in one EndpointSlice", ErrInvalidExport,
 				MaxEndpoints, maxEndpointsPerSlice)
 		}
@@ -132,16 +146,38 @@ func validateSlices(all []Slice) error {
 				return err
 			}
 		}
-		ports := sets.New[string]()
-		for _, p := range s.Ports {
-			switch {
-			case p.Port != nil && len(validation.IsValidPortNum(int(*p.Port))) > 0, p.Protocol != nil && !isValidProtocol(*p.Protocol),
-				p.AppProtocol != nil && len(content.IsLabelKey(*p.AppProtocol)) > 0,
-				ports.Has(ptr.Deref(p.Name, "")):
-				return fmt.Errorf("%w: port %q of an endpoint", ErrInvalidExport, ptr.Deref(p.Name, ""))
-			}
-			ports.Insert(ptr.Deref(p.Name, ""))
+		if err := validateSlicePorts(s); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// validateSliceHeader checks the address type and the name of a slice. names has those of the earlier slices.
+func validateSliceHeader(s Slice, names sets.Set[string]) error {
+	if s.AddressType != discoveryv1.AddressTypeIPv4 && s.AddressType != discoveryv1.AddressTypeIPv6 {
+		return fmt.Errorf("%w: addresses of type %q", ErrInvalidExport, s.AddressType)
+	}
+	if len(validation.IsDNS1123Subdomain(s.Name)) > 0 {
+		return fmt.Errorf("%w: an EndpointSlice named %q", ErrInvalidExport, s.Name)
+	}
+	if names.Has(s.Name) {
+		return fmt.Errorf("%w: two EndpointSlices named %q", ErrInvalidExport, s.Name)
+	}
+	return nil
+}
+
+func validateSlicePorts(s Slice) error {
+	names := sets.New[string]()
+	for _, p := range s.Ports {
+		name := ptr.Deref(p.Name, "")
+		badNumber := p.Port != nil && len(validation.IsValidPortNum(int(*p.Port))) > 0
+		badProtocol := p.Protocol != nil && !isValidProtocol(*p.Protocol)
+		badAppProtocol := p.AppProtocol != nil && len(content.IsLabelKey(*p.AppProtocol)) > 0
+		if badNumber || badProtocol || badAppProtocol || names.Has(name) {
+			return fmt.Errorf("%w: port %q of an endpoint", ErrInvalidExport, name)
+		}
+		names.Insert(name)
 	}
 	return nil
 }

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	nodeutil "k8s.io/component-helpers/node/util"
 
 	"github.com/spillway-dev/spillway/internal/network/address"
+	"github.com/spillway-dev/spillway/internal/rules/nodestatus"
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
@@ -466,8 +466,7 @@ func IsGateway(node *corev1.Node) bool {
 
 // Ready reports whether a node's Ready condition is True.
 func Ready(node *corev1.Node) bool {
-	_, ready := nodeutil.GetNodeCondition(&node.Status, corev1.NodeReady)
-	return ready != nil && ready.Status == corev1.ConditionTrue
+	return nodestatus.IsReady(node)
 }
 
 // GuessServices returns CIDRs of the usual size around the ClusterIPs of the API server.

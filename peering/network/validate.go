@@ -88,6 +88,11 @@ func checkGateways(n *v1alpha1.ClusterNetwork) error {
 			}
 		}
 	}
+	return checkSamples(n)
+}
+
+// checkSamples rejects sample nodes and pods with an invalid or duplicated address.
+func checkSamples(n *v1alpha1.ClusterNetwork) error {
 	for i, text := range n.SampleNodes {
 		if !isNewAddress(text, n.SampleNodes[:i]) {
 			return fmt.Errorf("node address %q is invalid or duplicated", text)

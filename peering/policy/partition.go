@@ -32,35 +32,20 @@ type Partition struct {
 func (s Set) Partitions(includeRest bool) []Partition {
 	var out []Partition
 	undivided := []Partition{{Strict: s.Strict()}}
-	steering := slices.DeleteFunc(slices.Concat(s.rules, s.unreadable),
-		func(r rule) bool { return r.unreadable && !r.isStrict() && !r.isNever() })
-	slices.SortFunc(steering, func(a, b rule) int { return cmp.Compare(a.policy.Name, b.policy.Name) })
-	// a policy can be in both lists
-	steering = slices.CompactFunc(steering, func(a, b rule) bool { return a.policy == b.policy })
 	remaining := []conjunction{nil} // pods that no earlier policy selects
-	for _, r := range steering {
+	for _, r := range s.steeringRules() {
 		if _, selects := r.pods.Requirements(); !selects {
 			continue
 		}
-		var next []conjunction
-		selector := conjunctionOf(&r.policy.Spec.PodSelector)
-		if len(remaining) > 0 && selector.isTooLarge() {
-			return undivided
-		}
-		for _, part := range remaining {
-			selected := part.and(selector...)
-			if selected.isTooLarge() {
-				return undivided
-			}
-			if selected.isSatisfiable() {
-				out = append(out, Partition{Pods: selected, Strict: r.isStrict()})
-			}
-			next = append(next, part.subtract(selector)...)
-		}
-		if remaining = next; len(out)+len(remaining) > maxPartitions {
+
+		selected, rest, ok := splitByRule(remaining, r)
+		out = append(out, selected...)
+		remaining = rest
+		if !ok || len(out)+len(remaining) > maxPartitions {
 			return undivided
 		}
 	}
+
 	if !includeRest && !s.steerAllPods && len(s.migrations) == 0 && !s.HasTransfers() {
 		return out
 	}
@@ -68,6 +53,36 @@ func (s Set) Partitions(includeRest bool) []Partition {
 		out = append(out, Partition{Pods: part})
 	}
 	return out
+}
+
+// splitByRule divides sets of pods into those that a rule selects and the rest. ok is false if a selector is too large.
+func splitByRule(parts []conjunction, r rule) (selected []Partition, rest []conjunction, ok bool) {
+	selector := conjunctionOf(&r.policy.Spec.PodSelector)
+	if len(parts) > 0 && selector.isTooLarge() {
+		return nil, nil, false
+	}
+
+	for _, part := range parts {
+		pods := part.and(selector...)
+		if pods.isTooLarge() {
+			return nil, nil, false
+		}
+		if pods.isSatisfiable() {
+			selected = append(selected, Partition{Pods: pods, Strict: r.isStrict()})
+		}
+		rest = append(rest, part.subtract(selector)...)
+	}
+	return selected, rest, true
+}
+
+// steeringRules returns the rules whose pods need steering, sorted by the name of their policy.
+func (s Set) steeringRules() []rule {
+	steering := slices.DeleteFunc(slices.Concat(s.rules, s.unreadable),
+		func(r rule) bool { return r.unreadable && !r.isStrict() && !r.isNever() })
+	slices.SortFunc(steering, func(a, b rule) int { return cmp.Compare(a.policy.Name, b.policy.Name) })
+	// a policy can be in both lists
+	steering = slices.CompactFunc(steering, func(a, b rule) bool { return a.policy == b.policy })
+	return steering
 }
 
 // conjunction is a list of label requirements that must all hold.

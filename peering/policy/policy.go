@@ -266,30 +266,40 @@ func (s Set) EvaluatePolicies(namespace *corev1.Namespace, pod metav1.Object, no
 	}
 	c, migrates := s.MigrationPlacement(pod)
 	migrates = migrates && c.allowsPeer(node.Peer) && !r.isNever()
-	if byVolume := s.isAllowedByVolume(pod, node.Peer); (migrates || byVolume) && !isDisabledDigestsLabel(namespace) {
+	byVolume := s.isAllowedByVolume(pod, node.Peer)
+	if (migrates || byVolume) && !isDisabledDigestsLabel(namespace) {
 		if migrates {
 			v.Migration = c.Migration.Name
 		}
 		if byVolume {
 			v.RecreateAfter = 0 // a replacement could run nowhere else, and would hide that this pod may still write
 		}
-		if r != nil {
-			if choice, _ := r.matchPeer(node); choice != nil {
-				v.Patch = choice.Patch
-			}
-		}
-		return v
+		return v.withPatchOf(r, node)
 	}
-	if v.Refusal = s.closedReasonIgnoringMigrations(namespace); v.Refusal != "" {
+
+	v.Refusal = s.closedReasonIgnoringMigrations(namespace)
+	if v.Refusal != "" {
 		return v
 	}
 	if previous := s.formerRuleFor(pod.GetLabels()); previous != nil {
-		choice, _ := previous.matchPeer(node)
-		if v = (Verdict{Policy: previous.policy.Name}); choice != nil {
-			v.Patch = choice.Patch
-		}
+		return Verdict{Policy: previous.policy.Name}.withPatchOf(previous, node)
+	}
+	return v.withDecisionOf(r, namespace, node)
+}
+
+// withPatchOf adds the patch that a rule has for a node, if any. r may be nil.
+func (v Verdict) withPatchOf(r *rule, node VirtualNode) Verdict {
+	if r == nil {
 		return v
 	}
+	if choice, _ := r.matchPeer(node); choice != nil {
+		v.Patch = choice.Patch
+	}
+	return v
+}
+
+// withDecisionOf adds the refusal or the patch of the rule that selects a pod. If r is nil, the namespace's label decides.
+func (v Verdict) withDecisionOf(r *rule, namespace *corev1.Namespace, node VirtualNode) Verdict {
 	if r == nil {
 		if !isOpenByLabel(namespace) {
 			v.Refusal = fmt.Sprintf("no OffloadPolicy of namespace %s selects this pod: change a podSelector, or label the namespace %s=%s",

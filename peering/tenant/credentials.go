@@ -64,26 +64,16 @@ func (t *Tenants) ensureCredentials(ctx context.Context, p *v1alpha1.Peering, wa
 			}
 			step.action = actionRefuse
 		}
-		switch {
-		case step.after > 0:
+		if step.after > 0 {
 			state.requeueAfter = Soonest(state.requeueAfter, step.after)
 			return nil
-		case step.action == actionNone:
-			if in.revoked {
-				err = t.deleteAccounts(ctx, want, v1alpha1.TenantAccount, v1alpha1.InvitedAccount)
-			}
-			if err == nil {
-				s.versions, s.revoked = versions, in.revoked
-			}
-			return err
-		case step.action == actionDelete || step.discard:
-			s.lastRemoval = now
-		case step.action == actionCreate:
-			s.lastCreation = now
 		}
-		if err = t.forgetTunnelKeys(ctx, p, want, step); err == nil {
-			err = t.applyCredentialStep(ctx, want, in, step, now)
+		if step.action == actionNone {
+			return t.finishCredentials(ctx, want, s, versions, in.revoked)
 		}
+
+		s.recordAttempt(step, now)
+		err = t.runCredentialStep(ctx, p, want, in, step)
 		switch {
 		case err == nil:
 			t.recordStep(p, in, step)
@@ -97,6 +87,38 @@ func (t *Tenants) ensureCredentials(ctx context.Context, p *v1alpha1.Peering, wa
 		return errors.New("access is not revoked completely yet")
 	}
 	return nil
+}
+
+// finishCredentials runs when no step is left. It deletes the ServiceAccounts of a revoked tenant, and then records
+// versions, so that ensureCredentials reads nothing until an object changes.
+func (t *Tenants) finishCredentials(ctx context.Context, want Tenant, s *credentialState, versions string, revoked bool) error {
+	if revoked {
+		if err := t.deleteAccounts(ctx, want, v1alpha1.TenantAccount, v1alpha1.InvitedAccount); err != nil {
+			return err
+		}
+	}
+
+	s.versions = versions
+	s.revoked = revoked
+	return nil
+}
+
+// runCredentialStep applies a step, after removing the tunnel keys that must not outlive it.
+func (t *Tenants) runCredentialStep(ctx context.Context, p *v1alpha1.Peering, want Tenant, in credentialInput, step credentialStep) error {
+	if err := t.forgetTunnelKeys(ctx, p, want, step); err != nil {
+		return err
+	}
+	return t.applyCredentialStep(ctx, want, in, step, in.now)
+}
+
+// recordAttempt records the time of a removal or creation for planCredentials, whether or not the write succeeds.
+func (s *credentialState) recordAttempt(step credentialStep, now time.Time) {
+	switch {
+	case step.action == actionDelete || step.discard:
+		s.lastRemoval = now
+	case step.action == actionCreate:
+		s.lastCreation = now
+	}
 }
 
 // credentialVersions returns the resource versions of the cached objects that the credentials of a tenant depend on.

@@ -5,6 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/spillway-dev/spillway/internal/rules/podstatus"
 )
 
 // exhaustionPeriod is how long a pool is the last choice after no new node was added in time.
@@ -54,10 +56,10 @@ func unschedulableCondition(pod *corev1.Pod) (corev1.PodCondition, bool) {
 	if pod.Spec.NodeName != "" || pod.DeletionTimestamp != nil {
 		return corev1.PodCondition{}, false
 	}
-	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodScheduled && c.Status == corev1.ConditionFalse && c.Reason == corev1.PodReasonUnschedulable {
-			return corev1.PodCondition{Type: c.Type, Status: c.Status, Reason: c.Reason, LastTransitionTime: c.LastTransitionTime}, true
-		}
+
+	c := podstatus.Condition(pod, corev1.PodScheduled)
+	if c == nil || c.Status != corev1.ConditionFalse || c.Reason != corev1.PodReasonUnschedulable {
+		return corev1.PodCondition{}, false
 	}
-	return corev1.PodCondition{}, false
+	return corev1.PodCondition{Type: c.Type, Status: c.Status, Reason: c.Reason, LastTransitionTime: c.LastTransitionTime}, true
 }

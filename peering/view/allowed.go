@@ -37,21 +37,30 @@ func allowedPods(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Add
 				anyPort = append(anyPort, a)
 			}
 		}
-		byPort := p.Status.Tunnel.OpenPorts == v1alpha1.OpenPortsService
-		for _, slice := range openSlices(p, in) {
-			for _, a := range s.localEndpoints(in.self, slice) {
-				if byPort && !allowsAllPorts(slice) {
-					ports = append(ports, endpointPorts(a, slice)...)
-				} else {
-					anyPort = append(anyPort, a)
-				}
-			}
-		}
+
+		open, openPorts := openServiceEndpoints(p, in, s)
+		anyPort = append(anyPort, open...)
+		ports = openPorts
 	}
 	exported, exportedPorts := exportedEndpoints(p, in, s)
 	anyPort, ports = append(anyPort, exported...), append(ports, exportedPorts...)
 	slices.SortFunc(anyPort, netip.Addr.Compare)
 	return slices.Compact(anyPort), sortedPorts(ports)
+}
+
+// openServiceEndpoints returns this node's endpoints of the Services that are open towards a provider.
+func openServiceEndpoints(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Addr, ports []AllowedPort) {
+	byPort := p.Status.Tunnel.OpenPorts == v1alpha1.OpenPortsService
+	for _, slice := range openSlices(p, in) {
+		for _, a := range s.localEndpoints(in.self, slice) {
+			if byPort && !allowsAllPorts(slice) {
+				ports = append(ports, endpointPorts(a, slice)...)
+			} else {
+				anyPort = append(anyPort, a)
+			}
+		}
+	}
+	return anyPort, ports
 }
 
 // openSlices returns the EndpointSlices of the namespaces that are open towards a peer, which the controller lists for

@@ -143,24 +143,10 @@ func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alp
 	result.Cluster.Outside = slices.DeleteFunc(result.Cluster.Outside, c.isPeerAddress)
 	result.LocalCIDRs = result.Cluster.Ranges()
 	result.LocalCIDRs.Beyond = transitCIDRs(p, c.cfg.Peerings(), c.cfg.Nodes.Busy, c.needsHairpin(p))
-	result.announced, result.RemoteErr = c.announcedNetwork(p)
-	if result.announced != nil && network.IsOutdated(result.announced, &p.Spec) {
-		result.announced = nil
-	}
-	if result.RemoteErr == nil && result.announced != nil {
-		result.RemoteErr = c.checkKeys(ctx, p, result.announced)
-	}
-	result.Pending = isNetworkPending(p)
-	if result.announced != nil && result.RemoteErr == nil && !apiequality.Semantic.DeepEqual(p.Spec.Tunnel.Remote, result.announced) {
-		updated, err := c.writeRemote(ctx, p, result.announced)
-		if isConflict(err) {
-			return p, result, err
-		}
-		if err != nil {
-			result.RemoteErr = err
-		} else {
-			p = updated
-		}
+
+	p, err := c.syncRemoteNetwork(ctx, p, &result)
+	if err != nil {
+		return p, result, err
 	}
 	if !network.HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil {
 		return p, result, nil
@@ -174,6 +160,34 @@ func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alp
 		result.RemoteErr = c.checkKeys(ctx, p, p.Spec.Tunnel.Remote) // it may have been edited manually
 	}
 	return c.allocateAliases(ctx, p, result)
+}
+
+// syncRemoteNetwork copies the network that the peer announces to spec.tunnel.remote, and returns the current Peering.
+// It returns an error only for a conflict, and records other failures in result.
+func (c *Controller) syncRemoteNetwork(ctx context.Context, p *v1alpha1.Peering, result *Result) (*v1alpha1.Peering, error) {
+	result.announced, result.RemoteErr = c.announcedNetwork(p)
+	if result.announced != nil && network.IsOutdated(result.announced, &p.Spec) {
+		result.announced = nil
+	}
+	if result.RemoteErr == nil && result.announced != nil {
+		result.RemoteErr = c.checkKeys(ctx, p, result.announced)
+	}
+	result.Pending = isNetworkPending(p)
+
+	usable := result.announced != nil && result.RemoteErr == nil
+	if !usable || apiequality.Semantic.DeepEqual(p.Spec.Tunnel.Remote, result.announced) {
+		return p, nil
+	}
+
+	updated, err := c.writeRemote(ctx, p, result.announced)
+	if isConflict(err) {
+		return p, err
+	}
+	if err != nil {
+		result.RemoteErr = err
+		return p, nil
+	}
+	return updated, nil
 }
 
 // allocateAliases is the last step of Reconcile, for a Peering whose spec.tunnel.remote has valid CIDRs.

@@ -237,18 +237,10 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 		return nil, err
 	}
 	if found.serviceCIDRs == nil {
-		list, err := d.cfg.Client.NetworkingV1().ServiceCIDRs().List(ctx, metav1.ListOptions{})
-		if err != nil && !apierrors.IsNotFound(err) {
+		found.serviceCIDRs, err = d.listServiceCIDRs(ctx, found.apiServiceIPs)
+		if err != nil {
 			return nil, err
 		}
-		if err == nil {
-			for _, r := range list.Items {
-				found.serviceCIDRs = append(found.serviceCIDRs, network.Prefixes(r.Spec.CIDRs)...)
-			}
-		} else {
-			found.serviceCIDRs = network.GuessServices(found.apiServiceIPs) // before Kubernetes 1.33
-		}
-		found.serviceCIDRs = address.Merge(found.serviceCIDRs)
 	}
 	pods, err := d.listFirstPods(ctx)
 	if err != nil {
@@ -264,6 +256,24 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 	}
 	found.podSubnets, found.samples = address.Merge(found.podSubnets), samplePods(pods)
 	return found, nil
+}
+
+// listServiceCIDRs returns the cluster's Service CIDRs. Kubernetes before 1.33 does not serve them, so there they are
+// guessed from the addresses of the Service "kubernetes".
+func (d *networkDiscovery) listServiceCIDRs(ctx context.Context, apiServiceIPs []netip.Addr) ([]netip.Prefix, error) {
+	list, err := d.cfg.Client.NetworkingV1().ServiceCIDRs().List(ctx, metav1.ListOptions{})
+	if apierrors.IsNotFound(err) {
+		return address.Merge(network.GuessServices(apiServiceIPs)), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	var cidrs []netip.Prefix
+	for _, r := range list.Items {
+		cidrs = append(cidrs, network.Prefixes(r.Spec.CIDRs)...)
+	}
+	return address.Merge(cidrs), nil
 }
 
 // listFirstPods returns up to maxPolledPods pods, trimmed to the fields that poll reads.

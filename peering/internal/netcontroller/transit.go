@@ -23,41 +23,64 @@ const maxTransitCIDRs = 8
 // capacity, because a CIDR without an alias marks the tunnel as down. With hairpin, the peer also needs a route to the
 // pods that it runs itself; see hostsEndpoints.
 func transitCIDRs(target *v1alpha1.Peering, all []*v1alpha1.Peering, busy func(peering string) bool, hairpin bool) []network.TransitCIDR {
+	canForward := canForwardTransit(target)
+	announced := announcedCIDRSet(target)
+
+	var out []network.TransitCIDR
+	for _, p := range all {
+		if !network.HasTunnel(&p.Spec) {
+			continue
+		}
+
+		announceNew := needsTransit(target, p, busy, hairpin) && canForward
+		for _, r := range podAliases(p) {
+			if announceNew || announced[r.String()] {
+				out = append(out, r)
+			}
+		}
+	}
+
+	// CIDRs that are already announced come first, so that the limit does not withdraw them.
+	rank := func(r network.TransitCIDR) int {
+		if announced[r.String()] {
+			return 0
+		}
+		return 1
+	}
+	slices.SortFunc(out, func(a, b network.TransitCIDR) int {
+		return cmp.Or(rank(a)-rank(b), a.Compare(b.Prefix))
+	})
+	return out[:min(len(out), maxTransitCIDRs)]
+}
+
+// canForwardTransit reports whether target's peer accepts transit CIDRs, and all gateways forward their traffic.
+func canForwardTransit(target *v1alpha1.Peering) bool {
 	paths := network.Paths(&target.Status)
 	peerAccepts := target.Spec.Tunnel != nil && target.Spec.Tunnel.Remote != nil && target.Spec.Tunnel.Remote.TakesOthers
-	canForward := peerAccepts && len(paths) > 0 && !slices.ContainsFunc(paths, func(path v1alpha1.TunnelPath) bool { return !path.LeadsOn })
+	return peerAccepts && len(paths) > 0 && !slices.ContainsFunc(paths, func(path v1alpha1.TunnelPath) bool { return !path.LeadsOn })
+}
+
+// announcedCIDRSet returns the CIDRs that this cluster already announces to target's peer.
+func announcedCIDRSet(target *v1alpha1.Peering) map[string]bool {
 	announced := map[string]bool{}
 	if t := target.Status.Tunnel; t != nil && t.Local != nil {
 		for _, r := range t.Local.Ranges {
 			announced[r.CIDR] = true
 		}
 	}
-	var out []network.TransitCIDR
-	for _, p := range all {
-		if !network.HasTunnel(&p.Spec) {
-			continue
-		}
-		hasOffloadedPods := p.Spec.Borrow != nil && busy(p.Name)
-		needed := hasOffloadedPods && target.Spec.Services != nil || busy(target.Name) && (hasOffloadedPods || p.Spec.Services != nil)
-		if p.Name == target.Name && p.Spec.Services == nil {
-			needed = hasOffloadedPods && hairpin
-		}
-		for _, r := range podAliases(p) {
-			if needed && canForward || announced[r.String()] {
-				out = append(out, r)
-			}
-		}
+	return announced
+}
+
+// needsTransit reports whether pods in target's peer need a route to the pods in p's peer.
+func needsTransit(target, p *v1alpha1.Peering, busy func(peering string) bool, hairpin bool) bool {
+	hasOffloadedPods := p.Spec.Borrow != nil && busy(p.Name)
+	if p.Name == target.Name && p.Spec.Services == nil {
+		return hasOffloadedPods && hairpin
 	}
-	slices.SortFunc(out, func(a, b network.TransitCIDR) int { // already announced CIDRs first
-		rank := func(r network.TransitCIDR) int {
-			if announced[r.String()] {
-				return 0
-			}
-			return 1
-		}
-		return cmp.Or(rank(a)-rank(b), a.Compare(b.Prefix))
-	})
-	return out[:min(len(out), maxTransitCIDRs)]
+	if hasOffloadedPods && target.Spec.Services != nil {
+		return true // the offloaded pods may be behind a Service that is exported to target's peer
+	}
+	return busy(target.Name) && (hasOffloadedPods || p.Spec.Services != nil)
 }
 
 func (c *Controller) needsHairpin(p *v1alpha1.Peering) bool {
