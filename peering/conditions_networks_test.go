@@ -20,11 +20,13 @@ func TestNetworksOpenCondition(t *testing.T) {
 		"overlap": {v1alpha1.ClusterNetwork{SeenDNSZones: zones,
 			NetworkAliases: []v1alpha1.NetworkAlias{{Range: cidr, As: "241.0.0.0/8", Except: []string{"10.244.0.0/16"}}}}, v1alpha1.ReasonNetworkOverlap},
 	} {
-		o := observation{announced: &v1alpha1.ClusterNetwork{Networks: []string{cidr}, DNSZones: zones},
-			spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Remote: &row.remote}}}
-		if got := networksOpenCondition(o); got.reason != row.want {
-			t.Errorf("%s: %+v, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			o := observation{announced: &v1alpha1.ClusterNetwork{Networks: []string{cidr}, DNSZones: zones},
+				spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Remote: &row.remote}}}
+			if got := networksOpenCondition(o); got.reason != row.want {
+				t.Errorf("%s: %+v, want %s", name, got, row.want)
+			}
+		})
 	}
 	if got := networksOpenCondition(observation{}); got.reason != v1alpha1.ReasonNoTunnel {
 		t.Errorf("without a tunnel: %+v", got)

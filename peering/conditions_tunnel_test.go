@@ -149,9 +149,11 @@ func TestIsUnchanged_Paths(t *testing.T) {
 		"another cause": {with(func(p *v1alpha1.TunnelPath) { p.Reason = v1alpha1.ReasonLargePacketsLost }), false},
 		"gone":          {&v1alpha1.Peering{}, false},
 	} {
-		if got := isUnchanged(before, row.updated); got != row.same {
-			t.Errorf("%s: isUnchanged is %t, want %t", name, got, row.same)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := isUnchanged(before, row.updated); got != row.same {
+				t.Errorf("%s: isUnchanged is %t, want %t", name, got, row.same)
+			}
+		})
 	}
 }
 

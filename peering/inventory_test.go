@@ -47,12 +47,14 @@ func TestSetAccess(t *testing.T) {
 				Violations: []v1alpha1.Violation{{Namespace: "shop", Pods: 2, Message: "why"}}},
 		},
 	} {
-		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: row.spec}}, Status: row.before}
-		got := p.Status.DeepCopy()
-		setAccess(p, got, row.node)
-		if diff := cmp.Diff(row.want, *got); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{OpenServices: row.spec}}, Status: row.before}
+			got := p.Status.DeepCopy()
+			setAccess(p, got, row.node)
+			if diff := cmp.Diff(row.want, *got); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 

@@ -95,14 +95,16 @@ func TestEnsureNode_Restart(t *testing.T) {
 			"far pool=a cpu=10 largest=4000 order=0 taint=a", "far.b pool=b cpu=20 largest=4000 order=1 taint=b", removed,
 		}},
 	} {
-		c, nodes := newIdleController(t, node("far", "a"), node("far.b", "b"), node("far.old", "old"), node("worker-1", "a"))
-		p := borrowing("a", "b")
-		p.Status.Nodes = []v1alpha1.VirtualNode{{Name: "far"}}
-		if err := c.ensureNode(t.Context(), p, &link.Link{}, row.link, false); err != nil {
-			t.Fatal(err)
-		}
-		if diff := cmp.Diff(row.want, describeNodes(nodes.last.Pools)); diff != "" || nodes.last.Lost != row.link.Lost {
-			t.Errorf("%s: lost is %t; nodes (-want +got):\n%s", name, nodes.last.Lost, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			c, nodes := newIdleController(t, node("far", "a"), node("far.b", "b"), node("far.old", "old"), node("worker-1", "a"))
+			p := borrowing("a", "b")
+			p.Status.Nodes = []v1alpha1.VirtualNode{{Name: "far"}}
+			if err := c.ensureNode(t.Context(), p, &link.Link{}, row.link, false); err != nil {
+				t.Fatal(err)
+			}
+			if diff := cmp.Diff(row.want, describeNodes(nodes.last.Pools)); diff != "" || nodes.last.Lost != row.link.Lost {
+				t.Errorf("%s: lost is %t; nodes (-want +got):\n%s", name, nodes.last.Lost, diff)
+			}
+		})
 	}
 }

@@ -76,9 +76,11 @@ func TestPoolNodes(t *testing.T) {
 			"far pool=x cpu=0 largest= taint=x removed", "far.a pool=a cpu=10 largest=4000 order=1 taint=a",
 		}},
 	} {
-		if diff := cmp.Diff(row.want, describeNodes(poolNodes(row.borrow, row.remote))); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			if diff := cmp.Diff(row.want, describeNodes(poolNodes(row.borrow, row.remote))); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 
@@ -121,16 +123,18 @@ func TestConditions_PoolsOffered(t *testing.T) {
 		"a provider without pools": {borrowing("a"), withoutPools, "or set spec.share.pools of its Peering home"},
 		"an older provider":        {borrowing("a"), offering(), "upgrade Spillway there"},
 	} {
-		conditions := computeConditions(nil, consumerObservation(func(o *observation) {
-			o.spec.Borrow, o.link.Remote.Status = row.borrow.Spec.Borrow, *row.remote
-		}))
-		got := meta.FindStatusCondition(conditions, v1alpha1.ConditionPoolsOffered)
-		if (got == nil) != (row.want == "") || got != nil && (got.Status != metav1.ConditionFalse || !strings.Contains(got.Message, row.want)) {
-			t.Errorf("%s: condition %+v, want %q", name, got, row.want)
-		}
-		if !meta.IsStatusConditionTrue(conditions, v1alpha1.ConditionReady) {
-			t.Errorf("%s: the Peering is not Ready", name)
-		}
+		t.Run(name, func(t *testing.T) {
+			conditions := computeConditions(nil, consumerObservation(func(o *observation) {
+				o.spec.Borrow, o.link.Remote.Status = row.borrow.Spec.Borrow, *row.remote
+			}))
+			got := meta.FindStatusCondition(conditions, v1alpha1.ConditionPoolsOffered)
+			if (got == nil) != (row.want == "") || got != nil && (got.Status != metav1.ConditionFalse || !strings.Contains(got.Message, row.want)) {
+				t.Errorf("%s: condition %+v, want %q", name, got, row.want)
+			}
+			if !meta.IsStatusConditionTrue(conditions, v1alpha1.ConditionReady) {
+				t.Errorf("%s: the Peering is not Ready", name)
+			}
+		})
 	}
 }
 
@@ -147,8 +151,10 @@ func TestCommonNode_Pools(t *testing.T) {
 
 func TestTotalOffer(t *testing.T) {
 	for want, status := range map[float64]*v1alpha1.PeeringStatus{10: offering(), 30: offering("a", "b")} {
-		if got := totalOffer(status)[corev1.ResourceCPU]; got != want {
-			t.Errorf("%v CPUs, want %v", got, want)
-		}
+		t.Run(fmt.Sprint(want), func(t *testing.T) {
+			if got := totalOffer(status)[corev1.ResourceCPU]; got != want {
+				t.Errorf("%v CPUs, want %v", got, want)
+			}
+		})
 	}
 }

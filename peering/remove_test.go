@@ -38,10 +38,12 @@ func TestStateOfPeer(t *testing.T) {
 		"the peer shares with home": {link: link.State{Answered: true, Remote: remote("home", corev1.ResourceList{})},
 			synced: true, want: peerUsable},
 	} {
-		o := observation{spec: v1alpha1.PeeringSpec{ClusterID: "cloud"}, localClusterID: "home", link: row.link}
-		if got := stateOfPeer(o, row.synced, row.link.Started.Add(row.age)); got != row.want {
-			t.Errorf("%s: state %d, want %d", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			o := observation{spec: v1alpha1.PeeringSpec{ClusterID: "cloud"}, localClusterID: "home", link: row.link}
+			if got := stateOfPeer(o, row.synced, row.link.Started.Add(row.age)); got != row.want {
+				t.Errorf("%s: state %d, want %d", name, got, row.want)
+			}
+		})
 	}
 }
 

@@ -44,12 +44,14 @@ func TestSanitizePools(t *testing.T) {
 		},
 		"a timeout that would keep pods waiting": func(p *v1alpha1.PoolStatus) { p.Capacity.Grows.StartsWithin.Duration *= 1000 },
 	} {
-		pool := validPool()
-		mutate(&pool)
-		got := sanitizePools([]v1alpha1.PoolStatus{{Name: "a.b"}, {Name: "fourteen-chars"}, pool, {Name: pool.Name}})
-		if diff := cmp.Diff([]v1alpha1.PoolStatus{validPool()}, got); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
+		t.Run(name, func(t *testing.T) {
+			pool := validPool()
+			mutate(&pool)
+			got := sanitizePools([]v1alpha1.PoolStatus{{Name: "a.b"}, {Name: "fourteen-chars"}, pool, {Name: pool.Name}})
+			if diff := cmp.Diff([]v1alpha1.PoolStatus{validPool()}, got); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
+			}
+		})
 	}
 }
 

@@ -372,21 +372,23 @@ func TestDrain(t *testing.T) {
 // A pod whose policy is unreadable and has failurePolicy Fail is rejected with the reason.
 func TestReview_Unsteerable(t *testing.T) {
 	for failure, allowed := range map[v1alpha1.FailurePolicy]bool{v1alpha1.FailurePolicyFail: false, v1alpha1.FailurePolicyIgnore: true} {
-		p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "typo"}, Spec: v1alpha1.OffloadPolicySpec{FailurePolicy: failure}}
-		if err := v1alpha1.SetUnreadable(p, map[string]string{"spec.burst.after": `"1d" is not a duration`}); err != nil {
-			t.Fatal(err)
-		}
-		recorder := httptest.NewRecorder()
-		newTestServer(staticPolicies{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}).handle(recorder,
-			httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{}))))
-		var got admissionv1.AdmissionReview
-		if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || got.Response == nil {
-			t.Fatalf("code %d: %v", recorder.Code, err)
-		}
-		if got.Response.Allowed != allowed || len(got.Response.Patch) > 0 ||
-			!allowed && !strings.Contains(got.Response.Result.Message, `"1d" is not a duration`) {
-			t.Errorf("failurePolicy %s: %+v", failure, got.Response)
-		}
+		t.Run(string(failure), func(t *testing.T) {
+			p := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "typo"}, Spec: v1alpha1.OffloadPolicySpec{FailurePolicy: failure}}
+			if err := v1alpha1.SetUnreadable(p, map[string]string{"spec.burst.after": `"1d" is not a duration`}); err != nil {
+				t.Fatal(err)
+			}
+			recorder := httptest.NewRecorder()
+			newTestServer(staticPolicies{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil)}).handle(recorder,
+				httptest.NewRequest(http.MethodPost, steerPath, bytes.NewReader(podReview(t, "shop", admissionv1.Create, &corev1.Pod{}))))
+			var got admissionv1.AdmissionReview
+			if err := json.Unmarshal(recorder.Body.Bytes(), &got); err != nil || got.Response == nil {
+				t.Fatalf("code %d: %v", recorder.Code, err)
+			}
+			if got.Response.Allowed != allowed || len(got.Response.Patch) > 0 ||
+				!allowed && !strings.Contains(got.Response.Result.Message, `"1d" is not a duration`) {
+				t.Errorf("failurePolicy %s: %+v", failure, got.Response)
+			}
+		})
 	}
 }
 

@@ -81,16 +81,18 @@ func TestEndpoints_TranslatesAddressesOfOffloadedPods(t *testing.T) {
 		"an address in the peer's node CIDR": {"db-0", "192.168.1.7", `, "nodeName": "spillway-west"`, "192.168.1.7"},
 		"a host name":                        {"db-0", "db.example.org", "", "db.example.org"},
 	} {
-		for _, format := range []string{
-			`{"subsets": [{"addresses": [{"ip": "IP" FIELDS}], "ports": [{"name": "sql", "port": 5432}]}]}`,
-			`{"subsets": [{}, {"notReadyAddresses": [{"ip": "203.0.113.1"}, {"ip": "IP" FIELDS}]}]}`,
-			`{"endpoints": [{"addresses": ["203.0.113.1"]}, {"addresses": ["IP"] FIELDS}]}`,
-		} {
-			object := func(ip string) string { return strings.NewReplacer("IP", ip, "FIELDS", row.fields).Replace(format) }
-			if got := admitEndpoints(t, client, row.writer, object(row.ip)); !jsonpatch.Equal(got, []byte(object(row.want))) {
-				t.Errorf("%s: stored %s, want address %s", name, got, row.want)
+		t.Run(name, func(t *testing.T) {
+			for _, format := range []string{
+				`{"subsets": [{"addresses": [{"ip": "IP" FIELDS}], "ports": [{"name": "sql", "port": 5432}]}]}`,
+				`{"subsets": [{}, {"notReadyAddresses": [{"ip": "203.0.113.1"}, {"ip": "IP" FIELDS}]}]}`,
+				`{"endpoints": [{"addresses": ["203.0.113.1"]}, {"addresses": ["IP"] FIELDS}]}`,
+			} {
+				object := func(ip string) string { return strings.NewReplacer("IP", ip, "FIELDS", row.fields).Replace(format) }
+				if got := admitEndpoints(t, client, row.writer, object(row.ip)); !jsonpatch.Equal(got, []byte(object(row.want))) {
+					t.Errorf("%s: stored %s, want address %s", name, got, row.want)
+				}
 			}
-		}
+		})
 	}
 }
 

@@ -334,8 +334,10 @@ func TestIncludesNamespace(t *testing.T) {
 
 func TestName(t *testing.T) {
 	for id, want := range map[string]string{"0d1c-A_b.c": "0d1c-a-b-c", "-x-": "x"} {
-		if got := Name(id); got != want {
-			t.Errorf("Name(%q) = %s, want %s", id, got, want)
-		}
+		t.Run(id, func(t *testing.T) {
+			if got := Name(id); got != want {
+				t.Errorf("Name(%q) = %s, want %s", id, got, want)
+			}
+		})
 	}
 }

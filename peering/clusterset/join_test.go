@@ -79,18 +79,20 @@ func TestJoinedSlices_TopologyHints(t *testing.T) {
 	merged := Import{Name: "web", Slices: []ClusterSlice{{"west",
 		Slice{Name: "w", AddressType: discoveryv1.AddressTypeIPv4, Endpoints: remote}}}}
 	for hinted, want := range map[bool][]string{true: {"a", "west"}, false: {"", ""}} {
-		local := []*discoveryv1.EndpointSlice{{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: endpoints(1, 2, hinted)}}
-		var zones []string
-		for _, e := range merged.JoinedSlices(service, "east", local)[0].Endpoints {
-			zone := ""
-			if e.Hints != nil {
-				zone = e.Hints.ForZones[0].Name
+		t.Run(fmt.Sprint(hinted), func(t *testing.T) {
+			local := []*discoveryv1.EndpointSlice{{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: endpoints(1, 2, hinted)}}
+			var zones []string
+			for _, e := range merged.JoinedSlices(service, "east", local)[0].Endpoints {
+				zone := ""
+				if e.Hints != nil {
+					zone = e.Hints.ForZones[0].Name
+				}
+				zones = append(zones, zone)
 			}
-			zones = append(zones, zone)
-		}
-		if diff := cmp.Diff(want, zones); diff != "" {
-			t.Errorf("local endpoints have hints: %t: %s", hinted, diff)
-		}
+			if diff := cmp.Diff(want, zones); diff != "" {
+				t.Errorf("local endpoints have hints: %t: %s", hinted, diff)
+			}
+		})
 	}
 	merged.Spec.TrafficDistribution = ptr.To(corev1.ServiceTrafficDistributionPreferClose)
 	for _, e := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "")[0].Endpoints {
@@ -117,9 +119,11 @@ func TestSharingOf(t *testing.T) {
 			map[string]string{v1alpha1.AnnotationJoin: "Fallback"}, Sharing{Export: true, Join: "Fallback"}},
 		"a twin": {map[string]string{"istio.io/global": "true", v1alpha1.LabelOrigin: "x"}, nil, Sharing{}},
 	} {
-		if got := SharingOf(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: row.labels,
-			Annotations: row.annotations}}); got != row.want {
-			t.Errorf("%s: %+v, want %+v", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := SharingOf(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Labels: row.labels,
+				Annotations: row.annotations}}); got != row.want {
+				t.Errorf("%s: %+v, want %+v", name, got, row.want)
+			}
+		})
 	}
 }

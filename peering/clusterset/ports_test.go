@@ -84,9 +84,11 @@ func TestJoinedSlices_DroppedPort(t *testing.T) {
 		t.Error("want the ports of north dropped, and not those of west")
 	}
 	for number, want := range map[int32]int{80: 0, 8080: 0, 443: 1} {
-		if got := merged.JoinWarnings(joinedService("http", number), "home"); len(got) != want {
-			t.Errorf("port %d: warnings %v, want %d", number, got, want)
-		}
+		t.Run(fmt.Sprint(number), func(t *testing.T) {
+			if got := merged.JoinWarnings(joinedService("http", number), "home"); len(got) != want {
+				t.Errorf("port %d: warnings %v, want %d", number, got, want)
+			}
+		})
 	}
 }
 
@@ -101,10 +103,12 @@ func TestMerge_ConflictMessages(t *testing.T) {
 		"ports: http 80/TCP of this cluster, the oldest export, against web 81/TCP of cluster cloud" +
 			byNumber: func(e *Export) { e.Ports[0] = port("web", 81) },
 	} {
-		own, peer := clusterExport("id-1", 1, nil), clusterExport("id-2", 2, change)
-		own.Title, peer.Title = "this cluster", "cluster cloud"
-		if got := Merge([]ClusterExport{own, peer}).Conflict.Message; got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			own, peer := clusterExport("id-1", 1, nil), clusterExport("id-2", 2, change)
+			own.Title, peer.Title = "this cluster", "cluster cloud"
+			if got := Merge([]ClusterExport{own, peer}).Conflict.Message; got != want {
+				t.Errorf("got  %s\nwant %s", got, want)
+			}
+		})
 	}
 }

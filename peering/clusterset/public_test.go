@@ -202,8 +202,10 @@ func TestRecords(t *testing.T) {
 			to(corev1.ServiceSpec{ExternalIPs: []string{"192.0.2.1"}}), 5, health), false},
 		"another property": {Records("shop.example.com", "east", both, 3, nil), false},
 	} {
-		if got := CanWait(have, row.next); got != row.wait {
-			t.Errorf("%s can wait: %t, want %t", name, got, row.wait)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := CanWait(have, row.next); got != row.wait {
+				t.Errorf("%s can wait: %t, want %t", name, got, row.wait)
+			}
+		})
 	}
 }

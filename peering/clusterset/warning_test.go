@@ -66,18 +66,20 @@ func TestExportWarnings_PropertiesWithoutName(t *testing.T) {
 func TestEndpointSlices_Hostnames(t *testing.T) {
 	alias := func(netip.Addr) (netip.Addr, bool) { return netip.MustParseAddr("100.64.0.1"), true }
 	for address, want := range map[string]string{"10.1.0.1": "10-1-0-1", "fd00::": "fd00--0"} {
-		west := clusterExport("west", 1, func(e *Export) { e.Type, e.Slices = mcs.Headless, []Slice{slice("a", address, "http", 80)} })
-		west.Export = west.Export.Translate(alias, false)
-		merged, got := Merge([]ClusterExport{west}), map[string]string{}
-		for _, s := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "") {
-			got[s.Labels[v1alpha1.LabelHostnamesOf]] = *s.Endpoints[0].Hostname
-			if service := s.Labels[discoveryv1.LabelServiceName]; !IsDerived(service) {
-				t.Errorf("slice %s belongs to the Service %q", s.Name, service)
+		t.Run(address, func(t *testing.T) {
+			west := clusterExport("west", 1, func(e *Export) { e.Type, e.Slices = mcs.Headless, []Slice{slice("a", address, "http", 80)} })
+			west.Export = west.Export.Translate(alias, false)
+			merged, got := Merge([]ClusterExport{west}), map[string]string{}
+			for _, s := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "") {
+				got[s.Labels[v1alpha1.LabelHostnamesOf]] = *s.Endpoints[0].Hostname
+				if service := s.Labels[discoveryv1.LabelServiceName]; !IsDerived(service) {
+					t.Errorf("slice %s belongs to the Service %q", s.Name, service)
+				}
 			}
-		}
-		if diff := cmp.Diff(map[string]string{"west": want, "": HostName(want, "west")}, got); diff != "" {
-			t.Errorf("hostnames (-want +got): %s", diff)
-		}
+			if diff := cmp.Diff(map[string]string{"west": want, "": HostName(want, "west")}, got); diff != "" {
+				t.Errorf("hostnames (-want +got): %s", diff)
+			}
+		})
 	}
 	if IsDerived("derived-data") || IsDerived("derived-cafe") {
 		t.Error("a user's Service counts as derived")

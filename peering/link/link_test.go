@@ -254,13 +254,15 @@ func TestDisableWatchCompression(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{"/pods": "gzip", "/pods?watch=true": "identity"} {
-		resp, err := client.Get(server.URL + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = resp.Body.Close()
-		if got := resp.Header.Get("Accept-Encoding"); got != want {
-			t.Errorf("%s accepts %q, want %q", path, got, want)
-		}
+		t.Run(path, func(t *testing.T) {
+			resp, err := client.Get(server.URL + path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = resp.Body.Close()
+			if got := resp.Header.Get("Accept-Encoding"); got != want {
+				t.Errorf("%s accepts %q, want %q", path, got, want)
+			}
+		})
 	}
 }

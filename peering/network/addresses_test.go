@@ -52,9 +52,11 @@ func TestPeerAddressTable_External(t *testing.T) {
 	spec := v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeExternal}}
 	table := PeerAddressTable(&spec, peeringtest.Ranges("10.244.0.0/16", "10.96.0.0/12")...)
 	for text, want := range map[string]bool{"10.244.1.2": false, "10.97.0.1": false, "10.245.1.2": true} {
-		if _, ok := table.Map(netip.MustParseAddr(text)); ok != want {
-			t.Errorf("%s is mapped: %t, want %t", text, ok, want)
-		}
+		t.Run(text, func(t *testing.T) {
+			if _, ok := table.Map(netip.MustParseAddr(text)); ok != want {
+				t.Errorf("%s is mapped: %t, want %t", text, ok, want)
+			}
+		})
 	}
 }
 

@@ -79,9 +79,11 @@ func TestDNSServices(t *testing.T) {
 		"unlabeled":      {service("kube-dns", "", "10.43.0.10", 53), "[10.43.0.10:53]"},
 		"no DNS Service": {service("proxy", "", "10.43.0.10", 80), "[]"},
 	} {
-		if got := fmt.Sprint(DNSServices(append(others, row.service))); got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := fmt.Sprint(DNSServices(append(others, row.service))); got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 

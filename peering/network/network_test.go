@@ -180,9 +180,11 @@ func TestClusterNetworkInfo_SlotsAndSamples(t *testing.T) {
 		s.Nodes = append(s.Nodes, n)
 	}
 	for wanted, want := range map[int]int{0: 6, 1: 1, 3: 3, 8: 6} {
-		if s.Gateways = wanted; s.Slots() != want {
-			t.Errorf("%d of 6 gateways wanted: %d slots, want %d", wanted, s.Slots(), want)
-		}
+		t.Run(fmt.Sprint(wanted), func(t *testing.T) {
+			if s.Gateways = wanted; s.Slots() != want {
+				t.Errorf("%d of 6 gateways wanted: %d slots, want %d", wanted, s.Slots(), want)
+			}
+		})
 	}
 	want := []string{"192.168.1.0", "192.168.1.1", "192.168.1.2", "192.168.1.3", "192.168.1.6", "192.168.1.7", "192.168.1.8", "192.168.1.9"}
 	if diff := cmp.Diff(want, s.sampleNodes()); diff != "" {
@@ -538,8 +540,10 @@ func TestOccupied_Clash(t *testing.T) {
 		"other peers use the same alias": {Occupied{SeenAs: peeringtest.Ranges("100.64.0.0/16"),
 			Besides: peeringtest.Ranges("100.64.0.0/16")}, false},
 	} {
-		if err := row.o.Clash(); (err != nil) != row.want {
-			t.Errorf("%s: %v", name, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			if err := row.o.Clash(); (err != nil) != row.want {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
 	}
 }

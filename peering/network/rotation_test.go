@@ -121,11 +121,13 @@ func TestRemoteGateways(t *testing.T) {
 		"the spec is up to date":                  {5, "peer"},
 		"an administrator has written newer keys": {4, "peer"},
 	} {
-		p := peerThatSaw()
-		p.Status.Tunnel.RemoteKeys = &v1alpha1.RemoteKeys{KeyVersion: row.statusVersion, Gateways: gatewaysOf("announced").Gateways}
-		if got := RemoteGateways(p)[0].PublicKey; got != row.want {
-			t.Errorf("%s: key %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := peerThatSaw()
+			p.Status.Tunnel.RemoteKeys = &v1alpha1.RemoteKeys{KeyVersion: row.statusVersion, Gateways: gatewaysOf("announced").Gateways}
+			if got := RemoteGateways(p)[0].PublicKey; got != row.want {
+				t.Errorf("%s: key %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -140,11 +142,13 @@ func TestIsOutdated(t *testing.T) {
 		"the same keys, older version": {"peer", 4, false},
 		"a peer without key versions":  {"other", 0, false},
 	} {
-		announced := gatewaysOf(row.key)
-		announced.KeyVersion = row.version
-		if got := IsOutdated(announced, &peerThatSaw().Spec); got != row.want {
-			t.Errorf("%s: outdated %v, want %v", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			announced := gatewaysOf(row.key)
+			announced.KeyVersion = row.version
+			if got := IsOutdated(announced, &peerThatSaw().Spec); got != row.want {
+				t.Errorf("%s: outdated %v, want %v", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -160,11 +164,13 @@ func TestKeyTaken_NextKeys(t *testing.T) {
 		"the next key is another peer's":     {v1alpha1.GatewaySlot{PublicKey: "a", NextPublicKey: "peer"}, true},
 		"the key is another peer's next one": {v1alpha1.GatewaySlot{PublicKey: "peer-next"}, true},
 	} {
-		announced := &v1alpha1.ClusterNetwork{Gateways: []v1alpha1.GatewaySlot{row.announced}}
-		err := KeyTaken(&v1alpha1.Peering{}, announced, []string{"ours"}, []*v1alpha1.Peering{other})
-		if errors.Is(err, ErrKey) != row.taken {
-			t.Errorf("%s: error %v, want one: %v", name, err, row.taken)
-		}
+		t.Run(name, func(t *testing.T) {
+			announced := &v1alpha1.ClusterNetwork{Gateways: []v1alpha1.GatewaySlot{row.announced}}
+			err := KeyTaken(&v1alpha1.Peering{}, announced, []string{"ours"}, []*v1alpha1.Peering{other})
+			if errors.Is(err, ErrKey) != row.taken {
+				t.Errorf("%s: error %v, want one: %v", name, err, row.taken)
+			}
+		})
 	}
 }
 
@@ -182,10 +188,12 @@ func TestCheck_Keys(t *testing.T) {
 		"too many seen keys":        {func(n *announcement) { n.SeenKeys = slices.Repeat([]string{key}, 17) }, "seen keys"},
 		"a negative version":        {func(n *announcement) { n.KeyVersion = -1 }, "out of range"},
 	} {
-		n := gatewaysOf(key)
-		row.edit(n)
-		if err := Check(n); (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
-			t.Errorf("%s: error %v, want %q", name, err, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			n := gatewaysOf(key)
+			row.edit(n)
+			if err := Check(n); (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+				t.Errorf("%s: error %v, want %q", name, err, row.want)
+			}
+		})
 	}
 }

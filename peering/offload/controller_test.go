@@ -89,19 +89,21 @@ func TestEvaluate_IgnoresMigratedPods(t *testing.T) {
 	}
 	shop := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
 	for to, want := range map[string][]string{"far": {"lone"}, "elsewhere": {"db-0", "lone"}} {
-		m := startedMigration("m", 50)
-		m.Spec.To.Peer = to
-		policies := &Policies{nodes: map[string]virtualNode{}, sets: map[string]policy.Set{
-			"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, []*v1alpha1.Migration{m})}}
-		policies.SetVirtualNode("far", "far", nil, true)
-		e := NewController(ControllerConfig{Policies: policies}).evaluate(p, shop, pods)
-		var got []string
-		for _, v := range e.violations {
-			got = append(got, v.pod.Name)
-		}
-		if diff := cmp.Diff(want, got); diff != "" || e.total != len(pods) {
-			t.Errorf("to %s, of %d pods: %s", to, e.total, diff)
-		}
+		t.Run(to, func(t *testing.T) {
+			m := startedMigration("m", 50)
+			m.Spec.To.Peer = to
+			policies := &Policies{nodes: map[string]virtualNode{}, sets: map[string]policy.Set{
+				"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{p}, []*v1alpha1.Migration{m})}}
+			policies.SetVirtualNode("far", "far", nil, true)
+			e := NewController(ControllerConfig{Policies: policies}).evaluate(p, shop, pods)
+			var got []string
+			for _, v := range e.violations {
+				got = append(got, v.pod.Name)
+			}
+			if diff := cmp.Diff(want, got); diff != "" || e.total != len(pods) {
+				t.Errorf("to %s, of %d pods: %s", to, e.total, diff)
+			}
+		})
 	}
 }
 

@@ -171,13 +171,15 @@ func TestPolicies_Open(t *testing.T) {
 // Size labels change with the provider's load, and must not reconcile every governed namespace.
 func TestPolicies_IgnoreSizeLabels(t *testing.T) {
 	for label, want := range map[string]int{v1alpha1.LabelMaxPodPrefix + "cpu": 0, "region": 1} {
-		p := &Policies{sets: map[string]policy.Set{"shop": {}}, nodes: map[string]virtualNode{}, handlers: map[*func(string)]func(string){}}
-		p.SetVirtualNode("west", "far", map[string]string{label: "1"}, true)
-		notified := 0
-		p.Notify(func(string) { notified++ })
-		p.SetVirtualNode("west", "far", map[string]string{label: "2"}, true)
-		if notified != want {
-			t.Errorf("label %s: %d notifications, want %d", label, notified, want)
-		}
+		t.Run(label, func(t *testing.T) {
+			p := &Policies{sets: map[string]policy.Set{"shop": {}}, nodes: map[string]virtualNode{}, handlers: map[*func(string)]func(string){}}
+			p.SetVirtualNode("west", "far", map[string]string{label: "1"}, true)
+			notified := 0
+			p.Notify(func(string) { notified++ })
+			p.SetVirtualNode("west", "far", map[string]string{label: "2"}, true)
+			if notified != want {
+				t.Errorf("label %s: %d notifications, want %d", label, notified, want)
+			}
+		})
 	}
 }

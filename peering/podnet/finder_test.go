@@ -82,17 +82,21 @@ func TestReadCNIObjects(t *testing.T) {
 		}}}}), "worker", parseCIDRs("10.1.0.0/27", "10.1.0.64/27", "10.2.0.0/27")},
 		"nothing yet": {readCiliumNode, spec(map[string]any{}), "worker", nil},
 	} {
-		if node, got := row.read(row.object); node != row.node || !slices.Equal(got, row.want) {
-			t.Errorf("%s: %s %v, want %s %v", name, node, got, row.node, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if node, got := row.read(row.object); node != row.node || !slices.Equal(got, row.want) {
+				t.Errorf("%s: %s %v, want %s %v", name, node, got, row.node, row.want)
+			}
+		})
 	}
 	for text, want := range map[string]string{`{"default":["10.128.0.0/23","fd01::/64"]}`: "[10.128.0.0/23 fd01::/64]",
 		`{"default":"10.128.2.0/23"}`: "[10.128.2.0/23]", `x`: "[]"} {
-		node := realNode("a")
-		node.Annotations = map[string]string{AnnotationOVN: text}
-		if got := fmt.Sprint(declaredByNode(node)[OVN]); got != want {
-			t.Errorf("%s: %s, want %s", text, got, want)
-		}
+		t.Run(text, func(t *testing.T) {
+			node := realNode("a")
+			node.Annotations = map[string]string{AnnotationOVN: text}
+			if got := fmt.Sprint(declaredByNode(node)[OVN]); got != want {
+				t.Errorf("%s: %s, want %s", text, got, want)
+			}
+		})
 	}
 }
 

@@ -265,16 +265,18 @@ func TestHomeAffinity(t *testing.T) {
 func TestMigration_ExtendsTolerations(t *testing.T) {
 	given := int64(defaultTolerationSeconds)
 	for place, want := range map[string]int64{"": given, "west": v1alpha1.HeldSeconds} {
-		pod := &corev1.Pod{ObjectMeta: webPod(), Spec: corev1.PodSpec{Tolerations: []corev1.Toleration{
-			{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute,
-				TolerationSeconds: &given}}}}
-		s, _ := withMigrations(migration("web", "", place, v1alpha1.MigrationMoving, 100)).Steer(pod)
-		if got := *s.Tolerations[0].TolerationSeconds; got != want {
-			t.Errorf("to %q: tolerates for %d s, want %d", place, got, want)
-		}
-		if given != defaultTolerationSeconds {
-			t.Fatal("the pod itself was changed")
-		}
+		t.Run(place, func(t *testing.T) {
+			pod := &corev1.Pod{ObjectMeta: webPod(), Spec: corev1.PodSpec{Tolerations: []corev1.Toleration{
+				{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoExecute,
+					TolerationSeconds: &given}}}}
+			s, _ := withMigrations(migration("web", "", place, v1alpha1.MigrationMoving, 100)).Steer(pod)
+			if got := *s.Tolerations[0].TolerationSeconds; got != want {
+				t.Errorf("to %q: tolerates for %d s, want %d", place, got, want)
+			}
+			if given != defaultTolerationSeconds {
+				t.Fatal("the pod itself was changed")
+			}
+		})
 	}
 }
 

@@ -24,21 +24,23 @@ func TestMigrationPlacement_ExcludedPeers(t *testing.T) {
 		"an invalid selector excludes both":    {"region=", "us", "eu", v1alpha1.MigrationMoving, 50, "over"},
 		"an invalid selector leaves home open": {"region=", "us", "", v1alpha1.MigrationMoving, 50, "to "},
 	} {
-		m := &v1alpha1.Migration{Spec: v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: row.to, Home: row.to == ""}}}
-		m.Status = v1alpha1.MigrationStatus{Phase: row.phase, Share: row.share, Workloads: []v1alpha1.MigratedWorkload{
-			{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, From: row.from}}}
-		pod := webPod()
-		c, _ := NewSet(nil, []*v1alpha1.Migration{m}).Restrict(shopNamespace("", row.selector), peerings, nil).MigrationPlacement(&pod)
-		got := "to " + c.Place
-		switch {
-		case c.YieldsToPolicy():
-			got = "over"
-		case c.Divided:
-			got = "divided"
-		}
-		if got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			m := &v1alpha1.Migration{Spec: v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: row.to, Home: row.to == ""}}}
+			m.Status = v1alpha1.MigrationStatus{Phase: row.phase, Share: row.share, Workloads: []v1alpha1.MigratedWorkload{
+				{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}, From: row.from}}}
+			pod := webPod()
+			c, _ := NewSet(nil, []*v1alpha1.Migration{m}).Restrict(shopNamespace("", row.selector), peerings, nil).MigrationPlacement(&pod)
+			got := "to " + c.Place
+			switch {
+			case c.YieldsToPolicy():
+				got = "over"
+			case c.Divided:
+				got = "divided"
+			}
+			if got != row.want {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 

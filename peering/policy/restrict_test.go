@@ -63,14 +63,16 @@ func TestGrant(t *testing.T) {
 		"a selector that does not match":      {set: setOf(byArch)},
 		"a selector, and no labels are known": {set: setOf(byArch), noLabels: true, want: result{pods: true, uncertain: true}},
 	} {
-		peering := peeringInRegion("edge", "eu")
-		if row.old {
-			peering.Status.Nodes = []v1alpha1.VirtualNode{{Name: "spillway-edge"}}
-		}
-		g := row.set.Grant(shopNamespace(row.label, ""), peering, VirtualNode{Peer: "edge"}, !row.noLabels)
-		if got := (result{g.Pods, g.Services, g.ServicesIfActive, g.Uncertain, g.All["secret"], g.None["ingress"]}); got != row.want {
-			t.Errorf("%s: %+v, want %+v", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			peering := peeringInRegion("edge", "eu")
+			if row.old {
+				peering.Status.Nodes = []v1alpha1.VirtualNode{{Name: "spillway-edge"}}
+			}
+			g := row.set.Grant(shopNamespace(row.label, ""), peering, VirtualNode{Peer: "edge"}, !row.noLabels)
+			if got := (result{g.Pods, g.Services, g.ServicesIfActive, g.Uncertain, g.All["secret"], g.None["ingress"]}); got != row.want {
+				t.Errorf("%s: %+v, want %+v", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -124,22 +126,24 @@ func TestSteer_Residency(t *testing.T) {
 		"Always, with a disabled Secret": {set: when(v1alpha1.OffloadAlways), keyDisabled: true, pod: plain, want: "h"},
 		"the label, with that Secret":    {label: v1alpha1.OffloadEnabled, keyDisabled: true, pod: tolerant, want: "h"},
 	} {
-		var disabled func(residency.Kind, string) bool
-		if row.keyDisabled {
-			disabled = func(kind residency.Kind, name string) bool { return kind == residency.Secret && name == "key" }
-		}
-		open := row.set.Restrict(shopNamespace(row.label, ""), peerings, nil)
-		restricted := row.set.Restrict(shopNamespace(row.label, row.selector), peerings, disabled)
-		pod := admitted(restricted, row.pod)
-		if got := allowedClusters(pod); got != row.want {
-			t.Errorf("%s: may go to %q, want %q", name, got, row.want)
-		}
-		if _, kept := pod.Labels[v1alpha1.LabelKeptAtHome]; kept != row.keyDisabled {
-			t.Errorf("%s: labels %v", name, pod.Labels)
-		}
-		if restricted.Outdated(pod) || !open.Outdated(pod) || !restricted.Outdated(admitted(open, row.pod)) {
-			t.Errorf("%s: a pending pod should be outdated exactly when the rule has changed", name)
-		}
+		t.Run(name, func(t *testing.T) {
+			var disabled func(residency.Kind, string) bool
+			if row.keyDisabled {
+				disabled = func(kind residency.Kind, name string) bool { return kind == residency.Secret && name == "key" }
+			}
+			open := row.set.Restrict(shopNamespace(row.label, ""), peerings, nil)
+			restricted := row.set.Restrict(shopNamespace(row.label, row.selector), peerings, disabled)
+			pod := admitted(restricted, row.pod)
+			if got := allowedClusters(pod); got != row.want {
+				t.Errorf("%s: may go to %q, want %q", name, got, row.want)
+			}
+			if _, kept := pod.Labels[v1alpha1.LabelKeptAtHome]; kept != row.keyDisabled {
+				t.Errorf("%s: labels %v", name, pod.Labels)
+			}
+			if restricted.Outdated(pod) || !open.Outdated(pod) || !restricted.Outdated(admitted(open, row.pod)) {
+				t.Errorf("%s: a pending pod should be outdated exactly when the rule has changed", name)
+			}
+		})
 	}
 }
 

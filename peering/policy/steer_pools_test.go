@@ -170,10 +170,12 @@ func TestSteer_GatesGroups(t *testing.T) {
 		"a PodGroup":                 {v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst}, member, true},
 		"a PodGroup that is Allowed": {v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAllowed}, member, false},
 	} {
-		s, _ := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", row.spec)}, nil).Steer(&row.pod)
-		if gated := len(s.Gates) > 0; gated != row.gated {
-			t.Errorf("%s: gated = %t", name, gated)
-		}
+		t.Run(name, func(t *testing.T) {
+			s, _ := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", row.spec)}, nil).Steer(&row.pod)
+			if gated := len(s.Gates) > 0; gated != row.gated {
+				t.Errorf("%s: gated = %t", name, gated)
+			}
+		})
 	}
 }
 
@@ -185,17 +187,19 @@ func TestSteer_ZoneSpread(t *testing.T) {
 	}
 	kept := []string{corev1.LabelTopologyZone, corev1.LabelTopologyRegion, "rack"}
 	for value, want := range map[v1alpha1.ZoneSpread][]string{"": kept, v1alpha1.ZoneSpreadKeep: kept, v1alpha1.ZoneSpreadPrefer: {"rack"}} {
-		spec := v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst, Burst: &v1alpha1.Burst{ZoneSpread: value}}
-		s, _ := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", spec)}, nil).Steer(pod)
-		var hard []string
-		for _, c := range s.Spread {
-			if c.WhenUnsatisfiable == corev1.DoNotSchedule {
-				hard = append(hard, c.TopologyKey)
+		t.Run(string(value), func(t *testing.T) {
+			spec := v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst, Burst: &v1alpha1.Burst{ZoneSpread: value}}
+			s, _ := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", spec)}, nil).Steer(pod)
+			var hard []string
+			for _, c := range s.Spread {
+				if c.WhenUnsatisfiable == corev1.DoNotSchedule {
+					hard = append(hard, c.TopologyKey)
+				}
 			}
-		}
-		if diff := cmp.Diff(want, hard); diff != "" {
-			t.Errorf("zoneSpread %q: hard constraints (-want +got):\n%s", value, diff)
-		}
+			if diff := cmp.Diff(want, hard); diff != "" {
+				t.Errorf("zoneSpread %q: hard constraints (-want +got):\n%s", value, diff)
+			}
+		})
 	}
 }
 

@@ -62,15 +62,17 @@ func TestRelaxPodAffinity(t *testing.T) {
 	for when, want := range map[v1alpha1.OffloadWhen]string{
 		v1alpha1.OffloadAlways: v1alpha1.LabelPeer, v1alpha1.OffloadAllowed: corev1.LabelHostname,
 	} {
-		set := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{When: when})}, nil)
-		s, _ := set.Steer(&corev1.Pod{Spec: corev1.PodSpec{Affinity: hostAffinity()}})
-		affinity := s.Affinity.PodAffinity
-		if got := affinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey; got != want {
-			t.Errorf("%s: topology key %s, want %s", when, got, want)
-		}
-		preferred := affinity.PreferredDuringSchedulingIgnoredDuringExecution
-		if when == v1alpha1.OffloadAlways && (len(preferred) != 1 || preferred[0].PodAffinityTerm.TopologyKey != corev1.LabelHostname) {
-			t.Errorf("preferred terms %v, want the hostname key", preferred)
-		}
+		t.Run(string(when), func(t *testing.T) {
+			set := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{When: when})}, nil)
+			s, _ := set.Steer(&corev1.Pod{Spec: corev1.PodSpec{Affinity: hostAffinity()}})
+			affinity := s.Affinity.PodAffinity
+			if got := affinity.RequiredDuringSchedulingIgnoredDuringExecution[0].TopologyKey; got != want {
+				t.Errorf("%s: topology key %s, want %s", when, got, want)
+			}
+			preferred := affinity.PreferredDuringSchedulingIgnoredDuringExecution
+			if when == v1alpha1.OffloadAlways && (len(preferred) != 1 || preferred[0].PodAffinityTerm.TopologyKey != corev1.LabelHostname) {
+				t.Errorf("preferred terms %v, want the hostname key", preferred)
+			}
+		})
 	}
 }

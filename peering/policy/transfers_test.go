@@ -74,13 +74,15 @@ func TestSteer_FollowsVolumes(t *testing.T) {
 		"completed":   withVolumesMigration(v1alpha1.MigrationCompleted, false),
 		"rolled back": withVolumesMigration(v1alpha1.MigrationRolledBack, true),
 	} {
-		for pvc, want := range map[string]string{
-			"copying": "gated", "held": "gated", "moved": "peer west", "ordinal": "peer west", "returned": "home",
-		} {
-			if got := outcomeOf(withTransfer(set, v1alpha1.TransferCopying).Steer(podMounting(pvc))); got != want {
-				t.Errorf("%s, PVC %s: %s, want %s", name, pvc, got, want)
+		t.Run(name, func(t *testing.T) {
+			for pvc, want := range map[string]string{
+				"copying": "gated", "held": "gated", "moved": "peer west", "ordinal": "peer west", "returned": "home",
+			} {
+				if got := outcomeOf(withTransfer(set, v1alpha1.TransferCopying).Steer(podMounting(pvc))); got != want {
+					t.Errorf("%s, PVC %s: %s, want %s", name, pvc, got, want)
+				}
 			}
-		}
+		})
 	}
 }
 
@@ -96,9 +98,11 @@ func TestSteer_MigrationWithVolumes(t *testing.T) {
 		"a new PVC missed the webhook": {withVolumesMigration(v1alpha1.MigrationCompleted, false), "uploads", "home"},
 		"a new PVC got our class":      {withVolumesMigration(v1alpha1.MigrationCompleted, false), "new", "peer west"},
 	} {
-		if got := outcomeOf(row.set.Steer(podMounting(row.pvc))); got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := outcomeOf(row.set.Steer(podMounting(row.pvc))); got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -138,9 +142,11 @@ func TestEvaluate_TransferredVolumes(t *testing.T) {
 		"the label alone":                  {copying, moverMounting("ephemeral", "t"), "", "west", false},
 		"the label on a pod and a PVC":     {copying, moverMounting("unrecorded", "t"), "", "west", false},
 	} {
-		if v := row.set.Evaluate(namespace(row.label), row.pod, VirtualNode{Peer: row.peer}); (v.Refusal == "") != row.allowed {
-			t.Errorf("%s: refusal %q", name, v.Refusal)
-		}
+		t.Run(name, func(t *testing.T) {
+			if v := row.set.Evaluate(namespace(row.label), row.pod, VirtualNode{Peer: row.peer}); (v.Refusal == "") != row.allowed {
+				t.Errorf("%s: refusal %q", name, v.Refusal)
+			}
+		})
 	}
 }
 
@@ -149,9 +155,11 @@ func TestEvaluate_TransferredPodIsNotRecreated(t *testing.T) {
 	p.Spec.OnPeerLost.Action = v1alpha1.PeerLostRecreateAfter
 	set := withTransfer(NewSet([]*v1alpha1.OffloadPolicy{p}, nil), v1alpha1.TransferCopying)
 	for pvc, want := range map[string]bool{"moved": false, "west": true} {
-		if v := set.Evaluate(namespace(""), podMounting(pvc), VirtualNode{Peer: "west"}); (v.RecreateAfter > 0) != want {
-			t.Errorf("PVC %s: recreated after %s", pvc, v.RecreateAfter)
-		}
+		t.Run(pvc, func(t *testing.T) {
+			if v := set.Evaluate(namespace(""), podMounting(pvc), VirtualNode{Peer: "west"}); (v.RecreateAfter > 0) != want {
+				t.Errorf("PVC %s: recreated after %s", pvc, v.RecreateAfter)
+			}
+		})
 	}
 }
 
@@ -161,9 +169,11 @@ func TestTransfers_OpenOnlyTheirPeer(t *testing.T) {
 		return &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 	}
 	for peer, want := range map[string]bool{"west": true, "east": false} {
-		if got := set.Grant(ns, peering(peer), VirtualNode{Peer: peer}, true).Pods; got != want {
-			t.Errorf("open towards %s: %t", peer, got)
-		}
+		t.Run(peer, func(t *testing.T) {
+			if got := set.Grant(ns, peering(peer), VirtualNode{Peer: peer}, true).Pods; got != want {
+				t.Errorf("open towards %s: %t", peer, got)
+			}
+		})
 	}
 	if len(set.Partitions(false)) != 1 {
 		t.Error("the webhook is not registered")

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -81,10 +82,12 @@ func TestUnreadable(t *testing.T) {
 // TestUnreadable_OpensNothing checks that an unreadable policy opens a namespace only if it was readable earlier.
 func TestUnreadable_OpensNothing(t *testing.T) {
 	for wasReadable, open := range map[bool]bool{false: false, true: true} {
-		set := NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, policyOf("p", v1alpha1.OffloadPolicySpec{
-			When: v1alpha1.OffloadBurst, Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll}}), "spec.burst.after", wasReadable)}, nil)
-		if closed := set.ClosedReason(namespace("")); (closed == "") != open || (set.Reflect().Secrets == v1alpha1.ReflectAll) != open {
-			t.Errorf("was readable %t: closed %q, reflected Secrets: %s", wasReadable, closed, set.Reflect().Secrets)
-		}
+		t.Run(fmt.Sprint(wasReadable), func(t *testing.T) {
+			set := NewSet([]*v1alpha1.OffloadPolicy{markUnreadable(t, policyOf("p", v1alpha1.OffloadPolicySpec{
+				When: v1alpha1.OffloadBurst, Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll}}), "spec.burst.after", wasReadable)}, nil)
+			if closed := set.ClosedReason(namespace("")); (closed == "") != open || (set.Reflect().Secrets == v1alpha1.ReflectAll) != open {
+				t.Errorf("was readable %t: closed %q, reflected Secrets: %s", wasReadable, closed, set.Reflect().Secrets)
+			}
+		})
 	}
 }

@@ -63,34 +63,38 @@ func TestSteer_Volumes(t *testing.T) {
 		"west":      "- - - - -",
 		"new":       "- - - - -",
 	} {
-		var got []string
-		for _, set := range sets {
-			switch s, _ := set.Steer(podMounting(pvc)); {
-			case s.Labels[v1alpha1.LabelKeptAtHome] != "":
-				got = append(got, "kept")
-				if len(s.Tolerations)+len(s.Gates) > 0 || s.Affinity != nil ||
-					!strings.Contains(s.Annotations[v1alpha1.AnnotationPlacement], pvc) {
-					t.Errorf("%s: a pod that is kept at home is steered: %+v", pvc, s)
+		t.Run(pvc, func(t *testing.T) {
+			var got []string
+			for _, set := range sets {
+				switch s, _ := set.Steer(podMounting(pvc)); {
+				case s.Labels[v1alpha1.LabelKeptAtHome] != "":
+					got = append(got, "kept")
+					if len(s.Tolerations)+len(s.Gates) > 0 || s.Affinity != nil ||
+						!strings.Contains(s.Annotations[v1alpha1.AnnotationPlacement], pvc) {
+						t.Errorf("%s: a pod that is kept at home is steered: %+v", pvc, s)
+					}
+				case len(s.Gates) > 0:
+					got = append(got, "gated")
+				default:
+					got = append(got, "-")
 				}
-			case len(s.Gates) > 0:
-				got = append(got, "gated")
-			default:
-				got = append(got, "-")
 			}
-		}
-		if strings.Join(got, " ") != want {
-			t.Errorf("%s: got %v, want %s", pvc, got, want)
-		}
+			if strings.Join(got, " ") != want {
+				t.Errorf("%s: got %v, want %s", pvc, got, want)
+			}
+		})
 	}
 }
 
 func TestOutdated_KeptByPVC(t *testing.T) {
 	for pvc, want := range map[string]bool{"uploads": false, "missing": false, "new": true} {
-		pod := podMounting(pvc)
-		pod.Labels = map[string]string{v1alpha1.LabelKeptAtHome: "true"}
-		if got := setWhen(v1alpha1.OffloadAllowed).Outdated(pod); got != want {
-			t.Errorf("%s: outdated is %t, want %t", pvc, got, want)
-		}
+		t.Run(pvc, func(t *testing.T) {
+			pod := podMounting(pvc)
+			pod.Labels = map[string]string{v1alpha1.LabelKeptAtHome: "true"}
+			if got := setWhen(v1alpha1.OffloadAllowed).Outdated(pod); got != want {
+				t.Errorf("%s: outdated is %t, want %t", pvc, got, want)
+			}
+		})
 	}
 }
 

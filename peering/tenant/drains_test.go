@@ -150,9 +150,11 @@ func TestPolicies_Hold(t *testing.T) {
 		"the label on a new pod":    {policyRequest{username: userTenant, object: held}, true},
 		"the provider may undo its": {policyRequest{username: userSpillwayd, old: unchanged, object: unlabeled}, false},
 	} {
-		row.request.namespace = namespace
-		if got := validate(t, policies, row.request); (got != "") != row.denied {
-			t.Errorf("%s: %q", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			row.request.namespace = namespace
+			if got := validate(t, policies, row.request); (got != "") != row.denied {
+				t.Errorf("%s: %q", name, got)
+			}
+		})
 	}
 }

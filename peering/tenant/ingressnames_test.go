@@ -79,10 +79,12 @@ func TestPolicies_IngressNames(t *testing.T) {
 			"that is an Ingress backend must not be of type ExternalName"},
 		"an ExternalName behind an Ingress, if allowed": {serviceOfType("api", externalName), permissive, userTenant, ""},
 	} {
-		got := validate(t, policies, policyRequest{username: row.user, object: row.object, namespace: row.namespace, existing: existing})
-		if row.want == "" && got != "" || !strings.Contains(got, row.want) {
-			t.Errorf("%s: got %q, want %q", label, got, row.want)
-		}
+		t.Run(label, func(t *testing.T) {
+			got := validate(t, policies, policyRequest{username: row.user, object: row.object, namespace: row.namespace, existing: existing})
+			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				t.Errorf("%s: got %q, want %q", label, got, row.want)
+			}
+		})
 	}
 }
 
@@ -91,37 +93,39 @@ func TestExternalNameController(t *testing.T) {
 	for names, want := range map[v1alpha1.ExternalNames][]string{
 		v1alpha1.ExternalNamesRefused: {"other"}, v1alpha1.ExternalNamesAllowed: {"both", "other"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			client := informertest.NewClientset(ingressNamespace(names))
-			c := NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
-			ctx, cancel := context.WithCancel(t.Context())
-			var done sync.WaitGroup
-			done.Go(func() { c.Run(ctx) })
-			defer func() { cancel(); done.Wait() }()
-			synctest.Wait()
-			for _, o := range []*networkingv1.Ingress{ingressTo("both", "web", "db"), ingressTo("other", "web")} {
-				if _, err := client.NetworkingV1().Ingresses("shop").Create(ctx, o, metav1.CreateOptions{}); err != nil {
+		t.Run(string(names), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				client := informertest.NewClientset(ingressNamespace(names))
+				c := NewCaches(client, func() {}, func(_, _ *corev1.Node) {}, func(types.UID, *corev1.Pod) {})
+				ctx, cancel := context.WithCancel(t.Context())
+				var done sync.WaitGroup
+				done.Go(func() { c.Run(ctx) })
+				defer func() { cancel(); done.Wait() }()
+				synctest.Wait()
+				for _, o := range []*networkingv1.Ingress{ingressTo("both", "web", "db"), ingressTo("other", "web")} {
+					if _, err := client.NetworkingV1().Ingresses("shop").Create(ctx, o, metav1.CreateOptions{}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if _, err := client.CoreV1().Services("shop").Create(ctx, serviceOfType("db", corev1.ServiceTypeExternalName),
+					metav1.CreateOptions{}); err != nil {
 					t.Fatal(err)
 				}
-			}
-			if _, err := client.CoreV1().Services("shop").Create(ctx, serviceOfType("db", corev1.ServiceTypeExternalName),
-				metav1.CreateOptions{}); err != nil {
-				t.Fatal(err)
-			}
-			<-time.After(2 * externalNameCheckDelay)
-			synctest.Wait()
-			left, err := client.NetworkingV1().Ingresses("shop").List(ctx, metav1.ListOptions{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			var got []string
-			for _, in := range left.Items {
-				got = append(got, in.Name)
-			}
-			slices.Sort(got)
-			if !slices.Equal(got, want) {
-				t.Errorf("%s: Ingresses %v are left, want %v", names, got, want)
-			}
+				<-time.After(2 * externalNameCheckDelay)
+				synctest.Wait()
+				left, err := client.NetworkingV1().Ingresses("shop").List(ctx, metav1.ListOptions{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				var got []string
+				for _, in := range left.Items {
+					got = append(got, in.Name)
+				}
+				slices.Sort(got)
+				if !slices.Equal(got, want) {
+					t.Errorf("%s: Ingresses %v are left, want %v", names, got, want)
+				}
+			})
 		})
 	}
 }

@@ -89,13 +89,15 @@ func TestNodePolicies_Label(t *testing.T) {
 		"an administrator makes it one":      {nil, gate, user.DefaultInfo{Groups: []string{"system:masters"}}, false},
 		"a user without groups":              {nil, gate, user.DefaultInfo{}, false},
 	} {
-		for _, subresource := range []string{"", "status"} {
-			got := validate(t, policies, policyRequest{username: "system:node:worker", user: row.user,
-				subresource: subresource, old: node(row.before), object: node(row.after)})
-			if (got != "") != row.refused {
-				t.Errorf("%s (%q): got %q", name, subresource, got)
+		t.Run(name, func(t *testing.T) {
+			for _, subresource := range []string{"", "status"} {
+				got := validate(t, policies, policyRequest{username: "system:node:worker", user: row.user,
+					subresource: subresource, old: node(row.before), object: node(row.after)})
+				if (got != "") != row.refused {
+					t.Errorf("%s (%q): got %q", name, subresource, got)
+				}
 			}
-		}
+		})
 	}
 	if got := validate(t, policies, policyRequest{username: "system:node:worker", user: kubelet, object: node(gate)}); got != "" {
 		t.Errorf("a node that has the label from the start cannot join: %q", got)
@@ -135,13 +137,15 @@ func TestNodePolicies_Status(t *testing.T) {
 			map[string]any{"clusterID": "home", "offer": "all", "tunnel": map[string]any{"local": key("ours")}}, true},
 		"a field removed": {before, map[string]any{"tunnel": map[string]any{"local": key("ours")}}, true},
 	} {
-		for user, restricted := range map[string]bool{userAgent: true, userSpillwayd: false} {
-			got := validate(t, policies,
-				policyRequest{username: user, subresource: "status", old: peering(row.before), object: peering(row.after)})
-			if (got != "") != (row.refused && restricted) {
-				t.Errorf("%s, by %s: got %q", name, user, got)
+		t.Run(name, func(t *testing.T) {
+			for user, restricted := range map[string]bool{userAgent: true, userSpillwayd: false} {
+				got := validate(t, policies,
+					policyRequest{username: user, subresource: "status", old: peering(row.before), object: peering(row.after)})
+				if (got != "") != (row.refused && restricted) {
+					t.Errorf("%s, by %s: got %q", name, user, got)
+				}
 			}
-		}
+		})
 	}
 }
 
@@ -169,9 +173,11 @@ func TestNodePolicies_Leases(t *testing.T) {
 		"changing the holder":   {gateway, lease(virtual, "a", 1), lease(virtual, "b", 2), "only change spec.renewTime"},
 		"a kubelet's heartbeat": {"system:node:node", lease(nil, "a", 1), lease(nil, "a", 2), ""},
 	} {
-		got := validate(t, policies, policyRequest{username: row.username, namespace: namespace, old: row.old, object: row.object})
-		if row.want == "" && got != "" || !strings.Contains(got, row.want) {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			got := validate(t, policies, policyRequest{username: row.username, namespace: namespace, old: row.old, object: row.object})
+			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }

@@ -188,14 +188,16 @@ func TestPolicies_TokenRenewal(t *testing.T) {
 		"a token of an early consumer":    {"Any", userTenant, false},
 		"the credential of that consumer": {"Any", credential, false},
 	} {
-		applied := Tenant{Peering: "home", consumer: "id-1", tokenRenewal: row.renewal}.identity().namespace
-		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: *applied.Name, Labels: applied.Labels,
-			Annotations: applied.Annotations}}
-		request := &authenticationv1.TokenRequest{ObjectMeta: metav1.ObjectMeta{Name: "consumer", Namespace: namespace.Name}}
-		if got := validate(t, policies,
-			policyRequest{username: row.user, object: request, namespace: namespace}); (got != "") != row.refused {
-			t.Errorf("%s: refusal %q", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			applied := Tenant{Peering: "home", consumer: "id-1", tokenRenewal: row.renewal}.identity().namespace
+			namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: *applied.Name, Labels: applied.Labels,
+				Annotations: applied.Annotations}}
+			request := &authenticationv1.TokenRequest{ObjectMeta: metav1.ObjectMeta{Name: "consumer", Namespace: namespace.Name}}
+			if got := validate(t, policies,
+				policyRequest{username: row.user, object: request, namespace: namespace}); (got != "") != row.refused {
+				t.Errorf("%s: refusal %q", name, got)
+			}
+		})
 	}
 }
 
@@ -230,9 +232,11 @@ func TestPolicies_Data(t *testing.T) {
 			old: configMap(labelled, 0)}, "at most 10000"},
 		"a user's ConfigMap of that name": {policyRequest{username: userTenant, object: configMap(plain, 10_001)}, ""},
 	} {
-		row.request.namespace = namespace
-		if got := validate(t, policies, row.request); row.want == "" && got != "" || !strings.Contains(got, row.want) {
-			t.Errorf("%s: refusal %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			row.request.namespace = namespace
+			if got := validate(t, policies, row.request); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				t.Errorf("%s: refusal %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }

@@ -192,15 +192,17 @@ func TestWithholdDevices(t *testing.T) {
 			amounts{implicit + "a": 0, implicit + "b": 4000}},
 		"a name that is too long": {cpus(1), []*resourcev1.DeviceClass{deviceClass(strings.Repeat("a", 64), 1)}, amounts{testGPU: 0}},
 	} {
-		o := withholdDevices(offer{total: row.total, withheld: amounts{}}, row.classes)
-		if diff := cmp.Diff(row.want, o.withheld); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", name, diff)
-		}
-		for withheld := range o.withheld {
-			if limit, ok := limitsOf(o).total[withheld]; !ok || limit != 0 {
-				t.Errorf("%s: the webhook admits %s", name, withheld)
+		t.Run(name, func(t *testing.T) {
+			o := withholdDevices(offer{total: row.total, withheld: amounts{}}, row.classes)
+			if diff := cmp.Diff(row.want, o.withheld); diff != "" {
+				t.Errorf("%s (-want +got):\n%s", name, diff)
 			}
-		}
+			for withheld := range o.withheld {
+				if limit, ok := limitsOf(o).total[withheld]; !ok || limit != 0 {
+					t.Errorf("%s: the webhook admits %s", name, withheld)
+				}
+			}
+		})
 	}
 }
 
@@ -229,13 +231,15 @@ func TestCapacity(t *testing.T) {
 		"a pool that can grow":      {shareOf(growingPool("a")), false, "1x30", 0},
 		"an exhausted pool":         {shareOf(growingPool("a")), true, "1x24 2x10 1x7500m", 2},
 	} {
-		o := newOffer(row.share, l.survey(row.share, map[string]bool{"shop": true}), map[string]bool{"a": row.exhausted})
-		c := o.pools[0].capacity()
-		if got := formatGroups(c.FreeNodes); got != row.free || c.ScheduledPods != row.scheduled || c.Nodes != 4 ||
-			c.LargestNode.Cpu().String() != "30" {
-			t.Errorf("%s: %s free after %d pods, on %d nodes of up to %s CPUs; want %s after %d, on 4 of up to 30", name, got,
-				c.ScheduledPods, c.Nodes, c.LargestNode.Cpu(), row.free, row.scheduled)
-		}
+		t.Run(name, func(t *testing.T) {
+			o := newOffer(row.share, l.survey(row.share, map[string]bool{"shop": true}), map[string]bool{"a": row.exhausted})
+			c := o.pools[0].capacity()
+			if got := formatGroups(c.FreeNodes); got != row.free || c.ScheduledPods != row.scheduled || c.Nodes != 4 ||
+				c.LargestNode.Cpu().String() != "30" {
+				t.Errorf("%s: %s free after %d pods, on %d nodes of up to %s CPUs; want %s after %d, on 4 of up to 30", name, got,
+					c.ScheduledPods, c.Nodes, c.LargestNode.Cpu(), row.free, row.scheduled)
+			}
+		})
 	}
 }
 

@@ -216,12 +216,14 @@ func TestLookUpClasses(t *testing.T) {
 		"a class that buys nodes": {"high", []v1alpha1.SharedPool{growingPool("a")}, -10, standard, "high"},
 		"a wrong value":           {"", []v1alpha1.SharedPool{growingPool("a")}, 0, standard, ""},
 	} {
-		tenants := &Tenants{Client: informertest.NewClientset(priorityClassWith(standard, -1000000),
-			priorityClassWith(scaleUp, row.scaleUpValue), priorityClassWith("low", -11), priorityClassWith("high", -10))}
-		got, err := tenants.lookUpClasses(t.Context(), &v1alpha1.Share{PriorityClassName: row.requested, Pools: row.pools})
-		if err != nil || got.standard != row.fixed || got.scaleUp != row.growth || (got.warning != "") != (row.growth == "") {
-			t.Errorf("%s: %+v, %v; want %s and %q", name, got, err, row.fixed, row.growth)
-		}
+		t.Run(name, func(t *testing.T) {
+			tenants := &Tenants{Client: informertest.NewClientset(priorityClassWith(standard, -1000000),
+				priorityClassWith(scaleUp, row.scaleUpValue), priorityClassWith("low", -11), priorityClassWith("high", -10))}
+			got, err := tenants.lookUpClasses(t.Context(), &v1alpha1.Share{PriorityClassName: row.requested, Pools: row.pools})
+			if err != nil || got.standard != row.fixed || got.scaleUp != row.growth || (got.warning != "") != (row.growth == "") {
+				t.Errorf("%s: %+v, %v; want %s and %q", name, got, err, row.fixed, row.growth)
+			}
+		})
 	}
 }
 

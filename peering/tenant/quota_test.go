@@ -23,9 +23,11 @@ func TestDiffersNotably(t *testing.T) {
 		"a new resource":         {cpus(1), amounts{corev1.ResourceCPU: 1000, "example.com/gpu": 0}, nil, true},
 		"nothing was published":  {nil, cpus(1), nil, true},
 	} {
-		if got := differsNotably(row.published, row.exact, row.used); got != row.want {
-			t.Errorf("%s: %t, want %t", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := differsNotably(row.published, row.exact, row.used); got != row.want {
+				t.Errorf("%s: %t, want %t", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -39,8 +41,10 @@ func TestStableQuota(t *testing.T) {
 		"capacity returns":                     {cpus(0), cpus(1), nil, cpus(6)},
 		"never above the offer":                {cpus(50), cpus(99), nil, cpus(100)},
 	} {
-		if got := stableQuota(row.have, row.exact, cpus(100), row.used); got[corev1.ResourceCPU] != row.want[corev1.ResourceCPU] {
-			t.Errorf("%s: %v, want %v", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := stableQuota(row.have, row.exact, cpus(100), row.used); got[corev1.ResourceCPU] != row.want[corev1.ResourceCPU] {
+				t.Errorf("%s: %v, want %v", name, got, row.want)
+			}
+		})
 	}
 }

@@ -32,12 +32,14 @@ func TestDeletionBlocker(t *testing.T) {
 		"a pod takes long": {time.Minute, []corev1.NamespaceCondition{left}, "; namespace shop-1 is still terminating: pods. has 1"},
 		"no conditions":    {time.Minute, nil, ""},
 	} {
-		at := metav1.NewTime(now.Add(-row.since))
-		ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop-1", DeletionTimestamp: &at},
-			Status: corev1.NamespaceStatus{Conditions: row.said}}
-		if got := deletionBlocker(ns, now); got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			at := metav1.NewTime(now.Add(-row.since))
+			ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop-1", DeletionTimestamp: &at},
+				Status: corev1.NamespaceStatus{Conditions: row.said}}
+			if got := deletionBlocker(ns, now); got != row.want {
+				t.Errorf("%s: %q, want %q", name, got, row.want)
+			}
+		})
 	}
 }
 

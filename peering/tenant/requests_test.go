@@ -65,8 +65,10 @@ func TestNamespaceLimit(t *testing.T) {
 		"the limit is removed":              {nil, &v1alpha1.Tenant{MaxNamespaces: 2}, 1000},
 		"more than the status can list":     {ptr.To[int32](100_000), nil, 4000},
 	} {
-		if got := namespaceLimit(row.share, row.previous); got != row.want {
-			t.Errorf("%s: %d, want %d", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := namespaceLimit(row.share, row.previous); got != row.want {
+				t.Errorf("%s: %d, want %d", name, got, row.want)
+			}
+		})
 	}
 }

@@ -28,8 +28,10 @@ func TestHasSoleNamespace(t *testing.T) {
 		"one is retained for a PVC": {[]string{"bank"}, []*corev1.Namespace{home("shop"), home("bank")}, false},
 		"its only one is retained":  {nil, []*corev1.Namespace{home("shop")}, true},
 	} {
-		if got := hasSoleNamespace(row.wanted, row.have); got != row.want {
-			t.Errorf("%s: sole %t, want %t", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := hasSoleNamespace(row.wanted, row.have); got != row.want {
+				t.Errorf("%s: sole %t, want %t", name, got, row.want)
+			}
+		})
 	}
 }

@@ -91,18 +91,22 @@ func TestTenant_AllObjectsAreLabeled(t *testing.T) {
 		"a namespace": h.namespace.Labels, "its role binding": h.binding.Labels, "its defaults": h.limitRange.Labels,
 		"its network policy": h.policies[0].Labels, "its other network policy": h.policies[1].Labels, "its quota": quota.Labels,
 	} {
-		if labels[v1alpha1.LabelTenant] != "id-1" {
-			t.Errorf("%s does not carry %s=id-1, so un-peering would leave it: %v", what, v1alpha1.LabelTenant, labels)
-		}
+		t.Run(what, func(t *testing.T) {
+			if labels[v1alpha1.LabelTenant] != "id-1" {
+				t.Errorf("%s does not carry %s=id-1, so un-peering would leave it: %v", what, v1alpha1.LabelTenant, labels)
+			}
+		})
 	}
 }
 
 func TestTenant_PodSecurity(t *testing.T) {
 	for level, want := range map[v1alpha1.PodSecurityLevel]string{"": "baseline", v1alpha1.PodSecurityRestricted: "restricted"} {
-		h := Tenant{Peering: "home", consumer: "id-1", share: v1alpha1.Share{PodSecurity: level}}.namespaceObjects("shop")
-		if got := h.namespace.Labels[labelPodSecurity]; got != want {
-			t.Errorf("level %q becomes %q, want %q", level, got, want)
-		}
+		t.Run(string(level), func(t *testing.T) {
+			h := Tenant{Peering: "home", consumer: "id-1", share: v1alpha1.Share{PodSecurity: level}}.namespaceObjects("shop")
+			if got := h.namespace.Labels[labelPodSecurity]; got != want {
+				t.Errorf("level %q becomes %q, want %q", level, got, want)
+			}
+		})
 	}
 }
 
@@ -164,9 +168,11 @@ func TestTenant_TermsChange(t *testing.T) {
 	for what, after := range map[string]Tenant{
 		"CIDRs": {cidrs: []string{"100.71.0.0/16"}}, "pod security": {share: v1alpha1.Share{PodSecurity: v1alpha1.PodSecurityRestricted}},
 	} {
-		if after.terms() == before.terms() {
-			t.Errorf("%s: the terms stay %+v", what, after.terms())
-		}
+		t.Run(what, func(t *testing.T) {
+			if after.terms() == before.terms() {
+				t.Errorf("%s: the terms stay %+v", what, after.terms())
+			}
+		})
 	}
 }
 
@@ -177,12 +183,14 @@ func TestTenant_AllowsUnsuffixed(t *testing.T) {
 		"shop": true, "default": false, "kube-system": false, "kube-public": false, "spillway-system": false, "spillway-tenant-x": false,
 		"kubernetes-dashboard": true,
 	} {
-		if got := same.allowsUnsuffixed(homeName); got != want {
-			t.Errorf("%s: %v, want %v", homeName, got, want)
-		}
-		if (Tenant{}).allowsUnsuffixed(homeName) {
-			t.Errorf("%s is allowed although the share does not permit it", homeName)
-		}
+		t.Run(homeName, func(t *testing.T) {
+			if got := same.allowsUnsuffixed(homeName); got != want {
+				t.Errorf("%s: %v, want %v", homeName, got, want)
+			}
+			if (Tenant{}).allowsUnsuffixed(homeName) {
+				t.Errorf("%s is allowed although the share does not permit it", homeName)
+			}
+		})
 	}
 	chosen := Tenant{consumer: "id-1", names: map[string]string{"shop": "shop"}}
 	if got := chosen.namespaceName("shop"); got != "shop" {

@@ -293,14 +293,16 @@ func TestEffectiveSetting(t *testing.T) {
 		"the provider allows any":             {"Any", previous("Portable"), "Any"},
 		"the provider restricts a legacy one": {"Portable", previous("Any"), "Portable"},
 	} {
-		var before v1alpha1.TenantVolumes
-		if row.previous != nil && row.previous.Terms != nil {
-			before = row.previous.Terms.Volumes
-		}
-		if got := effectiveSetting(row.said, row.previous, before, v1alpha1.TenantVolumesPortable,
-			v1alpha1.TenantVolumesAny); got != row.want {
-			t.Errorf("%s may mount %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			var before v1alpha1.TenantVolumes
+			if row.previous != nil && row.previous.Terms != nil {
+				before = row.previous.Terms.Volumes
+			}
+			if got := effectiveSetting(row.said, row.previous, before, v1alpha1.TenantVolumesPortable,
+				v1alpha1.TenantVolumesAny); got != row.want {
+				t.Errorf("%s may mount %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -317,16 +319,18 @@ func TestTenants_Priority(t *testing.T) {
 		"trusted, in all pools": {share: v1alpha1.Share{PriorityClassName: v1alpha1.TrustedPriorityClass, Pools: pools}, autoscaled: true,
 			want: priorityClasses{standard: v1alpha1.TrustedPriorityClass, priority: v1alpha1.TenantPriorityEqual}},
 	} {
-		objects := []runtime.Object{
-			&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.TenantPriorityClass}, Value: -1000000},
-			&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.TrustedPriorityClass}, PreemptionPolicy: new(corev1.PreemptNever)},
-		}
-		if row.autoscaled {
-			objects = append(objects, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: autoscaler.StatusConfigMap, Namespace: "kube-system"}})
-		}
-		got, err := (&Tenants{Client: informertest.NewClientset(objects...)}).lookUpClasses(t.Context(), &row.share)
-		if err != nil || got != row.want {
-			t.Errorf("%s: %+v, %v; want %+v", name, got, err, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			objects := []runtime.Object{
+				&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.TenantPriorityClass}, Value: -1000000},
+				&schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.TrustedPriorityClass}, PreemptionPolicy: new(corev1.PreemptNever)},
+			}
+			if row.autoscaled {
+				objects = append(objects, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: autoscaler.StatusConfigMap, Namespace: "kube-system"}})
+			}
+			got, err := (&Tenants{Client: informertest.NewClientset(objects...)}).lookUpClasses(t.Context(), &row.share)
+			if err != nil || got != row.want {
+				t.Errorf("%s: %+v, %v; want %+v", name, got, err, row.want)
+			}
+		})
 	}
 }

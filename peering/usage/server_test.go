@@ -236,9 +236,11 @@ func TestServer_AuthenticatesBeforeLimiting(t *testing.T) {
 	s.inflight = make(chan struct{}) // no capacity
 	for token, want := range map[string]int{"": http.StatusUnauthorized, "x": http.StatusUnauthorized,
 		tenantToken: http.StatusServiceUnavailable} {
-		if w := doGet(t, s, "/v1/resource", token); w.Code != want {
-			t.Errorf("token %q: %d, want %d", token, w.Code, want)
-		}
+		t.Run(token, func(t *testing.T) {
+			if w := doGet(t, s, "/v1/resource", token); w.Code != want {
+				t.Errorf("token %q: %d, want %d", token, w.Code, want)
+			}
+		})
 	}
 }
 

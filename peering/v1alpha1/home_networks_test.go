@@ -20,11 +20,13 @@ func TestPeering_Networks(t *testing.T) {
 		{cidr: "192.168.77.10", want: "must be a CIDR"},
 		{cidr: "192.168.77.0/24", endPort: 79, want: "endPort must not be less than port"},
 	} {
-		p := validPeering()
-		p.Spec.Borrow.Networks = []HomeNetwork{{CIDR: tc.cidr, Ports: []NetworkPort{{Port: 80, EndPort: tc.endPort}}}}
-		got := strings.Join(schema.validate(t, schema.defaulted(t, p), nil), "; ")
-		if (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
-			t.Errorf("%s up to port %d: the errors are %q, want %q", tc.cidr, tc.endPort, got, tc.want)
-		}
+		t.Run(tc.cidr, func(t *testing.T) {
+			p := validPeering()
+			p.Spec.Borrow.Networks = []HomeNetwork{{CIDR: tc.cidr, Ports: []NetworkPort{{Port: 80, EndPort: tc.endPort}}}}
+			got := strings.Join(schema.validate(t, schema.defaulted(t, p), nil), "; ")
+			if (got == "") != (tc.want == "") || !strings.Contains(got, tc.want) {
+				t.Errorf("%s up to port %d: the errors are %q, want %q", tc.cidr, tc.endPort, got, tc.want)
+			}
+		})
 	}
 }

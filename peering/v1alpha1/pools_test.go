@@ -90,14 +90,16 @@ func expectErrors[E any](t *testing.T, source string, errs []E, want string) {
 func TestSharedPool_IntegerSizes(t *testing.T) {
 	schema := newSchema(t, peeringCRD)
 	for size, want := range map[int64]string{64: "", 65: "nodeSize must not exceed upTo: lower nodeSize or raise upTo", -1: "negative"} {
-		object := schema.defaulted(t, validPeering())
-		pool := map[string]any{"name": "web", "nodeSelector": map[string]any{"a": "b"}, "grows": map[string]any{
-			"upTo": map[string]any{"cpu": int64(64), "memory": "1Ti"}, "nodeSize": map[string]any{"cpu": size, "memory": "8Gi"},
-		}}
-		if err := unstructured.SetNestedSlice(object, []any{pool}, "spec", "share", "pools"); err != nil {
-			t.Fatal(err)
-		}
-		expectErrors(t, fmt.Sprint("a size of ", size), schema.validate(t, object, nil), want)
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			object := schema.defaulted(t, validPeering())
+			pool := map[string]any{"name": "web", "nodeSelector": map[string]any{"a": "b"}, "grows": map[string]any{
+				"upTo": map[string]any{"cpu": int64(64), "memory": "1Ti"}, "nodeSize": map[string]any{"cpu": size, "memory": "8Gi"},
+			}}
+			if err := unstructured.SetNestedSlice(object, []any{pool}, "spec", "share", "pools"); err != nil {
+				t.Fatal(err)
+			}
+			expectErrors(t, fmt.Sprint("a size of ", size), schema.validate(t, object, nil), want)
+		})
 	}
 }
 
@@ -114,7 +116,9 @@ func TestValidatePools_Order(t *testing.T) {
 		"pools that differ by taints": {[]SharedPool{all, tainted}, ""},
 		"the same name twice":         {[]SharedPool{all, all}, "same name"},
 	} {
-		expectErrors(t, name, ValidatePools(row.pools), row.want)
+		t.Run(name, func(t *testing.T) {
+			expectErrors(t, name, ValidatePools(row.pools), row.want)
+		})
 	}
 }
 

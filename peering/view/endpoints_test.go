@@ -28,16 +28,18 @@ func TestBuild_EndpointsWithoutNodeName(t *testing.T) {
 		"CIDRs from the CNI, on the gateway":    {"worker-1", "10.1.7.9", true, "[]", "[]"},
 		"CIDRs from the CNI, on the pod's node": {"worker-2", "10.1.7.9", true, "[{10.1.7.9 6 5432}]", "[]"},
 	} {
-		in := exampleInput()
-		restrictToPort(&in, new(int32(5432)), nil)
-		in.self, in.slices[0].Endpoints = row.node, []discoveryv1.Endpoint{{Addresses: []string{row.address}}}
-		if row.fromCNI {
-			in.peerings[0].Status.Tunnel.PodSource, in.podCIDRs = string(podnet.Calico), map[string]string{"worker-2": "10.1.7.0/26"}
-		}
-		got := build(trimmed(in)).Peers[0]
-		if fmt.Sprint(got.Ports) != row.ports || fmt.Sprint(got.Doors) != row.external {
-			t.Errorf("%s: ports %v and external ports %v, want %s and %s", name, got.Ports, got.Doors, row.ports, row.external)
-		}
+		t.Run(name, func(t *testing.T) {
+			in := exampleInput()
+			restrictToPort(&in, new(int32(5432)), nil)
+			in.self, in.slices[0].Endpoints = row.node, []discoveryv1.Endpoint{{Addresses: []string{row.address}}}
+			if row.fromCNI {
+				in.peerings[0].Status.Tunnel.PodSource, in.podCIDRs = string(podnet.Calico), map[string]string{"worker-2": "10.1.7.0/26"}
+			}
+			got := build(trimmed(in)).Peers[0]
+			if fmt.Sprint(got.Ports) != row.ports || fmt.Sprint(got.Doors) != row.external {
+				t.Errorf("%s: ports %v and external ports %v, want %s and %s", name, got.Ports, got.Doors, row.ports, row.external)
+			}
+		})
 	}
 }
 

@@ -155,9 +155,11 @@ func TestDNSUpstreams(t *testing.T) {
 		"only a node-local cache": {[]*v1alpha1.Peering{withUpstream("169.254.20.10:53")}, nil, "[169.254.20.10:53]"},
 		"invalid addresses":       {[]*v1alpha1.Peering{withUpstream("dns.internal", "10.43.0.10")}, nil, "[]"},
 	} {
-		if got := fmt.Sprint(dnsUpstreams(row.peerings, row.services)); got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := fmt.Sprint(dnsUpstreams(row.peerings, row.services)); got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 

@@ -110,10 +110,12 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 		"exchangeSlices": v.exchangeSlices.slices.list(), "localPods": v.localPods.pods.list(),
 		"ingressNamespaces": v.localPods.ingressNamespaces.List(),
 	} {
-		if text, err := json.Marshal(objects); err != nil || !strings.Contains(string(text), "metadata") ||
-			strings.Contains(string(text), unread) {
-			t.Errorf("cache %s holds %s (%v), want objects without unread fields", name, text, err)
-		}
+		t.Run(name, func(t *testing.T) {
+			if text, err := json.Marshal(objects); err != nil || !strings.Contains(string(text), "metadata") ||
+				strings.Contains(string(text), unread) {
+				t.Errorf("cache %s holds %s (%v), want objects without unread fields", name, text, err)
+			}
+		})
 	}
 }
 
@@ -177,14 +179,16 @@ func TestTrimPeering_Changes(t *testing.T) {
 		"the MTU":         {func(p *v1alpha1.Peering) { p.Status.Tunnel.Paths[0].MTU = 1300 }, false},
 		"open namespaces": {func(p *v1alpha1.Peering) { p.Status.OpenNamespaces = []string{"shop"} }, false},
 	} {
-		before, now := exampleInput().peerings[0], exampleInput().peerings[0]
-		now.ResourceVersion = "2"
-		row.edit(now)
-		trimPeering(before)
-		trimPeering(now)
-		if got := sameContent(before, now); got != row.same {
-			t.Errorf("%s: same content %t, want %t", name, got, row.same)
-		}
+		t.Run(name, func(t *testing.T) {
+			before, now := exampleInput().peerings[0], exampleInput().peerings[0]
+			now.ResourceVersion = "2"
+			row.edit(now)
+			trimPeering(before)
+			trimPeering(now)
+			if got := sameContent(before, now); got != row.same {
+				t.Errorf("%s: same content %t, want %t", name, got, row.same)
+			}
+		})
 	}
 }
 
@@ -225,13 +229,15 @@ func TestBoundedCache_Limits(t *testing.T) {
 			_ = c.Replace(collected, "")
 		},
 	} {
-		c := newBoundedCache(Config{Changed: func() {}}, "Services", nil, bySize)
-		fill(c)
-		for namespace, want := range map[string]int{"a": 8, "b": 8, "c": 8, "d": 0, "small": 1, "unneeded": 0} {
-			if got := len(c.inNamespace(namespace)); got != want {
-				t.Errorf("%s: %d objects in namespace %s, want %d", name, got, namespace, want)
+		t.Run(name, func(t *testing.T) {
+			c := newBoundedCache(Config{Changed: func() {}}, "Services", nil, bySize)
+			fill(c)
+			for namespace, want := range map[string]int{"a": 8, "b": 8, "c": 8, "d": 0, "small": 1, "unneeded": 0} {
+				if got := len(c.inNamespace(namespace)); got != want {
+					t.Errorf("%s: %d objects in namespace %s, want %d", name, got, namespace, want)
+				}
 			}
-		}
+		})
 	}
 }
 

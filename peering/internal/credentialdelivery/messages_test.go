@@ -45,9 +45,11 @@ func TestParseRequest_Invalid(t *testing.T) {
 		"a key of low order": Request{PublicKey: make([]byte, 32)}.Encode(),
 		"too large":          Request{PublicKey: NewKey().Public(), ClusterID: strings.Repeat("a", MaxSize)}.Encode(),
 	} {
-		if _, ok := ParseRequest(map[string]string{RequestKey: text}); ok {
-			t.Errorf("%s: accepted", name)
-		}
+		t.Run(name, func(t *testing.T) {
+			if _, ok := ParseRequest(map[string]string{RequestKey: text}); ok {
+				t.Errorf("%s: accepted", name)
+			}
+		})
 	}
 }
 

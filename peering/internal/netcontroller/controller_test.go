@@ -24,9 +24,11 @@ func TestOpenPorts(t *testing.T) {
 		"upgraded provider":                  {nil, tunnel(""), service},
 		"upgraded provider starts borrowing": {borrow(""), tunnel(service), service},
 	} {
-		if got := openPorts(row.borrow, row.before); got != row.want {
-			t.Errorf("%s: %s, want %s", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			if got := openPorts(row.borrow, row.before); got != row.want {
+				t.Errorf("%s: %s, want %s", name, got, row.want)
+			}
+		})
 	}
 }
 
@@ -41,11 +43,13 @@ func TestIsNetworkPending(t *testing.T) {
 		"spillway peer has yet to write": {pending, nil, true},
 		"spillway peer has written":      {pending, &v1alpha1.ClusterNetwork{}, false},
 	} {
-		p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Remote: row.remote}}}
-		p.Annotations = row.annotations
-		if got := isNetworkPending(p); got != row.want {
-			t.Errorf("%s: %t, want %t", name, got, row.want)
-		}
+		t.Run(name, func(t *testing.T) {
+			p := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Remote: row.remote}}}
+			p.Annotations = row.annotations
+			if got := isNetworkPending(p); got != row.want {
+				t.Errorf("%s: %t, want %t", name, got, row.want)
+			}
+		})
 	}
 }
 

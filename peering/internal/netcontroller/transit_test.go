@@ -96,12 +96,14 @@ func TestTransitCIDRs(t *testing.T) {
 
 func TestPoolHasCapacity(t *testing.T) {
 	for pool, want := range map[string]bool{"": true, "100.64.0.0/10": true, "100.64.0.0/16": false, "fd00::/8": false} {
-		var pools []netip.Prefix
-		if pool != "" {
-			pools = []netip.Prefix{netip.MustParsePrefix(pool)}
-		}
-		if got := poolHasCapacity(pools); got != want {
-			t.Errorf("%q: %t, want %t", pool, got, want)
-		}
+		t.Run(pool, func(t *testing.T) {
+			var pools []netip.Prefix
+			if pool != "" {
+				pools = []netip.Prefix{netip.MustParsePrefix(pool)}
+			}
+			if got := poolHasCapacity(pools); got != want {
+				t.Errorf("%q: %t, want %t", pool, got, want)
+			}
+		})
 	}
 }
