@@ -53,8 +53,8 @@ func (o observation) isWarmingUp(now time.Time) bool {
 	if o.tunnel.Syncing {
 		return true
 	}
-	if o.spec.Borrow == nil || o.linkErr != nil || o.link.Err != nil || o.node.Err != nil ||
-		now.Sub(o.link.Started) > warmUpTimeout {
+	hasError := o.linkErr != nil || o.link.Err != nil || o.node.Err != nil
+	if o.spec.Borrow == nil || hasError || now.Sub(o.link.Started) > warmUpTimeout {
 		return false
 	}
 	return !o.link.Answered || o.link.Remote == nil || !o.node.Registered

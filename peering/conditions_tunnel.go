@@ -212,7 +212,8 @@ func samePaths(a, b *v1alpha1.TunnelStatus) bool {
 		listB = b.Paths
 	}
 	return slices.EqualFunc(listA, listB, func(x, y v1alpha1.TunnelPath) bool {
-		return x.Slot == y.Slot && x.Node == y.Node && x.Up == y.Up && x.Endpoint == y.Endpoint &&
-			downReason(x) == downReason(y) && slices.Equal(x.Unreached, y.Unreached)
+		sameGateway := x.Slot == y.Slot && x.Node == y.Node
+		sameFailure := downReason(x) == downReason(y) && slices.Equal(x.Unreached, y.Unreached)
+		return sameGateway && x.Up == y.Up && x.Endpoint == y.Endpoint && sameFailure
 	})
 }

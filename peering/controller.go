@@ -147,9 +147,9 @@ func New(cfg Config) (*Controller, error) {
 // isUnchanged reports whether an update needs no reconcile. Status changes are this controller's own writes and are
 // ignored, except for the tunnel paths, which gateways write.
 func isUnchanged(a, b *v1alpha1.Peering) bool {
-	return a.UID == b.UID && a.Generation == b.Generation && a.DeletionTimestamp.Equal(b.DeletionTimestamp) &&
-		slices.Equal(a.Finalizers, b.Finalizers) && maps.Equal(a.Labels, b.Labels) && maps.Equal(a.Annotations, b.Annotations) &&
-		samePaths(a.Status.Tunnel, b.Status.Tunnel)
+	sameGeneration := a.UID == b.UID && a.Generation == b.Generation && a.DeletionTimestamp.Equal(b.DeletionTimestamp)
+	sameMetadata := slices.Equal(a.Finalizers, b.Finalizers) && maps.Equal(a.Labels, b.Labels) && maps.Equal(a.Annotations, b.Annotations)
+	return sameGeneration && sameMetadata && samePaths(a.Status.Tunnel, b.Status.Tunnel)
 }
 
 func nameOf(before, current *v1alpha1.Peering) string {

@@ -34,8 +34,10 @@ func conflicts(p, other *v1alpha1.Peering) bool { return sameTenant(p, other) ||
 
 // sameTenant reports whether two Peerings have the same peer and share a role.
 func sameTenant(p, other *v1alpha1.Peering) bool {
-	return other.UID != p.UID && p.Spec.ClusterID != "" && other.Spec.ClusterID == p.Spec.ClusterID &&
-		(p.Spec.Share != nil && other.Spec.Share != nil || p.Spec.Borrow != nil && other.Spec.Borrow != nil)
+	sameCluster := p.Spec.ClusterID != "" && other.Spec.ClusterID == p.Spec.ClusterID
+	bothShare := p.Spec.Share != nil && other.Spec.Share != nil
+	bothBorrow := p.Spec.Borrow != nil && other.Spec.Borrow != nil
+	return other.UID != p.UID && sameCluster && (bothShare || bothBorrow)
 }
 
 func sameNode(p, other *v1alpha1.Peering) bool { return commonNode(p, other) != "" }

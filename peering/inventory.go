@@ -153,9 +153,10 @@ func (w *inventoryWriter) write(ctx context.Context, p *v1alpha1.Peering, invent
 			return fmt.Errorf("get ConfigMap %s: %w", name, err)
 		}
 		var stored residency.Inventory
-		if err == nil && metav1.IsControlledBy(have, p) && json.Unmarshal([]byte(have.Data[residency.InventoryKey]), &stored) == nil &&
-			len(stored.Namespaces) == len(inventory.Namespaces) &&
-			(len(stored.Namespaces) == 0 || reflect.DeepEqual(stored.Namespaces, inventory.Namespaces)) {
+		decoded := err == nil && metav1.IsControlledBy(have, p) && json.Unmarshal([]byte(have.Data[residency.InventoryKey]), &stored) == nil
+		sameNamespaces := len(stored.Namespaces) == len(inventory.Namespaces) &&
+			(len(stored.Namespaces) == 0 || reflect.DeepEqual(stored.Namespaces, inventory.Namespaces))
+		if decoded && sameNamespaces {
 			w.written[p.Name] = inventory
 			return nil
 		}

@@ -22,7 +22,8 @@ func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows,
 	status *v1alpha1.PeeringStatus) (time.Duration, error) {
 	if !borrows && slices.Contains(p.Finalizers, v1alpha1.FinalizerConsumer) {
 		gone, after, err := c.removeNode(ctx, p)
-		if err == nil && !gone && !shares && awaitsVolumes(p) && slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider) {
+		blockedByVolumes := err == nil && !gone && !shares && awaitsVolumes(p)
+		if blockedByVolumes && slices.Contains(p.Finalizers, v1alpha1.FinalizerProvider) {
 			_, err = c.removeTenant(ctx, p, status) // waiting for our volumes must not delay the removal of the tenant
 		}
 		if err != nil || !gone {

@@ -17,7 +17,8 @@ import (
 // the label in the write that sets the rule, so that no pod is refused in between. It fails open: package
 // residencylabels then adds the label later.
 
-// namespaceWebhook matches only the writes that set or change the rule of a namespace without the label.
+// namespaceWebhook matches only the writes that set or change the data residency rule of a namespace that lacks
+// v1alpha1.LabelHasPeerSelector.
 func (s *Server) namespaceWebhook(ca []byte) *registrationac.MutatingWebhookApplyConfiguration {
 	setsRule := fmt.Sprintf("object.metadata.?annotations[?%[1]q].hasValue() && !object.metadata.?labels[?%[2]q].hasValue() && "+
 		"(oldObject == null || oldObject.metadata.?annotations[?%[1]q] != object.metadata.?annotations[?%[1]q])",
@@ -29,7 +30,7 @@ func (s *Server) namespaceWebhook(ca []byte) *registrationac.MutatingWebhookAppl
 		WithMatchConditions(registrationac.MatchCondition().WithName("sets-peer-selector").WithExpression(setsRule))
 }
 
-// labelNamespace adds the label to a namespace that has a rule.
+// labelNamespace adds v1alpha1.LabelHasPeerSelector to a namespace that has a data residency rule.
 func labelNamespace(request *admissionv1.AdmissionRequest, response *admissionv1.AdmissionResponse) (*admissionv1.AdmissionResponse, error) {
 	var ns metav1.PartialObjectMetadata
 	if err := json.Unmarshal(request.Object.Raw, &ns); err != nil {

@@ -80,8 +80,10 @@ func (s *Server) redirectPVC(ctx context.Context, request *admissionv1.Admission
 // canRedirect reports whether a PVC asks for an empty volume that Spillway could provision, but would not.
 func canRedirect(set policy.Set, pvc *corev1.PersistentVolumeClaim) bool {
 	spec := &pvc.Spec
-	if _, beta := pvc.Annotations[corev1.BetaStorageClassAnnotation]; beta || spec.VolumeName != "" || spec.Selector != nil ||
-		spec.DataSource != nil || spec.DataSourceRef != nil || ptr.Deref(spec.VolumeAttributesClassName, "") != "" {
+	_, beta := pvc.Annotations[corev1.BetaStorageClassAnnotation]
+	selectsVolume := spec.VolumeName != "" || spec.Selector != nil
+	hasDataSource := spec.DataSource != nil || spec.DataSourceRef != nil
+	if beta || selectsVolume || hasDataSource || ptr.Deref(spec.VolumeAttributesClassName, "") != "" {
 		return false
 	}
 	class := spec.StorageClassName

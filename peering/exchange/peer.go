@@ -98,9 +98,10 @@ func (e *Exchange) Set(p Peer) {
 	}
 	e.mu.Unlock()
 	if s == old {
-		if before := s.setPeer(p); before.Down == p.Down && before.Seen.Equal(p.Seen) &&
-			slices.Equal(before.Namespaces, p.Namespaces) && before.Why == p.Why &&
-			before.Silent == p.Silent && before.MaxImports == p.MaxImports && maps.Equal(before.Labels, p.Labels) {
+		before := s.setPeer(p)
+		sameReachability := before.Down == p.Down && before.Seen.Equal(p.Seen) && before.Why == p.Why && before.Silent == p.Silent
+		sameSettings := slices.Equal(before.Namespaces, p.Namespaces) && before.MaxImports == p.MaxImports && maps.Equal(before.Labels, p.Labels)
+		if sameReachability && sameSettings {
 			return
 		}
 	} else if old != nil {
@@ -406,7 +407,9 @@ func (s *peerSyncer) isDelivered(key types.NamespacedName) (ok bool, omitted int
 	want, omitted, err := s.desiredMessage(key)
 	ours, _ := s.current().Place.sides()
 	have := s.message(key, ours)
-	return err == nil && (want == nil && have == nil || want != nil && have != nil && have.Data[exportKey] == want.Data[exportKey]), omitted
+	bothAbsent := want == nil && have == nil
+	sameExport := want != nil && have != nil && have.Data[exportKey] == want.Data[exportKey]
+	return err == nil && (bothAbsent || sameExport), omitted
 }
 
 // send creates, updates or deletes the message for a Service.

@@ -84,7 +84,9 @@ func (s *peerSyncer) sendReport(ctx context.Context) error {
 		data[refusedKey] = string(text)
 	}
 	have, exists := s.messages.Get(p.Place.Namespace, reportPrefix+ours)
-	if exists && maps.Equal(have.Data, data) || !exists && string(names) == "[]" && len(data) == 1 {
+	upToDate := exists && maps.Equal(have.Data, data)
+	nothingToReport := !exists && string(names) == "[]" && len(data) == 1
+	if upToDate || nothingToReport {
 		return nil
 	}
 	want := &corev1.ConfigMap{

@@ -166,7 +166,7 @@ func (e *Exchange) reconstructExport(have *mcs.ServiceImport, p Peer) (clusterse
 
 // sameSlice reports whether an EndpointSlice is up to date.
 func sameSlice(want, have *discoveryv1.EndpointSlice) bool {
-	return maps.Equal(want.Labels, have.Labels) && maps.Equal(want.Annotations, have.Annotations) &&
-		slices.EqualFunc(want.OwnerReferences, have.OwnerReferences, sameOwner) &&
-		equal(want.Ports, have.Ports) && equal(want.Endpoints, have.Endpoints)
+	sameMetadata := maps.Equal(want.Labels, have.Labels) && maps.Equal(want.Annotations, have.Annotations) &&
+		slices.EqualFunc(want.OwnerReferences, have.OwnerReferences, sameOwner)
+	return sameMetadata && equal(want.Ports, have.Ports) && equal(want.Endpoints, have.Endpoints)
 }

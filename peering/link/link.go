@@ -147,10 +147,12 @@ func (l *Link) Stop() {
 
 // Same reports whether api still describes this link's endpoint.
 func (l *Link) Same(api *v1alpha1.APIEndpoint) bool {
-	return l.endpoint.Server == api.Server && bytes.Equal(l.endpoint.CABundle, api.CABundle) &&
-		l.endpoint.TLSServerName == api.TLSServerName &&
-		l.endpoint.SecretName == api.SecretName && l.endpoint.TenantNamespace == api.TenantNamespace &&
-		l.endpoint.PeeringName == api.PeeringName && (l.endpoint.Via == v1alpha1.APIViaTunnel) == (api.Via == v1alpha1.APIViaTunnel)
+	sameServer := l.endpoint.Server == api.Server && bytes.Equal(l.endpoint.CABundle, api.CABundle) &&
+		l.endpoint.TLSServerName == api.TLSServerName
+	sameTenant := l.endpoint.SecretName == api.SecretName && l.endpoint.TenantNamespace == api.TenantNamespace &&
+		l.endpoint.PeeringName == api.PeeringName
+	sameRoute := (l.endpoint.Via == v1alpha1.APIViaTunnel) == (api.Via == v1alpha1.APIViaTunnel)
+	return sameServer && sameTenant && sameRoute
 }
 
 // watchPeering watches the peer's Peering after the first successful probe. Before that, the watch would only repeat

@@ -359,8 +359,10 @@ func (s ClusterNetworkInfo) sampleNodes() []string {
 func (s ClusterNetworkInfo) Sampled() (out []*corev1.Node) {
 	for _, gateways := range []bool{false, true} {
 		for _, n := range s.Nodes {
-			if _, ok := s.Samples[n.Name]; ok && len(out) < maxSamples && Ready(n) && IsGateway(n) == gateways &&
-				len(nodeAddresses(n, corev1.NodeInternalIP)) > 0 {
+			if _, ok := s.Samples[n.Name]; !ok || len(out) >= maxSamples {
+				continue
+			}
+			if Ready(n) && IsGateway(n) == gateways && len(nodeAddresses(n, corev1.NodeInternalIP)) > 0 {
 				out = append(out, n)
 			}
 		}
@@ -455,7 +457,8 @@ type Config struct {
 func SlotOf(name string) (int, bool) {
 	text, ok := strings.CutPrefix(name, v1alpha1.GatewayPrefix)
 	slot, err := strconv.Atoi(text)
-	return slot, ok && err == nil && slot >= 0 && slot < v1alpha1.MaxSlots && strconv.Itoa(slot) == text
+	inRange := slot >= 0 && slot < v1alpha1.MaxSlots
+	return slot, ok && err == nil && inRange && strconv.Itoa(slot) == text
 }
 
 // IsGateway reports whether a node is labeled as a gateway.

@@ -44,7 +44,9 @@ func podCIDRsByDigest(p *v1alpha1.Peering) map[string]netip.Prefix {
 // by its cluster ID, so a tenant that has only claimed its ID is left out.
 func transitTenants(all []*v1alpha1.Peering) []*v1alpha1.Peering {
 	return slices.DeleteFunc(slices.Clone(all), func(p *v1alpha1.Peering) bool {
-		return p.Spec.Share == nil || p.Spec.Share.Revoked || isUnverified(p) || !HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil ||
+		lacksAccess := p.Spec.Share == nil || p.Spec.Share.Revoked || isUnverified(p)
+		lacksNetwork := !HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil
+		return lacksAccess || lacksNetwork ||
 			!slices.ContainsFunc(p.Spec.Tunnel.Remote.Ranges, func(r v1alpha1.NetworkRange) bool { return r.StandsFor != "" })
 	})
 }
@@ -255,9 +257,10 @@ func ShortcutSourceCIDRs(tenant *v1alpha1.Peering, all []*v1alpha1.Peering) []st
 // be nil.
 func AffectsShortcuts(before, after *v1alpha1.Peering) bool {
 	if before != nil && after != nil && before.Generation == after.Generation && isUnverified(before) == isUnverified(after) {
-		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) ||
-			IsTunnelDown(before.Status.Conditions) != IsTunnelDown(after.Status.Conditions) && HasTunnel(&after.Spec) &&
-				after.Spec.Tunnel.Remote != nil && len(after.Spec.Tunnel.Remote.OpenShortcuts) > 0
+		tunnelChanged := IsTunnelDown(before.Status.Conditions) != IsTunnelDown(after.Status.Conditions)
+		hasOpenShortcuts := HasTunnel(&after.Spec) &&
+			after.Spec.Tunnel.Remote != nil && len(after.Spec.Tunnel.Remote.OpenShortcuts) > 0
+		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) || tunnelChanged && hasOpenShortcuts
 	}
 	return slices.ContainsFunc([]*v1alpha1.Peering{before, after}, func(p *v1alpha1.Peering) bool {
 		if p == nil || p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil {

@@ -146,7 +146,8 @@ func checkEndpoint(e string) error {
 	const maxLength = 261 // a DNS name, a colon, a port
 	host, port, err := net.SplitHostPort(e)
 	number, portErr := strconv.ParseUint(port, 10, 16)
-	if err != nil || portErr != nil || number == 0 || host == "" || len(e) > maxLength {
+	invalidPort := portErr != nil || number == 0
+	if err != nil || invalidPort || host == "" || len(e) > maxLength {
 		return fmt.Errorf("endpoint %.80q is not of the form HOST:PORT", e)
 	}
 	if a, err := netip.ParseAddr(host); err == nil && v1alpha1.IsNonRoutable(a) {

@@ -49,7 +49,7 @@ func (s *serviceAccounts) setCondition(status *v1alpha1.OffloadPolicyStatus, pod
 		loop.Trigger(s.needed)
 		return
 	}
-	// The message names no pod, so that it does not change with every one.
+	// The condition's message names no pod, so that the status is not rewritten whenever a pod is replaced.
 	message := ""
 	for _, pod := range pods {
 		account, _ := s.cache.Get(pod.Namespace, portability.ServiceAccountName(pod))

@@ -7,8 +7,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// OpenPods returns status.openPodNamespaces for the namespaces that are open to a peer. While none of its virtual nodes
-// is known, it only removes namespaces from before.
+// OpenPods returns status.openPodNamespaces for the namespaces that are open to a peer. before is the field's previous
+// value. Policies cannot be evaluated while none of the peer's virtual nodes is known, so entries are then only
+// removed.
 func (p *Policies) OpenPods(peering *v1alpha1.Peering, namespaces []string, before []v1alpha1.OpenPodNamespace) (out []v1alpha1.OpenPodNamespace) {
 	var nodes []policy.VirtualNode
 	p.mu.RLock()

@@ -109,7 +109,8 @@ func selectSource(in Input, nodeByIP map[netip.Addr]string) (Source, map[string]
 			}
 		}
 		fits := 2*matches > total || total == 0
-		if fits && (best == Pods || matches > bestMatches || matches == bestMatches && source == in.Before) {
+		winsTie := matches == bestMatches && source == in.Before
+		if fits && (best == Pods || matches > bestMatches || winsTie) {
 			best, bestMatches = source, matches
 		}
 	}

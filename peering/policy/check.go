@@ -75,7 +75,8 @@ func (s Set) checkPeer(namespace *corev1.Namespace, pod *corev1.Pod, v volumes.V
 	if why := cmp.Or(s.Evaluate(namespace, pod, place).Refusal, s.KeptAtHome(&pod.Spec)); why != "" {
 		return fit.Obstacle{Cause: fit.Policy, Message: why}
 	}
-	if v.ExcludesPeers() || v.HomeOnly() && !s.PeersOnly(pod) || v.Constraint == volumes.Unknown || v.Constraint == volumes.Held {
+	undecided := v.Constraint == volumes.Unknown || v.Constraint == volumes.Held
+	if v.ExcludesPeers() || v.HomeOnly() && !s.PeersOnly(pod) || undecided {
 		return fit.Obstacle{Cause: fit.Volume, Message: v.Message}
 	}
 	return s.checkMigration(pod, v, place.Peer)
@@ -84,7 +85,13 @@ func (s Set) checkPeer(namespace *corev1.Namespace, pod *corev1.Pod, v volumes.V
 // checkMigration returns an obstacle if a Migration sends a pod to another place. A transferred volume overrides it.
 func (s Set) checkMigration(pod *corev1.Pod, v volumes.Verdict, place string) fit.Obstacle {
 	c, migrates := s.governingPlacement(pod)
-	if !migrates || v.Migrated || !c.Divided && c.Place == place || c.Divided && (place == c.Migration.Spec.To.Peer || place == c.Workload.From) {
+	if !migrates || v.Migrated {
+		return fit.Obstacle{}
+	}
+
+	isOnlyPlace := !c.Divided && c.Place == place
+	isEitherPlace := c.Divided && (place == c.Migration.Spec.To.Peer || place == c.Workload.From)
+	if isOnlyPlace || isEitherPlace {
 		return fit.Obstacle{}
 	}
 	return fit.Obstacle{Cause: fit.Migration, Message: c.message()}
@@ -125,7 +132,7 @@ func Replacement(pod *corev1.Pod) *corev1.Pod {
 	}
 	terms := requiredNodeTerms(out.Spec.Affinity)
 	for i := range terms {
-		// Steering appends its requirements, and begins with one on the peer.
+		// Spillway appends its requirements to a term, starting with one on the peer, so those before that one are the user's.
 		if first := slices.IndexFunc(terms[i].MatchExpressions, func(r corev1.NodeSelectorRequirement) bool {
 			return r.Key == v1alpha1.LabelPeer || strings.HasPrefix(r.Key, v1alpha1.LabelPeerPrefix)
 		}); first >= 0 {

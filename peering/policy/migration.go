@@ -157,8 +157,9 @@ func destinationShare(m *v1alpha1.Migration) int32 {
 // SameMigrationPlacement reports whether two versions of a Migration place pods in the same way, regardless of their
 // progress.
 func SameMigrationPlacement(a, b *v1alpha1.Migration) bool {
-	return isActive(a) == isActive(b) && (a.Status.Phase == "") == (b.Status.Phase == "") && isFinished(a) == isFinished(b) &&
-		destinationShare(a) == destinationShare(b) && a.Spec.To == b.Spec.To && a.CreationTimestamp.Equal(&b.CreationTimestamp) &&
+	sameStage := isActive(a) == isActive(b) && (a.Status.Phase == "") == (b.Status.Phase == "") && isFinished(a) == isFinished(b)
+	sameDestination := destinationShare(a) == destinationShare(b) && a.Spec.To == b.Spec.To
+	return sameStage && sameDestination && a.CreationTimestamp.Equal(&b.CreationTimestamp) &&
 		slices.Equal(a.Status.Unpeered, b.Status.Unpeered) &&
 		slices.EqualFunc(a.Status.Workloads, b.Status.Workloads, func(v, w v1alpha1.MigratedWorkload) bool {
 			return v.WorkloadName == w.WorkloadName && v.From == w.From

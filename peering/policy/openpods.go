@@ -8,8 +8,9 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// OpenPodRules reports whether a policy or a Migration may split the namespace's pods between home and a peer, given the
-// peer's virtual nodes. The rules then close the pods that a policy keeps from the peer.
+// OpenPodRules decides which of a namespace's pods a peer may reach without a Service. open is true if a policy or a
+// Migration may place some of the pods in the peer, whose virtual nodes are given. The rules are in the order of the
+// policies, and exclude the pods whose policy does not allow the peer.
 func (s Set) OpenPodRules(namespace *corev1.Namespace, peer string, nodes []VirtualNode) (rules []v1alpha1.OpenPodRule, open bool) {
 	if s.ClosedReason(namespace) != "" || s.excludes(peer) {
 		return nil, false

@@ -158,7 +158,8 @@ func (t conjunction) allowsValue(key, value string) bool {
 			return false
 		}
 		has := slices.Contains(r.Values, value)
-		return r.Operator == metav1.LabelSelectorOpDoesNotExist || r.Operator == metav1.LabelSelectorOpIn && !has ||
-			r.Operator == metav1.LabelSelectorOpNotIn && has
+		notListed := r.Operator == metav1.LabelSelectorOpIn && !has
+		excluded := r.Operator == metav1.LabelSelectorOpNotIn && has
+		return r.Operator == metav1.LabelSelectorOpDoesNotExist || notListed || excluded
 	})
 }

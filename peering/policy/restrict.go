@@ -75,7 +75,9 @@ func (s Set) forPod(pod *corev1.Pod) Set {
 // the pod is still sent, so that it starts as soon as the provider changes its terms.
 func (s Set) forNewPod(pod *corev1.Pod) Set {
 	r := s.ruleFor(pod.Labels)
-	if _, migrates := s.governingPlacement(pod); migrates || r == nil || r.isNever() || r.isPeersOnly() || s.Volumes(pod).Peer != "" {
+	_, migrates := s.governingPlacement(pod)
+	hasNoChoice := r == nil || r.isNever() || r.isPeersOnly()
+	if migrates || hasNoChoice || s.Volumes(pod).Peer != "" {
 		return s
 	}
 	excluded, refuses := map[string]residency.Rule{}, map[v1alpha1.PodRestrictions]bool{}

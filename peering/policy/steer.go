@@ -148,8 +148,9 @@ func withPlacementGate(pod *corev1.Pod) []corev1.PodSchedulingGate {
 func extendDefaultTolerations(list []corev1.Toleration) {
 	for i := range list {
 		t := &list[i]
-		if (t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable) && t.Effect == corev1.TaintEffectNoExecute &&
-			t.TolerationSeconds != nil && *t.TolerationSeconds == defaultTolerationSeconds {
+		forNodeOutage := t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable
+		hasDefaultDuration := t.TolerationSeconds != nil && *t.TolerationSeconds == defaultTolerationSeconds
+		if forNodeOutage && t.Effect == corev1.TaintEffectNoExecute && hasDefaultDuration {
 			held := int64(v1alpha1.HeldSeconds)
 			t.TolerationSeconds = &held
 		}
@@ -165,8 +166,9 @@ func hasAssignedNode(pod *corev1.Pod) bool {
 
 // toleratesVirtualNodes reports whether t tolerates the virtual nodes of at least one peer.
 func toleratesVirtualNodes(t corev1.Toleration) bool {
-	return (t.Key == v1alpha1.TaintVirtualNode || t.Key == "" && t.Operator == corev1.TolerationOpExists) &&
-		(t.Effect == "" || t.Effect == corev1.TaintEffectNoSchedule)
+	matchesAnyKey := t.Key == "" && t.Operator == corev1.TolerationOpExists
+	matchesEffect := t.Effect == "" || t.Effect == corev1.TaintEffectNoSchedule
+	return (t.Key == v1alpha1.TaintVirtualNode || matchesAnyKey) && matchesEffect
 }
 
 // ToleratePeer returns a copy of list that tolerates one peer's virtual nodes, and outages of any length. The result is
@@ -211,8 +213,9 @@ func tolerateNetworkUnavailable(list []corev1.Toleration) []corev1.Toleration {
 // tolerate adds a toleration unless one in list covers it. It does not modify list.
 func tolerate(list []corev1.Toleration, toleration corev1.Toleration) []corev1.Toleration {
 	covers := func(t corev1.Toleration) bool {
-		return t == toleration || (t.Key == toleration.Key || t.Key == "") && t.Operator == corev1.TolerationOpExists &&
-			(t.Effect == "" || t.Effect == toleration.Effect)
+		matchesKey := t.Key == toleration.Key || t.Key == ""
+		matchesEffect := t.Effect == "" || t.Effect == toleration.Effect
+		return t == toleration || matchesKey && t.Operator == corev1.TolerationOpExists && matchesEffect
 	}
 	if slices.ContainsFunc(list, covers) {
 		return list

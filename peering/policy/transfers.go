@@ -126,7 +126,8 @@ func (s Set) FollowsVolumes(pod *corev1.Pod) (volumes.Verdict, bool) {
 	peer, known := v.Place()
 	unsteered := pod.Annotations[v1alpha1.AnnotationPolicy] == "" && pod.Annotations[v1alpha1.AnnotationPlacement] != "" &&
 		slices.Contains(pod.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: v1alpha1.GatePlacement})
-	return v, v.Constraint == volumes.Held || known && (v.Migrated || unsteered) && !s.forPod(pod).excludes(peer)
+	followsVolume := known && (v.Migrated || unsteered)
+	return v, v.Constraint == volumes.Held || followsVolume && !s.forPod(pod).excludes(peer)
 }
 
 // isAllowedByVolume reports whether a pod may run in a peer regardless of its policy, because it mounts a volume that
@@ -168,8 +169,10 @@ func (s Set) isMoverIn(pod *corev1.Pod, pvc, peer string) bool {
 // peer that takes their new pods. New PVCs of these StatefulSets must be provisioned there.
 func (s Set) MigratedStatefulSets() (out []MigrationPlacement) {
 	for name, c := range s.placements {
-		if m := c.Migration; name.Kind == v1alpha1.WorkloadStatefulSet && m.Spec.Volumes != nil && isSettled(m) &&
-			m.Status.Phase == v1alpha1.MigrationCompleted && c.Place != "" && !c.YieldsToPolicy() {
+		m := c.Migration
+		movedVolumes := name.Kind == v1alpha1.WorkloadStatefulSet && m.Spec.Volumes != nil && isSettled(m) &&
+			m.Status.Phase == v1alpha1.MigrationCompleted
+		if movedVolumes && c.Place != "" && !c.YieldsToPolicy() {
 			out = append(out, c)
 		}
 	}

@@ -36,8 +36,8 @@ func (s Set) IsSpillwayClass(name string) bool {
 // volume overrides it.
 func (s Set) PeersOnly(pod *corev1.Pod) bool {
 	placement, migrates := s.MigrationPlacement(pod)
-	return s.ruleFor(pod.Labels).isPeersOnly() && (!migrates || placement.YieldsToPolicy()) && s.KeptAtHome(&pod.Spec) == "" &&
-		!s.Volumes(pod).Migrated
+	policyDecides := !migrates || placement.YieldsToPolicy()
+	return s.ruleFor(pod.Labels).isPeersOnly() && policyDecides && s.KeptAtHome(&pod.Spec) == "" && !s.Volumes(pod).Migrated
 }
 
 // keptByVolume returns a message that names the PVC that keeps a pod with the given steering at home, or "".

@@ -124,7 +124,8 @@ func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key, found := strings.CutPrefix(r.URL.Path, Path)
 	namespace, name, _ := strings.Cut(key, "/")
 	export, _ := s.exports.Get(namespace, name)
-	if !found || namespace == "" || !isPublic(export) || r.Method != http.MethodGet && r.Method != http.MethodHead {
+	unsupportedMethod := r.Method != http.MethodGet && r.Method != http.MethodHead
+	if !found || namespace == "" || !isPublic(export) || unsupportedMethod {
 		http.NotFound(w, r)
 		return
 	}

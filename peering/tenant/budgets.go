@@ -24,8 +24,8 @@ const countBudgets corev1.ResourceName = "count/poddisruptionbudgets.policy"
 // indexUnlimited indexes by namespace the PodDisruptionBudgets that may select pods with v1alpha1.LabelHoldExpired.
 const indexUnlimited = "unlimited"
 
-// newBudgetCache returns a cache of all PodDisruptionBudgets, because a tenant chooses the labels of its own. It calls
-// changed when one begins to be in indexUnlimited.
+// newBudgetCache returns a cache of all PodDisruptionBudgets. It cannot select by label, because a tenant controls the
+// labels of its budgets. It calls changed when a budget enters the index indexUnlimited.
 func newBudgetCache(client kubernetes.Interface, changed func()) *informer.Cache[*policyv1.PodDisruptionBudget] {
 	return informer.New(informer.Options[*policyv1.PodDisruptionBudget]{
 		Name: "budgets", PageSize: informer.UserPageSize, Trim: trimBudget,

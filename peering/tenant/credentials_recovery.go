@@ -14,14 +14,15 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// denialRetryInterval is how often a credential that admission has denied is created again for a rotation.
+// denialRetryInterval is how long a rotation waits before it retries creating a credential that admission has denied.
 const denialRetryInterval = 30 * time.Second
 
 // ErrCredentialDenied means that admission control does not let the controller create a tenant's credential.
 var ErrCredentialDenied = errors.New("the provider denies Secrets of type " + string(corev1.SecretTypeServiceAccountToken))
 
-// handleDenial tells a joining cluster why it gets no credential. It returns denial unless the tenant has a credential,
-// with which it goes on.
+// handleDenial handles admission control's denial of a new credential. It answers a pending invitation request with
+// the reason. A tenant that has a credential keeps using it, and the creation is retried later. For a tenant without
+// one, handleDenial returns denial.
 func (t *Tenants) handleDenial(ctx context.Context, in credentialInput, state *State, denial error) error {
 	_, requested := in.invitation.Data[credentialdelivery.RequestKey]
 	if _, responded := in.invitation.Data[credentialdelivery.ResponseKey]; requested && !responded {
@@ -93,7 +94,7 @@ func (t *Tenants) observeAccess(ctx context.Context, p *v1alpha1.Peering, want T
 		return
 	}
 	secret, err := t.Client.CoreV1().Secrets(want.Namespace()).Get(ctx, currentCredential(s.annotations), metav1.GetOptions{})
-	if err != nil || !metav1.HasLabel(secret.ObjectMeta, labelLastUsed) { // a review would count as its first use
+	if err != nil || !metav1.HasLabel(secret.ObjectMeta, labelLastUsed) { // a TokenReview would mark an unused credential as used
 		return
 	}
 	review, err := t.Client.AuthenticationV1().TokenReviews().Create(ctx, &authenticationv1.TokenReview{

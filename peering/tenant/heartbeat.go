@@ -19,7 +19,8 @@ type heartbeat struct {
 	warning string    // empty unless the consumer is silent
 }
 
-// update returns when to call it again without a change, or 0 if that is not needed. requests may be nil.
+// update reads the consumer's heartbeat from requests, which may be nil, and sets or clears the warning. Silence
+// causes no watch event, so update returns the delay after which it must be called again, or 0 for none.
 func (h *heartbeat) update(p *v1alpha1.Peering, requests *corev1.ConfigMap, pods int64, now time.Time) (requeueAfter time.Duration) {
 	value := ""
 	if requests != nil {

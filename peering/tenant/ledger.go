@@ -117,9 +117,9 @@ func (l *ledger) setNode(name string, node *corev1.Node) {
 			current.taints = append(current.taints, t.Key+"="+t.Value)
 		}
 	}
-	same := existed && old.schedulable == current.schedulable && slices.Equal(old.features, current.features) &&
-		maps.Equal(old.allocatable, current.allocatable) && maps.Equal(old.labels, current.labels) &&
-		slices.Equal(old.taints, current.taints)
+	sameCapabilities := existed && old.schedulable == current.schedulable && slices.Equal(old.features, current.features) &&
+		maps.Equal(old.allocatable, current.allocatable)
+	same := sameCapabilities && maps.Equal(old.labels, current.labels) && slices.Equal(old.taints, current.taints)
 	l.nodes[name] = current
 	l.changed = l.changed || !same
 }

@@ -107,8 +107,9 @@ func (t Tenant) namespaceName(homeName string) string {
 // allowsUnsuffixed reports whether the tenant may have a namespace with exactly this name, if it is free. Names with a
 // well-known meaning are never allowed.
 func (t Tenant) allowsUnsuffixed(name string) bool {
+	unreservedPrefix := !strings.HasPrefix(name, "kube-") && !strings.HasPrefix(name, "spillway-") && !strings.HasPrefix(name, "openshift-")
 	return t.share.NamespaceNames == v1alpha1.NamespaceNamesSameIfFree && name != metav1.NamespaceDefault && isValidNamespace(name) &&
-		!strings.HasPrefix(name, "kube-") && !strings.HasPrefix(name, "spillway-") && !strings.HasPrefix(name, "openshift-")
+		unreservedPrefix
 }
 
 // identityObjects are the objects that give a consumer access to this cluster.

@@ -81,7 +81,8 @@ func (s *Snapshot) localEndpoints(node string, slice *discoveryv1.EndpointSlice)
 	for _, e := range slice.Endpoints {
 		for _, text := range e.Addresses {
 			a, ok := s.parsePodIP(text, e.NodeName == nil || e.TargetRef != nil && e.TargetRef.Kind == "Pod")
-			if ok && (e.NodeName != nil && *e.NodeName == node || e.NodeName == nil && s.mayHost(node, a)) {
+			namesNode := e.NodeName != nil && *e.NodeName == node
+			if ok && (namesNode || e.NodeName == nil && s.mayHost(node, a)) {
 				out = append(out, a)
 			}
 		}

@@ -81,8 +81,9 @@ func isGateway(name string, nodes []*corev1.Node) bool {
 // may be needed to clean up what still runs in the peer. One that no cluster has joined has none: its empty ID would
 // match every object that lacks a label.
 func hasTunnel(p *v1alpha1.Peering) bool {
-	return v1alpha1.TunnelModeOf(p.Spec.Tunnel) == v1alpha1.TunnelModeTunnel && p.Spec.ClusterID != "" &&
-		p.Status.ClusterID != "" && p.Status.Tunnel != nil && p.Status.Tunnel.Local != nil
+	hasClusterIDs := p.Spec.ClusterID != "" && p.Status.ClusterID != ""
+	hasLocalNetwork := p.Status.Tunnel != nil && p.Status.Tunnel.Local != nil
+	return v1alpha1.TunnelModeOf(p.Spec.Tunnel) == v1alpha1.TunnelModeTunnel && hasClusterIDs && hasLocalNetwork
 }
 
 func realNodes(nodes []*corev1.Node) []Node {

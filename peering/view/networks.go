@@ -21,7 +21,8 @@ func homeNetworks(p *v1alpha1.Peering) Networks {
 	out := Networks{Aliases: aliases, Excluded: network.Prefixes(p.Status.Tunnel.ExcludedCIDRs)}
 	for _, n := range p.Spec.Borrow.Networks {
 		cidr, err := netip.ParsePrefix(n.CIDR)
-		// An entry that the controller has refused or not seen yet may be wider than an accepted one.
+		// Skip a declared CIDR unless an accepted one contains it. A CIDR that the controller has refused or not seen yet may
+		// overlap an accepted one and be wider.
 		if err != nil || !slices.ContainsFunc(aliases, func(a address.Alias) bool { return a.Range.Bits() <= cidr.Bits() && a.Range.Overlaps(cidr) }) {
 			continue
 		}

@@ -12,8 +12,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// staleLeaseAge is the age from which a gateway renews the Lease of a virtual node. The controller does so every 10 s,
-// and Kubernetes waits for at least 40 s.
+// staleLeaseAge is the age from which a gateway renews the Lease of a virtual node. A running controller renews the
+// Lease every 10 s, and Kubernetes considers the node unreachable after 40 s at the earliest.
 const staleLeaseAge = 15 * time.Second
 
 // RenewNodeLeases renews those Leases of a Peering's virtual nodes that the controller has not renewed in time. Otherwise

@@ -13,11 +13,12 @@ import (
 	"github.com/spillway-dev/spillway/reflector/translate"
 )
 
-// referencesKey is the annotation in which trimLocalPod keeps the digests of a pod's Secrets and ConfigMaps. It is not a
-// valid key, so no pod has it before.
+// referencesKey is the annotation in which trimLocalPod keeps the digests of a cached pod's Secrets and ConfigMaps.
+// The API server rejects a key with a space, so no user can set this annotation on a pod.
 const referencesKey = " references"
 
-// trimLocalPod is trimPod for a pod that is no twin. It also keeps what openPodIPs reads.
+// trimLocalPod trims a pod that is not a twin, and returns its size in the cache. In addition to what trimPod keeps,
+// it keeps the labels and the digests of the pod's Secrets and ConfigMaps, because openPodIPs needs them.
 func trimLocalPod(p *corev1.Pod) int {
 	podLabels, digests := p.Labels, p.Annotations[referencesKey]
 	for _, r := range translate.ListReferences(&p.Spec) {

@@ -151,8 +151,13 @@ func trimSlice(s *discoveryv1.EndpointSlice, self string, isReal func(node strin
 	var endpoints []discoveryv1.Endpoint
 	addresses := 0
 	for _, e := range s.Endpoints {
+		if s.AddressType == discoveryv1.AddressTypeFQDN {
+			continue
+		}
+
 		local := e.NodeName != nil && *e.NodeName == self
-		if s.AddressType == discoveryv1.AddressTypeFQDN || !local && (onlyLocal || e.NodeName != nil && isReal(*e.NodeName)) {
+		unneeded := !local && (onlyLocal || e.NodeName != nil && isReal(*e.NodeName))
+		if unneeded {
 			continue
 		}
 		kept := discoveryv1.Endpoint{Addresses: e.Addresses, NodeName: e.NodeName}

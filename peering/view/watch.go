@@ -84,7 +84,8 @@ func New(cfg Config) (*View, error) {
 				v.localPods.startIfNeeded(after)
 				v.exchangeSlices.startIfNeeded(after)
 			}
-			if after != nil && (after.Spec.Share != nil || after.Spec.Services != nil) && hasTunnel(after) && cfg.DNS {
+			sharesOrExchanges := after != nil && (after.Spec.Share != nil || after.Spec.Services != nil)
+			if sharesOrExchanges && hasTunnel(after) && cfg.DNS {
 				v.dnsOnce.Do(func() { v.dnsStarted.Store(true); close(v.startDNS) })
 			}
 			cfg.Changed()

@@ -17,7 +17,7 @@ import (
 
 // forEachSecret calls visit for those of a Peering's two Secrets that exist.
 func forEachSecret(ctx context.Context, secrets corev1client.SecretInterface, p *v1alpha1.Peering, visit func(*corev1.Secret) error) error {
-	given := "peering-" + p.Name // the CLI's choice
+	given := "peering-" + p.Name // the name that the CLI gives the Secret
 	if p.Spec.API != nil {
 		given = p.Spec.API.SecretName
 	}

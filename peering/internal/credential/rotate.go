@@ -18,10 +18,10 @@ import (
 
 // isRotationDue reports whether a rotation is in progress, requested, or due because of the credential's age.
 func isRotationDue(in input, s stored, now time.Time) bool {
-	return s.rotationKey != "" ||
-		in.localRequest != "" && in.localRequest != s.localRequest ||
-		in.remoteRequest != "" && digest(in.remoteRequest) != s.remoteRequest ||
-		in.rotateAfter > 0 && !in.issueTime.IsZero() && now.Sub(in.issueTime) >= in.rotateAfter
+	requestedLocally := in.localRequest != "" && in.localRequest != s.localRequest
+	requestedByPeer := in.remoteRequest != "" && digest(in.remoteRequest) != s.remoteRequest
+	tooOld := in.rotateAfter > 0 && !in.issueTime.IsZero() && now.Sub(in.issueTime) >= in.rotateAfter
+	return s.rotationKey != "" || requestedLocally || requestedByPeer || tooOld
 }
 
 // digest bounds the size of a value that the provider chooses.

@@ -165,8 +165,9 @@ func (d *networkDiscovery) clusterInfo() network.ClusterNetworkInfo {
 // nodeChanged calls OnChange if a field of a real node that matters to the tunnel has changed.
 func (d *networkDiscovery) nodeChanged(before, current *corev1.Node) {
 	d.podCIDRs.nodeChanged(cmp.Or(current, before).Name, current)
-	if before != nil && current != nil && network.Ready(before) == network.Ready(current) &&
-		network.IsGateway(before) == network.IsGateway(current) &&
+	sameRole := before != nil && current != nil && network.Ready(before) == network.Ready(current) &&
+		network.IsGateway(before) == network.IsGateway(current)
+	if sameRole &&
 		slices.Equal(before.Spec.PodCIDRs, current.Spec.PodCIDRs) && slices.Equal(before.Status.Addresses, current.Status.Addresses) {
 		return
 	}

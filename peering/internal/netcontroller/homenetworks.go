@@ -10,8 +10,8 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-// announceNetworks adds a consumer's borrow.networks and borrow.dnsZones to local, and what its agents need for them to
-// status.
+// announceNetworks adds a consumer's borrow.networks and borrow.dnsZones to local, the network that is announced to
+// the peer. It records in status what the consumer's agents need to serve those networks and zones.
 func (c *Controller) announceNetworks(p *v1alpha1.Peering, result *Result, status *v1alpha1.TunnelStatus, local *v1alpha1.ClusterNetwork) {
 	status.ExcludedCIDRs, status.DNSUpstream = nil, nil
 	borrow := p.Spec.Borrow
@@ -65,7 +65,8 @@ func (c *Controller) answerNetworks(p *v1alpha1.Peering, result *Result, status 
 		}
 	}
 	own := result.Cluster.PodAndServiceCIDRs(result.LocalCIDRs)
-	// The agents exempt the addresses of all nodes. One is reported only if the tenant has declared just that host.
+	// The agents exempt the addresses of all nodes from a tenant's networks. The answer therefore lists a node's address
+	// only if the tenant has declared exactly that host.
 	for _, cidr := range result.Cluster.ExclusiveCIDRs() {
 		for _, host := range network.Prefixes(remote.Networks) {
 			if host.IsSingleIP() && cidr.Overlaps(host) && !slices.ContainsFunc(own, host.Overlaps) {
