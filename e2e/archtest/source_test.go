@@ -18,14 +18,16 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/uudashr/gocognit"
 )
 
 const (
 	root = "../.." // of the module
 
-	maxFunctionLines = 60
-	maxFileLines     = 500
-	maxParameters    = 5
+	maxComplexity     = 31 // cognitive complexity of a function, as gocognit counts it
+	maxFileStatements = 350
+	maxParameters     = 5
 )
 
 // source is one Go file.
@@ -52,7 +54,7 @@ type rule func(source) []string
 // rules returns the checks that apply to a single file.
 func rules() []rule {
 	return []rule{
-		formatted, shortFile, shortFunctions, fewParameters, specificPackageName, noInit, noBackground, noSleep, plainErrors,
+		formatted, shortFile, simpleFunctions, fewParameters, specificPackageName, noInit, noBackground, noSleep, plainErrors,
 		boundedServers, wellKnownKeys, sharedState,
 	}
 }
@@ -77,19 +79,21 @@ func TestSource_FollowsTheRules(t *testing.T) {
 
 func TestSource_ViolationsGiveTheReason(t *testing.T) {
 	const head = "package provider\n\n"
-	long := "func long() {\n" + strings.Repeat("\tprintln()\n", maxFunctionLines) + "}\n"
+	const branch = "\tif a {\n\t\treturn\n\t}\n\n"
 	for name, row := range map[string]struct {
 		path, text string
 		want       string // part of the only violation; empty: none
 	}{
-		"valid file":                {"provider/a.go", head + "func f() {}\n", ""},
-		"not gofmt-ed":              {"provider/a.go", head + "func f()   {}\n", "gofmt"},
-		"a long function":           {"provider/a.go", head + long, "long has 62 lines"},
-		"a long function in a test": {"provider/a_test.go", head + long, ""},
-		"a long file":               {"provider/a.go", head + strings.Repeat("// x\n", maxFileLines), "the file has 502 lines"},
-		"many parameters":           {"provider/a.go", head + "func f(a, b, c int, d, e, g string) {}\n", "6 parameters"},
-		"a generic package name":    {"provider/util/a.go", "package util\n", "too generic"},
-		"an init":                   {"provider/a.go", head + "func init() {}\n", "init()"},
+		"valid file":              {"provider/a.go", head + "func f() {}\n", ""},
+		"not gofmt-ed":            {"provider/a.go", head + "func f()   {}\n", "gofmt"},
+		"complexity at the limit": {"provider/a.go", fileWithBody(strings.Repeat(branch, maxComplexity)), ""},
+		"a complex function":      {"provider/a.go", fileWithBody(strings.Repeat(branch, maxComplexity+1)), "cognitive complexity"},
+		"a complex test":          {"provider/a_test.go", fileWithBody(strings.Repeat(branch, maxComplexity+1)), ""},
+		"statements at the limit": {"provider/a.go", fileWithBody(strings.Repeat("\t// x\n\tg()\n\n", maxFileStatements)), ""},
+		"a long file":             {"provider/a.go", fileWithBody(strings.Repeat("\tg()\n\n", maxFileStatements+1)), "split it by responsibility"},
+		"many parameters":         {"provider/a.go", head + "func f(a, b, c int, d, e, g string) {}\n", "6 parameters"},
+		"a generic package name":  {"provider/util/a.go", "package util\n", "too generic"},
+		"an init":                 {"provider/a.go", head + "func init() {}\n", "init()"},
 		"Background in a loop": {"provider/a.go", head + "import \"context\"\n\nvar x = context.Background()\n",
 			"context.Background"},
 		"Background in main": {"cmd/spillwayd/main.go", "package main\n\nimport \"context\"\n\nvar x = context.Background()\n", ""},
@@ -118,6 +122,11 @@ func TestSource_ViolationsGiveTheReason(t *testing.T) {
 	}
 }
 
+// fileWithBody returns a file whose only function has the given body.
+func fileWithBody(body string) string {
+	return "package provider\n\nfunc f() {\n\t" + strings.TrimSpace(body) + "\n}\n"
+}
+
 func formatted(s source) []string {
 	want, err := format.Source(s.text)
 	if err != nil || !bytes.Equal(want, s.text) {
@@ -126,25 +135,38 @@ func formatted(s source) []string {
 	return nil
 }
 
+// shortFile counts statements, so that comments and blank lines are free.
 func shortFile(s source) []string {
-	lines := bytes.Count(s.text, []byte("\n"))
-	if s.isTest() || s.generated() || lines <= maxFileLines {
-		return nil
-	}
-	return []string{fmt.Sprintf("%s: the file has %d lines, %d at most: split it by responsibility",
-		s.path, lines, maxFileLines)}
-}
-
-func shortFunctions(s source) []string {
 	if s.isTest() || s.generated() {
 		return nil
 	}
+
+	statements := 0
+	for node := range ast.Preorder(s.ast) {
+		switch node.(type) {
+		case *ast.BlockStmt: // only groups other statements
+		case ast.Stmt:
+			statements++
+		}
+	}
+
+	if statements <= maxFileStatements {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s: the file has %d statements, %d at most: split it by responsibility",
+		s.path, statements, maxFileStatements)}
+}
+
+func simpleFunctions(s source) []string {
+	if s.isTest() || s.generated() {
+		return nil
+	}
+
 	var violations []string
 	for _, function := range functions(s) {
-		lines := s.fset.Position(function.End()).Line - s.fset.Position(function.Pos()).Line + 1
-		if lines > maxFunctionLines {
-			violations = append(violations, fmt.Sprintf("%s: %s has %d lines, %d at most: separate the decision from the I/O",
-				s.at(function), function.Name.Name, lines, maxFunctionLines))
+		if complexity := gocognit.Complexity(function); complexity > maxComplexity {
+			violations = append(violations, fmt.Sprintf("%s: %s has a cognitive complexity of %d, %d at most: return early, or extract a step",
+				s.at(function), function.Name.Name, complexity, maxComplexity))
 		}
 	}
 	return violations
