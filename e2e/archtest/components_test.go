@@ -25,13 +25,15 @@ func components() []component {
 			"charts", "cmd/spillway/cluster", "cmd/spillway/console", "cmd/spillway/exchanged", "cmd/spillway/nodegroups",
 			"cmd/spillway/peerings", "internal/cost", "internal/handover", "internal/network/address", "internal/network/netbench",
 			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/invitation", "internal/rules/nodepool",
-			"internal/rules/podaffinity", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/reachability",
-			"internal/rules/residency", "internal/rules/volumes", "internal/runtime/clidoc", "internal/runtime/eviction",
-			"internal/runtime/httpserver", "internal/state", "internal/version", "peering/clusterset", "peering/podnet", "peering/policy",
-			"peering/v1alpha1", "provider/placement", "provider/placement/migration", "reflector/translate", "tunnel/report",
+			"internal/rules/nodestatus", "internal/rules/podaffinity", "internal/rules/podstatus", "internal/rules/portability",
+			"internal/rules/reachability", "internal/rules/residency", "internal/rules/volumes", "internal/runtime/clidoc",
+			"internal/runtime/eviction", "internal/runtime/httpserver", "internal/state", "internal/version", "peering/clusterset",
+			"peering/podnet", "peering/policy", "peering/v1alpha1", "provider/placement", "provider/placement/migration",
+			"reflector/translate", "tunnel/report",
 		}, "the CLI only reads and writes API objects, so that everything works without it"},
 		{"cmd/spillway/cluster", []string{
-			"cmd/spillway/console", "internal/rules/podstatus", "internal/state", "internal/version", "peering/v1alpha1",
+			"cmd/spillway/console", "internal/rules/nodestatus", "internal/rules/podstatus", "internal/state", "internal/version",
+			"peering/v1alpha1",
 		}, "cluster builds clients and does not interpret Peerings"},
 		{"cmd/spillway/console", nil, "console formats output and does not access clusters"},
 		{"cmd/spillway/exchanged", []string{
@@ -81,7 +83,8 @@ func components() []component {
 		{"internal/controllers/twindisks", []string{"internal/runtime/informer", "internal/runtime/loop", "peering/v1alpha1"},
 			"twindisks runs in the provider, and never connects to the consumer"},
 		{"internal/controllers/gateways", []string{
-			"internal/rules/autoscaler", "internal/runtime/informer", "internal/runtime/loop", "peering/network", "peering/v1alpha1",
+			"internal/rules/autoscaler", "internal/rules/nodestatus", "internal/rules/podstatus", "internal/runtime/informer",
+			"internal/runtime/loop", "peering/network", "peering/v1alpha1",
 		},
 			"gateways labels nodes, and does not read Peerings"},
 		{"internal/handover", []string{
@@ -100,7 +103,9 @@ func components() []component {
 		{"internal/network/netbench", nil, library},
 		{"cmd/spillwayd/internal/nodeclean", []string{"internal/runtime/health", "internal/runtime/httpserver"},
 			"nodeclean is given the function that cleans a node"},
-		{"internal/rules/fit", []string{"internal/rules/nodepool", "internal/rules/volumes", "peering/v1alpha1"}, "fit is pure: the controller and the CLI share it"},
+		{"internal/rules/fit", []string{
+			"internal/rules/nodepool", "internal/rules/nodestatus", "internal/rules/volumes", "peering/v1alpha1",
+		}, "fit is pure: the controller and the CLI share it"},
 		{"internal/runtime/loop", nil, library},
 		{"internal/runtime/statuspatch", []string{"peering/v1alpha1"}, library},
 		{"internal/state", []string{
@@ -114,6 +119,7 @@ func components() []component {
 		{"internal/rules/nodepool", []string{"peering/v1alpha1"}, "nodepool is pure: the controller and the CLI share it"},
 		{"cmd/spillwayd/internal/oneport", []string{"internal/runtime/httpserver", "peering", "provider"},
 			"oneport only routes requests to existing servers"},
+		{"internal/rules/nodestatus", nil, "nodestatus is pure: it has the predicates on a node's status"},
 		{"internal/rules/podaffinity", nil, "podaffinity is pure: it evaluates required pod affinity"},
 		{"internal/rules/podstatus", nil, library},
 		{"internal/rules/portability", []string{"peering/v1alpha1", "reflector/translate"}, "portability is pure: the controller and the CLI share it"},
@@ -171,7 +177,9 @@ func components() []component {
 			"internal/runtime/informer", "internal/runtime/loop", "internal/runtime/metrics", "internal/runtime/tracing", "peering/network",
 			"peering/v1alpha1",
 		}, "link connects to one peer; package peering acts on its state"},
-		{"peering/network", []string{"internal/network/address", "peering/v1alpha1"},
+		{"peering/network", []string{
+			"internal/network/address", "internal/rules/nodestatus", "peering/v1alpha1",
+		},
 			"network is pure: it computes aliases and keys from the CIDRs of both clusters"},
 		{"peering/offload", []string{
 			"internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability", "internal/rules/residency",
@@ -203,12 +211,13 @@ func components() []component {
 		},
 			"logs reads pod logs through home's API server and does not access peers"},
 		{"provider/placement", []string{
-			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/nodepool", "internal/rules/podaffinity",
-			"internal/rules/podstatus", "internal/rules/volumes", "peering/v1alpha1",
+			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/nodepool", "internal/rules/nodestatus",
+			"internal/rules/podaffinity", "internal/rules/podstatus", "internal/rules/volumes", "peering/v1alpha1",
 		}, "placement is pure: it decides where pods run"},
 		{"provider/placement/migration", []string{
-			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/podstatus", "internal/rules/portability",
-			"internal/rules/reachability", "internal/rules/volumes", "peering/v1alpha1", "provider/placement", "reflector/translate",
+			"internal/rules/fit", "internal/rules/nodepool", "internal/rules/nodestatus", "internal/rules/podstatus",
+			"internal/rules/portability", "internal/rules/reachability", "internal/rules/volumes", "peering/v1alpha1", "provider/placement",
+			"reflector/translate",
 		}, "migration is pure: it validates and advances Migrations"},
 		{"provider/placer", []string{
 			"internal/rules/autoscaler", "internal/rules/fit", "internal/rules/nodepool", "internal/rules/podaffinity",
