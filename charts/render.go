@@ -72,7 +72,8 @@ func render(c *chart.Chart, values map[string]any, o RenderOptions) ([]Manifest,
 	if err != nil {
 		return nil, err
 	}
-	if required, actual := c.Metadata.KubeVersion, capabilities.KubeVersion.Version; !chartutil.IsCompatibleRange(required, actual) {
+	required, actual := c.Metadata.KubeVersion, capabilities.KubeVersion.Version
+	if !chartutil.IsCompatibleRange(required, actual) {
 		return nil, fmt.Errorf("render the chart: Spillway needs Kubernetes %s, the cluster has %s", required, actual)
 	}
 	release := chartutil.ReleaseOptions{

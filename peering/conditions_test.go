@@ -43,7 +43,10 @@ func TestConditions(t *testing.T) {
 	expired := func(o *observation) {
 		o.credential.Invitation = &v1alpha1.InvitationStatus{State: v1alpha1.InvitationExpired, Message: "too late"}
 	}
-	unknown := func(o *observation) { o.link = link.State{}; o.hasNode, o.node = false, NodeState{} }
+	unknown := func(o *observation) {
+		o.link = link.State{}
+		o.hasNode, o.node = false, NodeState{}
+	}
 	for name, row := range map[string]struct {
 		obs         observation
 		want        map[string]string // type: status and reason

@@ -44,7 +44,8 @@ func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace 
 			continue
 		}
 		if !exists(ns.Name) {
-			if unknown++; unknown > maxUnknownNamespaces {
+			unknown++
+			if unknown > maxUnknownNamespaces {
 				continue
 			}
 		}

@@ -76,9 +76,15 @@ func runNodes(t *testing.T, client kubernetes.Interface, s *kubelet.Server) (n *
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ready, done := make(chan struct{}), make(chan struct{})
-	go func() { defer close(done); n.Run(ctx, ready) }()
+	go func() {
+		defer close(done)
+		n.Run(ctx, ready)
+	}()
 	<-ready
-	return n, sync.OnceFunc(func() { cancel(); <-done })
+	return n, sync.OnceFunc(func() {
+		cancel()
+		<-done
+	})
 }
 
 func peerNamed(name string) Peer {

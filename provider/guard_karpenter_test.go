@@ -65,7 +65,8 @@ func TestGuard_SelectionWithKarpenter(t *testing.T) {
 	for _, row := range rows {
 		cached := row.pod.DeepCopy()
 		trimBoundPod(cached)
-		if trimBoundPod(cached); toleratesTaint(cached) { // the cache may trim twice
+		trimBoundPod(cached)
+		if toleratesTaint(cached) { // the cache may trim twice
 			in.tolerating = append(in.tolerating, cached)
 		}
 	}

@@ -172,7 +172,8 @@ func (g *guardReconciler) apply(ctx context.Context, want, have []*corev1.Pod) (
 			return int32(len(want)), err
 		}
 		stepErr := g.execute(ctx, step)
-		switch err = cmp.Or(err, stepErr); {
+		err = cmp.Or(err, stepErr)
+		switch {
 		case step.action == guardCreate && isDenied(stepErr):
 			want = withoutDenied(want, have, step.pod)
 		case stepErr != nil || !replaces:

@@ -38,8 +38,14 @@ func runWithGuards(t *testing.T, client *fake.Clientset) *Nodes {
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ready, done := make(chan struct{}), make(chan struct{})
-	go func() { defer close(done); n.Run(ctx, ready) }()
-	t.Cleanup(func() { cancel(); <-done })
+	go func() {
+		defer close(done)
+		n.Run(ctx, ready)
+	}()
+	t.Cleanup(func() {
+		cancel()
+		<-done
+	})
 	<-ready
 	n.Ensure(peerNamed("cloud"))
 	return n
@@ -168,7 +174,8 @@ func TestGuard_QuotaConflict(t *testing.T) {
 			t.Errorf("during the conflicts, the guards are %v, want the old one", got)
 		}
 		conflicts.Store(false)
-		if guardedDomains(t, client); onlyGuard(t, client).Name == old.Name {
+		guardedDomains(t, client)
+		if onlyGuard(t, client).Name == old.Name {
 			t.Error("the creation was not retried")
 		}
 	})
@@ -204,7 +211,8 @@ func TestGuard_ReplacedWhileNamespacesOpen(t *testing.T) {
 		})
 		openNext()
 		guardedDomains(t, client)
-		if onlyGuard(t, client); int(creates.Load()) < len(namespaces) || withFirst.Load() != 1 {
+		onlyGuard(t, client)
+		if int(creates.Load()) < len(namespaces) || withFirst.Load() != 1 {
 			t.Errorf("the first guard existed during %d of %d creations, want 1 of at least %d", withFirst.Load(), creates.Load(), len(namespaces))
 		}
 	})

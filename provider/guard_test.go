@@ -142,9 +142,15 @@ func TestGuard_Lifecycle(t *testing.T) {
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		ready, done := make(chan struct{}), make(chan struct{})
-		go func() { defer close(done); n.Run(ctx, ready) }()
+		go func() {
+			defer close(done)
+			n.Run(ctx, ready)
+		}()
 		<-ready
-		settle := func() { <-time.After(5 * time.Second); synctest.Wait() }
+		settle := func() {
+			<-time.After(5 * time.Second)
+			synctest.Wait()
+		}
 		settle()
 		n.Ensure(peerNamed("cloud"))
 		settle()
@@ -206,9 +212,15 @@ func TestGuard_RenewedForRejectedPods(t *testing.T) {
 				})
 				ctx, cancel := context.WithCancel(t.Context())
 				ready, done := make(chan struct{}), make(chan struct{})
-				go func() { defer close(done); n.Run(ctx, ready) }()
+				go func() {
+					defer close(done)
+					n.Run(ctx, ready)
+				}()
 				<-ready
-				settle := func() { <-time.After(10 * time.Second); synctest.Wait() }
+				settle := func() {
+					<-time.After(10 * time.Second)
+					synctest.Wait()
+				}
 				n.Ensure(peerNamed("cloud"))
 				settle()
 				first := onlyGuard(t, client)
@@ -235,7 +247,10 @@ func TestGuard_RenewedForRejectedPods(t *testing.T) {
 func TestGuard_Restart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset(namespaceWith("media", v1alpha1.OffloadEnabled))
-		settle := func() { <-time.After(10 * time.Second); synctest.Wait() }
+		settle := func() {
+			<-time.After(10 * time.Second)
+			synctest.Wait()
+		}
 		runProcess := func(whileRunning func(*Nodes)) string {
 			n := NewNodes(Config{
 				Client: client, ClusterID: "id-1", Rules: &openRules{open: map[string]bool{"media": true}},
@@ -244,8 +259,14 @@ func TestGuard_Restart(t *testing.T) {
 			})
 			ctx, cancel := context.WithCancel(t.Context())
 			ready, done := make(chan struct{}), make(chan struct{})
-			go func() { defer close(done); n.Run(ctx, ready) }()
-			defer func() { cancel(); <-done }()
+			go func() {
+				defer close(done)
+				n.Run(ctx, ready)
+			}()
+			defer func() {
+				cancel()
+				<-done
+			}()
 			<-ready
 			n.Ensure(peerNamed("cloud"))
 			settle()
@@ -314,7 +335,8 @@ func TestGuard_OneTermEach(t *testing.T) {
 	if step.action != guardCreate || step.pod.Name != guards[1].Name {
 		t.Errorf("first step: %q %s", step.action, step.pod.Name)
 	}
-	if step = planGuards(guards[:1], guards); step.action != guardDelete || step.pod.Name == guards[0].Name {
+	step = planGuards(guards[:1], guards)
+	if step.action != guardDelete || step.pod.Name == guards[0].Name {
 		t.Errorf("without rejected templates: %q %s", step.action, step.pod.Name)
 	}
 }
@@ -338,7 +360,10 @@ func TestGuard_Residency(t *testing.T) {
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		ready, done := make(chan struct{}), make(chan struct{})
-		go func() { defer close(done); n.Run(ctx, ready) }()
+		go func() {
+			defer close(done)
+			n.Run(ctx, ready)
+		}()
 		<-ready
 		n.Ensure(peerNamed("cloud"))
 		guardedNamespaces := func() (namespaces []string) {

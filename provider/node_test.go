@@ -202,7 +202,10 @@ func TestNode_WritesOnlyDifferences(t *testing.T) {
 			client.ClearActions()
 			return count
 		}
-		advance := func(d time.Duration) { <-time.After(d); synctest.Wait() }
+		advance := func(d time.Duration) {
+			<-time.After(d)
+			synctest.Wait()
+		}
 
 		advance(time.Minute)
 		node, err := client.CoreV1().Nodes().Get(t.Context(), peer.NodeName, metav1.GetOptions{})
@@ -278,7 +281,10 @@ func TestNode_StopsWithoutAPIServer(t *testing.T) {
 			n := newNodeController("spillway-cloud", client, ownNodeState(peerWithOffer()), func() {})
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan struct{})
-			go func() { defer close(done); n.run(ctx) }()
+			go func() {
+				defer close(done)
+				n.run(ctx)
+			}()
 			<-time.After(time.Minute)
 			down.Store(true)
 			<-time.After(outage)

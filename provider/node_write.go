@@ -95,7 +95,8 @@ func (n *nodeController) patch(ctx context.Context, existing *corev1.Node, taint
 	n.mu.Unlock()
 	taints, owned := nodepool.MergeTaints(taints, nodepool.OwnedTaints(existing), desired)
 	if owned != existing.Annotations[v1alpha1.AnnotationOwnedTaints] {
-		if annotations[v1alpha1.AnnotationOwnedTaints] = owned; owned == "" {
+		annotations[v1alpha1.AnnotationOwnedTaints] = owned
+		if owned == "" {
 			annotations[v1alpha1.AnnotationOwnedTaints] = nil
 		}
 	}

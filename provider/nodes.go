@@ -259,7 +259,8 @@ func (n *Nodes) Ensure(peer Peer) {
 		n.peers[peer.Peer] = v
 	}
 	newPair := v.pair == nil || v.peer.Remote != peer.Remote
-	if v.peer = peer; newPair {
+	v.peer = peer
+	if newPair {
 		n.attachPair(v)
 	}
 	var added []*virtualNode

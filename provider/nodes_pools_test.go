@@ -84,7 +84,10 @@ func withPools(peer Peer) Peer {
 	return peer
 }
 
-func settle() { <-time.After(10 * time.Second); synctest.Wait() }
+func settle() {
+	<-time.After(10 * time.Second)
+	synctest.Wait()
+}
 
 // expectNodes waits for pending writes, and compares a summary of each Node.
 func expectNodes(t *testing.T, client *fake.Clientset, when string, want ...string) {
@@ -299,7 +302,8 @@ func TestGuard_TemplateDomainIsOneNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				client, peer := newPoolClient(), peerNamed("cloud")
-				if client.Resources = row.served; row.pools {
+				client.Resources = row.served
+				if row.pools {
 					peer = withPools(peer)
 				}
 				n, stop := runNodes(t, client, nil)

@@ -113,14 +113,16 @@ func (n *Nodes) drain(ctx context.Context, pair *reflector.Pair, nodeNames []str
 		}
 	}
 	if pair != nil {
-		if left, err = pair.Drain(ctx, force); !force {
+		left, err = pair.Drain(ctx, force)
+		if !force {
 			left = max(left, pair.Twins())
 		}
 		return left, err
 	}
 	for _, name := range nodeNames {
 		deleted, err := n.forceDeletePods(ctx, name, isWorkloadPod)
-		if left += deleted; err != nil {
+		left += deleted
+		if err != nil {
 			return left, err
 		}
 	}

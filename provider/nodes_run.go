@@ -91,7 +91,10 @@ func (n *Nodes) startLocked(functions ...func(context.Context)) (stop func()) {
 	var wg sync.WaitGroup
 	for _, run := range functions {
 		n.wg.Add(1)
-		wg.Go(func() { defer n.wg.Done(); run(ctx) })
+		wg.Go(func() {
+			defer n.wg.Done()
+			run(ctx)
+		})
 	}
 	return func() {
 		cancel()

@@ -52,7 +52,8 @@ func TestPair_CachesHoldOnlyWhatIsOffloaded(t *testing.T) {
 		}
 		env.remove(env.home, "pods", "shop", "web")
 		env.settle()
-		if n, used := largeObjects(), env.pair.home.core.Budget.Used()+env.pair.core.Budget.Used(); n != 0 || used != 0 {
+		n, used := largeObjects(), env.pair.home.core.Budget.Used()+env.pair.core.Budget.Used()
+		if n != 0 || used != 0 {
 			t.Errorf("without the pod, %d large objects are cached and %d bytes reserved", n, used)
 		}
 	})

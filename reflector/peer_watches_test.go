@@ -61,7 +61,8 @@ func (w *peerWatches) install(env *testEnv) {
 		return true, countedWatch{inner, sync.OnceFunc(func() {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			if w.open[resource]--; w.open[resource] == 0 {
+			w.open[resource]--
+			if w.open[resource] == 0 {
 				delete(w.open, resource)
 			}
 		})}, nil
@@ -90,7 +91,10 @@ func leftoverSecret() *corev1.Secret {
 func TestPeerWatches_FollowTheObjects(t *testing.T) {
 	var watches peerWatches
 	local, atHome, enableTokens := podWithToken()
-	runPair(t, nil, nil, func(env *testEnv) { watches.install(env); enableTokens(env) }, func(env *testEnv) {
+	runPair(t, nil, nil, func(env *testEnv) {
+		watches.install(env)
+		enableTokens(env)
+	}, func(env *testEnv) {
 		watches.expect(env, "an empty namespace")
 		env.add(webService())
 		watches.expect(env, "a Service", "services")
@@ -230,7 +234,8 @@ func TestPeerWatches_FailedListIsNotEmpty(t *testing.T) {
 			}
 			runPair(t, nil, nil, prepare, func(env *testEnv) {
 				env.advance(10 * time.Second)
-				if synced, counted := env.pair.core.Namespace("shop").HasSynced(), env.pair.Inventory() != nil; synced != row.synced || counted != row.synced {
+				synced, counted := env.pair.core.Namespace("shop").HasSynced(), env.pair.Inventory() != nil
+				if synced != row.synced || counted != row.synced {
 					t.Errorf("synced %t, has an inventory %t, want %t", synced, counted, row.synced)
 				}
 				fixed.Store(true)

@@ -218,7 +218,10 @@ func TestPair_RemovedPool(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var evicted *atomic.Bool
-			prepare := func(env *testEnv) { withGPUPool(Pool{Removed: true})(env); evicted = recordEvictions(env) }
+			prepare := func(env *testEnv) {
+				withGPUPool(Pool{Removed: true})(env)
+				evicted = recordEvictions(env)
+			}
 			runPair(t, objs(row.local), row.atPeer, prepare, func(env *testEnv) {
 				env.advance(pods.RescheduleTimeout)
 				env.expectPeerWrites("in a removed pool")
@@ -248,10 +251,12 @@ func TestPair_DisplacedPodWaitsForGrowth(t *testing.T) {
 	twin := TwinOf(LocalPod(), twinOnGPUNode, Unschedulable)
 	twin.Annotations[v1alpha1.AnnotationRescheduleCount] = "true"
 	runPair(t, objs(LocalPod(onGPUNode, OwnedByReplicaSet)), objs(twin), prepare, func(env *testEnv) {
-		if env.advance(5 * time.Minute); evicted.Load() {
+		env.advance(5 * time.Minute)
+		if evicted.Load() {
 			t.Error("evicted before startsWithin")
 		}
-		if env.advance(pods.RescheduleTimeout); !evicted.Load() {
+		env.advance(pods.RescheduleTimeout)
+		if !evicted.Load() {
 			t.Error("not evicted")
 		}
 	})
@@ -306,7 +311,10 @@ func TestPair_OfferGrows(t *testing.T) {
 	for i := range 5 {
 		atHome = append(atHome, LocalPod(podNamed(fmt.Sprint("waiting-", i)), oneCPU))
 	}
-	prepare := func(env *testEnv) { offer(env, "2"); refuseTwins(env, "exceeded quota: spillway, requested: cpu=1") }
+	prepare := func(env *testEnv) {
+		offer(env, "2")
+		refuseTwins(env, "exceeded quota: spillway, requested: cpu=1")
+	}
 	runPair(t, atHome, objs(TwinOf(LocalPod(oneCPU), Running)), prepare, func(env *testEnv) {
 		env.writes(env.peer)
 		offer(env, "2")

@@ -102,7 +102,10 @@ func TestPair_TakeBackLosesRace(t *testing.T) {
 
 // The pod of a Job leaves a removed pool without a failure.
 func TestPair_JobLeavesRemovedPool(t *testing.T) {
-	prepare := func(env *testEnv) { withGPUPool(Pool{Removed: true})(env); failOnCountedDeletion(env) }
+	prepare := func(env *testEnv) {
+		withGPUPool(Pool{Removed: true})(env)
+		failOnCountedDeletion(env)
+	}
 	runPair(t, objs(LocalPod(OwnedByJob, onGPUNode)), nil, prepare, func(env *testEnv) {
 		env.advance(time.Minute)
 		env.expectEvent("TakenBack", "no longer offered")

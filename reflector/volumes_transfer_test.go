@@ -138,7 +138,8 @@ func TestPair_TransferredVolumeWorksLikeAnyOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		env.advance(time.Minute)
-		if pvc = env.pvc("data"); pvc.Status.Capacity.Storage().Value() != 2<<30 || len(pvc.Annotations) > 0 || twin.Labels["app"] != "db" {
+		pvc = env.pvc("data")
+		if pvc.Status.Capacity.Storage().Value() != 2<<30 || len(pvc.Annotations) > 0 || twin.Labels["app"] != "db" {
 			t.Errorf("capacity %v, annotations %v, labels of the twin %v", pvc.Status.Capacity, pvc.Annotations, twin.Labels)
 		}
 		events, err := env.home.CoreV1().Events("shop").List(t.Context(), metav1.ListOptions{})
@@ -262,11 +263,13 @@ func TestPair_MarksAVolumeAsUsedBeforeItsTwin(t *testing.T) {
 					return time.Now().Before(until) && (a.Matches("create", "pods") || a.Matches("patch", pvResource)), nil, errors.New("no")
 				})
 				env.add(podWithPVC("data"))
-				if env.advance(time.Second); env.pv("disk").Annotations[v1alpha1.AnnotationUnused] == "" {
+				env.advance(time.Second)
+				if env.pv("disk").Annotations[v1alpha1.AnnotationUnused] == "" {
 					t.Error("the volume counts as used")
 				}
 				env.advance(time.Hour)
-				if env.expectTwinMounts("target"); env.pv("disk").Annotations[v1alpha1.AnnotationUnused] != "" {
+				env.expectTwinMounts("target")
+				if env.pv("disk").Annotations[v1alpha1.AnnotationUnused] != "" {
 					t.Error("the volume still counts as unused")
 				}
 			})
@@ -288,10 +291,12 @@ func TestPair_TransferredVolumeWithBackingPVC(t *testing.T) {
 		env.settle()
 		env.bindPVC(target, "pvc-t1")
 		env.addAlias("pvc-t1", "disk", usersPVC())
-		if env.releaseVolume("pvc-t1", corev1.PersistentVolumeReclaimDelete); slices.Contains(env.writes(env.home), deleteBacking) {
+		env.releaseVolume("pvc-t1", corev1.PersistentVolumeReclaimDelete)
+		if slices.Contains(env.writes(env.home), deleteBacking) {
 			t.Error("the backing PVC is deleted with the target")
 		}
-		if env.releaseVolume("disk", corev1.PersistentVolumeReclaimDelete); !slices.Contains(env.writes(env.home), deleteBacking) {
+		env.releaseVolume("disk", corev1.PersistentVolumeReclaimDelete)
+		if !slices.Contains(env.writes(env.home), deleteBacking) {
 			t.Error("the backing PVC is not deleted with the user's PVC")
 		}
 	})

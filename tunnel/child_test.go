@@ -82,7 +82,8 @@ func nodeMain() int {
 			writeReply(fmt.Sprint(legacy.handle(step, log)))
 			continue
 		}
-		switch line = strings.TrimSpace(line); line {
+		line = strings.TrimSpace(line)
+		switch line {
 		case "report":
 			writeReply(engine.Report())
 		case "cost": // CPU time of an idle reconcile
@@ -146,7 +147,10 @@ func runEngine(log *zap.Logger) (engine *Engine, stop func(), err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = engine.Run(ctx) })
-	return engine, func() { cancel(); wg.Wait() }, nil
+	return engine, func() {
+		cancel()
+		wg.Wait()
+	}, nil
 }
 
 // cpuTime returns the CPU time that this process has used.

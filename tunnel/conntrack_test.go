@@ -115,7 +115,8 @@ func TestRerouted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := staleFlowsBetween(*row.before, *row.after)
-			if rerouted, deleted := s.isRerouted(row.flow), s.MatchConntrackFlow(row.flow); rerouted != row.rerouted || deleted != row.deleted {
+			rerouted, deleted := s.isRerouted(row.flow), s.MatchConntrackFlow(row.flow)
+			if rerouted != row.rerouted || deleted != row.deleted {
 				t.Errorf("%s: rerouted %t and deleted %t, want %t and %t", name, rerouted, deleted, row.rerouted, row.deleted)
 			}
 		})

@@ -26,7 +26,8 @@ func TestConflictingCIDRKeepsNodesReachable(t *testing.T) {
 	}
 	for j, n := range a.nodes {
 		var got string
-		if n.request("ping "+a.nodeAddr(1-j).String(), &got); got != "echo" {
+		n.request("ping "+a.nodeAddr(1-j).String(), &got)
+		if got != "echo" {
 			t.Errorf("node %d does not reach the other node: %s", j, got)
 		}
 		if got := a.pods[j].call(probeRequest{"tcp", netip.AddrPortFrom(b.podAddr(1), podPort), 10, false}); got != a.podAddr(j).String() {

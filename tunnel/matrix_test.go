@@ -234,13 +234,15 @@ func TestDrift(t *testing.T) {
 	} {
 		var out string
 		if broken.shell == "strip" {
-			if a.nodes[broken.node].request(broken.shell, &out); out != "<nil>" {
+			a.nodes[broken.node].request(broken.shell, &out)
+			if out != "<nil>" {
 				t.Fatalf("node %d: %s: %s", broken.node, broken.shell, out)
 			}
 		} else {
 			// the previous row's deletion may not be repaired yet
 			for start := time.Now(); ; <-time.After(100 * time.Millisecond) {
-				if out = a.nodes[broken.node].command("sh", "-c", broken.shell); out == "" {
+				out = a.nodes[broken.node].command("sh", "-c", broken.shell)
+				if out == "" {
 					break
 				}
 				if time.Since(start) > time.Minute {
@@ -346,7 +348,8 @@ func TestClean(t *testing.T) {
 		compareText(t, fmt.Sprintf("node %d after the last peer", j), before[j], n.command("sh", "-c", dumpState))
 		n.setTopology(a.nodeTopology(j))
 		var failure string
-		if n.request("clean", &failure); failure != "" {
+		n.request("clean", &failure)
+		if failure != "" {
 			t.Error(failure)
 		}
 		compareText(t, fmt.Sprintf("node %d after clean", j), before[j], n.command("sh", "-c", dumpState))

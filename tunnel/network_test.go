@@ -99,7 +99,8 @@ func (p *process) setTopology(topo Topology) {
 		p.t.Fatal(err)
 	}
 	var failure string
-	if p.request(string(data), &failure); failure != "" {
+	p.request(string(data), &failure)
+	if failure != "" {
 		p.t.Errorf("node %s of %s did not apply its topology: %s", topo.Self, topo.ClusterID, failure)
 	}
 }

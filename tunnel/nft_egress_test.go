@@ -63,7 +63,8 @@ func TestEgressFilter(t *testing.T) {
 	}
 	setNonTenantPods(0)
 	const all = 9
-	if own, other := countReplies(1, false), countReplies(0, true); own != all || other != 0 {
+	own, other := countReplies(1, false), countReplies(0, true)
+	if own != all || other != 0 {
 		t.Errorf("the tenant's pod got %d of %d replies; the non-tenant pod got %d, want 0", own, all, other)
 	}
 }

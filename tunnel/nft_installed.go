@@ -60,7 +60,8 @@ func installedNAT(conn *nftables.Conn) Packets {
 func parseIntervals(elements []nftables.SetElement) []netip.Prefix {
 	var starts, ends []netip.Addr
 	for _, e := range elements {
-		if addr, _ := netip.AddrFromSlice(e.Key); e.IntervalEnd {
+		addr, _ := netip.AddrFromSlice(e.Key)
+		if e.IntervalEnd {
 			ends = append(ends, addr)
 		} else {
 			starts = append(starts, addr)

@@ -69,7 +69,8 @@ func TestQueuedPacketsSurvive(t *testing.T) {
 		t.Fatal(err)
 	}
 	isQueued := nfqueuetest.HoldPacket(t)
-	if w.join(aliasAll, 1); !isQueued() {
+	w.join(aliasAll, 1)
+	if !isQueued() {
 		t.Fatal("the removal of a slot has dropped the packet")
 	}
 	c.topo.Peers = nil
@@ -87,7 +88,8 @@ func TestQueuedPacketsSurvive(t *testing.T) {
 		t.Errorf("a node without an NFQUEUE keeps the table:\n%s", out)
 	}
 
-	if w.join(aliasAll, 1); !isQueued() {
+	w.join(aliasAll, 1)
+	if !isQueued() {
 		t.Error("a new peer has dropped the packet")
 	}
 	if err := c.nodes[0].cmd.Process.Kill(); err != nil {

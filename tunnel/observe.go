@@ -95,7 +95,8 @@ func prefixOf(n *net.IPNet) (netip.Prefix, bool) {
 	}
 	a, ok := netip.AddrFromSlice(n.IP)
 	bits, size := n.Mask.Size()
-	if a = a.Unmap(); a.Is4() && size == 128 {
+	a = a.Unmap()
+	if a.Is4() && size == 128 {
 		bits -= 96
 	}
 	return netip.PrefixFrom(a, bits), ok

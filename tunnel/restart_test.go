@@ -95,7 +95,8 @@ func (c *cluster) restartAgent(j int) {
 	n, starting := c.nodes[j], c.nodeTopology(j)
 	n.t.Helper()
 	var failure string
-	if n.request("restart", &failure); failure != "" {
+	n.request("restart", &failure)
+	if failure != "" {
 		n.t.Fatal(failure)
 	}
 	clear(starting.Slots)

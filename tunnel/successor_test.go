@@ -14,7 +14,8 @@ func TestSuccessorKeepsConntrackEntries(t *testing.T) {
 	w.join(aliasAll, 1)
 	for j, n := range w.clusters[0].nodes {
 		var deleted []netip.Prefix
-		if n.request("successor", &deleted); len(deleted) > 0 {
+		n.request("successor", &deleted)
+		if len(deleted) > 0 {
 			t.Errorf("the next agent of node %d would delete the conntrack entries for %v", j, deleted)
 		}
 	}

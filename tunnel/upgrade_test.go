@@ -57,7 +57,8 @@ func TestClean_LegacyLinks(t *testing.T) {
 	for j, n := range c.nodes {
 		n.runUpgradeStep(stopLegacy, c.nodeTopology(j))
 		var failure string
-		if n.request("clean", &failure); failure != "" {
+		n.request("clean", &failure)
+		if failure != "" {
 			t.Error(failure)
 		}
 		n.expectNoLegacyNames()
@@ -175,7 +176,8 @@ func (p *process) runUpgradeStep(action string, topo Topology) {
 		p.t.Fatal(err)
 	}
 	var got string
-	if p.request("upgrade "+string(data), &got); got != "<nil>" {
+	p.request("upgrade "+string(data), &got)
+	if got != "<nil>" {
 		p.t.Fatalf("%s on %s of %s: %s", action, topo.Self, topo.ClusterID, got)
 	}
 }

@@ -33,7 +33,8 @@ func ReadSource(ctx context.Context, dir string) (Source, error) {
 		if err != nil {
 			return Source{}, fmt.Errorf("compare the files with commit %s: %w", revision, err)
 		}
-		if s.Revision = revision; changed != "" {
+		s.Revision = revision
+		if changed != "" {
 			s.Revision += "-dirty"
 		}
 	}

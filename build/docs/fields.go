@@ -198,7 +198,10 @@ func plural(kind string) string {
 // these types.
 func wellKnownType(s apiextensions.JSONSchemaProps) string {
 	has := func(names ...string) bool {
-		return len(s.Properties) == len(names) && !slices.ContainsFunc(names, func(n string) bool { _, ok := s.Properties[n]; return !ok })
+		return len(s.Properties) == len(names) && !slices.ContainsFunc(names, func(n string) bool {
+			_, ok := s.Properties[n]
+			return !ok
+		})
 	}
 	switch {
 	case has("matchExpressions", "matchLabels"):

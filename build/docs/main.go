@@ -79,7 +79,8 @@ func run(ctx context.Context, check bool) error {
 func firstDifference(old, text string) string {
 	oldLines, newLines := strings.Split(old, "\n"), strings.Split(text, "\n")
 	for i := 0; i < max(len(oldLines), len(newLines)); i++ {
-		if a, b := lineAt(oldLines, i), lineAt(newLines, i); a != b {
+		a, b := lineAt(oldLines, i), lineAt(newLines, i)
+		if a != b {
 			return fmt.Sprintf("line %d is %q, want %q", i+1, a, b)
 		}
 	}

@@ -94,7 +94,8 @@ func addHostEntry(tw *tar.Writer, file string, written map[string]bool) (fs.File
 		return nil, err
 	}
 	written[file] = true
-	switch name := file[1:]; {
+	name := file[1:]
+	switch {
 	case info.IsDir():
 		return info, addDir(tw, name+"/", 0o755)
 	case info.Mode()&0o111 != 0:

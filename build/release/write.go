@@ -91,7 +91,8 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 		return err
 	}
 	pack := writeTar
-	if a.name = r.baseName(a) + ".tar.gz"; goos == "windows" {
+	a.name = r.baseName(a) + ".tar.gz"
+	if goos == "windows" {
 		a.name, pack = r.baseName(a)+".zip", writeZip
 	}
 	if err := r.writeCLISBOM(a, path); err != nil {

@@ -74,7 +74,10 @@ func TestBadInput(t *testing.T) {
 			want: []string{"does not accept your credential"}},
 		"status of unknown Peering": {args: []string{"status", "cloud"}, code: 1,
 			want: []string{`has no Peering "cloud"`, "spillway peer"}},
-		"unpeer missing permissions": {prepare: func(t *testing.T, p *pair) { setUpPeering(t, p); p.Home.Deny("delete peerings") },
+		"unpeer missing permissions": {prepare: func(t *testing.T, p *pair) {
+			setUpPeering(t, p)
+			p.Home.Deny("delete peerings")
+		},
 			args: []string{"unpeer"}, code: 1,
 			want: []string{"- delete peerings.spillway.dev"}},
 		"borrows nothing": {prepare: setUpPeering, args: []string{"unpeer", "--context", "cloud", "home", "--borrow-only"}, code: 1,

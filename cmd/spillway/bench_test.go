@@ -33,7 +33,10 @@ func (p *pair) runPods(t *testing.T, failures map[string]string) {
 			return false
 		})
 	})
-	t.Cleanup(func() { cancel(); group.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		group.Wait()
+	})
 }
 
 func runPod(pod *corev1.Pod, failures string) map[string]any {

@@ -21,7 +21,8 @@ func TestComplete(t *testing.T) {
 			out := p.mustRun(t, append([]string{"__complete"}, args...)...)
 			var names []string
 			for line := range strings.Lines(out) {
-				if line = strings.TrimSpace(line); line != "" && line[0] != ':' {
+				line = strings.TrimSpace(line)
+				if line != "" && line[0] != ':' {
 					names = append(names, line)
 				}
 			}

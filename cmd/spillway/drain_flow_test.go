@@ -45,7 +45,10 @@ func TestDrain_EvictsUnderBudgets(t *testing.T) {
 		map[string]any{"metadata": map[string]any{"name": "web-pdb", "namespace": "shop"},
 			"spec": map[string]any{"selector": map[string]any{}}})
 	attempts := 0
-	p.Home.BlockEviction = func(string, int) bool { attempts++; return attempts == 3 } // reject the third eviction
+	p.Home.BlockEviction = func(string, int) bool {
+		attempts++
+		return attempts == 3
+	} // reject the third eviction
 	out := p.mustRun(t, "drain", "cloud", "--max-concurrent", "2")
 	for _, want := range []string{"12 pods will be evicted", "✓ node spillway-cloud is cordoned", "✓ the pods are gone",
 		"12 pods evicted", "spillway uncordon cloud"} {

@@ -222,7 +222,10 @@ func TestUnpeer_AtProviderOnly(t *testing.T) {
 
 func TestUnpeer_NoController(t *testing.T) {
 	p := newPair(t)
-	t.Run("peer", func(t *testing.T) { p.RunControllers(t); p.mustRun(t, "peer", "--remote-context", "cloud") })
+	t.Run("peer", func(t *testing.T) {
+		p.RunControllers(t)
+		p.mustRun(t, "peer", "--remote-context", "cloud")
+	})
 	p.addPod("web-1", "web")
 	for _, s := range []*clustertest.Server{p.Home, p.Cloud} {
 		s.Put("/apis/coordination.k8s.io/v1/namespaces/spillway-system/leases/spillwayd", map[string]any{

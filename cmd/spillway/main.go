@@ -72,7 +72,8 @@ func run(ctx context.Context, args []string, term console.Terminal) int {
 	root := rootCommand(args[0], term)
 	verbose := root.PersistentFlags().Bool("verbose", false, "log each API request to stderr")
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
-		if out.Raw = machineFormat(cmd, args) != ""; *verbose {
+		out.Raw = machineFormat(cmd, args) != ""
+		if *verbose {
 			cmd.SetContext(cluster.WithRequestLog(cmd.Context(), term.Err))
 		}
 		login(cmd)

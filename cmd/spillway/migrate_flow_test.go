@@ -91,7 +91,10 @@ func (p *pair) runMigrations(t *testing.T, stages ...stage) {
 			return false
 		})
 	})
-	t.Cleanup(func() { cancel(); group.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		group.Wait()
+	})
 }
 
 // putMigration stores a Migration of deployment/web in namespace shop, which runMigrations ignores.

@@ -73,7 +73,10 @@ func (p *pair) answerWith(t *testing.T, s stage) {
 			return false
 		})
 	})
-	t.Cleanup(func() { cancel(); group.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		group.Wait()
+	})
 }
 
 // expectVolumesSpec compares spec.volumes of db-to-cloud with JSON.

@@ -133,7 +133,10 @@ func (w *world) start(run func(context.Context)) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { run(ctx) })
-	w.t.Cleanup(func() { cancel(); running.Wait() })
+	w.t.Cleanup(func() {
+		cancel()
+		running.Wait()
+	})
 }
 
 func (w *world) await(what string, done func() bool) {
@@ -160,7 +163,8 @@ func (w *world) addPeer(name string) {
 	if name == "west" && w.random.IntN(2) == 0 {
 		node.Spec.Taints = append(node.Spec.Taints, nodepool.ParseTaint("spot"))
 	}
-	if node.Spec.Unschedulable = name == "old"; name != "old" {
+	node.Spec.Unschedulable = name == "old"
+	if name != "old" {
 		w.nodes = append(w.nodes, &node)
 	}
 	w.putObject("/api/v1/nodes/"+node.Name, node)
@@ -227,13 +231,20 @@ func (w *world) predict() map[string]prediction {
 		}
 		if c.kind != "Migration" {
 			w.runJSON(&result, "explain", "pod/new", "-n", c.namespace)
-		} else if w.runJSON(&result, "migrate", "deployment/web", "-n", c.namespace, "--to", "east", "--dry-run"); result.Check == nil {
-			w.t.Fatalf("%s: migrate has made no check: %s", c.namespace, result.Error.Message)
-		} else if p.messages = result.Check.Notes; len(result.Check.Breaks) == 0 {
-			p.peers = []string{"east"}
+		} else {
+			w.runJSON(&result, "migrate", "deployment/web", "-n", c.namespace, "--to", "east", "--dry-run")
+			if result.Check == nil {
+				w.t.Fatalf("%s: migrate has made no check: %s", c.namespace, result.Error.Message)
+			} else {
+				p.messages = result.Check.Notes
+				if len(result.Check.Breaks) == 0 {
+					p.peers = []string{"east"}
+				}
+			}
 		}
 		for _, pool := range result.Pools {
-			if p.messages = append(p.messages, pool.Mismatch); pool.Mismatch == "" {
+			p.messages = append(p.messages, pool.Mismatch)
+			if pool.Mismatch == "" {
 				p.peers = append(p.peers, pool.Peer)
 			}
 		}
@@ -283,7 +294,8 @@ func (w *world) eventsUntil(namespace string) (decision string, warnings []strin
 		warnings = nil
 		return slices.ContainsFunc(w.events[namespace], func(event string) bool {
 			warning, isWarning := strings.CutPrefix(event, "Careful: ")
-			if decision = event; isWarning {
+			decision = event
+			if isWarning {
 				warnings = append(warnings, warning)
 			}
 			return !isWarning

@@ -56,7 +56,8 @@ func TestStrandedPods(t *testing.T) {
 			if slices.ContainsFunc(p.Home.Written(), isEviction) {
 				t.Errorf("written: %v", p.Home.Written())
 			}
-			if p.mustRun(t, "drain", "cloud", "--force"); p.countPods() != 0 {
+			p.mustRun(t, "drain", "cloud", "--force")
+			if p.countPods() != 0 {
 				t.Error("pods are left after --force")
 			}
 		})

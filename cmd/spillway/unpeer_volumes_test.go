@@ -44,7 +44,10 @@ func TestUnpeer_KeepsDataInProvider(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPair(t)
-			t.Run("peer", func(t *testing.T) { p.RunControllers(t); p.mustRun(t, "peer", "--remote-context", "cloud") })
+			t.Run("peer", func(t *testing.T) {
+				p.RunControllers(t)
+				p.mustRun(t, "peer", "--remote-context", "cloud")
+			})
 			row.prepare(t, p)
 			out := p.mustRun(t, row.args...)
 			if !strings.Contains(out, "spillway unpeer --context") || !strings.Contains(out, "deletes the data") {

@@ -59,7 +59,8 @@ func TestHealth_Access(t *testing.T) {
 						if err != nil {
 							t.Fatal(err)
 						}
-						if _ = response.Body.Close(); response.StatusCode != want {
+						_ = response.Body.Close()
+						if response.StatusCode != want {
 							t.Errorf("%s%s: %d, want %d", scheme, path, response.StatusCode, want)
 						}
 					}

@@ -65,7 +65,8 @@ func (o *kubeletOptions) parse() (addr netip.Addr, err error) {
 		return addr, nil
 	}
 	addr, err = netip.ParseAddr(o.address)
-	switch addr = addr.Unmap(); {
+	addr = addr.Unmap()
+	switch {
 	case err != nil:
 		return netip.Addr{}, fmt.Errorf("--kubelet-address %q: use an IP address such as 192.0.2.7", o.address)
 	case addr.IsUnspecified() || addr.IsMulticast() || addr.Zone() != "":

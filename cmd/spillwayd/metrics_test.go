@@ -252,7 +252,8 @@ func checkQueries(t *testing.T, queries map[string]string) map[string]bool {
 		}
 		for _, m := range group.FindAllStringSubmatch(expr, -1) {
 			for _, l := range strings.Split(m[1]+m[2], ",") {
-				if l = strings.TrimSpace(regexp.MustCompile(`[=!~].*`).ReplaceAllString(l, "")); l != "" && !known[l] {
+				l = strings.TrimSpace(regexp.MustCompile(`[=!~].*`).ReplaceAllString(l, ""))
+				if l != "" && !known[l] {
 					t.Errorf("%s uses label %q, which its metrics do not have: %s", where, l, expr)
 				}
 			}

@@ -194,7 +194,8 @@ func (s *scenario) expectSoleOwner(object *unstructured.Unstructured) {
 	owned := 0
 	for path, managers := range owners {
 		if slices.Contains(managers, gitOpsManager) {
-			if owned++; len(managers) > 1 {
+			owned++
+			if len(managers) > 1 {
 				s.Errorf("%s of %s %s has the owners %v", path, object.GetKind(), object.GetName(), managers)
 			}
 		}

@@ -79,7 +79,8 @@ func (s *scenario) withKills(plan killPlan, do func()) (kills int) {
 			target.remote.afterWrite.Store(nil)
 			killedAfter, err := k.stop()
 			s.Logf("killed spillwayd in %s %d times, after:\n%s", target.Name(), len(killedAfter), strings.Join(killedAfter, "\n"))
-			if kills += len(killedAfter); err != nil || plan.only == 0 && len(killedAfter) == 0 {
+			kills += len(killedAfter)
+			if err != nil || plan.only == 0 && len(killedAfter) == 0 {
 				s.Errorf("spillwayd in %s was not killed and restarted: %v", target.Name(), err)
 			}
 		}()
@@ -113,7 +114,8 @@ func (k *killer) afterWrite(w write) {
 	if repeated || k.stopped {
 		return
 	}
-	if k.writes++; k.plan.only == 0 || k.plan.only == k.writes {
+	k.writes++
+	if k.plan.only == 0 || k.plan.only == k.writes {
 		k.killedAfter = append(k.killedAfter, w.method+" "+w.path)
 		k.err = errors.Join(k.err, k.target.spillwayd.Restart())
 	}

@@ -48,7 +48,8 @@ func newLeakDetector() *leakDetector {
 }
 
 func (d *leakDetector) addSecret(description, secret string) {
-	if secret = strings.TrimSpace(secret); len(secret) < suffixLength { // absent, or a placeholder
+	secret = strings.TrimSpace(secret)
+	if len(secret) < suffixLength { // absent, or a placeholder
 		return
 	}
 	d.mu.Lock()

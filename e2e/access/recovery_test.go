@@ -122,7 +122,8 @@ func TestStolenCredential(t *testing.T) {
 	var seen []string
 	for event := range watch.ResultChan() { // the thief's watch must have ended; an open one would deliver the new password
 		if secret, ok := event.Object.(*corev1.Secret); ok {
-			if seen = append(seen, string(secret.Data["password"])); slices.Contains(seen, "new") {
+			seen = append(seen, string(secret.Data["password"]))
+			if slices.Contains(seen, "new") {
 				t.Fatal("the thief's watch has received the new password")
 			}
 		}
@@ -208,7 +209,10 @@ func TestRecovery(t *testing.T) {
 		secret.ResourceVersion = ""
 		_, err := s.consumer.Kube.CoreV1().Secrets(secret.Namespace).Create(s.ctx, secret, metav1.CreateOptions{})
 		s.must(err)
-		framework.Consistently(s, quietPeriod, "the restored Secret stays", func(context.Context) error { s.credentialSecret(); return nil })
+		framework.Consistently(s, quietPeriod, "the restored Secret stays", func(context.Context) error {
+			s.credentialSecret()
+			return nil
+		})
 		_, err = s.consumer.Peerings.Create(s.ctx, &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: cloud}, Spec: peering.Spec}, metav1.CreateOptions{})
 		s.must(err)
 		s.awaitAccess()

@@ -208,7 +208,8 @@ func (s *scenario) startLoad(namespace string) (stop func()) {
 	stop = sync.OnceFunc(func() {
 		stopped.Store(true)
 		workers.Wait()
-		if s.Logf("%d pods ran during the rotations", started.Load()); started.Load() == 0 {
+		s.Logf("%d pods ran during the rotations", started.Load())
+		if started.Load() == 0 {
 			s.Error("there was no load")
 		}
 	})
@@ -232,7 +233,8 @@ func (s *scenario) failedRequests() (failed []string) {
 		if !strings.HasPrefix(line, "spillway_api_requests_total{") || !strings.Contains(line, `peer="`+cloud+`"`) {
 			continue
 		}
-		if series++; !normal.MatchString(line) {
+		series++
+		if !normal.MatchString(line) {
 			failed = append(failed, line)
 		}
 	}
@@ -259,7 +261,8 @@ func (s *scenario) testRestore(backup []*corev1.Secret) {
 	s.must(s.consumer.spillwayd.Restart())
 	s.awaitReason(s.consumer, cloud, v1alpha1.ConditionAuthenticated, v1alpha1.ReasonCredentialRejected)
 	message := meta.FindStatusCondition(s.consumerPeering().Status.Conditions, v1alpha1.ConditionAuthenticated).Message
-	if s.Log(message); !strings.Contains(message, "restore") || !strings.Contains(message, "new invitation") {
+	s.Log(message)
+	if !strings.Contains(message, "restore") || !strings.Contains(message, "new invitation") {
 		s.Error("the message does not mention a restore and a new invitation")
 	}
 	s.join(s.invite())

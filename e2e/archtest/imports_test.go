@@ -218,7 +218,8 @@ func TestPublicPackages(t *testing.T) {
 		if p.Name == "main" || slices.Contains(strings.Split(dir, "/"), "internal") || isUnder(dir, "e2e") || isUnder(dir, "build") {
 			continue
 		}
-		if count++; !strings.Contains(string(page), "](../../"+dir+")") {
+		count++
+		if !strings.Contains(string(page), "](../../"+dir+")") {
 			t.Errorf("%s is not in the table of public packages: new packages go under internal", dir)
 		}
 	}

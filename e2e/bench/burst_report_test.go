@@ -40,7 +40,8 @@ func TestRender_Burst(t *testing.T) {
 
 func TestBurstVerdicts_NeedTheTargetPods(t *testing.T) {
 	r := exampleBurst()
-	if r.Pods = 100; !math.IsNaN(burstVerdicts(r)[0].value) {
+	r.Pods = 100
+	if !math.IsNaN(burstVerdicts(r)[0].value) {
 		t.Error("the target for 1000 pods was judged by 100")
 	}
 }

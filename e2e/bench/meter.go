@@ -240,7 +240,8 @@ func (b *testbed) waitForIdleMachine(ctx context.Context) error {
 			return ctx.Err()
 		case <-time.After(interval):
 		}
-		if idleSamples++; b.otherCoresSince(before, time.Since(at)) >= noiseThresholdCores {
+		idleSamples++
+		if b.otherCoresSince(before, time.Since(at)) >= noiseThresholdCores {
 			idleSamples = 0
 		}
 	}

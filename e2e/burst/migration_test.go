@@ -187,7 +187,10 @@ func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start
 		defer close(done)
 		_, _ = io.Copy(tally, lines) // expectNoFailures detects a log that ends early
 	}()
-	s.Cleanup(func() { _ = lines.Close(); <-done })
+	s.Cleanup(func() {
+		_ = lines.Close()
+		<-done
+	})
 	s.eventually(shortTimeout, "the requests begin", func(context.Context) error {
 		if sum := tally.Since(time.Time{}); sum.Seconds < 3 {
 			return fmt.Errorf("after %s", sum)
@@ -237,7 +240,8 @@ func (s *scenario) expectAllRespond(requests *load.Collector, offloaded bool) {
 	since := requests.Last()
 	var sum load.Summary
 	s.eventually(shortTimeout, "all pods answer", func(context.Context) error {
-		if sum = requests.Since(since); len(sum.Pods) < webPods {
+		sum = requests.Since(since)
+		if len(sum.Pods) < webPods {
 			return fmt.Errorf("%d of %d have answered: %v", len(sum.Pods), webPods, sum)
 		}
 		return nil

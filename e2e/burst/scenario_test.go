@@ -101,7 +101,10 @@ func (s *scenario) recordHistory() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() { s.history.Run(ctx) })
-	s.Cleanup(func() { cancel(); done.Wait() })
+	s.Cleanup(func() {
+		cancel()
+		done.Wait()
+	})
 	select {
 	case <-s.history.Synced():
 	case <-time.After(shortTimeout):

@@ -88,7 +88,8 @@ func replicaState(want, updated, ready, all int32, observed bool) string {
 // daemonSetState describes a DaemonSet. Its desired count depends on the nodes, so only the shortfall is reported.
 func (c *cluster) daemonSetState(d *appsv1.DaemonSet) string {
 	s := d.Status
-	if missing, old := s.DesiredNumberScheduled-s.NumberReady, s.DesiredNumberScheduled-s.UpdatedNumberScheduled; missing+
+	missing, old := s.DesiredNumberScheduled-s.NumberReady, s.DesiredNumberScheduled-s.UpdatedNumberScheduled
+	if missing+
 		old != 0 || s.ObservedGeneration != d.Generation {
 		return fmt.Sprintf("%d not ready, %d not updated", missing, old)
 	}
@@ -179,7 +180,8 @@ func (c *cluster) recordHints(ctx context.Context, step string) error {
 				}
 			}
 		}
-		if hinted = "all"; without > 0 || with == 0 {
+		hinted = "all"
+		if without > 0 || with == 0 {
 			hinted = "not all"
 			return errNotSettled
 		}

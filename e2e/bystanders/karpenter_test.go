@@ -129,7 +129,8 @@ func (c *cluster) placement(ctx context.Context) (map[string]string, error) {
 	}
 	for _, node := range nodes.Items {
 		kind := "static"
-		switch managed, peer := node.Labels["karpenter.sh/nodepool"] != "", node.Labels[v1alpha1.LabelPeer] != ""; {
+		managed, peer := node.Labels["karpenter.sh/nodepool"] != "", node.Labels[v1alpha1.LabelPeer] != ""
+		switch {
 		case managed && peer:
 			kind = "karpenter, labeled as virtual"
 		case managed:

@@ -58,7 +58,10 @@ func (h *history) lead(instance string) {
 	ctx, cancel := context.WithCancel(h.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { m.Run(ctx) })
-	h.instance, h.podChanged, h.stop = instance, changed, func() { cancel(); wg.Wait() }
+	h.instance, h.podChanged, h.stop = instance, changed, func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 // run starts the only pod of a namespace.

@@ -189,7 +189,8 @@ func (s *scenario) testStalledBurst() {
 	s.expect(warning, "OffloadPolicy shop/web", "The burst is stalled: 6 pods cannot start")
 	s.expect(`#policies [data-policy="shop/web"]`, "Burst", "6 pending")
 	out, err := s.Spillway(s.ctx, "status")
-	if s.must(err); !strings.Contains(string(out), "OffloadPolicy shop/web: The burst is stalled") {
+	s.must(err)
+	if !strings.Contains(string(out), "OffloadPolicy shop/web: The burst is stalled") {
 		s.Errorf("spillway status does not report the burst:\n%s", out)
 	}
 

@@ -108,7 +108,8 @@ func waitForOutput(ctx context.Context, p *lab.Proc, pattern *regexp.Regexp) (st
 	var match []string
 	err := framework.PollUntil(ctx, Timeout, func(context.Context) error {
 		log, err := os.ReadFile(p.Log())
-		if match = pattern.FindStringSubmatch(string(log)); match == nil && err == nil {
+		match = pattern.FindStringSubmatch(string(log))
+		if match == nil && err == nil {
 			err = fmt.Errorf("%s has not printed %s, but: %s", p.Name(), pattern, log)
 		}
 		return err

@@ -110,7 +110,8 @@ func TestHasStartupObjects(t *testing.T) {
 		for _, name := range own[:n] {
 			now.objects[name] = "uid"
 		}
-		if real, simulated := hasStartupObjects(now, true), hasStartupObjects(now, false); real != (n == 4) || simulated != (n >= 3) {
+		real, simulated := hasStartupObjects(now, true), hasStartupObjects(now, false)
+		if real != (n == 4) || simulated != (n >= 3) {
 			t.Errorf("%d objects exist: started %t with real nodes, %t with simulated ones", n, real, simulated)
 		}
 	}

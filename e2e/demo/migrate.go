@@ -273,7 +273,10 @@ func (d *demo) startLoad(ctx context.Context) (stats *requestStats, stop func(),
 	}
 	var read sync.WaitGroup
 	read.Go(func() { _, _ = io.Copy(&stats.tally, lines) }) // returns on stop; callers detect missing results
-	stop = sync.OnceFunc(func() { _ = lines.Close(); read.Wait() })
+	stop = sync.OnceFunc(func() {
+		_ = lines.Close()
+		read.Wait()
+	})
 	err = d.poll(ctx, func(context.Context) (bool, error) { return stats.tally.Since(time.Time{}).OK > 0, nil })
 	if err != nil {
 		stop()

@@ -168,7 +168,8 @@ func (f *fixture) updateMounted(t testing.TB, content, remote string, pods []*mo
 	err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 10*kubeletDelay, true, func(ctx context.Context) (bool, error) {
 		var err error
 		if !copied {
-			if copied, err = f.twinsHaveContent(ctx, remote, content); copied {
+			copied, err = f.twinsHaveContent(ctx, remote, content)
+			if copied {
 				latencies[copyAtProvider] = append(latencies[copyAtProvider], time.Since(start))
 			}
 			if err != nil {

@@ -80,7 +80,8 @@ func (f Footprint) addAll(ctx context.Context, client dynamic.ResourceInterface,
 		for i := range list.Items {
 			f.addObject(kind, &list.Items[i])
 		}
-		if options.Continue = list.GetContinue(); options.Continue == "" {
+		options.Continue = list.GetContinue()
+		if options.Continue == "" {
 			return nil
 		}
 	}

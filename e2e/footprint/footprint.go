@@ -59,7 +59,8 @@ func subtract(a, b []string) []string {
 	}
 	var out []string
 	for _, line := range a {
-		if count[line]--; count[line] < 0 {
+		count[line]--
+		if count[line] < 0 {
 			out = append(out, line)
 		}
 	}

@@ -77,7 +77,8 @@ func parseNode(text string) (Footprint, error) {
 			return nil, fmt.Errorf("parse node state: unknown section %q", name)
 		}
 		for line := range strings.Lines(body) {
-			if line = strings.TrimSpace(line); line != "" {
+			line = strings.TrimSpace(line)
+			if line != "" {
 				read(line)
 			}
 		}

@@ -17,7 +17,8 @@ func TestPollUntil_ReturnsLastNonTimeoutError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		polls := 0
 		err := PollUntil(t.Context(), time.Second, func(ctx context.Context) error {
-			if polls++; polls > 3 {
+			polls++
+			if polls > 3 {
 				<-ctx.Done()
 				return ctx.Err()
 			}
@@ -46,7 +47,8 @@ func TestPollUntil_BacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		polls, start := 0, time.Now()
 		err := PollUntil(t.Context(), 10*time.Second, func(context.Context) error {
-			if polls++; time.Since(start) < 9900*time.Millisecond {
+			polls++
+			if time.Since(start) < 9900*time.Millisecond {
 				return errors.New("not yet")
 			}
 			return nil
@@ -62,7 +64,8 @@ func TestPollUntil_RetriesAfterHungPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		polls, start := 0, time.Now()
 		err := PollUntil(t.Context(), 30*time.Second, func(context.Context) error {
-			if polls++; polls > 2 {
+			polls++
+			if polls > 2 {
 				return nil
 			}
 			<-time.After(5 * time.Second)

@@ -147,7 +147,8 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 		clusters = append(clusters, lab.ClusterOptions{
 			Name: name, Real: max(o.Nodes, 1), Metrics: o.Metrics, Storage: o.Storage, Policies: o.Policies,
 		})
-		if c := &clusters[len(clusters)-1]; o.Overlapping {
+		c := &clusters[len(clusters)-1]
+		if o.Overlapping {
 			c.PodCIDR, c.ServiceCIDR = "10.100.0.0/16", "10.200.0.0/16"
 		}
 	}

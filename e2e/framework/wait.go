@@ -98,11 +98,15 @@ func holds(ctx context.Context, duration time.Duration, condition func(context.C
 	_ = until(ctx, duration, ShortOrLong(maxConsistentlyInterval, minPollInterval), func(ctx context.Context) error {
 		if first {
 			first = false
-			if violation = condition(firstCtx); firstCtx.Err() != nil {
+			violation = condition(firstCtx)
+			if firstCtx.Err() != nil {
 				violation = errors.Join(fmt.Errorf("no poll completed within %s", firstPollTimeout), violation)
 			}
-		} else if err := condition(ctx); ctx.Err() == nil {
-			violation = err
+		} else {
+			err := condition(ctx)
+			if ctx.Err() == nil {
+				violation = err
+			}
 		}
 		if violation != nil {
 			return nil

@@ -38,7 +38,8 @@ func (b *podBuilder) hook() corev1.LifecycleHandler {
 			h.TCPSocket = &corev1.TCPSocketAction{Port: g.portOrName(), Host: pick(g, "", "127.0.0.1")}
 		},
 		func(h *corev1.LifecycleHandler) {
-			if h.Exec = g.exec(); b.grace >= 0 {
+			h.Exec = g.exec()
+			if b.grace >= 0 {
 				h.Exec, h.Sleep = nil, &corev1.SleepAction{Seconds: g.Int64N(b.grace + 1)}
 			}
 		},

@@ -147,7 +147,8 @@ func (g *generator) projection() corev1.VolumeProjection {
 
 func (g *generator) trustBundle() *corev1.ClusterTrustBundleProjection {
 	b := &corev1.ClusterTrustBundleProjection{Path: g.path(), Optional: maybe(g, 50, g.bool)}
-	if name := "bundle"; g.bool() {
+	name := "bundle"
+	if g.bool() {
 		b.Name = &name
 		return b
 	}

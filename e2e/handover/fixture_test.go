@@ -151,7 +151,8 @@ func (f *fixture) startLoad(cluster, namespace, control string) (check func()) {
 		end := time.Now()
 		framework.Eventually(f, timeout, "all requests have completed", func(context.Context) error {
 			requests = &load.Collector{}
-			if _, _ = requests.Write([]byte(f.kubectl(cluster, "-n "+namespace+" logs load") + "\n")); requests.Settled().Before(end) {
+			_, _ = requests.Write([]byte(f.kubectl(cluster, "-n "+namespace+" logs load") + "\n"))
+			if requests.Settled().Before(end) {
 				return errors.New("some are in flight")
 			}
 			return nil

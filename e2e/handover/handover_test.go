@@ -139,7 +139,8 @@ func (f *fixture) killWhileDatabaseIsDown() {
 	for {
 		select {
 		case err := <-ended:
-			if f.Log(err); ctx.Err() == nil {
+			f.Log(err)
+			if ctx.Err() == nil {
 				f.Fatal("start has ended before it stopped the database")
 			}
 			return

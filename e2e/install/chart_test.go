@@ -157,7 +157,8 @@ func (env *chartEnv) expectAccepted(t *testing.T, values map[string]any) {
 	for _, m := range render(t, values) {
 		var last error
 		err := wait.PollUntilContextTimeout(t.Context(), 100*time.Millisecond, waitTimeout, true, func(ctx context.Context) (bool, error) {
-			if last = env.dryRun(ctx, m); meta.IsNoMatchError(last) {
+			last = env.dryRun(ctx, m)
+			if meta.IsNoMatchError(last) {
 				env.mapper.Reset()
 				return false, nil
 			}

@@ -256,7 +256,10 @@ func (env *testEnv) revokeAndUndo(t *testing.T, away admin, pods podPair) {
 	env.awaitBothDirections(t, pods)
 	env.startPod(t, pods.namespace, offloadedPod("restored"))
 	after := env.podIdentities(t, pods.namespace)
-	maps.DeleteFunc(after, func(name string, _ podIdentity) bool { _, existed := before[name]; return !existed })
+	maps.DeleteFunc(after, func(name string, _ podIdentity) bool {
+		_, existed := before[name]
+		return !existed
+	})
 	if len(before) == 0 || !maps.Equal(before, after) {
 		t.Errorf("the offloaded pods were %v and are %v", before, after)
 	}

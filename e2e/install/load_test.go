@@ -56,7 +56,10 @@ func (env *testEnv) startLoad(t *testing.T, namespace, url string) *loadClient {
 	}
 	var read sync.WaitGroup
 	read.Go(func() { _, _ = io.Copy(client, lines) }) // if the stream breaks, expectNoFailures times out
-	t.Cleanup(func() { _ = lines.Close(); read.Wait() })
+	t.Cleanup(func() {
+		_ = lines.Close()
+		read.Wait()
+	})
 	since := time.Now()
 	framework.Eventually(t, waitTimeout, "requests are answered", func(context.Context) error {
 		settled := client.Settled()

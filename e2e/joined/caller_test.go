@@ -234,7 +234,8 @@ func (c call) flood() callResult {
 			_, err = conn.Write([]byte("flood!"))
 			for buf := make([]byte, 65536); err == nil; {
 				var n int
-				if n, err = conn.Read(buf); time.Now().After(begin) {
+				n, err = conn.Read(buf)
+				if time.Now().After(begin) {
 					bytes.Add(int64(n))
 				}
 			}
@@ -292,7 +293,8 @@ func startCaller(t testing.TB, pod, node string, addr netip.Addr) *caller {
 	t.Helper()
 	pid := 0
 	framework.Eventually(t, waitTimeout, "the process of pod "+pod+" runs", func(context.Context) error {
-		if pid = podPID(pod); pid > 0 {
+		pid = podPID(pod)
+		if pid > 0 {
 			return nil
 		}
 		return errors.New("no such process")

@@ -123,7 +123,8 @@ func TestHomeNetworks(t *testing.T) {
 			return exec.CommandContext(t.Context(), "nsenter", "-t", strconv.Itoa(pod.pid), "--net", "timeout", "1", "bash", "-c",
 				fmt.Sprintf(": </dev/tcp/%s/%d", kubelet.Addr(), kubelet.Port())).Run()
 		}
-		if atHome, inPeer := connect(home), connect(twins[0]); atHome != nil || inPeer == nil {
+		atHome, inPeer := connect(home), connect(twins[0])
+		if atHome != nil || inPeer == nil {
 			t.Errorf("kubelet %s in a declared CIDR: %v from home, %v from a twin; want only the twin to fail", kubelet, atHome, inPeer)
 		}
 	}
@@ -156,10 +157,14 @@ func TestHomeNetworksOfNativePods(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if p.Spec.Services = cmp.Or(p.Spec.Services, &v1alpha1.ServiceExchange{Namespaces: []string{"native"}}); open {
+			p.Spec.Services = cmp.Or(p.Spec.Services, &v1alpha1.ServiceExchange{Namespaces: []string{"native"}})
+			if open {
 				p.Spec.Services.NetworkNamespaces = []string{metav1.NamespaceDefault}
-			} else if p.Spec.Services.NetworkNamespaces = nil; slices.Equal(p.Spec.Services.Namespaces, []string{"native"}) {
-				p.Spec.Services = nil
+			} else {
+				p.Spec.Services.NetworkNamespaces = nil
+				if slices.Equal(p.Spec.Services.Namespaces, []string{"native"}) {
+					p.Spec.Services = nil
+				}
 			}
 			_, err = peerings.Update(t.Context(), p, metav1.UpdateOptions{})
 			return err

@@ -138,7 +138,8 @@ func (env *testEnv) forwardPolicyDrop(t *testing.T, home, away *caller) {
 	var match []string
 	framework.Eventually(t, waitTimeout, "doctor names the node and the rules", func(ctx context.Context) error {
 		out, err := env.doctor(ctx)
-		if match = advice.FindStringSubmatch(out); err == nil || match == nil {
+		match = advice.FindStringSubmatch(out)
+		if err == nil || match == nil {
 			return errors.New(out)
 		}
 		t.Log(out)

@@ -63,7 +63,8 @@ func TestHomeDNSRenamed(t *testing.T) {
 		Timeout: requestTimeout}); !strings.Contains(got.Error, "NXDOMAIN") {
 		t.Errorf("lookup of a nonexistent Service: got %+v, want NXDOMAIN", got)
 	}
-	if atHome, inTwin := home.searchDomains(t), away.searchDomains(t); !slices.Equal(inTwin, atHome[:min(len(atHome), len(inTwin))]) {
+	atHome, inTwin := home.searchDomains(t), away.searchDomains(t)
+	if !slices.Equal(inTwin, atHome[:min(len(atHome), len(inTwin))]) {
 		t.Errorf("the twin's search domains are %q, want those at home, %q", inTwin, atHome)
 	}
 	env.expectProviderDNSUnchanged(t, ns, env.awaitTwin(t, remote, away.pod).Spec.NodeName, "front."+ns+".svc.cluster.local.")

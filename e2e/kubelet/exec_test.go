@@ -177,7 +177,8 @@ func (f *fixture) testLargeOutput(t *testing.T, protocol string) {
 			"bytes", strconv.Itoa(largeStreamBytes), "heard")
 		_ = errors.Join(out.Close(), stderrWriter.Close()) // closing a pipe cannot fail
 	}()
-	if sum, want := <-got, <-sent; sum != want {
+	sum, want := <-got, <-sent
+	if sum != want {
 		t.Errorf("got %q, want %q", sum, want)
 	}
 	_ = stdinWriter.Close() // lets the process exit

@@ -79,7 +79,8 @@ func (f *fixture) waitForLogs(t *testing.T) (lines []string) {
 			return fmt.Errorf("the log is incomplete: %v", err)
 		}
 		stamped, err := f.provider.log(ctx, "talker", &corev1.PodLogOptions{Container: "ticks", Timestamps: true})
-		if lines = strings.Split(stamped, "\n"); err != nil || len(lines) < ticks {
+		lines = strings.Split(stamped, "\n")
+		if err != nil || len(lines) < ticks {
 			return fmt.Errorf("%d ticks, want %d: %v", len(lines), ticks, err)
 		}
 		return nil

@@ -74,7 +74,8 @@ func (f *fixture) testMetricsAPI(t *testing.T) {
 	if diff := cmp.Diff([]string{"main", "reader", "terminal"}, names); diff != "" {
 		t.Errorf("containers: -want +got:\n%s", diff)
 	}
-	if memory, cpu := n.Usage[corev1.ResourceMemory], n.Usage[corev1.ResourceCPU]; memory.Value() == 0 || cpu.IsZero() {
+	memory, cpu := n.Usage[corev1.ResourceMemory], n.Usage[corev1.ResourceCPU]
+	if memory.Value() == 0 || cpu.IsZero() {
 		t.Errorf("the virtual node uses %+v", n.Usage)
 	}
 	for _, args := range [][]string{{"top", "pods"}, {"top", "pod", "tool", "--containers"}, {"top", "nodes"}} {
@@ -94,7 +95,8 @@ type sample struct{ series, value, timestamp string }
 func parseSamples(text, remote string) []sample {
 	var out []sample
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "#") || !strings.Contains(line, `namespace="`+remote+`"`) {
+		line = strings.TrimSpace(line)
+		if strings.HasPrefix(line, "#") || !strings.Contains(line, `namespace="`+remote+`"`) {
 			continue
 		}
 		series, rest, _ := strings.Cut(line, "} ")

@@ -230,5 +230,8 @@ func runPeriodically(d time.Duration, f func()) (stop func()) {
 			}
 		}
 	}()
-	return func() { close(done); <-ended }
+	return func() {
+		close(done)
+		<-ended
+	}
 }

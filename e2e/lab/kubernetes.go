@@ -165,7 +165,8 @@ func kubernetesModule(ctx context.Context, version string) (module, error) {
 	defer os.RemoveAll(work)
 	out, err := goCommand(ctx, work, "mod", "download", "-json", "k8s.io/kubernetes@"+version)
 	var source struct{ Dir, Error string }
-	if json.Unmarshal(out, &source); source.Error != "" {
+	json.Unmarshal(out, &source)
+	if source.Error != "" {
 		err = errors.New(source.Error)
 	}
 	if err != nil {

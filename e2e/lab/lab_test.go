@@ -275,7 +275,10 @@ func (s *scenario) links() {
 			s.Errorf("the link is cut (%s), but a request passed in %s", mode, took)
 		}
 		s.must(s.east.Link().Restore())
-		s.eventually("restored", func(context.Context) (bool, error) { _, err := get(time.Minute); return err == nil, err })
+		s.eventually("restored", func(context.Context) (bool, error) {
+			_, err := get(time.Minute)
+			return err == nil, err
+		})
 	}
 }
 

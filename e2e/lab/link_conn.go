@@ -39,8 +39,14 @@ func (c *linkConn) run() {
 	}
 	var wg sync.WaitGroup
 	wg.Add(2)
-	go func() { defer wg.Done(); c.pump(c.server, c.client) }()
-	go func() { defer wg.Done(); c.pump(c.client, c.server) }()
+	go func() {
+		defer wg.Done()
+		c.pump(c.server, c.client)
+	}()
+	go func() {
+		defer wg.Done()
+		c.pump(c.client, c.server)
+	}()
 	wg.Wait()
 }
 
@@ -113,7 +119,10 @@ func (c *linkConn) pumpSlow(dst, src net.Conn, first []byte, err error) {
 	queue := make(chan delayedChunk, queueSize)
 	var wg sync.WaitGroup
 	wg.Add(1)
-	go func() { defer wg.Done(); c.deliver(dst, queue) }()
+	go func() {
+		defer wg.Done()
+		c.deliver(dst, queue)
+	}()
 	defer wg.Wait()
 	defer close(queue)
 

@@ -246,7 +246,8 @@ func TestMetricsObjects(t *testing.T) {
 		!strings.Contains(args, "--metric-resolution=10s") {
 		t.Error(args)
 	}
-	if l.metrics = nil; !strings.Contains(strings.Join(l.controllerManagerArgs(), " "),
+	l.metrics = nil
+	if !strings.Contains(strings.Join(l.controllerManagerArgs(), " "),
 		"autoscaler-sync-period="+AutoscalerPeriod.String()) {
 		t.Error("autoscalers need the short sync period without metrics-server too")
 	}

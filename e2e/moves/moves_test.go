@@ -84,8 +84,14 @@ func TestMoves(t *testing.T) {
 			})
 			ctx, stop := context.WithCancel(t.Context())
 			stopped := make(chan struct{})
-			go func() { f.caches.Run(ctx); close(stopped) }()
-			defer func() { stop(); <-stopped }()
+			go func() {
+				f.caches.Run(ctx)
+				close(stopped)
+			}()
+			defer func() {
+				stop()
+				<-stopped
+			}()
 			test(f)
 		})
 	}

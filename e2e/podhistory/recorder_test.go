@@ -76,8 +76,14 @@ func TestRecorder_Watches(t *testing.T) {
 	tr := New(kube, "shop")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	done := make(chan struct{})
-	go func() { defer close(done); tr.Run(ctx) }()
-	defer func() { cancel(); <-done }()
+	go func() {
+		defer close(done)
+		tr.Run(ctx)
+	}()
+	defer func() {
+		cancel()
+		<-done
+	}()
 	select {
 	case <-tr.Synced():
 	case <-ctx.Done():

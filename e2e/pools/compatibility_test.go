@@ -175,7 +175,8 @@ func testThreeConsumers(s *scenario) {
 			if err != nil {
 				return err
 			}
-			if each, running = append(each, got), running+got[at.node]; got[at.node] > most {
+			each, running = append(each, got), running+got[at.node]
+			if got[at.node] > most {
 				largest, most = c, got[at.node]
 			}
 		}

@@ -233,7 +233,8 @@ func TestKarpenterNoIdleWait(t *testing.T) {
 		t.Run(owner.Name(), func(t *testing.T) {
 			e := &edge{newScenarioOf(t, f.home, f.cloud), owner}
 			nodePool := e.addNodePool("web", "small", 200)
-			if e.share("web", 64, "", nil); e.bursts() {
+			e.share("web", 64, "", nil)
+			if e.bursts() {
 				e.expectOutput([]string{"offload", e.ns, "--when", "Burst", "--to", "cloud", "--name", "all"}, "it is Ready", "in peers while home is full")
 				e.policy("burst: {after: 1h}")
 			} else {

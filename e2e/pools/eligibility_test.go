@@ -24,7 +24,8 @@ func testRefused(s *scenario, policy string) {
 	} {
 		template := s.template(workload{name: app, cpu: 1, spec: spec})
 		pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
-		if pod.Name = app; app == "build" {
+		pod.Name = app
+		if app == "build" {
 			pod.Spec.Containers[0].SecurityContext = decode(&corev1.SecurityContext{}, "capabilities: {add: [SYS_ADMIN]}")
 		}
 		_, err := s.consumer.Kube.CoreV1().Pods(s.ns).Create(s.ctx, pod, metav1.CreateOptions{})

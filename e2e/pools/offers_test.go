@@ -102,7 +102,8 @@ func (s *scenario) addPoolNodes(provider *cluster, pool string, n nodes) {
 	s.Helper()
 	labels := map[string]string{poolLabel: pool}
 	maps.Copy(labels, n.labels)
-	if n.labels = labels; n.count > 0 {
+	n.labels = labels
+	if n.count > 0 {
 		s.addNodes(provider, n)
 	}
 }

@@ -189,7 +189,8 @@ func testWayHome(s *scenario) {
 		spread("web", corev1.LabelHostname, corev1.DoNotSchedule), spread("web", corev1.LabelTopologyZone, corev1.ScheduleAnyway))})
 	s.await("web", counts{atHome: 4, at.node: 8})
 	s.eventually("the history has all pods", func(context.Context) error {
-		if history.TrackMinReady("web"); history.MinReady("web") < 12 {
+		history.TrackMinReady("web")
+		if history.MinReady("web") < 12 {
 			return fmt.Errorf("%d are Ready", history.MinReady("web"))
 		}
 		return nil

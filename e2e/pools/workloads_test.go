@@ -55,7 +55,10 @@ func (s *scenario) template(w workload) corev1.PodTemplateSpec {
 	return t
 }
 
-func (s *scenario) deploy(w workload) { s.Helper(); s.deployIn(s.consumer, w) }
+func (s *scenario) deploy(w workload) {
+	s.Helper()
+	s.deployIn(s.consumer, w)
+}
 
 // deployIn creates a Deployment in the scenario's namespace of a cluster.
 func (s *scenario) deployIn(c *cluster, w workload) {

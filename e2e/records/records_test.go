@@ -52,7 +52,10 @@ func TestLedger_Verify(t *testing.T) {
 		"an old copy":            {func(f []byte) []byte { return f[:2*recordLength] }, 0, "1 of 3 acknowledged records are lost"},
 		"an old copy is written": {func(f []byte) []byte { return f[:2*recordLength] }, 2, "old or empty data"},
 		"an empty volume":        {func([]byte) []byte { return nil }, 1, "old or empty data"},
-		"a damaged record":       {func(f []byte) []byte { f[recordLength-2] = 0; return f }, 1, "from record 1 of east"},
+		"a damaged record": {func(f []byte) []byte {
+			f[recordLength-2] = 0
+			return f
+		}, 1, "from record 1 of east"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var l Ledger

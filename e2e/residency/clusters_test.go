@@ -121,7 +121,10 @@ func (c *clusters) start() (stop func()) {
 		running.Go(func() { pair.Run(ctx) })
 	}
 	running.Go(func() { c.home.Run(ctx) })
-	return func() { cancel(); running.Wait() }
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 func (c *clusters) check(err error) {

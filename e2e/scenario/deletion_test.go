@@ -45,7 +45,8 @@ func (s *scenario) testIgnoresSIGTERM(grace int64) {
 		}
 		return err
 	})
-	if elapsed, earliest := time.Since(start), time.Duration(grace-1)*time.Second; elapsed < earliest {
+	elapsed, earliest := time.Since(start), time.Duration(grace-1)*time.Second
+	if elapsed < earliest {
 		s.Errorf("the pod was deleted after %s, but its grace period is %d s", elapsed, grace)
 	}
 	s.eventually(shortTimeout, "the twin is gone too", func(ctx context.Context) error { return s.checkTwinGone(ctx, twin) })

@@ -116,7 +116,10 @@ func (s *scenario) startGitOps(name string) {
 			}
 		}, time.Second)
 	}()
-	s.Cleanup(func() { cancel(); <-done })
+	s.Cleanup(func() {
+		cancel()
+		<-done
+	})
 }
 
 // expectNoRollout fails the test if a Deployment has more than one ReplicaSet, or any field managed by Spillway.

@@ -185,7 +185,10 @@ func (s *scenario) trackUsage() *usageTracker {
 		}
 		p.observe(watch.Event{Type: watch.Error})
 	})
-	s.Cleanup(func() { w.Stop(); reading.Wait() })
+	s.Cleanup(func() {
+		w.Stop()
+		reading.Wait()
+	})
 	return p
 }
 

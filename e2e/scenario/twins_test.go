@@ -61,7 +61,8 @@ func TestTwinDeletedByProvider(t *testing.T) {
 		return fmt.Errorf("none of %d pods is a running replacement", len(pods))
 	})
 	job, err := s.consumer.Kube.BatchV1().Jobs(s.ns).Get(s.ctx, "work", getOptions())
-	if s.must(err); job.Status.Failed > 0 {
+	s.must(err)
+	if job.Status.Failed > 0 {
 		t.Errorf("the Job has counted %d failures", job.Status.Failed)
 	}
 }

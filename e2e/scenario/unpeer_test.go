@@ -155,7 +155,8 @@ func (s *scenario) createRemoteVolume(name string) (volume string) {
 	}))
 	s.eventually(shortTimeout, "PVC "+name+" is bound", func(ctx context.Context) error {
 		pvc, err := pvcs.Get(ctx, name, getOptions())
-		if volume = pvc.Spec.VolumeName; err == nil && pvc.Status.Phase != corev1.ClaimBound {
+		volume = pvc.Spec.VolumeName
+		if err == nil && pvc.Status.Phase != corev1.ClaimBound {
 			err = fmt.Errorf("it is %s", pvc.Status.Phase)
 		}
 		return err

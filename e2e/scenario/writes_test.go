@@ -352,7 +352,10 @@ func (s *scenario) startWatch(run func(context.Context), synced <-chan struct{})
 	ctx, cancel := context.WithCancel(s.ctx)
 	var done sync.WaitGroup
 	done.Go(func() { run(ctx) })
-	s.Cleanup(func() { cancel(); done.Wait() })
+	s.Cleanup(func() {
+		cancel()
+		done.Wait()
+	})
 	select {
 	case <-synced:
 	case <-time.After(shortTimeout):
@@ -376,6 +379,14 @@ func (c *counter) incrementIf(condition bool) {
 	}
 }
 
-func (c *counter) reset() { c.mu.Lock(); defer c.mu.Unlock(); c.n = 0 }
+func (c *counter) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.n = 0
+}
 
-func (c *counter) read() int { c.mu.Lock(); defer c.mu.Unlock(); return c.n }
+func (c *counter) read() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.n
+}

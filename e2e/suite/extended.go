@@ -106,7 +106,8 @@ func (e *extendedRun) run(ctx context.Context, packages []testPackage, runBatch 
 	maps.DeleteFunc(e.passes, func(name string, _ pass) bool {
 		return !slices.ContainsFunc(all, func(p extendedPart) bool { return p.name() == name })
 	})
-	if all = slices.DeleteFunc(all, func(p extendedPart) bool { return !e.pattern.MatchString(p.name()) }); len(all) == 0 {
+	all = slices.DeleteFunc(all, func(p extendedPart) bool { return !e.pattern.MatchString(p.name()) })
+	if len(all) == 0 {
 		return fmt.Errorf("no part matches %q: names look like \"short e2e/joined\", \"make test-race\" and \"long e2e/pools\"", e.pattern)
 	}
 	stale := slices.DeleteFunc(slices.Clone(all), func(p extendedPart) bool { return p.age == ageCurrent && !e.dirty })

@@ -69,7 +69,8 @@ func (f *extendedFixture) run(args ...string) (started []string, output string, 
 		err = e.run(t.Context(), packages, func(_ context.Context, batch []extendedPart, onPass func(string, time.Duration)) (err error) {
 			for _, p := range batch {
 				<-time.After(p.takes)
-				if started = append(started, p.name()); p.name() == f.failing {
+				started = append(started, p.name())
+				if p.name() == f.failing {
 					err = errors.New("failed")
 					continue
 				}

@@ -104,7 +104,8 @@ func parseFlags(args []string, out io.Writer) (options, error) {
 	if tiers := []string{tierMain, tierPresubmit, tierExtended, tierE2E, tierAll}; !slices.Contains(tiers, o.tier) {
 		return o, fmt.Errorf("-tier %q is unknown: use one of %s", o.tier, strings.Join(tiers, ", "))
 	}
-	if o.patterns = flags.Args(); len(o.patterns) == 0 {
+	o.patterns = flags.Args()
+	if len(o.patterns) == 0 {
 		o.patterns = []string{"./..."}
 	}
 	return o, nil

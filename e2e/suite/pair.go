@@ -93,7 +93,10 @@ func (p *sharedPair) startLocked(ctx context.Context, tunnel bool) error {
 		cancel()
 		return errors.Join(err, d.Down(ctx))
 	}
-	p.clusters, p.stop = d, func() { cancel(); <-done }
+	p.clusters, p.stop = d, func() {
+		cancel()
+		<-done
+	}
 	return nil
 }
 

@@ -43,7 +43,8 @@ func readRecord(root string) (record, error) {
 	}
 	r := record{}
 	for i, line := range strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
 			continue
 		}
 		fields := recordLine.FindStringSubmatch(line)

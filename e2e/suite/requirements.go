@@ -100,7 +100,8 @@ func parseNeeds(text string) (requirements, error) {
 		case "takes":
 			n.takes, err = time.ParseDuration(value)
 		case "pair":
-			if n.pair, n.tunnel = true, value == "tunnel"; value != "" && !n.tunnel {
+			n.pair, n.tunnel = true, value == "tunnel"
+			if value != "" && !n.tunnel {
 				err = errors.New("use pair=tunnel for a pair with a tunnel, or pair for one without")
 			}
 		case "only":

@@ -106,7 +106,8 @@ func (r *runner) runTests(ctx context.Context, p testPackage, environment []stri
 	cmd := exec.CommandContext(ctx, p.binary, "-test.v=test2json", "-test.count=1", "-test.run="+p.pattern(r.run),
 		"-test.timeout="+r.timeout.String())
 	cmd.Dir = p.dir
-	if cmd.Env = slices.Concat(os.Environ(), r.environment, environment); r.long {
+	cmd.Env = slices.Concat(os.Environ(), r.environment, environment)
+	if r.long {
 		cmd.Env = append(cmd.Env, framework.LongEnv+"=1")
 	}
 	// Linux shares CPU fairly between sessions, so a CPU-heavy package cannot starve the others

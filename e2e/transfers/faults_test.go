@@ -245,7 +245,10 @@ func (f *fixture) stopController(cluster string) (restore func()) {
 		f.check(err)
 	}
 	restore = sync.OnceFunc(func() { scale(len(pods.Items)) })
-	f.Cleanup(func() { restore(); f.awaitHealthy() })
+	f.Cleanup(func() {
+		restore()
+		f.awaitHealthy()
+	})
 	scale(0) // or the kubelet would restart them at once
 	return restore
 }

@@ -260,7 +260,8 @@ func (f *fixture) awaitEnd(want ...v1alpha1.MigrationPhase) (status v1alpha1.Mig
 		if err != nil {
 			return err
 		}
-		switch status = m.Status; status.Phase {
+		status = m.Status
+		switch status.Phase {
 		case v1alpha1.MigrationCompleted, v1alpha1.MigrationRolledBack, v1alpha1.MigrationRefused:
 			return nil
 		}

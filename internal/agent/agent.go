@@ -148,21 +148,45 @@ func (a *Agent) Run(ctx context.Context) error {
 			}
 		})
 	}
-	run("view", func(ctx context.Context) error { a.view.Run(ctx); return nil })
+	run("view", func(ctx context.Context) error {
+		a.view.Run(ctx)
+		return nil
+	})
 	run("engine", a.engine.Run)
-	run("pod probes", func(ctx context.Context) error { a.podProber.Run(ctx); return nil })
-	run("probes", func(ctx context.Context) error { a.runWithRetry(ctx, "probes", a.prober.Run); return nil })
-	run("endpoints", func(ctx context.Context) error { a.chooser.Run(ctx); return nil })
-	run("gateway Services", func(ctx context.Context) error { a.syncSlotServices(ctx); return nil })
+	run("pod probes", func(ctx context.Context) error {
+		a.podProber.Run(ctx)
+		return nil
+	})
+	run("probes", func(ctx context.Context) error {
+		a.runWithRetry(ctx, "probes", a.prober.Run)
+		return nil
+	})
+	run("endpoints", func(ctx context.Context) error {
+		a.chooser.Run(ctx)
+		return nil
+	})
+	run("gateway Services", func(ctx context.Context) error {
+		a.syncSlotServices(ctx)
+		return nil
+	})
 	run("lost peers", func(ctx context.Context) error {
 		a.lostPeers.run(ctx, func(err error) { a.setProblem("connections to lost peers", err) })
 		return nil
 	})
-	run("publisher", func(ctx context.Context) error { a.publisher.run(ctx); return nil })
-	run("node Leases", func(ctx context.Context) error { a.renewNodeLeases(ctx); return nil })
+	run("publisher", func(ctx context.Context) error {
+		a.publisher.run(ctx)
+		return nil
+	})
+	run("node Leases", func(ctx context.Context) error {
+		a.renewNodeLeases(ctx)
+		return nil
+	})
 	run("http", a.serve)
 	start := a.dns.start
-	run("dns", func(ctx context.Context) error { a.runDNS(ctx, start); return nil })
+	run("dns", func(ctx context.Context) error {
+		a.runDNS(ctx, start)
+		return nil
+	})
 	a.reconcileLoop(ctx)
 	if a.cancelPool != nil {
 		a.cancelPool()
@@ -269,7 +293,10 @@ func (a *Agent) reconcile(ctx context.Context) {
 	}
 	a.prober.Set(probeTargets(s, local, a.maxMTU))
 	a.prober.Answer(probeSources(s))
-	a.podProber.Set(samplePods(s, local, func(k probe.Key) bool { state, _ := a.prober.State(k); return state.Up }))
+	a.podProber.Set(samplePods(s, local, func(k probe.Key) bool {
+		state, _ := a.prober.State(k)
+		return state.Up
+	}))
 	a.engine.Set(buildTopology(s, local))
 	a.setProblem("tenant DNS", a.dns.sync(s, time.Now()))
 	a.setProblem("relay", a.relays.sync(ctx, local.heldSlots()))

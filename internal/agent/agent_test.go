@@ -30,7 +30,8 @@ func TestAgent_CanSkipReconcile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a := &Agent{cfg: Config{Log: zap.NewNop()}, problems: map[string]error{}, relays: newRelays(Config{Log: zap.NewNop()}),
 				saved: view.Snapshot{Nodes: make([]view.Node, largeClusterNodes)}, lastFullReconcile: now}
-			if row.change(a); a.canSkipReconcile(now) != row.want {
+			row.change(a)
+			if a.canSkipReconcile(now) != row.want {
 				t.Errorf("%s: canSkipReconcile() = %t", name, !row.want)
 			}
 		})

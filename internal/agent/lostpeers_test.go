@@ -27,7 +27,8 @@ func TestLostPeers(t *testing.T) {
 			l.update(s, start.Add(at))
 			select {
 			case cidrs := <-l.queue:
-				if n++; len(cidrs) != 1 || cidrs[0] != alias.As {
+				n++
+				if len(cidrs) != 1 || cidrs[0] != alias.As {
 					t.Errorf("CIDRs %v, want %s", cidrs, alias.As)
 				}
 			default:

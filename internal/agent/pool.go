@@ -82,7 +82,10 @@ func (a *Agent) startPool(ctx context.Context, s view.Snapshot, self netip.Addr,
 	a.pool = pool
 	a.mu.Unlock()
 	a.poolKey, a.poolGateway, a.poolAddr = s.Gossip, isGateway, self
-	a.cancelPool = func() { cancel(); wg.Wait() }
+	a.cancelPool = func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 func (a *Agent) shutDownPool() {

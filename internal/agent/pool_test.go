@@ -43,7 +43,8 @@ func TestEnsurePool_Retries(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.ensurePool(t.Context(), s)
-	if a.ensurePool(t.Context(), s); a.poolFailed.Load() || len(a.problems) > 0 {
+	a.ensurePool(t.Context(), s)
+	if a.poolFailed.Load() || len(a.problems) > 0 {
 		t.Errorf("problems after the port became free: %v", a.problems)
 	}
 }

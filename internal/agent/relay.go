@@ -66,7 +66,10 @@ func (r *relays) start(ctx context.Context, slot int) {
 			r.failed[slot] = fmt.Errorf("serve TLS relay on port %d: %w", port, err)
 		}
 	})
-	r.running[slot] = func() { cancel(); wg.Wait() }
+	r.running[slot] = func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 func (r *relays) hasFailed() bool {

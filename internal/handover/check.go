@@ -343,7 +343,8 @@ func (c *checker) checkLeftObjects(w Workload, spec *corev1.PodSpec) {
 // checkOtherPods refuses the pods that belong to no Deployment, StatefulSet or CronJob.
 func (c *checker) checkOtherPods() {
 	other := func(subject, what string) {
-		if c.seen[subject] = true; !slices.Contains(c.record.Leave, subject) {
+		c.seen[subject] = true
+		if !slices.Contains(c.record.Leave, subject) {
 			c.refuse(CauseUnsupported, subject, remedyLeave, "%s %s", subject, what)
 		}
 	}

@@ -67,7 +67,8 @@ func (c *checker) checkNetworkPolicies() {
 		for _, rule := range policy.Spec.Ingress {
 			missing = append(missing, missingCIDRs(rule.From, cidrs)...)
 		}
-		if slices.Sort(missing); len(missing) > 0 {
+		slices.Sort(missing)
+		if len(missing) > 0 {
 			c.refuse(CauseNetworkPolicy, NameOf(o), "Until the callers are handed over too, add to its rules: - ipBlock: {cidr: "+
 				strings.Join(slices.Compact(missing), "} and - ipBlock: {cidr: ")+"}",
 				"%s allows callers by label, which cannot match pods of the other cluster", NameOf(o))

@@ -227,7 +227,8 @@ func (p *planner) awaitImports() *Step {
 	}
 	for _, side := range []Side{Home, Cloud} {
 		c := meta.FindStatusCondition(p.cluster(side).Peering.Status.Conditions, v1alpha1.ConditionServicesExchanged)
-		if c = cmp.Or(c, &metav1.Condition{Message: "no status yet"}); c.Status != metav1.ConditionTrue {
+		c = cmp.Or(c, &metav1.Condition{Message: "no status yet"})
+		if c.Status != metav1.ConditionTrue {
 			return wait("the exchange of Services %s: %s", locative(side), c.Message)
 		}
 	}

@@ -73,8 +73,11 @@ func (w *world) syncWorkloads(side Side) {
 			wanted[pod.Namespace+"/"+pod.Name] = true
 			if have := objects.Find(pod); have == nil {
 				w.create(side, pod)
-			} else if count++; isReady(have.(*corev1.Pod)) {
-				ready++
+			} else {
+				count++
+				if isReady(have.(*corev1.Pod)) {
+					ready++
+				}
 			}
 		}
 		status := [3]int32{int32(o.GetGeneration()), count, ready}
@@ -205,7 +208,8 @@ func (w *world) runPods() {
 		bound, mountable := true, true
 		for _, name := range translate.Claims(&pod.Spec) {
 			pvc := Get[corev1.PersistentVolumeClaim](w.cloud, pod.Namespace, name)
-			if bound, mountable = pvc != nil && pvc.Status.Phase == corev1.ClaimBound, false; bound {
+			bound, mountable = pvc != nil && pvc.Status.Phase == corev1.ClaimBound, false
+			if bound {
 				pv = Get[corev1.PersistentVolume](w.cloud, "", pvc.Spec.VolumeName)
 				mountable = pv.Spec.ClaimRef.UID == pvc.UID
 			}
@@ -229,7 +233,8 @@ func (w *world) runPods() {
 				w.mounts[pv.Name] = key
 			}
 			edit(w, Cloud, pod, func(o *corev1.Pod) {
-				if o.Status.Phase = corev1.PodRunning; isTwin || !w.nativeNeverReady {
+				o.Status.Phase = corev1.PodRunning
+				if isTwin || !w.nativeNeverReady {
 					o.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(w.now)}}
 				}
 			})
@@ -263,7 +268,8 @@ func (w *world) syncExchange(side Side) {
 		slice.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name, v1alpha1.LabelExchange: v1alpha1.ExchangeJoined}
 		if from := Get[discoveryv1.EndpointSlice](other, s.Namespace, s.Name); from != nil && other.get(exportKind(), s.Namespace, s.Name) != nil &&
 			!w.tunnelDown && peering.Spec.Services != nil && slices.Contains(peering.Spec.Services.Namespaces, s.Namespace) {
-			if w.put(side, &mcs.ServiceImport{ObjectMeta: named(s.Namespace, s.Name)}); s.Annotations[v1alpha1.AnnotationJoin] == v1alpha1.JoinAlways {
+			w.put(side, &mcs.ServiceImport{ObjectMeta: named(s.Namespace, s.Name)})
+			if s.Annotations[v1alpha1.AnnotationJoin] == v1alpha1.JoinAlways {
 				slice.Endpoints = from.Endpoints
 			}
 		}
@@ -303,7 +309,8 @@ func (w *world) syncCronJob(side Side) {
 	}
 	job.OwnerReferences = []metav1.OwnerReference{{Kind: "CronJob", Name: "report", Controller: new(true)}}
 	w.put(side, job)
-	if w.runs[job.Name]++; w.runs[job.Name] > 1 && !w.disturbed {
+	w.runs[job.Name]++
+	if w.runs[job.Name] > 1 && !w.disturbed {
 		w.Fatalf("%s runs twice", job.Name)
 	}
 	if cached.ResourceVersion == live.ResourceVersion { // or the update conflicts

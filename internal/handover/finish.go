@@ -89,7 +89,8 @@ func (p *planner) adoptCopies() *Step {
 				}
 			}
 		}
-		if entries = slices.DeleteFunc(entries, func(e metav1.ManagedFieldsEntry) bool { return e.Manager == FieldManager }); len(entries) == 0 {
+		entries = slices.DeleteFunc(entries, func(e metav1.ManagedFieldsEntry) bool { return e.Manager == FieldManager })
+		if len(entries) == 0 {
 			entries = []metav1.ManagedFieldsEntry{{}} // an empty list would leave the managed fields unchanged
 		}
 		return patch(Cloud, o, func(o Object) {

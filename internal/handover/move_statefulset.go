@@ -146,7 +146,8 @@ func (p *planner) holdOrdinals(side Side, o Object, start, end int32) {
 		return
 	}
 	set := o.(*appsv1.StatefulSet)
-	if set.Spec.Ordinals = nil; start != 0 {
+	set.Spec.Ordinals = nil
+	if start != 0 {
 		set.Spec.Ordinals = &appsv1.StatefulSetOrdinals{Start: start}
 	}
 }

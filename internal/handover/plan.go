@@ -279,7 +279,8 @@ func patch[O interface {
 		return nil
 	}
 	o := old.DeepCopyObject().(O)
-	if change(o); equality.Semantic.DeepEqual(old, o) {
+	change(o)
+	if equality.Semantic.DeepEqual(old, o) {
 		return nil
 	}
 	return &Step{Action: Patch, Side: side, Object: o, Old: old}

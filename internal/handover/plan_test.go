@@ -30,7 +30,8 @@ func afterEveryWrite(t *testing.T, goal Goal, test func(w *world, before []strin
 				w.complete(shop, Start)
 			}
 			step := w.run(shop, goal, writes)
-			if done = step.Action == Done; step.Action == Wait || step.Action == Stop {
+			done = step.Action == Done
+			if step.Action == Wait || step.Action == Stop {
 				t.Fatalf("%s: %s", step.Action, step.Message)
 			}
 			for range w.rand.IntN(3) * w.rand.IntN(10) {
@@ -95,7 +96,8 @@ func TestStart_StoppedAndResumed(t *testing.T) {
 		w.expectFinish()
 		// The CronJob may be suspended for less than a minute, so no scheduled time is lost either.
 		minutes := slices.Sorted(maps.Keys(w.runs))
-		if first, last := minutes[0], minutes[len(minutes)-1]; minuteOf(last)-minuteOf(first)+1 != len(minutes) {
+		first, last := minutes[0], minutes[len(minutes)-1]
+		if minuteOf(last)-minuteOf(first)+1 != len(minutes) {
 			w.Errorf("a scheduled time was skipped: %v", minutes)
 		}
 	})

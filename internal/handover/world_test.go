@@ -169,9 +169,12 @@ func (w *world) put(side Side, objects ...Object) {
 			o.SetUID(types.UID("uid-" + o.GetResourceVersion()))
 			o.SetCreationTimestamp(metav1.NewTime(w.now))
 			o.SetGeneration(1)
-		} else if oldStart, oldEnd := ordinalsOf(old); TemplateOf(o) != nil {
-			if start, end := ordinalsOf(o); start != oldStart || end != oldEnd {
-				o.SetGeneration(old.GetGeneration() + 1)
+		} else {
+			oldStart, oldEnd := ordinalsOf(old)
+			if TemplateOf(o) != nil {
+				if start, end := ordinalsOf(o); start != oldStart || end != oldEnd {
+					o.SetGeneration(old.GetGeneration() + 1)
+				}
 			}
 		}
 		w.objects(side).Add(o)
@@ -214,7 +217,8 @@ const (
 func (w *world) run(namespace string, goal Goal, writes int) (step Step) {
 	w.Helper()
 	for waited := 0; writes > 0 && waited < timeout; {
-		if step = w.nextStep(namespace, goal); step.Action == Done || step.Action == Stop {
+		step = w.nextStep(namespace, goal)
+		if step.Action == Done || step.Action == Stop {
 			break
 		}
 		if step.Action == Wait || w.rand.IntN(3) == 0 {
@@ -223,7 +227,8 @@ func (w *world) run(namespace string, goal Goal, writes int) (step Step) {
 		if w.beforeWrite != nil {
 			w.beforeWrite()
 		}
-		if waited++; step.Action != Wait && w.apply(step) {
+		waited++
+		if step.Action != Wait && w.apply(step) {
 			writes, waited = writes-1, 0
 		}
 	}

@@ -103,7 +103,8 @@ func List[T any, L runtime.Object](l *Live, what, namespace string, fetch func(c
 		case apierrors.IsNotFound(err):
 			a.notServed, err = true, nil
 		}
-		if l.fail(operation, err); err == nil {
+		l.fail(operation, err)
+		if err == nil {
 			l.answers[request{what, namespace}], found = a, true
 		}
 	}

@@ -167,7 +167,8 @@ func (l *Live) Disabled(namespace string) (func(kind residency.Kind, name string
 				}
 				return list, json.Unmarshal(data, list)
 			}, metav1.ListOptions{})
-		if known = known && ok; len(items) > 0 {
+		known = known && ok
+		if len(items) > 0 {
 			found[kind] = items
 		}
 	}

@@ -77,7 +77,8 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 		in.Hidden, in.WhyHidden = h.Has, h.Reason
 	}
 	var err error
-	if in.Network, err = l.clients.LoadNetwork(l.ctx, ns); !m.Spec.AllowUnreachable {
+	in.Network, err = l.clients.LoadNetwork(l.ctx, ns)
+	if !m.Spec.AllowUnreachable {
 		l.fail("check load balancers and network policies", err)
 	}
 	return in
@@ -94,7 +95,8 @@ func referencedSecrets(l *Live, in migration.Input) map[string]map[string]string
 		if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) {
 			continue
 		}
-		if l.fail("get Secret "+name, err); err != nil {
+		l.fail("get Secret "+name, err)
+		if err != nil {
 			break
 		}
 		out[name] = map[string]string{}

@@ -23,7 +23,8 @@ func (p *planner) undo() *Step {
 	}
 	var orphans []string
 	for _, v := range p.volumes() {
-		if v.RetainedVolume = ""; !isLive(v.pvc) && v.pv != nil && isRetain(v.pv) {
+		v.RetainedVolume = ""
+		if !isLive(v.pvc) && v.pv != nil && isRetain(v.pv) {
 			orphans = append(orphans, v.Volume)
 		}
 	}

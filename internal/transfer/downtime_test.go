@@ -79,10 +79,12 @@ func TestPlan_KeepsTheLimitForAPodThatRestarts(t *testing.T) {
 	w.pods.update("db-0", func(pod *corev1.Pod) {
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, LastTransitionTime: metav1.NewTime(w.now)}}
 	})
-	if w.run(60); w.status(name).PodDown {
+	w.run(60)
+	if w.status(name).PodDown {
 		w.fail("a restart lifts maxDowntime")
 	}
-	if w.run(300); !w.status(name).PodDown {
+	w.run(300)
+	if !w.status(name).PodDown {
 		w.fail("maxDowntime protects a pod that has been down for longer")
 	}
 }

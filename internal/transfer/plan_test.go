@@ -179,7 +179,10 @@ func TestPlan_HoldsBackTheRelease(t *testing.T) {
 		"the pod is not Ready after the way back": {2, notReady, v1alpha1.ReasonTransferPodNotReady},
 		"the twin is another":                     {1, twinReplaced, v1alpha1.ReasonTransferTargetLost},
 		"the twin of a later transfer is another": {3, twinReplaced, v1alpha1.ReasonTransferTargetLost},
-		"the StatefulSet goes on with a new PVC": {1, func(w *world) { w.deleteUserData(false); w.run(30) },
+		"the StatefulSet goes on with a new PVC": {1, func(w *world) {
+			w.deleteUserData(false)
+			w.run(30)
+		},
 			v1alpha1.ReasonTransferPVCDeleted},
 		"the same after the peer's copy was given up": {1, func(w *world) {
 			w.unpeer()
@@ -317,7 +320,8 @@ func TestPlan_EvictsAPendingPodThatIsSteeredToTheSource(t *testing.T) {
 	w.unpeer()
 	w.runUntil("a successor is pending", func() bool { return w.pods.get("db-0") != nil })
 	pending := w.pods.get("db-0").UID
-	if w.move(discard); w.pods.get("db-0").UID == pending {
+	w.move(discard)
+	if w.pods.get("db-0").UID == pending {
 		w.fail("the pod was not replaced")
 	}
 }

@@ -118,7 +118,8 @@ func (p *planner) recordProgress(needed bool) {
 		Round: m.Current.Number, TotalBytes: m.Current.TotalBytes, CopiedBytes: m.Current.CopiedBytes,
 		SentBytes: m.SentBytes, BytesPerSecond: m.BytesPerSecond, PredictedDowntimeSeconds: seconds(predicted),
 	}
-	if now.ReadsAll = m.Current.Skips.Unsupported; m.Current.SourceDigest != "" {
+	now.ReadsAll = m.Current.Skips.Unsupported
+	if m.Current.SourceDigest != "" {
 		now.SkippedBytes = m.Current.Skips.Bytes
 	} else if len(m.Finished) > 0 {
 		last := m.Finished[len(m.Finished)-1].Skips

@@ -195,7 +195,8 @@ func (p *planner) awaitCheck() *Step {
 	if step := p.awaitMovers(); step != nil {
 		return step
 	}
-	switch p.recordProgress(true); {
+	p.recordProgress(true)
+	switch {
 	case p.facts.SyncMovers.Value.Status.Checked:
 		return nil
 	case p.spec.Paused:

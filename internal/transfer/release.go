@@ -155,7 +155,8 @@ func (p *planner) verifyTwin(v *volume) *Step {
 	}
 	record := v.TransferVolume
 	if name := v.pv.Annotations[v1alpha1.AnnotationTransferredBy]; name != p.transfer.Name {
-		if record = nil; p.otherTransfer(name) != nil {
+		record = nil
+		if p.otherTransfer(name) != nil {
 			record = recordOf(&p.otherTransfer(name).Status, v.PVC)
 		}
 	}

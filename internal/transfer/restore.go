@@ -61,7 +61,8 @@ func (p *planner) restore() *Step {
 		}
 		want.Spec.PVCs[i].UID, changed = pvc.UID, changed || pvc.UID != spec.UID
 	}
-	switch previous, uid := want.Labels[v1alpha1.LabelMigration], string(p.facts.MigrationUID); {
+	previous, uid := want.Labels[v1alpha1.LabelMigration], string(p.facts.MigrationUID)
+	switch {
 	case previous != "" && uid == "" && canWait:
 		return wait("", "restored from a backup: waiting for its Migration")
 	case previous != "" && uid != "" && uid != previous:

@@ -178,7 +178,8 @@ func (w *world) plan(t *simTransfer) Step {
 	f.Pods, f.Nodes, f.Workload = w.pods.list(), map[string]*corev1.Node{homeNode: w.node()}, w.workload
 	for range 10 {
 		step := Plan(t, f)
-		if w.interleave(); !step.Kind.IsQuery() {
+		w.interleave()
+		if !step.Kind.IsQuery() {
 			return step
 		}
 		w.answer(t, step, f)

@@ -104,7 +104,8 @@ func (w *world) inject(kind faultKind) bool {
 		if t.Status.Phase != v1alpha1.TransferFinalizing || !isLive(pv) || pv.Spec.ClaimRef.UID != "" {
 			return false
 		}
-		if w.resyncs = true; kind == volumeDeleted {
+		w.resyncs = true
+		if kind == volumeDeleted {
 			w.pvs.delete(pv.Name, 0)
 		} else {
 			w.unfence(t)
@@ -165,7 +166,8 @@ func (w *world) disturbPod(t *simTransfer, kind faultKind) bool {
 func (w *world) deleteUserData(namespace bool) {
 	undoing := slices.ContainsFunc(w.transfers.list(), func(t *simTransfer) bool { return t.Status.Phase == v1alpha1.TransferAborting })
 	for i, v := range w.volumes {
-		if pv := w.pvs.get(v.pv); !v.deleted && (namespace || i == 0) {
+		pv := w.pvs.get(v.pv)
+		if !v.deleted && (namespace || i == 0) {
 			v.deleted, v.expendable = true, v.expendable || undoing || pv != nil && !isRetain(pv) || w.released[w.latest]
 		}
 	}

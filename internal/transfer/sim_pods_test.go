@@ -303,7 +303,8 @@ func (w *world) runMovers() {
 			s.status.Current.Skips.Bytes = 1
 		}
 		s.status.Connected, s.status.Checked = s.connect && !w.isSilent(peerNode), s.connect
-		if s.status.Fatal = w.isActive(targetFull); s.status.Connected && s.status.Current.SourceDigest == "" {
+		s.status.Fatal = w.isActive(targetFull)
+		if s.status.Connected && s.status.Current.SourceDigest == "" {
 			w.runRound(s, sender.disks, receiver.disks)
 		}
 	}
@@ -325,8 +326,11 @@ func (w *world) runRound(s *session, source, target []*disk) {
 	}
 	if round.Nonce == "" {
 		s.status.Finished = []mover.Round{{Duration: time.Second}}
-	} else if round.SourceDigest, round.TargetDigest = fmt.Sprint(s.read), fmt.Sprint(s.read); w.isActive(copyCorrupted) {
-		round.TargetDigest, target[0].torn = "other", true
+	} else {
+		round.SourceDigest, round.TargetDigest = fmt.Sprint(s.read), fmt.Sprint(s.read)
+		if w.isActive(copyCorrupted) {
+			round.TargetDigest, target[0].torn = "other", true
+		}
 	}
 	s.read = nil
 }

@@ -131,7 +131,8 @@ func (w *world) reclaim() {
 		switch {
 		case peerOf(pv) != "" || d != nil && w.isMounted(d) && (d.attachedAs == pv.Name || shouldReclaim(pv)):
 		case slices.Contains(pv.Finalizers, finalizerAttacher):
-			if w.pvs.removeFinalizer(pv, finalizerAttacher); d != nil {
+			w.pvs.removeFinalizer(pv, finalizerAttacher)
+			if d != nil {
 				d.attachedAs = ""
 			}
 		case shouldReclaim(pv):

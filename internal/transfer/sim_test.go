@@ -176,7 +176,8 @@ func TestSimulation_DeadPeer(t *testing.T) {
 			w.run(20)
 			if n%2 == 0 && w.status(w.latest).Phase == v1alpha1.TransferCompleted && w.volumes[0].current.inPeer {
 				name := w.begin(discard)
-				if w.run(400); w.status(name).Phase.IsCommitted() || !w.status(name).Phase.IsInProgress() {
+				w.run(400)
+				if w.status(name).Phase.IsCommitted() || !w.status(name).Phase.IsInProgress() {
 					w.fail("DiscardWrites does not wait for a silent peer")
 				}
 			}

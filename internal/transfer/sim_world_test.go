@@ -125,7 +125,8 @@ func (w *world) scale(replicas int32) {
 		Replicas: &replicas, Selector: selector, Template: template,
 		VolumeClaimTemplates: []simPVC{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}, {ObjectMeta: metav1.ObjectMeta{Name: "wal"}}},
 	}}
-	if w.workload = FromStatefulSet(set); w.deployment {
+	w.workload = FromStatefulSet(set)
+	if w.deployment {
 		template.Spec = newSimPod("", nil, w.pvcNames).Spec
 		w.workload = FromDeployment(&appsv1.Deployment{Spec: appsv1.DeploymentSpec{Replicas: &replicas, Selector: selector, Template: template}})
 	}
@@ -185,7 +186,8 @@ func (w *world) tick() {
 		}
 	}
 	for _, t := range w.transfers.list() {
-		if w.injectFaults(); !w.now.Before(w.downUntil) && w.transfers.get(t.Name) != nil {
+		w.injectFaults()
+		if !w.now.Before(w.downUntil) && w.transfers.get(t.Name) != nil {
 			w.reconcile(w.transfers.get(t.Name))
 			w.checkInvariants()
 		}
@@ -199,9 +201,11 @@ func (w *world) reconcile(t *simTransfer) {
 	if step.Kind == Wait {
 		return
 	}
-	if w.writes++; w.writes == w.crash.at {
+	w.writes++
+	if w.writes == w.crash.at {
 		w.logf("CRASH")
-		if w.downUntil = w.now.Add(20 * time.Second); !w.crash.applied {
+		w.downUntil = w.now.Add(20 * time.Second)
+		if !w.crash.applied {
 			return
 		}
 	}
@@ -224,7 +228,8 @@ func (w *world) run(ticks int) {
 func (w *world) runUntil(what string, done func() bool) {
 	w.t.Helper()
 	for i := 0; !done(); i++ {
-		if w.tick(); i > 2000 {
+		w.tick()
+		if i > 2000 {
 			w.fail("never true: %s", what)
 		}
 	}
@@ -299,7 +304,8 @@ func (w *world) checkTransition(before, after *simTransfer) {
 			w.fail("%s commits to a disk that is gone", after.Name)
 		}
 		w.retainedBy[v.current], w.retainedBy[target] = after.Name, ""
-		if v.current, w.lineage[target] = target, true; after.Spec.Method == discard && !after.Spec.RequireUnused {
+		v.current, w.lineage[target] = target, true
+		if after.Spec.Method == discard && !after.Spec.RequireUnused {
 			v.acknowledged = target.writes
 		}
 	}
@@ -319,7 +325,8 @@ func (w *world) createTransfer(name string, spec v1alpha1.VolumeTransferSpec) {
 // there.
 func (w *world) begin(method v1alpha1.TransferMethod, changes ...func(*v1alpha1.VolumeTransferSpec)) string {
 	spec := v1alpha1.VolumeTransferSpec{Namespace: simNamespace, Method: method, To: simPeer}
-	if spec.OfflineCopy = w.offline; w.skips {
+	spec.OfflineCopy = w.offline
+	if w.skips {
 		spec.FinalCopy = v1alpha1.FinalCopyChanged
 	}
 	if method == ifUnused {

@@ -129,7 +129,8 @@ func (p *planner) awaitDetach(pv *corev1.PersistentVolume) *Step {
 		if ptr.Deref(a.Spec.Source.PersistentVolumeName, "") != pv.Name {
 			continue
 		}
-		if node = "node " + a.Spec.NodeName; a.Status.DetachError != nil {
+		node = "node " + a.Spec.NodeName
+		if a.Status.DetachError != nil {
 			cause = a.Status.DetachError.Message
 		}
 	}

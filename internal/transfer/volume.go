@@ -89,7 +89,8 @@ func (v *volume) hasSource() bool { return v.pv != nil && v.pv.UID == v.VolumeUI
 
 // SameDisk reports whether two PersistentVolumes name the same storage.
 func SameDisk(a, b *corev1.PersistentVolume) bool {
-	if x, y := a.Spec.CSI, b.Spec.CSI; x != nil && y != nil {
+	x, y := a.Spec.CSI, b.Spec.CSI
+	if x != nil && y != nil {
 		return x.Driver == y.Driver && x.VolumeHandle == y.VolumeHandle
 	}
 	return equality.Semantic.DeepEqual(a.Spec.PersistentVolumeSource, b.Spec.PersistentVolumeSource) &&

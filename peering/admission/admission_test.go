@@ -293,7 +293,8 @@ func TestAwaitAnnounced(t *testing.T) {
 		s.expectPolicy("shop", time.Now())
 		for i, want := range []time.Duration{policyCacheTimeout, 0} {
 			start := time.Now()
-			if s.awaitAnnounced(t.Context(), "shop"); time.Since(start) != want {
+			s.awaitAnnounced(t.Context(), "shop")
+			if time.Since(start) != want {
 				t.Errorf("pod %d waited %s, want %s", i, time.Since(start), want)
 			}
 		}
@@ -314,7 +315,8 @@ func TestAwaitAnnounced_OtherReplica(t *testing.T) {
 		if got := waited("shop"); got < 20*time.Millisecond || got > 50*time.Millisecond {
 			t.Errorf("waited %s for a policy that came after 20 ms", got)
 		}
-		if first, second := waited("gone"), waited("gone"); first != policyCacheTimeout || second != 0 {
+		first, second := waited("gone"), waited("gone")
+		if first != policyCacheTimeout || second != 0 {
 			t.Errorf("without a policy pods waited %s and %s, want %s and none", first, second, policyCacheTimeout)
 		}
 	})

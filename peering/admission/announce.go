@@ -120,7 +120,8 @@ func (s *Server) announcementFor(namespace string, now time.Time) (announcement,
 		if !noPolicies || now.Sub(s.lastAwaited[namespace]) < announcementTTL || len(validation.IsDNS1123Label(namespace)) > 0 {
 			return announcement{}, false
 		}
-		if s.expireLocked(now); len(s.lastAwaited) >= maxAwaited {
+		s.expireLocked(now)
+		if len(s.lastAwaited) >= maxAwaited {
 			return announcement{}, false
 		}
 		// The webhook is only called for namespaces with a policy or a Migration. Either another replica has already

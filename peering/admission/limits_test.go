@@ -95,7 +95,8 @@ func (firstClientConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(
 
 func (l *firstClientListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if l.accepted++; err == nil && l.accepted <= maxConnections {
+	l.accepted++
+	if err == nil && l.accepted <= maxConnections {
 		conn = firstClientConn{conn}
 	}
 	return conn, err

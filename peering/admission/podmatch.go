@@ -47,7 +47,8 @@ func (s *Server) podMatches(now time.Time) []podMatch {
 				partitions[namespace] = set.Partitions(slices.Contains(announced, namespace))
 			}
 		}
-		if out = groupPartitions(partitions); len(out) <= maxPodWebhooks && estimateSize(out) <= maxConfigBytes {
+		out = groupPartitions(partitions)
+		if len(out) <= maxPodWebhooks && estimateSize(out) <= maxConfigBytes {
 			break
 		}
 	}

@@ -87,7 +87,10 @@ func runReplica(t *testing.T) *Server {
 	ctx, stop := context.WithCancel(context.WithoutCancel(t.Context()))
 	var wg sync.WaitGroup
 	wg.Go(func() { s.Run(ctx) })
-	t.Cleanup(func() { stop(); wg.Wait() })
+	t.Cleanup(func() {
+		stop()
+		wg.Wait()
+	})
 	return s
 }
 
@@ -258,7 +261,10 @@ func TestEnforceShares(t *testing.T) {
 	l.lends.Store(true)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); leader.EnforceShares(ctx, l) }()
+	go func() {
+		defer close(done)
+		leader.EnforceShares(ctx, l)
+	}()
 	registered := func(want int) []admissionregistrationv1.ValidatingWebhook {
 		t.Helper()
 		for deadline := time.Now().Add(10 * time.Second); ; <-time.After(10 * time.Millisecond) {

@@ -113,7 +113,8 @@ func TestMerge_Conflicts(t *testing.T) {
 			got := Merge([]ClusterExport{clusterExport("west", 2, row.newer), clusterExport("east", 1, row.older)})
 			reason := ""
 			if got.Conflict != nil {
-				if reason = got.Conflict.Reason; !strings.Contains(got.Conflict.Message, "of cluster east, the oldest export") {
+				reason = got.Conflict.Reason
+				if !strings.Contains(got.Conflict.Message, "of cluster east, the oldest export") {
 					t.Errorf("message %q", got.Conflict.Message)
 				}
 			}
@@ -133,7 +134,8 @@ func TestMerge_Conflicts(t *testing.T) {
 func TestMerge_Age(t *testing.T) {
 	headless := func(e *Export) { e.Type = mcs.Headless }
 	a, b := clusterExport("a", 1, headless), clusterExport("b", 1, nil)
-	if one, other := Merge([]ClusterExport{a, b}), Merge([]ClusterExport{b, a}); one.Spec.Type != mcs.Headless ||
+	one, other := Merge([]ClusterExport{a, b}), Merge([]ClusterExport{b, a})
+	if one.Spec.Type != mcs.Headless ||
 		other.Spec.Type != mcs.Headless {
 		t.Errorf("%s and %s, want both %s", one.Spec.Type, other.Spec.Type, mcs.Headless)
 	}

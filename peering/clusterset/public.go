@@ -31,7 +31,8 @@ func PublicNames(export *mcs.ServiceExport) (names, invalid []string) {
 func splitList(annotation string) []string {
 	var out []string
 	for _, text := range strings.Split(annotation, ",") {
-		if text = strings.TrimSpace(text); text != "" {
+		text = strings.TrimSpace(text)
+		if text != "" {
 			out = append(out, text)
 		}
 	}

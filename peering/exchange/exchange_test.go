@@ -82,8 +82,14 @@ func (f *fixture) start() (e *Exchange, stop func()) {
 		Expected: func() ([]string, bool) { return []string{"west"}, true }, Log: zap.NewNop()}, f.mcsClient)
 	ctx, cancel := context.WithCancel(f.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); e.Run(ctx) }()
-	return e, func() { cancel(); <-done }
+	go func() {
+		defer close(done)
+		e.Run(ctx)
+	}()
+	return e, func() {
+		cancel()
+		<-done
+	}
 }
 
 func (f *fixture) peer(change func(*Peer)) Peer {

@@ -102,7 +102,8 @@ func (q *importQuota) setFailure(key types.NamespacedName, reason string) (chang
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	before := q.failed[key]
-	if delete(q.failed, key); reason != "" && q.admitted[key] {
+	delete(q.failed, key)
+	if reason != "" && q.admitted[key] {
 		q.failed[key] = reason
 	}
 	return before != q.failed[key]

@@ -188,7 +188,10 @@ func TestExchange_RefusedWrite(t *testing.T) {
 			s, ok := o.(*discoveryv1.EndpointSlice)
 			return ok && s.Annotations[v1alpha1.AnnotationExchanged] == "web-0" && s.Labels[mcs.LabelSourceCluster] == "id-west"
 		},
-		"the Service": func(o runtime.Object) bool { _, ok := o.(*corev1.Service); return ok },
+		"the Service": func(o runtime.Object) bool {
+			_, ok := o.(*corev1.Service)
+			return ok
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
@@ -419,7 +422,8 @@ func TestCacheBudget(t *testing.T) {
 	if !kept(0, v1alpha1.ExchangeConsumer) || !kept(-1, v1alpha1.ExchangeProvider) {
 		t.Error("an update, or this cluster's side, is refused")
 	}
-	if budget.release("0"); !kept(fit, v1alpha1.ExchangeConsumer) {
+	budget.release("0")
+	if !kept(fit, v1alpha1.ExchangeConsumer) {
 		t.Error("a deletion frees nothing")
 	}
 }

@@ -23,7 +23,8 @@ import (
 // trimNamespace keeps the data residency rule and drops all other annotations.
 func trimNamespace(ns *corev1.Namespace) {
 	rule, found := ns.Annotations[residency.Annotation]
-	if ns.Annotations, ns.ManagedFields = nil, nil; found {
+	ns.Annotations, ns.ManagedFields = nil, nil
+	if found {
 		ns.Annotations = map[string]string{residency.Annotation: rule}
 	}
 }
@@ -99,7 +100,8 @@ func (e *Exchange) revoke(ctx context.Context, key types.NamespacedName, allowed
 			continue
 		}
 		slice = slice.DeepCopy()
-		if slice.Annotations[v1alpha1.AnnotationExportedTo] = strings.Join(remaining, ","); len(remaining) == 0 {
+		slice.Annotations[v1alpha1.AnnotationExportedTo] = strings.Join(remaining, ",")
+		if len(remaining) == 0 {
 			delete(slice.Annotations, v1alpha1.AnnotationExportedTo)
 		}
 		if _, err := e.cfg.Client.DiscoveryV1().EndpointSlices(slice.Namespace).Update(ctx, slice,

@@ -84,7 +84,8 @@ func conflictCondition(c *clusterset.Conflict) metav1.Condition {
 func effectiveCondition(warnings []clusterset.Warning) metav1.Condition {
 	var reasons, messages []string
 	for _, w := range warnings {
-		if messages = append(messages, w.Message); !slices.Contains(reasons, w.Reason) {
+		messages = append(messages, w.Message)
+		if !slices.Contains(reasons, w.Reason) {
 			reasons = append(reasons, w.Reason)
 		}
 	}

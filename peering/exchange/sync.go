@@ -46,7 +46,8 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 	var result syncResult
 	if exported {
 		var own clusterset.Export
-		if own, result.refusal = e.localExport(serviceExport); result.refusal == nil {
+		own, result.refusal = e.localExport(serviceExport)
+		if result.refusal == nil {
 			in.exports = append(in.exports, clusterset.ClusterExport{Cluster: e.self, Export: own, Title: "this cluster"})
 		}
 	}

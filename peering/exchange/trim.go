@@ -17,7 +17,8 @@ func identity(o metav1.Object) metav1.ObjectMeta {
 }
 
 func (e *Exchange) trimService(o *corev1.Service) {
-	switch o.ManagedFields = nil; {
+	o.ManagedFields = nil
+	switch {
 	case e.isTenantNamespace(o.Namespace):
 		*o = corev1.Service{ObjectMeta: identity(o)}
 	case !isImportObject(o):
@@ -26,7 +27,8 @@ func (e *Exchange) trimService(o *corev1.Service) {
 }
 
 func (e *Exchange) trimSlice(o *discoveryv1.EndpointSlice) {
-	switch o.ManagedFields = nil; {
+	o.ManagedFields = nil
+	switch {
 	case e.isTenantNamespace(o.Namespace):
 		*o = discoveryv1.EndpointSlice{ObjectMeta: identity(o)}
 	case o.Labels[v1alpha1.LabelExchange] == "":

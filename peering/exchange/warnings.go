@@ -124,7 +124,8 @@ func (r *warningRecorder) record(key types.NamespacedName, warnings []objectWarn
 		}
 		emitted[w] = last
 	}
-	if delete(r.emitted, key); len(emitted) > 0 {
+	delete(r.emitted, key)
+	if len(emitted) > 0 {
 		r.emitted[key] = emitted
 	}
 }

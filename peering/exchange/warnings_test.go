@@ -211,7 +211,8 @@ func TestWarningRecorder_Repeats(t *testing.T) {
 		warnings := warningsOn(serviceRef(nil, inShop("web")), clusterset.Warning{Reason: clusterset.ReasonImportFailed})
 		check := func(when string, warnings []objectWarning, want int) {
 			t.Helper()
-			if r.record(inShop("web"), warnings); logs.Len() != want || len(events.Events) != want {
+			r.record(inShop("web"), warnings)
+			if logs.Len() != want || len(events.Events) != want {
 				t.Errorf("%s: %d log lines and %d Events, want %d", when, logs.Len(), len(events.Events), want)
 			}
 		}

@@ -51,7 +51,8 @@ func (b *limitedBody) Read(buf []byte) (int, error) {
 		buf = buf[:b.remaining+1]
 	}
 	n, err := b.ReadCloser.Read(buf)
-	if b.remaining -= int64(n); b.remaining < 0 && err == nil {
+	b.remaining -= int64(n)
+	if b.remaining < 0 && err == nil {
 		return n - 1, nil
 	}
 	return n, err

@@ -53,7 +53,10 @@ func TestLink_ViaTunnel(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := names.Load("kubernetes.default.svc kubernetes.default.svc"); !ok {
-		names.Range(func(k, _ any) bool { t.Errorf("got host and server name %s", k); return true })
+		names.Range(func(k, _ any) bool {
+			t.Errorf("got host and server name %s", k)
+			return true
+		})
 	}
 	l.SetTunnelAddress("127.0.0.1:1")
 	if err := get(); err == nil {

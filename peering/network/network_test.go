@@ -181,7 +181,8 @@ func TestClusterNetworkInfo_SlotsAndSamples(t *testing.T) {
 	}
 	for wanted, want := range map[int]int{0: 6, 1: 1, 3: 3, 8: 6} {
 		t.Run(fmt.Sprint(wanted), func(t *testing.T) {
-			if s.Gateways = wanted; s.Slots() != want {
+			s.Gateways = wanted
+			if s.Slots() != want {
 				t.Errorf("%d of 6 gateways wanted: %d slots, want %d", wanted, s.Slots(), want)
 			}
 		})

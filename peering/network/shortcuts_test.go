@@ -208,7 +208,8 @@ func TestShortcuts_SameAlias(t *testing.T) {
 					remote.Shortcuts, remote.OpenShortcuts, remote.TakenRanges = received.Shortcuts, received.OpenShortcuts, received.TakenRanges
 					next += fmt.Sprintln(side[0].Spec.Tunnel.Aliases, received.OpenShortcuts, received.TakenRanges)
 				}
-				if stableRounds++; next != state {
+				stableRounds++
+				if next != state {
 					state, stableRounds = next, 0
 				}
 			}
@@ -256,7 +257,8 @@ func TestShortcuts_UnverifiedClusterID(t *testing.T) {
 		for _, p := range []*v1alpha1.Peering{west[i], far[i]} {
 			p.Annotations = map[string]string{v1alpha1.AnnotationClusterIDUnverified: "true"}
 		}
-		if desired, requested := DesiredShortcuts(west[1], west), RequestedShortcuts(far[1], far); len(desired)+len(requested) > 0 {
+		desired, requested := DesiredShortcuts(west[1], west), RequestedShortcuts(far[1], far)
+		if len(desired)+len(requested) > 0 {
 			t.Errorf("unverified %s: desired %v, requested %v", role, desired, requested)
 		}
 		if !AffectsShortcuts(far[i], verified) {

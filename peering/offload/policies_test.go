@@ -75,7 +75,10 @@ func startPolicies(t *testing.T, s fakeMigrations) (*Policies, <-chan string) {
 	var running sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	running.Go(func() { p.Run(ctx) })
-	t.Cleanup(func() { cancel(); running.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		running.Wait()
+	})
 	if !cache.WaitForCacheSync(ctx.Done(), p.Synced) {
 		t.Fatal("the caches did not sync")
 	}
@@ -112,7 +115,10 @@ func TestPolicies_FollowMigrations(t *testing.T) {
 		t.Errorf("initial notifications: %s", diff)
 	}
 	expectGoverned("before it begins", "blog", "shop")
-	version := func(v string, m *v1alpha1.Migration) *v1alpha1.Migration { m.ResourceVersion = v; return m }
+	version := func(v string, m *v1alpha1.Migration) *v1alpha1.Migration {
+		m.ResourceVersion = v
+		return m
+	}
 	s.changes.Modify(version("2", startedMigration("m", 0)))
 	expectNotified("it begins", "shop")
 	expectGoverned("it has begun", "blog", "shop")

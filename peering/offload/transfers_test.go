@@ -60,7 +60,8 @@ func TestPolicies_FollowTransfers(t *testing.T) {
 				t.Errorf("%s: error %v, synced %t, open %t, governed %t", when, err, p.Synced(), open, governed)
 			}
 		}
-		if expectOpen("at first", nil, false); transfers.listed.Load() {
+		expectOpen("at first", nil, false)
+		if transfers.listed.Load() {
 			t.Error("VolumeTransfers are watched although no PVC is part of one")
 		}
 

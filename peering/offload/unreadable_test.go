@@ -84,7 +84,11 @@ func TestPolicies_OneIsUnreadable(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { policies.Run(ctx) })
-	defer func() { cancel(); running.Wait(); server.Close() }()
+	defer func() {
+		cancel()
+		running.Wait()
+		server.Close()
+	}()
 	expectBursts := func(want string) {
 		t.Helper()
 		got := ""

@@ -136,7 +136,8 @@ func Replacement(pod *corev1.Pod) *corev1.Pod {
 		if first := slices.IndexFunc(terms[i].MatchExpressions, func(r corev1.NodeSelectorRequirement) bool {
 			return r.Key == v1alpha1.LabelPeer || strings.HasPrefix(r.Key, v1alpha1.LabelPeerPrefix)
 		}); first >= 0 {
-			if terms[i].MatchExpressions = terms[i].MatchExpressions[:first]; first+len(terms[i].MatchFields) == 0 {
+			terms[i].MatchExpressions = terms[i].MatchExpressions[:first]
+			if first+len(terms[i].MatchFields) == 0 {
 				out.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution = nil
 			}
 		}

@@ -154,8 +154,9 @@ func TestResidency_OverridesPoliciesAndBursts(t *testing.T) {
 	if chosen := set.MatchingPeers("a", []VirtualNode{{Peer: "eu"}, {Peer: "us"}}); len(chosen) != 1 || chosen[0].Peer != "eu" {
 		t.Errorf("bursts go to %v", chosen)
 	}
-	if eu, us := set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "eu"}), set.Evaluate(ns, &corev1.Pod{},
-		VirtualNode{Peer: "us"}); eu.Refusal != "" || us.Refusal == "" {
+	eu, us := set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "eu"}), set.Evaluate(ns, &corev1.Pod{},
+		VirtualNode{Peer: "us"})
+	if eu.Refusal != "" || us.Refusal == "" {
 		t.Errorf("refusals: eu %q, us %q", eu.Refusal, us.Refusal)
 	}
 }

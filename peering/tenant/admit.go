@@ -129,14 +129,16 @@ func (r *reservations) removePod(uid types.UID) {
 // setOccupant records which pod exists in a slot.
 func (r *reservations) setOccupant(name types.NamespacedName, slot *podSlot, uid types.UID, requests amounts) {
 	delete(r.slotByUID, slot.pod)
-	if slot.pod, slot.requests = uid, requests; uid != "" {
+	slot.pod, slot.requests = uid, requests
+	if uid != "" {
 		r.slotByUID[uid] = name
 	}
 }
 
 // reserve records an admitted pod.
 func (r *reservations) reserve(slot *podSlot, res reservation) {
-	if r.slots[res.name] = slot; slot.pending == nil {
+	r.slots[res.name] = slot
+	if slot.pending == nil {
 		slot.pending = map[types.UID]reservation{}
 	}
 	res.requests = maxAmounts(res.requests, slot.pending[res.uid].requests) // concurrent resizes may be stored in either order
@@ -268,7 +270,8 @@ func (l *ledger) admit(req admitRequest, now time.Time) (refusal string) {
 	}
 	if req.check(increase, used) != "" {
 		used.add(l.stuckRequestsLocked(req.namespaces, now), -1)
-		if refusal = req.check(increase, used); refusal != "" {
+		refusal = req.check(increase, used)
+		if refusal != "" {
 			return refusal
 		}
 	}

@@ -129,10 +129,16 @@ func withAdmitted(tenant map[string]bool, now time.Time, pods ...*corev1.Pod) fu
 }
 
 func withAdmittedAndCached(tenant map[string]bool, now time.Time, p *corev1.Pod) func(*ledger) {
-	return func(l *ledger) { withAdmitted(tenant, now, p)(l); withPods(p)(l) }
+	return func(l *ledger) {
+		withAdmitted(tenant, now, p)(l)
+		withPods(p)(l)
+	}
 }
 
-func otherUID(p *corev1.Pod) *corev1.Pod { p.UID += "-before"; return p }
+func otherUID(p *corev1.Pod) *corev1.Pod {
+	p.UID += "-before"
+	return p
+}
 
 // terminating marks a pod as deleted at the given time, with a grace period of 30 s.
 func terminating(p *corev1.Pod, deletedAt time.Time) *corev1.Pod {

@@ -28,7 +28,8 @@ type cursor struct {
 // next returns at most size of the pending keys.
 func (c *cursor) next(pending []string, size int) []string {
 	sorted := slices.Sorted(slices.Values(pending))
-	if c.more = len(sorted) > size; !c.more {
+	c.more = len(sorted) > size
+	if !c.more {
 		return sorted
 	}
 	start, found := slices.BinarySearch(sorted, c.last)

@@ -171,7 +171,8 @@ func (f *capacityFilter) requeueAfter(now time.Time) time.Duration {
 func capacityDiffersNotably(a, b *v1alpha1.PoolCapacity) bool {
 	differ := func(a, b amounts) bool {
 		for name := range maxAmounts(a, b) {
-			if low, high := min(a[name], b[name]), max(a[name], b[name]); high-low > high/5 {
+			low, high := min(a[name], b[name]), max(a[name], b[name])
+			if high-low > high/5 {
 				return true
 			}
 		}

@@ -90,7 +90,8 @@ func (t *Tenants) observeAccess(ctx context.Context, p *v1alpha1.Peering, want T
 		t.Event(p, corev1.EventTypeNormal, v1alpha1.ReasonConsumerUnpeered, "the consumer has removed its Peering")
 	}
 	due := !s.reviewedAt.Equal(state.lastResync)
-	if s.reviewedAt = state.lastResync; !due || want.share.Revoked {
+	s.reviewedAt = state.lastResync
+	if !due || want.share.Revoked {
 		return
 	}
 	secret, err := t.Client.CoreV1().Secrets(want.Namespace()).Get(ctx, currentCredential(s.annotations), metav1.GetOptions{})
@@ -100,7 +101,8 @@ func (t *Tenants) observeAccess(ctx context.Context, p *v1alpha1.Peering, want T
 	review, err := t.Client.AuthenticationV1().TokenReviews().Create(ctx, &authenticationv1.TokenReview{
 		Spec: authenticationv1.TokenReviewSpec{Token: string(secret.Data[corev1.ServiceAccountTokenKey])},
 	}, metav1.CreateOptions{})
-	if s.invalid = ""; err == nil && !review.Status.Authenticated {
+	s.invalid = ""
+	if err == nil && !review.Status.Authenticated {
 		s.invalid = secret.Name
 	}
 }

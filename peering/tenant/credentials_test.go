@@ -42,7 +42,8 @@ func newCredentialFixture(t *testing.T, clusterID string) *credentialFixture {
 		if a.GetVerb() == "get" || a.GetVerb() == "list" || f.writes != 0 && a.GetResource().Resource == "serviceaccounts" {
 			return false, nil, nil
 		}
-		if f.killed = f.writes == 0 && a.GetResource().Resource != "serviceaccounts"; f.killed {
+		f.killed = f.writes == 0 && a.GetResource().Resource != "serviceaccounts"
+		if f.killed {
 			return true, nil, errors.New("killed")
 		}
 		if f.writes > 0 {
@@ -72,10 +73,12 @@ func (f *credentialFixture) reconcile() {
 		f.writes, f.killed = 1, false
 		err := tenants.ensureCredentials(f.Context(), f.peering, want, f.state, f.now)
 		idle := f.writes == 1 && want.consumer == consumerOf(f.peering)
-		if f.writes = -1; !f.killed {
+		f.writes = -1
+		if !f.killed {
 			f.must(err)
 		}
-		if f.fillSecrets(); idle {
+		f.fillSecrets()
+		if idle {
 			return
 		}
 	}

@@ -41,7 +41,8 @@ func (c *cordonedNodes) observe(before, after *corev1.Node, now time.Time) {
 		if c.since == nil {
 			c.since = map[string]time.Time{}
 		}
-		if c.since[name] = now; before == nil {
+		c.since[name] = now
+		if before == nil {
 			c.since[name] = autoscaler.DrainingSince(after, now)
 		}
 	}

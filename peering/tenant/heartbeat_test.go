@@ -30,7 +30,8 @@ func TestHeartbeat(t *testing.T) {
 		{what: "the consumer returns", value: "b", pods: 2},
 		{what: "it has no pods", after: time.Hour, value: "b"},
 	} {
-		if now = now.Add(step.after); step.restart {
+		now = now.Add(step.after)
+		if step.restart {
 			h = heartbeat{}
 		}
 		requests := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: Tenant{Peering: "home"}.Namespace(), Name: v1alpha1.RequestsConfigMap,

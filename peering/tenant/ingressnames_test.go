@@ -100,7 +100,10 @@ func TestExternalNameController(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				var done sync.WaitGroup
 				done.Go(func() { c.Run(ctx) })
-				defer func() { cancel(); done.Wait() }()
+				defer func() {
+					cancel()
+					done.Wait()
+				}()
 				synctest.Wait()
 				for _, o := range []*networkingv1.Ingress{ingressTo("both", "web", "db"), ingressTo("other", "web")} {
 					if _, err := client.NetworkingV1().Ingresses("shop").Create(ctx, o, metav1.CreateOptions{}); err != nil {

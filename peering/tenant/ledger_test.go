@@ -113,7 +113,10 @@ func TestLedger_Offer(t *testing.T) {
 	}
 }
 
-func succeeded(p *corev1.Pod) *corev1.Pod { p.Status.Phase = corev1.PodSucceeded; return p }
+func succeeded(p *corev1.Pod) *corev1.Pod {
+	p.Status.Phase = corev1.PodSucceeded
+	return p
+}
 
 func labelled(key, value string) func(*corev1.Node) {
 	return func(n *corev1.Node) { n.Labels[key] = value }
@@ -174,8 +177,14 @@ func TestLedger_Changed(t *testing.T) {
 		"an unknown pod is gone":         {func() { l.setPod("unknown", nil) }, false},
 		"an unknown node is gone":        {func() { l.setNode("unknown", nil) }, false},
 		"a pod that is already terminal": {func() { l.setPod("short", succeeded(pod("short", "default", "n1", "1", "1Gi"))) }, false},
-		"a pod came and went":            {func() { l.setPod("b", pod("b", "default", "n1", "1", "1Gi")); l.setPod("b", nil) }, true},
-		"the node is cordoned":           {func() { l.setNode("n1", peeringtest.Node("n1", cordoned)); l.setNode("n1", n) }, true},
+		"a pod came and went": {func() {
+			l.setPod("b", pod("b", "default", "n1", "1", "1Gi"))
+			l.setPod("b", nil)
+		}, true},
+		"the node is cordoned": {func() {
+			l.setNode("n1", peeringtest.Node("n1", cordoned))
+			l.setNode("n1", n)
+		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.change()
@@ -265,7 +274,8 @@ func TestLedger_OffersCommonFeatures(t *testing.T) {
 	}
 	l.takeChanged()
 	l.setNode("n2", declaring("n2"))
-	if changed, got := l.takeChanged(), l.offer(&v1alpha1.Share{}, nil).features; !changed || len(got) > 0 {
+	changed, got := l.takeChanged(), l.offer(&v1alpha1.Share{}, nil).features
+	if !changed || len(got) > 0 {
 		t.Errorf("after a node lost its features: changed is %v, features are %v", changed, got)
 	}
 }

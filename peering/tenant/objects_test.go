@@ -25,7 +25,8 @@ func TestQuota_Objects(t *testing.T) {
 			t.Errorf("%s: %s (%t)", name, limit.String(), bounded)
 		}
 	}
-	if pods, secrets := hard["count/pods"], hard["count/secrets"]; secrets.Value() < pods.Value()+5_000 {
+	pods, secrets := hard["count/pods"], hard["count/secrets"]
+	if secrets.Value() < pods.Value()+5_000 {
 		t.Errorf("%s Secrets for %s pods", secrets.String(), pods.String())
 	}
 	if budgets := hard[countBudgets]; !budgets.IsZero() {

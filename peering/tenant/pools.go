@@ -43,7 +43,8 @@ func poolsOf(share *v1alpha1.Share) []pool {
 					Message: "nodeSelector and share.nodeSelector have different values for " + key + ": remove one of them"}.Error()
 			}
 		}
-		if p.Grows = nil; p.invalid == "" && shared.Grows != nil {
+		p.Grows = nil
+		if p.invalid == "" && shared.Grows != nil {
 			p.Grows = growthWithDefaults(shared.Grows)
 		}
 		pools[i] = p

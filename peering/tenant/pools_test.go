@@ -99,7 +99,8 @@ func TestOffer_Pools(t *testing.T) {
 			for _, p := range o.pools {
 				got += formatAmounts(p.total)["cpu"] + " "
 			}
-			if got += "= " + formatAmounts(o.total)["cpu"]; got != row.want {
+			got += "= " + formatAmounts(o.total)["cpu"]
+			if got != row.want {
 				t.Errorf("got %s, want %s", got, row.want)
 			}
 		})
@@ -258,7 +259,8 @@ func TestGroupNodes_ManyKinds(t *testing.T) {
 				exist++
 			}
 		}
-		if promised += g.Count; promised > exist {
+		promised += g.Count
+		if promised > exist {
 			t.Errorf("%d nodes with %s CPUs are promised, but %d exist", promised, g.Free.Cpu(), exist)
 		}
 	}

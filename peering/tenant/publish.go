@@ -50,7 +50,8 @@ func (t *Tenants) updateOffer(want Tenant, state *State, p *v1alpha1.Peering, st
 		state.requeueAfter = Soonest(state.requeueAfter, filters.offer.requeueAfter(now), filters.capacity.requeueAfter(now))
 	}
 	status.Offer, status.NodeLabels, status.NodeFeatures = pools[0].Offer, pools[0].NodeLabels, o.features
-	if status.Pools, status.Capacity = pools, nil; len(want.share.Pools) == 0 {
+	status.Pools, status.Capacity = pools, nil
+	if len(want.share.Pools) == 0 {
 		status.Pools, status.Capacity = nil, &pools[0].Capacity
 	}
 	o.total = sumOfPools(&want.share, o.pools)

@@ -260,7 +260,8 @@ func TestCaches_SyncWithoutDeviceClasses(t *testing.T) {
 			return true, nil, apierrors.NewServiceUnavailable("down")
 		})
 		c := runningCaches(t, client, func() {})
-		if synctest.Wait(); !c.Synced() {
+		synctest.Wait()
+		if !c.Synced() {
 			t.Error("the offer waits for DeviceClasses")
 		}
 	})

@@ -25,8 +25,14 @@ func TestReadiness(t *testing.T) {
 	r := newReadinessController(client)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); r.run(ctx) }()
-	defer func() { cancel(); <-done }()
+	go func() {
+		defer close(done)
+		r.run(ctx)
+	}()
+	defer func() {
+		cancel()
+		<-done
+	}()
 	observe := func(pod *corev1.Pod) {
 		pod = pod.DeepCopy()
 		trimPod(pod)

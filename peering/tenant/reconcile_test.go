@@ -83,7 +83,8 @@ func (p *fakeProvider) settle() {
 	p.Helper()
 	for range 100 {
 		waiting, err := p.reconcile()
-		if p.check(nil, err); !waiting {
+		p.check(nil, err)
+		if !waiting {
 			p.client.ClearActions()
 			p.statusWrites = 0
 			return
@@ -121,7 +122,8 @@ func TestEnsure_PodsOfTheProviderCauseNoWrites(t *testing.T) {
 		p.settle()
 		expect := func(what, cpu string, statusWrites, quotaWrites int) {
 			t.Helper()
-			if got, quotas := p.peering.Status.Offer.Cpu().String(), p.count("patch", "resourcequotas"); got != cpu ||
+			got, quotas := p.peering.Status.Offer.Cpu().String(), p.count("patch", "resourcequotas")
+			if got != cpu ||
 				p.statusWrites != statusWrites || quotas != quotaWrites {
 				t.Errorf("%s: %s CPUs after %d status and %d quota writes, want %s after %d and %d", what, got,
 					p.statusWrites, quotas, cpu, statusWrites, quotaWrites)
@@ -156,7 +158,8 @@ func TestEnsure_Batches(t *testing.T) {
 			t.Helper()
 			p.client.ClearActions()
 			p.check(p.reconcile())
-			if got, open := p.count("patch", "limitranges"), len(p.peering.Status.Tenant.Namespaces); got != applied || open < listed {
+			got, open := p.count("patch", "limitranges"), len(p.peering.Status.Tenant.Namespaces)
+			if got != applied || open < listed {
 				t.Errorf("%s: %d namespaces applied and %d listed, want %d and %d", what, got, open, applied, listed)
 			}
 		}
@@ -255,7 +258,8 @@ func TestEnsure_BudgetsAfterQuotas(t *testing.T) {
 			quota := p.stored("resourcequotas", p.want.namespaceName("n0"), objectName).(*corev1.ResourceQuota)
 			quota.Status.Hard = quota.Spec.Hard
 			p.check(p.client.CoreV1().ResourceQuotas(quota.Namespace).UpdateStatus(t.Context(), quota, metav1.UpdateOptions{}))
-			if p.settle(); p.peering.Status.Tenant.Terms.KeepsBudgets != allowed {
+			p.settle()
+			if p.peering.Status.Tenant.Terms.KeepsBudgets != allowed {
 				t.Errorf("keepsBudgets is %t with the limits %v", !allowed, quota.Status.Hard)
 			}
 		}

@@ -74,7 +74,8 @@ func (t *Tenants) hasPVCs(ctx context.Context, namespace string) (bool, error) {
 			return false, fmt.Errorf("list PVCs in namespace %s: %w", namespace, err)
 		}
 		found := slices.ContainsFunc(list.Items, func(c corev1.PersistentVolumeClaim) bool { return volumes.KeepsDisk(&c) })
-		if opts.Continue = list.Continue; found || opts.Continue == "" {
+		opts.Continue = list.Continue
+		if found || opts.Continue == "" {
 			return found, nil
 		}
 	}

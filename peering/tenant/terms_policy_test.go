@@ -110,7 +110,10 @@ func TestPolicies_Pods(t *testing.T) {
 			}
 			for what, namespace := range map[string]*corev1.Namespace{
 				"of a tenant whose consumer does not know the terms": tenantNamespace("shop",
-					func(want *Tenant) { withAllTerms(want); want.enforced = false }),
+					func(want *Tenant) {
+						withAllTerms(want)
+						want.enforced = false
+					}),
 				"of no tenant": {ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
 			} {
 				if got := validate(t, policies, policyRequest{username: userTenant, object: pod, namespace: namespace}); got != "" {

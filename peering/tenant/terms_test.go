@@ -45,7 +45,10 @@ func TestTenant_PodAdmissionParams(t *testing.T) {
 		change func(*Tenant)
 		want   map[string]string
 	}{
-		"not enforced": {func(want *Tenant) { withAllTerms(want); want.enforced = false }, map[string]string{}},
+		"not enforced": {func(want *Tenant) {
+			withAllTerms(want)
+			want.enforced = false
+		}, map[string]string{}},
 		"everything": {withAllTerms, map[string]string{
 			"spillway.dev/terms": "enforced", "spillway.dev/priority-class": "spillway-tenant",
 			"spillway.dev/node-selector":    "pool=lend,zone=",
@@ -100,7 +103,10 @@ func runningCaches(t *testing.T, client kubernetes.Interface, changed func()) *C
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { c.Run(ctx) })
-	t.Cleanup(func() { cancel(); wg.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		wg.Wait()
+	})
 	for _, synced := range []<-chan struct{}{c.Nodes.Synced(), c.Pods.Synced(), c.Namespaces.Synced(), c.Requests.Synced()} {
 		select {
 		case <-synced:

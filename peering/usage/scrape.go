@@ -199,7 +199,8 @@ type limitedReader struct {
 
 func (b *limitedReader) Read(p []byte) (int, error) {
 	n, err := b.reader.Read(p)
-	if b.remaining -= n; b.remaining < 0 {
+	b.remaining -= n
+	if b.remaining < 0 {
 		return 0, fmt.Errorf("response is larger than %d MiB", maxResponseBytes>>20)
 	}
 	return n, err

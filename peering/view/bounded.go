@@ -50,7 +50,8 @@ func (b *budget) set(key types.NamespacedName, size int) bool {
 	if fits && size > 0 {
 		b.sizes[key], b.total, used = size, b.total+size, used+size
 	}
-	if b.namespaces[key.Namespace] = used; used == 0 {
+	b.namespaces[key.Namespace] = used
+	if used == 0 {
 		delete(b.namespaces, key.Namespace)
 	}
 	return fits
@@ -154,7 +155,8 @@ func (c *boundedCache[T]) store(o T, size int) bool {
 	namespace, name := o.GetNamespace(), o.GetName()
 	before, had := c.objects[namespace][name]
 	if !c.admit(&c.stored, o, size) {
-		if delete(c.objects[namespace], name); len(c.objects[namespace]) == 0 {
+		delete(c.objects[namespace], name)
+		if len(c.objects[namespace]) == 0 {
 			delete(c.objects, namespace)
 		}
 		return had

@@ -63,7 +63,8 @@ func build(in input) Snapshot {
 	for _, p := range tunnels {
 		peer := buildPeer(p, in, s)
 		peer.Slots = withUniqueKeys(peer.Slots, p, tunnels)
-		if s.Peers = append(s.Peers, peer); len(peer.Networks.Aliases)+len(peer.TenantNetworks) > 0 && s.NodeIPs == nil {
+		s.Peers = append(s.Peers, peer)
+		if len(peer.Networks.Aliases)+len(peer.TenantNetworks) > 0 && s.NodeIPs == nil {
 			s.NodeIPs = nodeIPs(in.nodes)
 		}
 	}
@@ -158,7 +159,8 @@ func apiEndpoints(apiSlices []*discoveryv1.EndpointSlice) []netip.AddrPort {
 func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 	peer := Peer{Name: p.Name, ClusterID: p.Spec.ClusterID, Shares: p.Spec.Share != nil, Guarded: isProviderOnly(p),
 		Strangers: nonTenantPodIPs(p, in)}
-	if peer.Exchanges = p.Spec.Services != nil; peer.Exchanges && peer.Guarded {
+	peer.Exchanges = p.Spec.Services != nil
+	if peer.Exchanges && peer.Guarded {
 		peer.Offered, peer.Offers = importedEndpoints(p, in)
 	}
 	peer.Lost = peer.Exchanges && network.IsTunnelDown(p.Status.Conditions)

@@ -297,7 +297,8 @@ func TestBuild_Shortcuts(t *testing.T) {
 		},
 		Ports: []discoveryv1.EndpointPort{{Port: ptr.To(int32(81))}}, Endpoints: []discoveryv1.Endpoint{endpoint("10.1.1.9")},
 	}}
-	if got = find("far"); len(got.Opened[0].Ports) != 2 || got.Opened[0].Ports[1] != (AllowedPort{netip.MustParseAddr("10.1.1.9"), 6, 81}) {
+	got = find("far")
+	if len(got.Opened[0].Ports) != 2 || got.Opened[0].Ports[1] != (AllowedPort{netip.MustParseAddr("10.1.1.9"), 6, 81}) {
 		t.Errorf("inbound shortcuts: %+v, want the port that is exported to the tenant too", got.Opened)
 	}
 }

@@ -41,7 +41,10 @@ func newExchangeSliceCache(cfg Config, trim func(*discoveryv1.EndpointSlice) int
 // startIfNeeded starts the watch if the Peering needs it.
 func (e *exchangeSliceCache) startIfNeeded(p *v1alpha1.Peering) {
 	if p.Spec.Services != nil && hasTunnel(p) {
-		e.once.Do(func() { e.started.Store(true); close(e.start) })
+		e.once.Do(func() {
+			e.started.Store(true)
+			close(e.start)
+		})
 	}
 }
 

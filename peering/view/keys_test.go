@@ -114,7 +114,11 @@ func TestSlotKeys(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		keys.run(ctx, func() bool { mu.Lock(); defer mu.Unlock(); return needed })
+		keys.run(ctx, func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return needed
+		})
 	}()
 	for range 2 {
 		setNeeded(true)

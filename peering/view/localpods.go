@@ -43,7 +43,10 @@ func newLocalPodCache(cfg Config) *localPodCache {
 // startIfNeeded starts the watches if the Peering needs them.
 func (n *localPodCache) startIfNeeded(p *v1alpha1.Peering) {
 	if (isProviderOnly(p) || len(p.Status.OpenPodNamespaces)+len(networkNamespaces(p)) > 0) && hasTunnel(p) {
-		n.once.Do(func() { n.started.Store(true); close(n.start) })
+		n.once.Do(func() {
+			n.started.Store(true)
+			close(n.start)
+		})
 	}
 }
 

@@ -166,7 +166,8 @@ func trimSlice(s *discoveryv1.EndpointSlice, self string, isReal func(node strin
 		}
 		endpoints, addresses = append(endpoints, kept), addresses+len(e.Addresses)
 	}
-	if s.Endpoints = endpoints; len(endpoints) == 0 {
+	s.Endpoints = endpoints
+	if len(endpoints) == 0 {
 		s.Ports = nil
 		return 0
 	}

@@ -43,7 +43,12 @@ func trimmed(in input) input {
 	return in
 }
 
-func alwaysKeep[T any](trim func(T)) func(T) int { return func(o T) int { trim(o); return 1 } }
+func alwaysKeep[T any](trim func(T)) func(T) int {
+	return func(o T) int {
+		trim(o)
+		return 1
+	}
+}
 
 // trimAll returns the objects that a cache would keep. It trims twice, as a streaming list does.
 func trimAll[T informer.Object](objects []T, trim func(T) int) (out []T) {

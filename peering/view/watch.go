@@ -67,7 +67,11 @@ func New(cfg Config) (*View, error) {
 		return nil, err
 	}
 	keys, podCIDRs, changed := newSlotKeys(cfg), newPodCIDRCache(cfg), cfg.Changed
-	cfg.Changed = func() { keys.wake(); podCIDRs.wake(); changed() }
+	cfg.Changed = func() {
+		keys.wake()
+		podCIDRs.wake()
+		changed()
+	}
 	v := &View{cfg: cfg, keys: keys, podCIDRs: podCIDRs, client: client, startSlices: make(chan struct{}), startDNS: make(chan struct{}), localPods: newLocalPodCache(cfg)}
 	v.exchangeSlices = newExchangeSliceCache(cfg, v.trimSlice)
 	core, discovery := cfg.Client.CoreV1(), cfg.Client.DiscoveryV1()
@@ -78,7 +82,10 @@ func New(cfg Config) (*View, error) {
 				return
 			}
 			if after != nil && (after.Spec.Borrow != nil && hasTunnel(after) || hasOpenShortcuts(after)) {
-				v.slicesOnce.Do(func() { v.slicesStarted.Store(true); close(v.startSlices) })
+				v.slicesOnce.Do(func() {
+					v.slicesStarted.Store(true)
+					close(v.startSlices)
+				})
 			}
 			if after != nil {
 				v.localPods.startIfNeeded(after)
@@ -86,7 +93,10 @@ func New(cfg Config) (*View, error) {
 			}
 			sharesOrExchanges := after != nil && (after.Spec.Share != nil || after.Spec.Services != nil)
 			if sharesOrExchanges && hasTunnel(after) && cfg.DNS {
-				v.dnsOnce.Do(func() { v.dnsStarted.Store(true); close(v.startDNS) })
+				v.dnsOnce.Do(func() {
+					v.dnsStarted.Store(true)
+					close(v.startDNS)
+				})
 			}
 			cfg.Changed()
 		},

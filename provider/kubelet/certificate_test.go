@@ -123,7 +123,10 @@ func TestCertificate_FromSigner(t *testing.T) {
 	client, s := newCSRClient(), &fakeSigner{validity: time.Hour}
 	client.PrependReactor("update", "certificatesigningrequests", s.react)
 	c := runCertificate(t, client, true, 0)
-	eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no certificate was issued" })
+	eventually(t, func() bool {
+		_, err := c.Get(nil)
+		return err == nil
+	}, func() string { return "no certificate was issued" })
 	cert, err := c.Get(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +146,10 @@ func TestCertificate_IsRenewed(t *testing.T) {
 		client, s := newCSRClient(), &fakeSigner{validity: 8 * time.Second}
 		client.PrependReactor("update", "certificatesigningrequests", s.react)
 		c := runCertificate(t, client, true, 0)
-		eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no certificate was issued" })
+		eventually(t, func() bool {
+			_, err := c.Get(nil)
+			return err == nil
+		}, func() string { return "no certificate was issued" })
 		first, err := c.Get(nil)
 		if err != nil {
 			t.Fatal(err)
@@ -220,7 +226,10 @@ func TestCertificate_SelfSignedFallback(t *testing.T) {
 				return false, nil, nil
 			})
 			c := runCertificate(t, client, true, 50*time.Millisecond)
-			eventually(t, func() bool { _, err := c.Get(nil); return err == nil }, func() string { return "no fallback certificate" })
+			eventually(t, func() bool {
+				_, err := c.Get(nil)
+				return err == nil
+			}, func() string { return "no fallback certificate" })
 			cert, err := c.Get(nil)
 			if err != nil {
 				t.Fatal(err)
@@ -297,7 +306,10 @@ func TestCertificate_FromFiles(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- c.Run(ctx) }()
-	defer func() { cancel(); <-done }()
+	defer func() {
+		cancel()
+		<-done
+	}()
 	first, err := c.Get(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -306,6 +318,9 @@ func TestCertificate_FromFiles(t *testing.T) {
 		t.Error("the same files are parsed again")
 	}
 	write()
-	eventually(t, func() bool { current, err := c.Get(nil); return err == nil && current != first },
+	eventually(t, func() bool {
+		current, err := c.Get(nil)
+		return err == nil && current != first
+	},
 		func() string { return "files that changed were not read" })
 }

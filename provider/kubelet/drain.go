@@ -50,7 +50,8 @@ func (d *Drain) Wait(deadline time.Time) {
 func (d *Drain) add(n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.requests += n; d.requests == 0 && n < 0 {
+	d.requests += n
+	if d.requests == 0 && n < 0 {
 		loop.Trigger(d.idle)
 	}
 	return d.requests
@@ -89,7 +90,10 @@ func (d *Drain) run(ctx context.Context, serve func(context.Context) error) erro
 	case <-d.terminating:
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.stops = append(d.stops, func() { cancel(); <-done })
+		d.stops = append(d.stops, func() {
+			cancel()
+			<-done
+		})
 		return nil
 	default:
 		cancel()

@@ -26,7 +26,8 @@ func TestCandidatePorts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var got []uint16
 			for port := range candidatePorts(row.first, assigned, row.node) {
-				if got = append(got, port); len(got) == 3 {
+				got = append(got, port)
+				if len(got) == 3 {
 					break
 				}
 			}
@@ -64,7 +65,10 @@ func TestPortAllocator_Listen(t *testing.T) {
 	}
 	errNotAvailable := &net.OpError{Op: "listen", Err: syscall.EADDRNOTAVAIL}
 	tries := 0
-	_, _, err := p.listen("south", func(uint16) (net.Listener, error) { tries++; return nil, errNotAvailable })
+	_, _, err := p.listen("south", func(uint16) (net.Listener, error) {
+		tries++
+		return nil, errNotAvailable
+	})
 	if !errors.Is(err, syscall.EADDRNOTAVAIL) || tries != 1 {
 		t.Errorf("%d tries with an address of another machine: %v", tries, err)
 	}

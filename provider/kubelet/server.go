@@ -115,7 +115,10 @@ func (s *Server) serve(ctx context.Context, node Node, handler http.Handler, lis
 	config := ServeConfig(inFlight.wrap(handler), s.cfg.Certificate, s.cfg.Log)
 	config.BaseContext = base
 	err = httpserver.Run(ctx, trackedListener{listener, conns}, config)
-	inFlight.shutdown(func() { conns.CloseAll(); cancelRequests() })
+	inFlight.shutdown(func() {
+		conns.CloseAll()
+		cancelRequests()
+	})
 	if err != nil {
 		return fmt.Errorf("serve the kubelet API of node %s: %w", node.Name(), err)
 	}

@@ -65,7 +65,10 @@ func newSharedFixture(t *testing.T) sharedFixture {
 			t.Error(err)
 		}
 	})
-	t.Cleanup(func() { stop(); running.Wait() })
+	t.Cleanup(func() {
+		stop()
+		running.Wait()
+	})
 	return sharedFixture{port: port, Server: NewServer(ServerConfig{
 		Address: netip.MustParseAddr("127.0.0.1"), Shared: shared, Log: zap.NewNop(),
 		Handler: func(n Node) (http.Handler, error) {
@@ -178,7 +181,10 @@ func TestShared_StopAbortsRequests(t *testing.T) {
 			east, west := f.get(t, client, "/nodes/east/hang", "alice"), f.get(t, client, "/nodes/west/hang", "alice")
 			defer east.Body.Close()
 			ended := make(chan struct{})
-			go func() { defer close(ended); _, _ = io.Copy(io.Discard, west.Body) }()
+			go func() {
+				defer close(ended)
+				_, _ = io.Copy(io.Discard, west.Body)
+			}()
 			if east.Proto != protocol {
 				t.Fatalf("the protocol is %s", east.Proto)
 			}

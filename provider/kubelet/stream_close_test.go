@@ -167,7 +167,8 @@ func TestStreams_CallerReceivesAllData(t *testing.T) {
 			var got int
 			for buffer := make([]byte, 64<<10); ; {
 				n, err := client.Read(buffer)
-				if got += n; err != nil {
+				got += n
+				if err != nil {
 					break
 				}
 				<-throttle.C

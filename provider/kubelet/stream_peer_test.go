@@ -93,7 +93,8 @@ func TestPeerClient_UsesTheProxy(t *testing.T) {
 				t.Fatal(err)
 			}
 			body, _ := io.ReadAll(response.Body)
-			if _ = response.Body.Close(); string(body) != "a line" {
+			_ = response.Body.Close()
+			if string(body) != "a line" {
 				t.Errorf("got the log %q", body)
 			}
 			conn, err := p.dialUpgrade(t.Context(), "tcp", p.base.Host)

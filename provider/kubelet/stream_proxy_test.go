@@ -217,9 +217,15 @@ func expectUnreachable(t *testing.T, reason string, get func(path string) (code 
 
 func TestStreams_UnreachablePeer(t *testing.T) {
 	const host = "https://127.0.0.1:1"
-	hang := func(ctx context.Context, _, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
+	hang := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
-	mute := func(context.Context, string, string) (net.Conn, error) { conn, _ := net.Pipe(); return conn, nil }
+	mute := func(context.Context, string, string) (net.Conn, error) {
+		conn, _ := net.Pipe()
+		return conn, nil
+	}
 	for name, row := range map[string]struct {
 		remote  *rest.Config
 		lost    error

@@ -74,7 +74,8 @@ func upgradeHeader(from http.Header) http.Header {
 	var protocols []string
 	for _, value := range from["Sec-Websocket-Protocol"] {
 		for protocol := range strings.SplitSeq(value, ",") {
-			if protocol = strings.TrimSpace(protocol); protocol != "" && !strings.HasPrefix(protocol, bearerProtocolPrefix) {
+			protocol = strings.TrimSpace(protocol)
+			if protocol != "" && !strings.HasPrefix(protocol, bearerProtocolPrefix) {
 				protocols = append(protocols, protocol)
 			}
 		}

@@ -24,7 +24,8 @@ func TestReadAhead_KeepsBytesInOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 			rest, err := io.ReadAll(a)
-			if got = append(got, rest...); err != nil || !bytes.Equal(got, want) {
+			got = append(got, rest...)
+			if err != nil || !bytes.Equal(got, want) {
 				t.Errorf("%v, %d bytes, want %d and the same", err, len(got), len(want))
 			}
 			if err := a.Close(); err != nil {

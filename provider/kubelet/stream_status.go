@@ -134,7 +134,8 @@ func (s *frameScanner) scan(p []byte) (n int, isFirstData, isEnd bool) {
 	if s.ended {
 		*s = frameScanner{}
 	}
-	if n = frameHeaderSize - s.read; n <= 0 {
+	n = frameHeaderSize - s.read
+	if n <= 0 {
 		n, isFirstData = s.size()-s.read, s.read == frameHeaderSize && s.start[0]&0x80 == 0
 	}
 	n = min(n, len(p))

@@ -122,7 +122,8 @@ func parseValue(tail []byte) (value float64, millis int64, ok bool) {
 	if err != nil || math.IsNaN(value) || value < 0 {
 		return 0, 0, false
 	}
-	if stamp = bytes.TrimSpace(stamp); len(stamp) > 0 {
+	stamp = bytes.TrimSpace(stamp)
+	if len(stamp) > 0 {
 		if millis, err = strconv.ParseInt(string(stamp), 10, 64); err != nil {
 			return 0, 0, false
 		}

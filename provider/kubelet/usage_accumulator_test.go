@@ -21,7 +21,11 @@ func TestUsageAccumulator(t *testing.T) {
 		pods  []podUsage
 		want  float64
 	}
-	containers := func(name string, seconds float64) podUsage { u := podCPU(name, seconds); u.podLevel = false; return u }
+	containers := func(name string, seconds float64) podUsage {
+		u := podCPU(name, seconds)
+		u.podLevel = false
+		return u
+	}
 	unknown := podUsage{pod: podName{"shop", "a"}}
 	for name, steps := range map[string][]step{
 		"two running pods": {{0, []podUsage{podCPU("a", 1), podCPU("b", 2)}, 3},

@@ -16,7 +16,8 @@ func parseLabelBlock(text string) (b labelBlock, pod podName, ok bool) {
 	labels := exposition.Block([]byte(text))
 	for labels.Next() {
 		from, to := labels.ValueOffsets()
-		switch value := text[from:to]; string(labels.Name()) {
+		value := text[from:to]
+		switch string(labels.Name()) {
 		case "namespace":
 			pod.namespace, b.namespace, b.namespaceEnd = value, int32(from), int32(to)
 		case "pod":

@@ -322,7 +322,10 @@ func TestUsage_Lost(t *testing.T) {
 
 // Callers get a result within 5 s, whichever step is slow.
 func TestUsage_SlowPeer(t *testing.T) {
-	stuck := func(r *http.Request) (*http.Response, error) { <-r.Context().Done(); return nil, r.Context().Err() }
+	stuck := func(r *http.Request) (*http.Response, error) {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
 	for name, row := range map[string]struct {
 		serve func(*http.Request) (*http.Response, error)
 		after time.Duration
@@ -334,7 +337,10 @@ func TestUsage_SlowPeer(t *testing.T) {
 			response.Body = stuckBody{r.Context()}
 			return response, nil
 		}, scrapeTimeout, "scrape peer west (resource): request timed out"},
-		"the token source blocks": {func(*http.Request) (*http.Response, error) { sleep(20 * time.Second); return nil, errors.New("late") },
+		"the token source blocks": {func(*http.Request) (*http.Response, error) {
+			sleep(20 * time.Second)
+			return nil, errors.New("late")
+		},
 			scrapeTimeout, "scrape peer west (resource): request timed out"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -355,8 +361,11 @@ func TestUsage_SlowPeer(t *testing.T) {
 
 type stuckBody struct{ ctx context.Context }
 
-func (b stuckBody) Read([]byte) (int, error) { <-b.ctx.Done(); return 0, b.ctx.Err() }
-func (b stuckBody) Close() error             { return nil }
+func (b stuckBody) Read([]byte) (int, error) {
+	<-b.ctx.Done()
+	return 0, b.ctx.Err()
+}
+func (b stuckBody) Close() error { return nil }
 
 // A caller that gives up does not cancel the scrape for other callers.
 func TestUsage_CallerCancels(t *testing.T) {

@@ -184,7 +184,8 @@ func (p *metricParser) parseComment(text []byte) {
 	if !ok {
 		return
 	}
-	if p.currentFamily = -1; len(h.Family) == 0 {
+	p.currentFamily = -1
+	if len(h.Family) == 0 {
 		return
 	}
 	p.currentFamily = p.internFamily(string(h.Family))

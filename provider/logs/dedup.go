@@ -42,7 +42,8 @@ func (d *deduplicator) isNew(timestamp int64) bool {
 		case timestamp < sp.To:
 			return false
 		case timestamp == sp.To:
-			if d.remaining[i]--; d.remaining[i] == 0 {
+			d.remaining[i]--
+			if d.remaining[i] == 0 {
 				d.current = i
 			}
 			return false

@@ -39,7 +39,8 @@ func (s *sender) nextBatch(ctx context.Context) (batch []*chunk) {
 		case <-timeout:
 			return batch
 		case c := <-s.chunks:
-			if batch = append(batch, c); timeout == nil {
+			batch = append(batch, c)
+			if timeout == nil {
 				timer := time.NewTimer(batchTimeout)
 				defer timer.Stop()
 				timeout = timer.C

@@ -134,7 +134,8 @@ func (r *policyState) account(c *candidatePod) {
 
 // recordWait counts a pod that no peer accepts.
 func (r *policyState) recordWait(why string) {
-	if r.waitCount++; r.waitCount == 1 {
+	r.waitCount++
+	if r.waitCount == 1 {
 		r.waitReason = why
 	}
 }

@@ -240,7 +240,8 @@ func (b *nodeSnapshot) ineligibleReason(c *podClass, n *node) string {
 func (b *nodeSnapshot) peerIneligibleReason(c *podClass, peer string) string {
 	why := "has no virtual node"
 	for _, n := range b.peers[peer] {
-		if why = b.ineligibleReason(c, n); why == "" {
+		why = b.ineligibleReason(c, n)
+		if why == "" {
 			break
 		}
 	}

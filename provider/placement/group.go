@@ -30,7 +30,8 @@ func (p *pass) collectGroups() {
 		}
 		g := groups[key]
 		c.group, g.members = g, append(g.members, c)
-		if g.size = max(g.size, c.GroupSize); c.GroupSize < 0 {
+		g.size = max(g.size, c.GroupSize)
+		if c.GroupSize < 0 {
 			g.unknown = true
 		}
 	}

@@ -193,7 +193,8 @@ func (p *pass) countReturnable(r *policyState, candidates []*candidatePod, rejec
 		tight, _ = p.countFitting(r, candidates, observed, 0)
 	}
 	stable, next = p.recordFitting(r.key()+" without headroom", window, tight)
-	if stable = min(tight, stable); stable > r.state.Returnable {
+	stable = min(tight, stable)
+	if stable > r.state.Returnable {
 		r.state.Returnable, r.headroom = stable, 0
 		return tight, why
 	}
@@ -351,7 +352,8 @@ func (p *pass) recentlyUnschedulable(r *policyState) (c *candidatePod, until tim
 		if cond == nil || c.Spec.NodeName != "" || c.isTerminating() || len(c.shape.podClass.home) == 0 {
 			continue
 		}
-		if until = cond.LastTransitionTime.Add(r.stabilization); p.in.Now.Before(until) {
+		until = cond.LastTransitionTime.Add(r.stabilization)
+		if p.in.Now.Before(until) {
 			return c, until
 		}
 	}
@@ -369,7 +371,8 @@ func (p *pass) fitReplacement(capacity *freeCapacity, used vector, c *candidateP
 			return -1, "the threshold of " + p.snapshot.resources.format(unit, r.threshold[unit]) + " is reached"
 		}
 	}
-	if nodeIndex = capacity.fitAtHome(s); nodeIndex < 0 {
+	nodeIndex = capacity.fitAtHome(s)
+	if nodeIndex < 0 {
 		return -1, "no node has capacity for " + p.snapshot.resources.formatRequests(s.requests)
 	}
 	if unit := capacity.firstBelowHeadroom(s, headroom); unit >= 0 && headroom > 0 {

@@ -63,7 +63,8 @@ func newMoveView(w Workload, desired DesiredPlacement, now time.Time) *moveView 
 
 // compareLeaving orders the pods that may move: not Ready first, then as in DesiredPlacement.Only, then newest first.
 func (v *moveView) compareLeaving(a, b Member) int {
-	if ra, rb := Ready(a.Pod), Ready(b.Pod); ra != rb {
+	ra, rb := Ready(a.Pod), Ready(b.Pod)
+	if ra != rb {
 		if rb {
 			return -1
 		}

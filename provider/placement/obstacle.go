@@ -59,7 +59,8 @@ func QuotaShortfall(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string 
 				continue
 			}
 			used, hard := q.Status.Used[name].DeepCopy(), q.Status.Hard[name]
-			if used.Add(need); used.Cmp(hard) > 0 {
+			used.Add(need)
+			if used.Cmp(hard) > 0 {
 				current := q.Status.Used[name]
 				return fmt.Sprintf("the ResourceQuota %s does not allow a replacement pod (%s: %s of %s used): raise it by one pod",
 					q.Name, name, current.String(), hard.String())

@@ -148,8 +148,11 @@ func (p *pass) loadTakeBacks() {
 		}
 		if due := takeBackDue(c, 0, false); p.in.Now.Before(due) {
 			p.requeueAt(due)
-		} else if p.overdue[key] = true; c.policy != nil {
-			c.policy.state.Stalled++
+		} else {
+			p.overdue[key] = true
+			if c.policy != nil {
+				c.policy.state.Stalled++
+			}
 		}
 	}
 	for key, last := range p.in.History.TakenBack {
@@ -196,7 +199,8 @@ func (p *pass) takeBack(homeless []*candidatePod) {
 	for _, last := range p.takenBack {
 		resume = later(resume, last.Last.Add(takeBackInterval))
 	}
-	if p.takeBackPaused = p.in.Now.Before(resume); p.takeBackPaused {
+	p.takeBackPaused = p.in.Now.Before(resume)
+	if p.takeBackPaused {
 		p.requeueAt(resume)
 		return
 	}
@@ -265,7 +269,8 @@ func (p *pass) decideTakeBack(pods []*candidatePod, why string) {
 			continue
 		}
 		problem := pendingProblem(c.pendingTwin().Reason)
-		if c.leaving = true; c.scaleUp() == autoscaler.ScaleUpRefused {
+		c.leaving = true
+		if c.scaleUp() == autoscaler.ScaleUpRefused {
 			problem = "cannot add a node for it"
 		}
 		key, repeats := takeBackKey(c, c.node), p.repeats(c)

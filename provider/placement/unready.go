@@ -36,7 +36,8 @@ func WhyNotReady(pod *corev1.Pod) string {
 		}
 	}
 	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
-		switch waiting, terminated := status.State.Waiting, status.LastTerminationState.Terminated; {
+		waiting, terminated := status.State.Waiting, status.LastTerminationState.Terminated
+		switch {
 		case waiting != nil && waiting.Reason != "" && waiting.Reason != "ContainerCreating" && waiting.Reason != "PodInitializing":
 			return formatReason(waiting.Reason, waiting.Message)
 		case !status.Ready && terminated != nil:

@@ -83,7 +83,10 @@ func TestBursts_PodsFollowVolumes(t *testing.T) {
 		p.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "waits"}
 	}
 	tolerating := func(p *corev1.Pod) { p.Spec.Tolerations = policy.TolerateAllPools(policy.ToleratePeer(nil, "west")) }
-	keptAtHome := func(p *corev1.Pod) { tolerating(p); p.Spec.Affinity = policy.HomeAffinity(p) }
+	keptAtHome := func(p *corev1.Pod) {
+		tolerating(p)
+		p.Spec.Affinity = policy.HomeAffinity(p)
+	}
 	selecting := func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: "west"} }
 	later := func(p *corev1.Pod) { p.CreationTimestamp.Time = p.CreationTimestamp.Add(time.Hour) }
 	on := func(node string) func(*corev1.Pod) { return func(p *corev1.Pod) { p.Spec.NodeName = node } }
@@ -138,7 +141,8 @@ func TestBursts_PodWithTransferredVolumeDoesNotComeHome(t *testing.T) {
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "moved"}}}}
 	w := newBurstFixture(t, nil, pod)
 	w.caches.workloads["db"] = placement.Workload{Kind: kindStatefulSet, Name: "db"}
-	if w.reconcile(t.Context()); w.lastInput.Pods[0].Movable {
+	w.reconcile(t.Context())
+	if w.lastInput.Pods[0].Movable {
 		t.Error("the pod is movable")
 	}
 }

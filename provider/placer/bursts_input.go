@@ -113,7 +113,8 @@ func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen 
 func restrictToNodes(p *placement.Policy, set policy.Set, virtual []*corev1.Node) {
 	allowed, partly := map[string][]string{}, map[string]bool{}
 	for _, n := range virtual {
-		if peer := n.Labels[v1alpha1.LabelPeer]; allowsNode(set, p.Name, n) {
+		peer := n.Labels[v1alpha1.LabelPeer]
+		if allowsNode(set, p.Name, n) {
 			allowed[peer] = append(allowed[peer], n.Name)
 		} else {
 			partly[peer] = true

@@ -42,14 +42,16 @@ func TestBursts_OverflowOnceWithEvent(t *testing.T) {
 	if !requeueAt.IsZero() {
 		t.Errorf("unexpected requeue at %s", requeueAt)
 	}
-	if requeueAt = w.reconcile(t.Context()); len(w.patches()) != 0 || requeueAt.IsZero() {
+	requeueAt = w.reconcile(t.Context())
+	if len(w.patches()) != 0 || requeueAt.IsZero() {
 		t.Error("want no patch and a requeue while the write is not in the cache")
 	}
 	seen := pod.DeepCopy()
 	seen.ResourceVersion = "8"
 	w.caches.pods, w.outcome.Decisions = []*corev1.Pod{seen}, nil
 	w.lastInput = placement.Input{}
-	if w.reconcile(t.Context()); len(w.lastInput.Pods) != 1 || len(w.patches()) != 0 {
+	w.reconcile(t.Context())
+	if len(w.lastInput.Pods) != 1 || len(w.patches()) != 0 {
 		t.Error("no pass after the cache showed the write")
 	}
 }
@@ -61,7 +63,8 @@ func TestBursts_ExpectationsExpire(t *testing.T) {
 	w.reconcile(t.Context())
 	w.clock.Step(expectationsTimeout)
 	w.patches()
-	if w.reconcile(t.Context()); len(w.patches()) != 1 {
+	w.reconcile(t.Context())
+	if len(w.patches()) != 1 {
 		t.Error("not retried")
 	}
 }
@@ -94,7 +97,8 @@ func TestBursts_RetriesFailedWrites(t *testing.T) {
 				}
 				w.clock.Step(time.Second)
 			}
-			if w.reconcile(t.Context()); len(w.patches()) != 1 {
+			w.reconcile(t.Context())
+			if len(w.patches()) != 1 {
 				t.Error("not retried")
 			}
 		})
@@ -239,7 +243,8 @@ func TestBursts_AutoscalerFirst(t *testing.T) {
 		return n
 	}
 	requeueAt := w.reconcile(t.Context())
-	if w.reconcile(t.Context()); lists() != 1 || requeueAt.Sub(w.clock.Now()) != autoscalerPollInterval ||
+	w.reconcile(t.Context())
+	if lists() != 1 || requeueAt.Sub(w.clock.Now()) != autoscalerPollInterval ||
 		w.lastInput.Pods[0].ScaleUpRefused {
 		t.Errorf("before the Event: ScaleUpRefused = %v, requeue after %s", w.lastInput.Pods[0].ScaleUpRefused,
 			requeueAt.Sub(w.clock.Now()))
@@ -252,12 +257,14 @@ func TestBursts_AutoscalerFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.clock.Step(autoscalerPollInterval)
-	if w.reconcile(t.Context()); lists() != 1 || w.lastInput.Pods[0].ScaleUpRefused || !w.lastInput.Pods[1].ScaleUpRefused {
+	w.reconcile(t.Context())
+	if lists() != 1 || w.lastInput.Pods[0].ScaleUpRefused || !w.lastInput.Pods[1].ScaleUpRefused {
 		t.Error("the autoscaler's Event was ignored, or applied to the wrong pod")
 	}
 	w.caches.pods = []*corev1.Pod{webPod("web-1", runsOn("home-1"))}
 	w.clock.Step(autoscalerPollInterval)
-	if requeueAt = w.reconcile(t.Context()); lists() != 0 || !requeueAt.IsZero() {
+	requeueAt = w.reconcile(t.Context())
+	if lists() != 0 || !requeueAt.IsZero() {
 		t.Error("Events are polled although no pod waits")
 	}
 }
@@ -287,7 +294,8 @@ func TestBursts_RunBatchesChanges(t *testing.T) {
 			t.Errorf("%d passes for one requeue, want 1", decided.Load()-1)
 		}
 		w.policies.notify("shop")
-		if <-time.After(time.Second); decided.Load() != 3 {
+		<-time.After(time.Second)
+		if decided.Load() != 3 {
 			t.Error("not decided again when policies have changed")
 		}
 	})
@@ -301,7 +309,8 @@ func TestBursts_WaitsForSync(t *testing.T) {
 	}
 	w.policies.unsynced.Store(false)
 	w.policies.sets = map[string]policy.Set{}
-	if w.reconcile(t.Context()); len(w.lastInput.Pods) != 1 || w.lastInput.Pods[0].Policy != -1 {
+	w.reconcile(t.Context())
+	if len(w.lastInput.Pods) != 1 || w.lastInput.Pods[0].Policy != -1 {
 		t.Errorf("pods %v", w.lastInput.Pods)
 	}
 }

@@ -120,7 +120,8 @@ func TestBursts_PatchesAWaveWithoutPauses(t *testing.T) {
 func TestBursts_AWaveDoesNotDelayAnotherPolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, api := newWaveFixture(t, wave("web", 1000))
-		if w.reconcile(t.Context()); len(api.names()) != writesPerPass {
+		w.reconcile(t.Context())
+		if len(api.names()) != writesPerPass {
 			t.Fatalf("%d patches in one pass, want %d", len(api.names()), writesPerPass)
 		}
 		w.caches.pods = append(w.caches.pods, webPod("late", ofOtherPolicy))
@@ -156,7 +157,8 @@ func TestBursts_PauseDependsOnDecidingOnly(t *testing.T) {
 				w.clock.Step(time.Minute)
 				return false, nil, nil
 			})
-			if w.reconcile(t.Context()); w.pause != want || len(w.patches()) != 1 {
+			w.reconcile(t.Context())
+			if w.pause != want || len(w.patches()) != 1 {
 				t.Errorf("pause = %s after deciding for %s, want %s and one patch", w.pause, deciding, want)
 			}
 		})
@@ -166,7 +168,10 @@ func TestBursts_PauseDependsOnDecidingOnly(t *testing.T) {
 // The caches show no write, and pods of higher priority arrive.
 func TestBursts_StaleCachesDoNotOverbook(t *testing.T) {
 	pending := func(priority int32) func(*corev1.Pod) {
-		return func(pod *corev1.Pod) { markUnschedulable(pod); pod.Spec.Priority = &priority }
+		return func(pod *corev1.Pod) {
+			markUnschedulable(pod)
+			pod.Spec.Priority = &priority
+		}
 	}
 	first, second := wave("first", 2, pending(0)), wave("second", 2, pending(1))
 	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) {
@@ -177,7 +182,8 @@ func TestBursts_StaleCachesDoNotOverbook(t *testing.T) {
 		Allocatable: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("100")},
 		Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 	}
-	if w.reconcile(t.Context()); len(w.patches()) != 2 {
+	w.reconcile(t.Context())
+	if len(w.patches()) != 2 {
 		t.Fatal("the first pods were not sent")
 	}
 	w.caches.pods = slices.Concat(first, second)
@@ -213,7 +219,8 @@ func TestBursts_PendingMoveHoldsOnlyMoves(t *testing.T) {
 		t.Errorf("want a patch and a requeue, but no further move or sweep: %v, %d sweeps", w.mover.moved, w.swept)
 	}
 	w.clock.Step(movesTimeout)
-	if w.reconcile(t.Context()); len(w.mover.moved) != 2 {
+	w.reconcile(t.Context())
+	if len(w.mover.moved) != 2 {
 		t.Errorf("moves after the timeout: %v", w.mover.moved)
 	}
 }

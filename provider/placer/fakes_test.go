@@ -146,7 +146,10 @@ func newBurstFixture(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ..
 	}
 	w.burstController = newBurstController(cfg, func(string) client.Policies { return w.status })
 	w.burstController.caches, w.burstController.mover = w.caches, w.mover
-	w.burstController.sweep = func(context.Context) (bool, error) { w.swept++; return false, nil }
+	w.burstController.sweep = func(context.Context) (bool, error) {
+		w.swept++
+		return false, nil
+	}
 	w.burstController.decide = func(in placement.Input) placement.Outcome {
 		w.lastInput = in
 		out := w.outcome

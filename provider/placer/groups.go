@@ -70,10 +70,12 @@ func (c *groupCaches) assign(in *placement.Input) {
 		if pod.Policy < 0 || pod.Migrating {
 			continue
 		}
-		if pod.Group, pod.GroupSize = c.gangOf(pod.Pod); pod.Group != "" {
+		pod.Group, pod.GroupSize = c.gangOf(pod.Pod)
+		if pod.Group != "" {
 			continue
 		}
-		if pod.Group = policy.TogetherLabel(&in.Policies[pod.Policy].Burst, pod.Pod); pod.Group != "" {
+		pod.Group = policy.TogetherLabel(&in.Policies[pod.Policy].Burst, pod.Pod)
+		if pod.Group != "" {
 			group := types.NamespacedName{Namespace: pod.Namespace, Name: pod.Group}
 			labelled[group] = append(labelled[group], pod)
 		}

@@ -87,7 +87,8 @@ func newMigrationController(cfg Config, caches migrationCaches, mover Mover) *mi
 	peerings, errPeerings := client.New(cfg.REST)
 	transfers, errTransfers := client.NewVolumeTransfers(cfg.REST)
 	policies, errPolicies := client.NewPolicies(cfg.REST)
-	if m.clientErr = cmp.Or(errMigrations, errPeerings, errTransfers, errPolicies); m.clientErr != nil {
+	m.clientErr = cmp.Or(errMigrations, errPeerings, errTransfers, errPolicies)
+	if m.clientErr != nil {
 		return m
 	}
 	m.client, m.policies, m.peerings, m.transfers = migrations, policies, peerings, newTransferState(transfers, m.wake)
@@ -314,7 +315,8 @@ func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, 
 	v.Budget = m.refused[mg.UID]
 	for _, w := range v.Workloads {
 		for _, member := range w.Members {
-			if v.Stays = m.obstacleFor(member.UID); v.Stays != "" {
+			v.Stays = m.obstacleFor(member.UID)
+			if v.Stays != "" {
 				return v, v.Workloads
 			}
 		}

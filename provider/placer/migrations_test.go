@@ -137,7 +137,8 @@ func (c *migrationFixture) runKubelets() {
 		if len(pod.Spec.SchedulingGates) > 0 || pod.Spec.NodeName != "" {
 			continue
 		}
-		if c.startingFor[pod.Name]++; c.startingFor[pod.Name] > 2 {
+		c.startingFor[pod.Name]++
+		if c.startingFor[pod.Name] > 2 {
 			pod = pod.DeepCopy()
 			pod.Spec.NodeName = "node-" + pod.Spec.NodeSelector[v1alpha1.LabelPeer]
 			pod.Status.Phase = corev1.PodRunning
@@ -205,7 +206,8 @@ func (c *migrationFixture) Move(_ context.Context, move placement.Move) (refused
 	if c.mg.Status.Share == 0 && c.mg.Status.Phase != v1alpha1.MigrationRollingBack {
 		c.t.Errorf("pod %s is moved before the share is in the status", move.Pod.Name)
 	}
-	switch pod := c.pods[i].DeepCopy(); move.Kind {
+	pod := c.pods[i].DeepCopy()
+	switch move.Kind {
 	case placement.Release:
 		text, err := json.Marshal(move.Moving)
 		if err != nil {
@@ -319,7 +321,8 @@ func (c *migrationFixture) until(phase v1alpha1.MigrationPhase) time.Duration {
 	c.t.Helper()
 	start := c.clock.Now()
 	for range 1000 {
-		if c.tick(); c.mg.Status.Phase == phase {
+		c.tick()
+		if c.mg.Status.Phase == phase {
 			return c.clock.Since(start)
 		}
 	}
@@ -438,7 +441,8 @@ func TestMigrations_PauseAndResume(t *testing.T) {
 		if c.m.isMoving(w) {
 			t.Error("a paused Migration moves its workload")
 		}
-		if c.expect(10-moved, moved, moved); moved > 5 {
+		c.expect(10-moved, moved, moved)
+		if moved > 5 {
 			t.Errorf("%d pods moved, want at most half", moved)
 		}
 		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
@@ -454,7 +458,8 @@ func TestMigrations_Restarts(t *testing.T) {
 			c := newMigrationFixture(t, 6, toWest(30, 100))
 			c.mg.Spec.Gate.Soak = &metav1.Duration{Duration: 4 * time.Second}
 			for i := range 200 {
-				if c.tick(); i%every == 0 && i < 40 {
+				c.tick()
+				if i%every == 0 && i < 40 {
 					c.restart()
 				}
 				if c.mg.Status.Phase == v1alpha1.MigrationCompleted {
@@ -567,7 +572,10 @@ func TestMigrations_Run(t *testing.T) {
 	m.policies, m.peerings, m.transfers.client, m.loadNetwork = c.m.policies, noPeerings{}, noTransfers{}, c.network.Load
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	done := make(chan struct{})
-	go func() { defer close(done); m.run(ctx) }()
+	go func() {
+		defer close(done)
+		m.run(ctx)
+	}()
 	select {
 	case got := <-patched:
 		if !strings.HasPrefix(got, "/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/go/status ") ||

@@ -160,7 +160,8 @@ func TestMigrations_TransferWithStaleCaches(t *testing.T) {
 			t.Fatalf("transfers %+v, message %q", got, c.mg.Status.Message)
 		}
 		c.stopPod()
-		if c.run(10); !placement.Gated(c.pods[0]) {
+		c.run(10)
+		if !placement.Gated(c.pods[0]) {
 			t.Fatal("the pod is ungated while its PVC is held")
 		}
 		c.completeTransfer() // the caches still show the volume at home
@@ -169,7 +170,8 @@ func TestMigrations_TransferWithStaleCaches(t *testing.T) {
 		c.syncCaches()
 		c.until(v1alpha1.MigrationCompleted)
 		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Volumes.Release = true })
-		if c.tick(); len(c.api.items) != 1 || !c.api.items[0].Spec.Release {
+		c.tick()
+		if len(c.api.items) != 1 || !c.api.items[0].Spec.Release {
 			t.Errorf("transfers after the release: %+v", c.api.items)
 		}
 	})
@@ -180,11 +182,13 @@ func TestMigrations_RollbackWaitsForTransferThatIsNotCached(t *testing.T) {
 		c := newTransferFixture(t)
 		c.run(10)
 		c.updateSpec(func(s *v1alpha1.MigrationSpec) { s.Rollback = true })
-		if c.run(10); c.mg.Status.Phase != v1alpha1.MigrationRollingBack || !c.api.items[0].Spec.Abort {
+		c.run(10)
+		if c.mg.Status.Phase != v1alpha1.MigrationRollingBack || !c.api.items[0].Spec.Abort {
 			t.Fatalf("is %s with transfer %+v", c.mg.Status.Phase, c.api.items[0].Spec)
 		}
 		c.api.items[0].Status.Phase, c.api.listErr = v1alpha1.TransferAborted, errors.New("timeout")
-		if c.run(10); c.mg.Status.Phase != v1alpha1.MigrationRollingBack {
+		c.run(10)
+		if c.mg.Status.Phase != v1alpha1.MigrationRollingBack {
 			t.Fatalf("is %s without a live read", c.mg.Status.Phase)
 		}
 		c.api.listErr = nil
@@ -197,11 +201,13 @@ func TestMigrations_ChecksPVCAgainBeforeItsTransfer(t *testing.T) {
 		c := newTransferFixture(t)
 		c.until(v1alpha1.MigrationMoving)
 		c.pvc.Status.Phase = corev1.ClaimLost
-		if c.run(30); len(c.api.items) > 0 || !strings.Contains(c.mg.Status.Message, "PVC uploads cannot move to west: it is not bound") {
+		c.run(30)
+		if len(c.api.items) > 0 || !strings.Contains(c.mg.Status.Message, "PVC uploads cannot move to west: it is not bound") {
 			t.Fatalf("transfers %+v, message %q", c.api.items, c.mg.Status.Message)
 		}
 		c.pvc.Status.Phase = corev1.ClaimBound
-		if c.run(10); len(c.api.items) != 1 {
+		c.run(10)
+		if len(c.api.items) != 1 {
 			t.Errorf("transfers %+v", c.api.items)
 		}
 	})
@@ -218,7 +224,8 @@ func TestMigrations_RefusedWithoutTransfers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newTransferFixture(t)
 				change(c)
-				if c.until(v1alpha1.MigrationRefused); c.mg.Status.Message != migration.DisabledMessage {
+				c.until(v1alpha1.MigrationRefused)
+				if c.mg.Status.Message != migration.DisabledMessage {
 					t.Error(c.mg.Status.Message)
 				}
 			})
@@ -234,10 +241,12 @@ func TestMigrations_DeletedAbortsUncommittedTransfers(t *testing.T) {
 				c.run(10)
 				c.api.items[0].Status.Phase = phase
 				c.syncCaches()
-				if c.restart(); !c.m.needsTransferWatch(t.Context(), nil) {
+				c.restart()
+				if !c.m.needsTransferWatch(t.Context(), nil) {
 					t.Error("a new process does not watch the transfer")
 				}
-				if c.m.reconcileAll(t.Context(), nil); c.api.items[0].Spec.Abort != aborted {
+				c.m.reconcileAll(t.Context(), nil)
+				if c.api.items[0].Spec.Abort != aborted {
 					t.Errorf("%s: abort = %t", phase, !aborted)
 				}
 			})
@@ -271,7 +280,8 @@ func TestTransferPatch(t *testing.T) {
 func TestTrim_KeepsPVCsOfTemplates(t *testing.T) {
 	d := &appsv1.Deployment{}
 	d.Spec.Template.Spec.Volumes = append(uploads(), corev1.Volume{Name: "other"})
-	if trimDeployment(d); len(d.Spec.Template.Spec.Volumes) != 1 || len(migration.MountsOf(&d.Spec.Template).PVCs) != 1 {
+	trimDeployment(d)
+	if len(d.Spec.Template.Spec.Volumes) != 1 || len(migration.MountsOf(&d.Spec.Template).PVCs) != 1 {
 		t.Errorf("volumes = %v", d.Spec.Template.Spec.Volumes)
 	}
 }

@@ -166,11 +166,13 @@ func (m *migrationController) readRoutes(ctx context.Context, s *migration.Stora
 		return fmt.Errorf("list peerings: %w", err)
 	}
 	s.Classes, s.Peerings = classes.Items, peerings.Items
-	if s.Disabled = !m.cfg.Transfers; s.Disabled {
+	s.Disabled = !m.cfg.Transfers
+	if s.Disabled {
 		return nil
 	}
 	transfers, err := m.transfers.client.List(ctx, metav1.ListOptions{})
-	if s.Disabled = isUnavailable(err); s.Disabled {
+	s.Disabled = isUnavailable(err)
+	if s.Disabled {
 		return nil
 	}
 	if err != nil {

@@ -86,7 +86,8 @@ func needsPlacer(set policy.Set, pod *corev1.Pod) bool {
 // controller could replace it.
 func (p *Placer) waitingSince(pod *corev1.Pod) (since time.Time, waits bool) {
 	c := conditionOf(pod, corev1.PodScheduled)
-	if waits = isUnschedulable(pod); !waits {
+	waits = isUnschedulable(pod)
+	if !waits {
 		c = conditionOf(pod, v1alpha1.PodConditionOffloaded)
 		waits = placement.HasPendingTwin(pod) && metav1.GetControllerOfNoCopy(pod) != nil
 	}
@@ -97,7 +98,8 @@ func (p *Placer) waitingSince(pod *corev1.Pod) (since time.Time, waits bool) {
 func (p *Placer) findWaiting(pods []*corev1.Pod) (anyWaits bool, overdue []*corev1.Pod) {
 	for _, pod := range pods {
 		since, waits := p.waitingSince(pod)
-		if anyWaits = anyWaits || waits; waits && p.cfg.Clock.Since(since) >= waitingGrace {
+		anyWaits = anyWaits || waits
+		if waits && p.cfg.Clock.Since(since) >= waitingGrace {
 			overdue = append(overdue, pod)
 		}
 	}

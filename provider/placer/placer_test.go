@@ -79,7 +79,8 @@ func TestPlacer_StartsWhenNeeded(t *testing.T) {
 				if !row.starts {
 					policies.sets = map[string]policy.Set{"shop": policy.NewSet([]*v1alpha1.OffloadPolicy{burstPolicy()}, nil)}
 					changed.notify()
-					if synctest.Wait(); !<-started {
+					synctest.Wait()
+					if !<-started {
 						t.Error("did not start for a new burst policy")
 					}
 				}

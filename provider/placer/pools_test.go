@@ -99,7 +99,8 @@ func TestBursts_TakeBack(t *testing.T) {
 	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) { p.Spec.When = v1alpha1.OffloadAlways }, pod, webPod("runs", runsOn("spillway-west")))
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.TakeBack, Peer: "west", Message: "east has capacity"}}
 	w.reconcile(t.Context())
-	if waits, runs := w.lastInput.Pods[0], w.lastInput.Pods[1]; !waits.Steered || !waits.PeersOnly || runs.Steered {
+	waits, runs := w.lastInput.Pods[0], w.lastInput.Pods[1]
+	if !waits.Steered || !waits.PeersOnly || runs.Steered {
 		t.Errorf("the waiting pod: steered %t, peers only %t; the running pod: steered %t", waits.Steered, waits.PeersOnly, runs.Steered)
 	}
 	want := []string{`web-1 {"metadata":{"uid":"uid-web-1","resourceVersion":"7","annotations":{"spillway.dev/take-back":"East has capacity"}}}`}
@@ -109,7 +110,8 @@ func TestBursts_TakeBack(t *testing.T) {
 	seen := pod.DeepCopy()
 	seen.ResourceVersion, seen.Annotations = "8", map[string]string{v1alpha1.AnnotationTakeBack: "East has capacity"}
 	w.caches.pods[0], w.outcome.Decisions[0].Pod = seen, seen
-	if w.reconcile(t.Context()); len(w.patches()) != 0 {
+	w.reconcile(t.Context())
+	if len(w.patches()) != 0 {
 		t.Error("the request was repeated")
 	}
 }
@@ -136,7 +138,8 @@ func TestTrim_KeepsWhatPoolsNeed(t *testing.T) {
 	if diff := cmp.Diff(pod, trimmed); diff != "" {
 		t.Errorf("trimmed pod (-want +got):\n%s", diff)
 	}
-	if trimmed.Status.StartTime = nil; samePod(pod, trimmed) {
+	trimmed.Status.StartTime = nil
+	if samePod(pod, trimmed) {
 		t.Error("the start of a pod is ignored")
 	}
 }
@@ -173,16 +176,19 @@ func TestPlacer_StartsForPodsThatKeepWaiting(t *testing.T) {
 				}
 				started := make(chan bool, 1)
 				go func() { started <- p.waitUntilNeeded(t.Context(), newNotifier()) }()
-				if <-time.After(waitingGrace - time.Second); len(started) > 0 {
+				<-time.After(waitingGrace - time.Second)
+				if len(started) > 0 {
 					t.Fatal("started for a short wait")
 				}
 				if row.deleted {
 					err = client.CoreV1().Pods("shop").Delete(t.Context(), pod.Name, metav1.DeleteOptions{})
 				}
-				if <-time.After(time.Minute); row.laterNode != nil {
+				<-time.After(time.Minute)
+				if row.laterNode != nil {
 					_, err = client.CoreV1().Nodes().Create(t.Context(), row.laterNode, metav1.CreateOptions{})
 				}
-				if <-time.After(time.Minute); err != nil || (len(started) == 1) != row.starts {
+				<-time.After(time.Minute)
+				if err != nil || (len(started) == 1) != row.starts {
 					t.Errorf("started: %t, want %t; error %v", len(started) == 1, row.starts, err)
 				}
 			})
@@ -194,7 +200,8 @@ func TestTrimTemplate_APoolPinsTheWorkload(t *testing.T) {
 	for key, want := range map[string]bool{v1alpha1.LabelPool: true, v1alpha1.LabelPeer: true, "disk": false} {
 		t.Run(key, func(t *testing.T) {
 			template := &corev1.PodTemplateSpec{Spec: corev1.PodSpec{NodeSelector: map[string]string{key: "x"}}}
-			if trimTemplate(template); selectsPeer(template) != want {
+			trimTemplate(template)
+			if selectsPeer(template) != want {
 				t.Errorf("a template that selects %s: pinned is not %t", key, want)
 			}
 		})

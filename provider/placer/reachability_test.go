@@ -61,7 +61,8 @@ func TestMigrations_UnreachableAfterStart(t *testing.T) {
 			monitor.cfg.Policies = &fakePolicies{sets: map[string]policy.Set{"shop": c.rules(c.mg)}}
 			c.clock.Step(reachabilityResyncInterval)
 			monitor.sync(t.Context())
-			if c.tick(); meta.IsStatusConditionFalse(c.mg.Status.Conditions, v1alpha1.ConditionReachable) != unreachable {
+			c.tick()
+			if meta.IsStatusConditionFalse(c.mg.Status.Conditions, v1alpha1.ConditionReachable) != unreachable {
 				t.Errorf("conditions are %+v, want unreachable: %t", c.mg.Status.Conditions, unreachable)
 			}
 		}
@@ -89,19 +90,23 @@ func TestBursts_Unreachable(t *testing.T) {
 		w.reconcile(t.Context())
 		return meta.FindStatusCondition(w.status.applied[len(w.status.applied)-1], v1alpha1.ConditionReachable)
 	}
-	if c, events := resync(), w.drainEvents(); c == nil || !strings.Contains(c.Message, "Service web") || len(events) != 1 {
+	c, events := resync(), w.drainEvents()
+	if c == nil || !strings.Contains(c.Message, "Service web") || len(events) != 1 {
 		t.Fatalf("before the burst: condition %v, Events %q", c, events)
 	}
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.Overflow, Peer: "west"}}
-	if resync(); len(w.patches()) != 1 {
+	resync()
+	if len(w.patches()) != 1 {
 		t.Error("the pod did not overflow")
 	}
 	api.Objects = nil
-	if monitor.sync(t.Context()); len(monitor.messages) != 1 {
+	monitor.sync(t.Context())
+	if len(monitor.messages) != 1 {
 		t.Error("checked again before the resync interval")
 	}
 	api.Errors = map[string]int{servicesPath: http.StatusInternalServerError}
-	if resync(); len(w.status.applied) != 1 {
+	resync()
+	if len(w.status.applied) != 1 {
 		t.Errorf("a repeated or failed check changed the status: %v", w.status.applied)
 	}
 	api.Errors = nil

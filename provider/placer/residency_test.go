@@ -93,7 +93,8 @@ func TestMigrations_RefusedByResidency(t *testing.T) {
 				c.rules = func(*v1alpha1.Migration) policy.Set { return policy.Set{} } // Policies has not seen the Migration yet
 				c.until(v1alpha1.MigrationPending)
 				c.restrict(selector)
-				if c.until(v1alpha1.MigrationRefused); !strings.Contains(c.mg.Status.Message, want) {
+				c.until(v1alpha1.MigrationRefused)
+				if !strings.Contains(c.mg.Status.Message, want) {
 					t.Errorf("%s: refused with %q", selector, c.mg.Status.Message)
 				}
 				c.expect(2, 0, 0)
@@ -165,7 +166,8 @@ func TestMigrations_AwayFromExcludedPeer(t *testing.T) {
 		c.expectStalled(v1alpha1.MigrationRollingBack, "the rollback is paused")
 		c.restrict("region=us")
 		for i := 0; c.created == 4; i++ {
-			if c.tick(); i > 10 {
+			c.tick()
+			if i > 10 {
 				t.Fatalf("the rollback did not resume: %s", c.mg.Status.Message)
 			}
 		}

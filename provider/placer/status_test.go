@@ -86,7 +86,8 @@ func TestStatusWriter_WritesOnlyChanges(t *testing.T) {
 		now.Add(time.Minute+minStatusInterval/2)); !retryAt.Equal(now.Add(time.Minute + minStatusInterval)) {
 		t.Errorf("a rate-limited write is retried at %s", retryAt)
 	}
-	if write(placement.State{Home: 5}, now.Add(time.Minute+minStatusInterval)); len(server.applied) != 3 {
+	write(placement.State{Home: 5}, now.Add(time.Minute+minStatusInterval))
+	if len(server.applied) != 3 {
 		t.Errorf("%d writes, want 3", len(server.applied))
 	}
 	for range 2 { // the policy no longer has when: Burst
@@ -97,7 +98,8 @@ func TestStatusWriter_WritesOnlyChanges(t *testing.T) {
 	if len(server.applied) != 4 || len(server.applied[3]) != 0 {
 		t.Errorf("want one write that removes the conditions, got %v", server.applied[3:])
 	}
-	if s.retain(nil); len(s.written) != 0 {
+	s.retain(nil)
+	if len(s.written) != 0 {
 		t.Error("the state of a deleted policy is kept")
 	}
 	if err := s.clear(t.Context(), p); err != nil || len(server.applied) != 4 {

@@ -53,7 +53,8 @@ func TestPlacer_StartsForPendingPods(t *testing.T) {
 				if _, err := client.CoreV1().Pods("shop").Create(t.Context(), row.pod, metav1.CreateOptions{}); err != nil {
 					t.Fatal(err)
 				}
-				if synctest.Wait(); (len(started) == 1) != row.starts {
+				synctest.Wait()
+				if (len(started) == 1) != row.starts {
 					t.Errorf("started: %t", !row.starts)
 				}
 			})

@@ -99,7 +99,8 @@ func podDrift(local, twin *corev1.Pod, env Env) patchMap {
 	if twin.Labels[v1alpha1.LabelNode] != env.NodeName {
 		labels = setKey(labels, v1alpha1.LabelNode, env.NodeName)
 	}
-	if have, labeled := twin.Labels[v1alpha1.LabelIsolated]; isIsolated(local, env) {
+	have, labeled := twin.Labels[v1alpha1.LabelIsolated]
+	if isIsolated(local, env) {
 		if have != v1alpha1.IsolatedIngress {
 			labels = setKey(labels, v1alpha1.LabelIsolated, v1alpha1.IsolatedIngress)
 		}
@@ -209,8 +210,9 @@ func isStale(want map[string]string, key string, isSynced func(string) bool) boo
 // specDrift returns the patch for the spec, excluding images, or nil.
 func specDrift(local, twin *corev1.PodSpec) patchMap {
 	var spec patchMap
-	if want, have := local.ActiveDeadlineSeconds, twin.ActiveDeadlineSeconds; want != nil && (have == nil || *want < *have) {
-		spec = setKey(spec, "activeDeadlineSeconds", *want)
+	wantDeadline, haveDeadline := local.ActiveDeadlineSeconds, twin.ActiveDeadlineSeconds
+	if wantDeadline != nil && (haveDeadline == nil || *wantDeadline < *haveDeadline) {
+		spec = setKey(spec, "activeDeadlineSeconds", *wantDeadline)
 	}
 	want, have := local.TerminationGracePeriodSeconds, twin.TerminationGracePeriodSeconds
 	if want != nil && have != nil && *want == 1 && *have < 0 {

@@ -224,7 +224,10 @@ func TestDrift(t *testing.T) {
 			subresource: SubresourceResize,
 		},
 		"pod-level resources change": {
-			change:      func(p pods) { r := resources("1", "1Gi"); p.local.Spec.Resources = &r },
+			change: func(p pods) {
+				r := resources("1", "1Gi")
+				p.local.Spec.Resources = &r
+			},
 			patch:       `{"spec":{"resources":{"requests":{"cpu":"1","memory":"1Gi"}}}}`,
 			subresource: SubresourceResize,
 		},
@@ -248,10 +251,16 @@ func TestDrift(t *testing.T) {
 			patch: `{"metadata":{"labels":{"tier":"front"}}}`,
 		},
 		"a terminating twin is not patched": {
-			change: func(p pods) { p.local.Labels["tier"] = "front"; p.twin.DeletionTimestamp = &metav1.Time{} },
+			change: func(p pods) {
+				p.local.Labels["tier"] = "front"
+				p.twin.DeletionTimestamp = &metav1.Time{}
+			},
 		},
 		"a terminal twin is not patched": {
-			change: func(p pods) { p.local.Labels["tier"] = "front"; p.twin.Status.Phase = corev1.PodSucceeded },
+			change: func(p pods) {
+				p.local.Labels["tier"] = "front"
+				p.twin.Status.Phase = corev1.PodSucceeded
+			},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

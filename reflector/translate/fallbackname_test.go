@@ -17,7 +17,8 @@ func TestFallbackName(t *testing.T) {
 			t.Errorf("%s has fallback name %s: %v", name, fallback, problems)
 		}
 		twin := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}}
-		if SetFallbackName(twin); twin.Name != fallback || OriginName(twin) != name {
+		SetFallbackName(twin)
+		if twin.Name != fallback || OriginName(twin) != name {
 			t.Errorf("the twin of %s is %s, with origin name %s", name, twin.Name, OriginName(twin))
 		}
 	}

@@ -249,7 +249,10 @@ func validFiller(seed int64) *randfill.Filler {
 		func(at *metav1.Time, c randfill.Continue) { *at = metav1.Unix(1.7e9+c.Int63n(1e6), 0) },
 		func(*metav1.FieldsV1, randfill.Continue) {},
 		func(ref *corev1.ObjectFieldSelector, c randfill.Continue) { ref.FieldPath = pick(c, paths) },
-		func(r *corev1.NodeSelectorRequirement, c randfill.Continue) { c.FillNoCustom(r); r.Key = pick(c, keys) },
+		func(r *corev1.NodeSelectorRequirement, c randfill.Continue) {
+			c.FillNoCustom(r)
+			r.Key = pick(c, keys)
+		},
 		func(term *corev1.PodAffinityTerm, c randfill.Continue) {
 			c.FillNoCustom(term)
 			term.TopologyKey = pick(c, keys)

@@ -114,7 +114,8 @@ func TestTwin_FitsHostname(t *testing.T) {
 		t.Errorf("host name %q, %v", got, spec.SetHostnameAsFQDN)
 	}
 	local.Spec.Subdomain = "broker"
-	if spec = translate.Twin(local, env).Spec; spec.HostnameOverride != nil || !*spec.SetHostnameAsFQDN {
+	spec = translate.Twin(local, env).Spec
+	if spec.HostnameOverride != nil || !*spec.SetHostnameAsFQDN {
 		t.Errorf("a name that fits is changed: %v", spec.HostnameOverride)
 	}
 }

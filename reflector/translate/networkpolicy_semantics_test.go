@@ -199,7 +199,10 @@ func (w *clusterPair) addTwin(i int) {
 func (w *clusterPair) env(namespace string) Env {
 	env := testEnv()
 	env.RemoteNamespace, env.MapOwn, env.Views = w.tenant[namespace], w.atPeer, func() []View { return w.views }
-	env.TenantNamespace = func(local string) (string, bool) { remote, ok := w.tenant[local]; return remote, ok }
+	env.TenantNamespace = func(local string) (string, bool) {
+		remote, ok := w.tenant[local]
+		return remote, ok
+	}
 	env.Namespaces = func(s labels.Selector) (out []string) {
 		for name, set := range w.namespaces {
 			if s.Matches(set) {

@@ -59,7 +59,8 @@ func translateNodeRequirements(spec *corev1.PodSpec, env Env) {
 			continue
 		}
 		r := corev1.NodeSelectorRequirement{Key: key, Operator: corev1.NodeSelectorOpIn, Values: []string{spec.NodeSelector[key]}}
-		if delete(spec.NodeSelector, key); appliesInPeer(r, env) {
+		delete(spec.NodeSelector, key)
+		if appliesInPeer(r, env) {
 			requireInAllTerms(spec, r)
 		}
 	}

@@ -52,7 +52,8 @@ func TestClearAllocated(t *testing.T) {
 			if tc.want != "" {
 				want = parseSpec(t, tc.want)
 			}
-			if level, ids := ClearAllocatedLevel(spec, ns), ClearAllocatedIDs(spec, ns); (level || ids) != (tc.want != "") {
+			level, ids := ClearAllocatedLevel(spec, ns), ClearAllocatedIDs(spec, ns)
+			if (level || ids) != (tc.want != "") {
 				t.Errorf("reported changes: level %t, IDs %t", level, ids)
 			}
 			if diff := gocmp.Diff(want, spec); diff != "" {

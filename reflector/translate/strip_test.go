@@ -86,7 +86,8 @@ func TestStripTwin_ManagedFields(t *testing.T) {
 func TestStripSecret(t *testing.T) {
 	renewAt := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	token := TokenSecret(webPod(), testEnv(), map[string]string{"token-0": "secret"}, "ca", renewAt)
-	if StripSecret(token); token.Data != nil || !RenewAt(token).Equal(renewAt) {
+	StripSecret(token)
+	if token.Data != nil || !RenewAt(token).Equal(renewAt) {
 		t.Errorf("a token Secret keeps %d keys and is renewed at %s, want none and %s", len(token.Data), RenewAt(token), renewAt)
 	}
 	for _, name := range []string{"password", token.Name} {
@@ -94,7 +95,8 @@ func TestStripSecret(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: token.Annotations}, Data: map[string][]byte{"key": {1}},
 		}, testEnv())
 		have := want.DeepCopy()
-		if StripSecret(have); !SecretEqual(want, have) {
+		StripSecret(have)
+		if !SecretEqual(want, have) {
 			t.Errorf("the copy of Secret %s would be updated again", name)
 		}
 	}

@@ -261,7 +261,10 @@ func TestDevice_Lifecycle(t *testing.T) {
 	if _, err := os.Stat(socket); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("socket after Close: %v", err)
 	}
-	if err := s.run(func() error { _, err := netlink.LinkByName(g.name); return err }); !errors.As(err, &netlink.LinkNotFoundError{}) {
+	if err := s.run(func() error {
+		_, err := netlink.LinkByName(g.name)
+		return err
+	}); !errors.As(err, &netlink.LinkNotFoundError{}) {
 		t.Errorf("link after Close: %v", err)
 	}
 }

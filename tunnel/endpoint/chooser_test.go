@@ -48,7 +48,10 @@ func newFixture(t *testing.T, port uint16) *fixture {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { w.chooser.Run(ctx) })
-	t.Cleanup(func() { cancel(); wg.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		wg.Wait()
+	})
 	return w
 }
 
@@ -302,7 +305,10 @@ func startTraffic(a, b *testDevice) (arrived chan struct{}, stop func()) {
 			}
 		}
 	})
-	return arrived, sync.OnceFunc(func() { close(done); wg.Wait() })
+	return arrived, sync.OnceFunc(func() {
+		close(done)
+		wg.Wait()
+	})
 }
 
 func waitForTraffic(t *testing.T, arrived <-chan struct{}, when string) {
@@ -332,7 +338,10 @@ func startServer(t *testing.T, target netip.AddrPort) string {
 			t.Error(err)
 		}
 	})
-	t.Cleanup(func() { cancel(); wg.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		wg.Wait()
+	})
 	return addr.String()
 }
 

@@ -140,7 +140,10 @@ func (c *Chooser) resolveHost(ctx context.Context, host string) {
 	}
 	l.failing = err != nil
 	for _, e := range c.entries {
-		if slices.ContainsFunc(e.candidates.UDP, func(name string) bool { h, _, _ := splitHostPort(name); return h == host }) {
+		if slices.ContainsFunc(e.candidates.UDP, func(name string) bool {
+			h, _, _ := splitHostPort(name)
+			return h == host
+		}) {
 			c.updateCandidatesLocked(now, e)
 		}
 	}

@@ -112,7 +112,8 @@ func (r *runner) syncSelection(ctx context.Context, now time.Time, e *entry) Sel
 		}
 		active.attemptStart, active.stopAt = state.attemptStart, time.Time{}
 	default:
-		if active = r.startRelay(ctx, e); active == nil {
+		active = r.startRelay(ctx, e)
+		if active == nil {
 			r.requeueAt(now.Add(relayRetryInterval))
 			return Selection{}
 		}

@@ -175,7 +175,8 @@ func FuzzPathState(f *testing.F) {
 				}
 			}
 			for steps := 0; !c.up && !c.nextDeadline().IsZero() && !c.nextDeadline().After(now); steps++ {
-				if c.step(now); steps > 10 {
+				c.step(now)
+				if steps > 10 {
 					t.Fatalf("the deadline does not advance: %+v", c)
 				}
 			}
@@ -200,10 +201,12 @@ func TestPathState_RestartAttempt(t *testing.T) {
 		s.step(now)
 		s.restartAttempt(now)
 	}
-	if s.step(now.Add(udpAttemptTimeout - 1)); s.onTLS || s.udpTarget != holder {
+	s.step(now.Add(udpAttemptTimeout - 1))
+	if s.onTLS || s.udpTarget != holder {
 		t.Errorf("it has moved on to %v (TLS: %t)", s.udpTarget, s.onTLS)
 	}
-	if s.step(now.Add(udpAttemptTimeout)); s.udpTarget != standby {
+	s.step(now.Add(udpAttemptTimeout))
+	if s.udpTarget != standby {
 		t.Errorf("it stays at %v after the timeout", s.udpTarget)
 	}
 }

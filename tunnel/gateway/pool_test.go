@@ -198,7 +198,8 @@ func TestPool_DetectsDroppedGossip(t *testing.T) {
 		t.Error("an accepted update is reported as dropped")
 	}
 	p.updateTable(func(t *slotTable, now time.Time) { t.claim(0, ownClaim{epoch: 1}, now) })
-	if list.busy = true; p.tryGossip(list) {
+	list.busy = true
+	if p.tryGossip(list) {
 		t.Error("a dropped claim is reported as accepted")
 	}
 }

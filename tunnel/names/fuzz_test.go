@@ -57,7 +57,8 @@ func (l *oneShotListener) Close() error { return nil }
 
 func (l *oneShotListener) Accept() (net.Conn, error) {
 	conn := l.conn
-	if l.conn = nil; conn == nil {
+	l.conn = nil
+	if conn == nil {
 		return nil, net.ErrClosed
 	}
 	return conn, nil

@@ -43,7 +43,8 @@ func (l *limiter) release(from netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.total--
-	if l.bySource[from]--; l.bySource[from] == 0 {
+	l.bySource[from]--
+	if l.bySource[from] == 0 {
 		delete(l.bySource, from)
 	}
 }

@@ -32,7 +32,10 @@ func TestPodProber(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { p.Run(ctx) })
-		defer func() { stop(); running.Wait() }()
+		defer func() {
+			stop()
+			running.Wait()
+		}()
 		pod := Pod{Peer: "cloud", Remote: netip.MustParseAddr("10.2.0.7")}
 		p.Set([]Pod{pod})
 		expect := func(after time.Duration, what string, wantUnreachable int, wantUndecided bool) {

@@ -380,7 +380,10 @@ func TestInitiator_DeviceShrinks(t *testing.T) {
 	smaller.MaxMTU = 1440
 	sim.initiator.setTarget(sim.now, smaller)
 	highest := sim.initiator.mtu
-	sim.runUntil(5*time.Second, func() bool { highest = max(highest, sim.initiator.mtu); return !sim.initiator.up })
+	sim.runUntil(5*time.Second, func() bool {
+		highest = max(highest, sim.initiator.mtu)
+		return !sim.initiator.up
+	})
 	if !sim.bothUp() || highest > 1300 || sim.initiator.mtu <= tunnel.BaseMTU {
 		t.Errorf("up %t, MTU %d and %d at most; want up, more than %d, and never more than the path carries",
 			sim.initiator.up, sim.initiator.mtu, highest, tunnel.BaseMTU)
@@ -424,7 +427,8 @@ func TestPath_CountsLossesOnceItIsUp(t *testing.T) {
 		t.Helper()
 		for range 20 {
 			sim.run(500 * ms)
-			if a, b := sim.initiator.state(), sim.responder.state(); !a.Up || !b.Up || a.LossPercent+b.LossPercent > 0 {
+			a, b := sim.initiator.state(), sim.responder.state()
+			if !a.Up || !b.Up || a.LossPercent+b.LossPercent > 0 {
 				t.Fatalf("%s: %+v and %+v", when, a, b)
 			}
 		}
@@ -471,7 +475,8 @@ func TestPath_ResetsLossesAfterFailover(t *testing.T) {
 	}
 	sim.responderStopped, sim.responder = false, newResponder(sim.responder.target, 54321, sim.now)
 	sim.run(5 * time.Second)
-	if a, b := sim.initiator.state(), sim.responder.state(); !a.Up || !b.Up || a.LossPercent+b.LossPercent > 0 {
+	a, b := sim.initiator.state(), sim.responder.state()
+	if !a.Up || !b.Up || a.LossPercent+b.LossPercent > 0 {
 		t.Errorf("after the takeover: %+v and %+v", a, b)
 	}
 }

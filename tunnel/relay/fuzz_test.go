@@ -66,7 +66,8 @@ func FuzzBridge(f *testing.F) {
 		var got, want [][]byte
 		for rest := stream; len(rest) >= headerSize; {
 			size := int(binary.BigEndian.Uint16(rest))
-			if rest = rest[headerSize:]; size == 0 || size > min(maxDatagram, len(rest)) {
+			rest = rest[headerSize:]
+			if size == 0 || size > min(maxDatagram, len(rest)) {
 				break
 			}
 			want, rest = append(want, rest[:size]), rest[size:]

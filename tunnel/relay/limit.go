@@ -46,7 +46,8 @@ func (l *sessionLimiter) tryAcquire(from netip.Prefix) bool {
 // markAuthenticated stops counting a session as unauthenticated.
 func (l *sessionLimiter) markAuthenticated(from netip.Prefix) {
 	l.unauthenticated--
-	if l.bySource[from]--; l.bySource[from] == 0 {
+	l.bySource[from]--
+	if l.bySource[from] == 0 {
 		delete(l.bySource, from)
 	}
 }

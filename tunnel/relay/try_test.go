@@ -26,7 +26,8 @@ func sendPackets(t *testing.T, a, b *testDevice, n int) int {
 	for deadline := time.After(timeout); ; {
 		select {
 		case <-b.tun.Inbound:
-			if got++; sent == n && got >= n {
+			got++
+			if sent == n && got >= n {
 				deadline = time.After(300 * time.Millisecond) // an earlier packet may have been counted
 			}
 		case <-ticker.C:
@@ -85,7 +86,10 @@ func startReplies(b, a *testDevice) (stop func()) {
 			}
 		}
 	})
-	return func() { close(done); wg.Wait() }
+	return func() {
+		close(done)
+		wg.Wait()
+	}
 }
 
 // TestTry_OpenUDPIsFoundWithoutLoss: until WireGuard is reconfigured, traffic uses the trial's socket. Renew returns to

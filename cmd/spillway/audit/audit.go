@@ -88,7 +88,8 @@ func run(ctx context.Context, term console.Terminal, opts options) error {
 		return err
 	}
 	failure := r.failure()
-	if r.OK = failure == nil; !r.OK {
+	r.OK = failure == nil
+	if !r.OK {
 		r.Error = console.NewJSONError(failure)
 	}
 	if opts.format == console.FormatJSON || opts.format == console.FormatYAML {

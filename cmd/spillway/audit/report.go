@@ -196,7 +196,8 @@ func (in input) staleReason() (reason, action string) {
 }
 
 func (in input) missingReason() (reason, action string) {
-	if reason, action = in.staleReason(); reason != "" {
+	reason, action = in.staleReason()
+	if reason != "" {
 		return reason, action
 	}
 	return "the controller has not written it yet", "Repeat the command in a few seconds. " + in.controllerLogs()

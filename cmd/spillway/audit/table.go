@@ -85,7 +85,8 @@ func (r report) printTable(w io.Writer, wide bool) error {
 	for _, kind := range kinds {
 		header = append(header, heading(kind))
 	}
-	if header = append(header, "VIOLATIONS"); wide {
+	header = append(header, "VIOLATIONS")
+	if wide {
 		header = append(header, "REMOTE NAMESPACE")
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
@@ -100,7 +101,8 @@ func (r report) printTable(w io.Writer, wide bool) error {
 			for _, kind := range kinds {
 				cells = append(cells, strconv.Itoa(ns.Objects[kind]))
 			}
-			if cells = append(cells, strconv.Itoa(violations[ns.Namespace])); wide {
+			cells = append(cells, strconv.Itoa(violations[ns.Namespace]))
+			if wide {
 				cells = append(cells, oneLine(ns.RemoteNamespace))
 			}
 			fmt.Fprintln(table, strings.Join(cells, "\t"))

@@ -263,7 +263,8 @@ func MatchContexts(raw *clientcmdapi.Config, server string, ca []byte) (byServer
 			continue
 		}
 		bundle, _ := caBundle(entry) // an unreadable file matches no CA; OpenContext reports it
-		switch sameServer, sameCA := SameServer(entry.Server, server), SharesCA(bundle, ca); {
+		sameServer, sameCA := SameServer(entry.Server, server), SharesCA(bundle, ca)
+		switch {
 		case sameServer && sameCA:
 			both = append(both, name)
 		case sameServer:

@@ -50,14 +50,23 @@ func (k *Controller) Run(t *testing.T) {
 	k.watchInvitations(ctx, &group, enqueue)
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, cluster.PeeringSource(c), metav1.ListOptions{},
-			func(map[string]*v1alpha1.Peering) bool { enqueue(); return false })
+			func(map[string]*v1alpha1.Peering) bool {
+				enqueue()
+				return false
+			})
 	})
 	group.Go(func() {
-		_ = cluster.WatchUntil(ctx, secretSource(c), metav1.ListOptions{}, func(map[string]*corev1.Secret) bool { enqueue(); return false })
+		_ = cluster.WatchUntil(ctx, secretSource(c), metav1.ListOptions{}, func(map[string]*corev1.Secret) bool {
+			enqueue()
+			return false
+		})
 	})
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, cluster.PodSource(c), metav1.ListOptions{},
-			func(map[string]*corev1.Pod) bool { enqueue(); return false })
+			func(map[string]*corev1.Pod) bool {
+				enqueue()
+				return false
+			})
 	})
 	group.Go(func() {
 		for {
@@ -72,7 +81,10 @@ func (k *Controller) Run(t *testing.T) {
 			}
 		}
 	})
-	t.Cleanup(func() { cancel(); group.Wait() })
+	t.Cleanup(func() {
+		cancel()
+		group.Wait()
+	})
 }
 
 // createLease creates the controller's Lease, valid for an hour.
@@ -231,7 +243,8 @@ func (k *Controller) syncTunnel(p *v1alpha1.Peering, status *v1alpha1.PeeringSta
 	if remote := p.Spec.Tunnel.Remote; remote != nil {
 		local.SeenRanges = []string{remote.Ranges[0].CIDR}
 		local.Aliases = []v1alpha1.Alias{{Range: podCIDR, As: podAlias}}
-		if reason = v1alpha1.ReasonAliasPending; len(remote.SeenRanges) > 0 {
+		reason = v1alpha1.ReasonAliasPending
+		if len(remote.SeenRanges) > 0 {
 			reason = v1alpha1.ReasonTunnelUp
 			rtt := metav1.Duration{Duration: 430 * time.Microsecond}
 			status.Tunnel.Paths = []v1alpha1.TunnelPath{{Node: "gate", Up: true, Transport: "UDP", MTU: 1420, RTT: &rtt}}

@@ -50,11 +50,17 @@ func (k *Controller) watchInvitations(ctx context.Context, group *sync.WaitGroup
 	}
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, cluster.PeeringSource(k.peer), metav1.ListOptions{},
-			func(map[string]*v1alpha1.Peering) bool { enqueue(); return false })
+			func(map[string]*v1alpha1.Peering) bool {
+				enqueue()
+				return false
+			})
 	})
 	group.Go(func() {
 		_ = cluster.WatchUntil(ctx, cluster.NewSource[*corev1.ConfigMap](k.C.Kube.CoreV1().ConfigMaps(metav1.NamespaceAll)),
-			metav1.ListOptions{}, func(map[string]*corev1.ConfigMap) bool { enqueue(); return false })
+			metav1.ListOptions{}, func(map[string]*corev1.ConfigMap) bool {
+				enqueue()
+				return false
+			})
 	})
 }
 

@@ -69,7 +69,10 @@ func NewServer(t *testing.T, id string) *Server {
 	s.Server = httptest.NewUnstartedServer(http.HandlerFunc(s.serve))
 	s.Config.ErrorLog = zap.NewStdLog(zap.NewNop()) // silence errors from clients that disconnect
 	s.StartTLS()
-	t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
+	t.Cleanup(func() {
+		s.CloseClientConnections()
+		s.Close()
+	})
 	s.Put("/api/v1/namespaces/kube-system", map[string]any{"metadata": map[string]any{"name": "kube-system", "uid": id}})
 	return s
 }

@@ -25,7 +25,8 @@ func AcceptDays(flags *pflag.FlagSet) {
 		if f.Value.Type() != "duration" {
 			return
 		}
-		if f.Value = (daysValue{f.Value}); f.DefValue == "0s" {
+		f.Value = daysValue{f.Value}
+		if f.DefValue == "0s" {
 			f.DefValue = "0" // the help omits this default
 		}
 	})

@@ -84,7 +84,8 @@ func ByteCount(n int64) string {
 	}
 	size := float64(n)
 	for _, unit := range []string{"KiB", "MiB", "GiB"} {
-		if size /= 1 << 10; size < 1<<10 {
+		size /= 1 << 10
+		if size < 1<<10 {
 			return fmt.Sprintf("%.1f%s", size, unit)
 		}
 	}

@@ -14,7 +14,8 @@ import (
 // writeBundle writes the archive of --bundle, with the result of the checks and their error.
 func (d *runner) writeBundle(ctx context.Context, messages io.Writer, result Diagnosis, failure error) error {
 	var b bundle.Bundle
-	if result.OK = failure == nil; !result.OK {
+	result.OK = failure == nil
+	if !result.OK {
 		result.Error = console.NewJSONError(failure)
 	}
 	b.Add("doctor", result)

@@ -132,7 +132,10 @@ func checkCases() map[string]func(*snapshot) {
 		"no endpoints": func(snap *snapshot) {
 			snap.editNetworks(func(n *v1alpha1.ClusterNetwork) { n.Gateways[0].Endpoints = nil })
 		},
-		"packets from home lost": func(snap *snapshot) { snap.clusters[home].setPathDown(0, 900); snap.clusters[cloud].setPathDown(0, 0) },
+		"packets from home lost": func(snap *snapshot) {
+			snap.clusters[home].setPathDown(0, 900)
+			snap.clusters[cloud].setPathDown(0, 0)
+		},
 		"packets from home rejected": func(snap *snapshot) {
 			snap.clusters[home].setPathDown(0, 900)
 			snap.clusters[cloud].setPathDown(0, 0)
@@ -164,8 +167,14 @@ func checkCases() map[string]func(*snapshot) {
 			snap.clusters[home].setPathDown(0, 900)
 			snap.clusters[cloud].setPathDown(0, 500)
 		},
-		"neither cluster sends":        func(snap *snapshot) { snap.clusters[home].setPathDown(0, 0); snap.clusters[cloud].setPathDown(0, 0) },
-		"nothing comes back, one side": func(snap *snapshot) { snap.clusters[home].setPathDown(0, 900); snap.clusters = snap.clusters[:1] },
+		"neither cluster sends": func(snap *snapshot) {
+			snap.clusters[home].setPathDown(0, 0)
+			snap.clusters[cloud].setPathDown(0, 0)
+		},
+		"nothing comes back, one side": func(snap *snapshot) {
+			snap.clusters[home].setPathDown(0, 900)
+			snap.clusters = snap.clusters[:1]
+		},
 		"never a handshake": func(snap *snapshot) {
 			snap.clusters[home].setPathDown(100, 900)
 			snap.clusters[cloud].setPathDown(900, 100)
@@ -217,10 +226,16 @@ func forwardPolicyCases() map[string]func(*snapshot) {
 		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v1alpha1.ReasonPodsUnreached, "the tunnel works, but no packet reaches the peer's pods"
 	}
 	return map[string]func(*snapshot){
-		"policy DROP on all nodes":                func(snap *snapshot) { drop(snap, 0, 1) },
-		"policy DROP on the only node":            func(snap *snapshot) { drop(snap, 0); snap.clusters[1].nodes = snap.clusters[1].nodes[:1] },
-		"policy DROP on a worker":                 func(snap *snapshot) { drop(snap, 1) },
-		"policy DROP on a worker, pods unreached": func(snap *snapshot) { drop(snap, 1); unreached(snap) },
+		"policy DROP on all nodes": func(snap *snapshot) { drop(snap, 0, 1) },
+		"policy DROP on the only node": func(snap *snapshot) {
+			drop(snap, 0)
+			snap.clusters[1].nodes = snap.clusters[1].nodes[:1]
+		},
+		"policy DROP on a worker": func(snap *snapshot) { drop(snap, 1) },
+		"policy DROP on a worker, pods unreached": func(snap *snapshot) {
+			drop(snap, 1)
+			unreached(snap)
+		},
 		"policy DROP on a worker, test pods fail": func(snap *snapshot) {
 			drop(snap, 1)
 			snap.pods = &bench.Connectivity{OutboundError: "connect: i/o timeout"}

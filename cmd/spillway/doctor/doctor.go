@@ -147,7 +147,8 @@ func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 	}
 	if opts.format == "" {
 		d.steps.Clear()
-		if printErr := result.print(term.Out); err == nil {
+		printErr := result.print(term.Out)
+		if err == nil {
 			err = printErr
 		}
 	}
@@ -156,7 +157,8 @@ func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 
 // Ended records the outcome of the command. A failed hop is reported in Failed, not in Error.
 func (d *Diagnosis) Ended(s *console.Steps, failure *console.JSONError) {
-	if d.OK, d.Seconds = failure == nil, console.Seconds(s.Elapsed()); d.Failed == nil {
+	d.OK, d.Seconds = failure == nil, console.Seconds(s.Elapsed())
+	if d.Failed == nil {
 		d.Error = failure
 	}
 }

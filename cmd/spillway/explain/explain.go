@@ -111,7 +111,8 @@ func (o *options) complete(args []string) error {
 	if !hasKind {
 		kind, name = kindPod, kind
 	}
-	if o.kind, o.name = parseKind(kind), name; o.kind == "" {
+	o.kind, o.name = parseKind(kind), name
+	if o.kind == "" {
 		return console.Usagef(usageHint, "explain supports only pods, workloads and Services, but got %q", kind+"/"+name)
 	}
 	if len(validation.IsDNS1123Subdomain(o.name)) > 0 {

@@ -156,10 +156,16 @@ func (f *podFacts) setUnschedulable(message string) {
 // podCases returns named mutations of offloadedPodFacts.
 func podCases() map[string]func(*podFacts) {
 	return map[string]func(*podFacts){
-		"offloaded and running":        func(*podFacts) {},
-		"offloaded, no remote context": func(f *podFacts) { f.twin = twinFacts{suggestedContext: "cloud"}; f.clearProviderPresence() },
-		"local":                        func(f *podFacts) { f.bindToRealNode() },
-		"local, not ready":             func(f *podFacts) { f.bindToRealNode(); f.setWaiting("ErrImagePull", "pull access denied") },
+		"offloaded and running": func(*podFacts) {},
+		"offloaded, no remote context": func(f *podFacts) {
+			f.twin = twinFacts{suggestedContext: "cloud"}
+			f.clearProviderPresence()
+		},
+		"local": func(f *podFacts) { f.bindToRealNode() },
+		"local, not ready": func(f *podFacts) {
+			f.bindToRealNode()
+			f.setWaiting("ErrImagePull", "pull access denied")
+		},
 		"local, by namespace": func(f *podFacts) {
 			tolerations := f.pod.Spec.Tolerations
 			f.bindToRealNode()
@@ -224,7 +230,10 @@ func podCases() map[string]func(*podFacts) {
 			f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways,
 				OnPeerLost: v1alpha1.PeerLost{Action: v1alpha1.PeerLostRecreateAfter}})
 		},
-		"local, not peered": func(f *podFacts) { f.bindToRealNode(); f.providers, f.virtualNodes = nil, nil },
+		"local, not peered": func(f *podFacts) {
+			f.bindToRealNode()
+			f.providers, f.virtualNodes = nil, nil
+		},
 		"pending": func(f *podFacts) {
 			f.unbind()
 			f.setUnschedulable("0/4 nodes are available: 1 Insufficient memory, 3 Insufficient cpu.")
@@ -234,7 +243,10 @@ func podCases() map[string]func(*podFacts) {
 			f.pod.Spec.Tolerations, f.namespace.Labels = nil, nil
 			f.setUnschedulable("0/4 nodes are available: 1 node(s) had untolerated taint {spillway.dev/virtual-node: }, 3 Insufficient cpu.")
 		},
-		"pending, not processed": func(f *podFacts) { f.unbind(); f.providers, f.virtualNodes = nil, nil },
+		"pending, not processed": func(f *podFacts) {
+			f.unbind()
+			f.providers, f.virtualNodes = nil, nil
+		},
 		"pending, gated": func(f *podFacts) {
 			f.unbind()
 			f.pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: "example.org/quota"}}
@@ -269,7 +281,10 @@ func podCases() map[string]func(*podFacts) {
 			f.setNotStarted(reasonNotAllowed,
 				"pods of DaemonSets run on real nodes only: let DaemonSet agent select nodes without the label type=virtual-kubelet")
 		},
-		"peer lost": func(f *podFacts) { f.losePeer(); f.clearProviderPresence() },
+		"peer lost": func(f *podFacts) {
+			f.losePeer()
+			f.clearProviderPresence()
+		},
 		"peer lost, being deleted": func(f *podFacts) {
 			f.losePeer()
 			f.clearProviderPresence()
@@ -286,7 +301,10 @@ func podCases() map[string]func(*podFacts) {
 			f.twin, f.peering, f.providers, f.peeringsListed = twinFacts{}, nil, nil, false
 			f.clearProviderPresence()
 		},
-		"node gone": func(f *podFacts) { f.unbind(); f.pod.Spec.NodeName, f.nodeGone = "spillway-old", true },
+		"node gone": func(f *podFacts) {
+			f.unbind()
+			f.pod.Spec.NodeName, f.nodeGone = "spillway-old", true
+		},
 		"few permissions": func(f *podFacts) {
 			f.twin, f.node, f.peering, f.providers, f.namespace, f.virtualNodes = twinFacts{}, nil, nil, nil, nil, nil
 			f.peeringsListed = false
@@ -299,7 +317,10 @@ func podCases() map[string]func(*podFacts) {
 			f.setWaiting("CreateContainerConfigError", `secret "tls" not found`)
 			f.dependencies[2].Home, f.dependencies[2].Provider = presenceMissing, presenceMissing
 		},
-		"foreign Secret":   func(f *podFacts) { f.setWaiting("", ""); f.dependencies[2].Provider = PresenceForeign },
+		"foreign Secret": func(f *podFacts) {
+			f.setWaiting("", "")
+			f.dependencies[2].Provider = PresenceForeign
+		},
 		"image not pulled": func(f *podFacts) { f.setWaiting("ImagePullBackOff", `Back-off pulling image "shop/web:7"`) },
 		"provider warns": func(f *podFacts) {
 			f.twin.events = append(f.twin.events,
@@ -324,10 +345,19 @@ func podCases() map[string]func(*podFacts) {
 				Reason:     "OOMKilled",
 				FinishedAt: clustertest.Ago(20 * time.Second)}
 		},
-		"no tenant namespace":   func(f *podFacts) { f.setNotStarted("", ""); f.twin.namespace = "" },
-		"no twin":               func(f *podFacts) { f.setNotStarted("", "") },
-		"foreign twin":          func(f *podFacts) { f.setNotStarted("", ""); f.twin.foreign = true },
-		"Secret not copied yet": func(f *podFacts) { f.setNotStarted("", ""); f.dependencies[2].Provider = presenceMissing },
+		"no tenant namespace": func(f *podFacts) {
+			f.setNotStarted("", "")
+			f.twin.namespace = ""
+		},
+		"no twin": func(f *podFacts) { f.setNotStarted("", "") },
+		"foreign twin": func(f *podFacts) {
+			f.setNotStarted("", "")
+			f.twin.foreign = true
+		},
+		"Secret not copied yet": func(f *podFacts) {
+			f.setNotStarted("", "")
+			f.dependencies[2].Provider = presenceMissing
+		},
 		"slow start": func(f *podFacts) {
 			f.setWaiting("ContainerCreating", "")
 			f.pod.CreationTimestamp, f.twin = clustertest.Ago(10*time.Minute), twinFacts{}
@@ -339,9 +369,15 @@ func podCases() map[string]func(*podFacts) {
 			setPodCondition(f.pod, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: "ContainersNotReady",
 				Message: "containers with unready status: [web]", LastTransitionTime: clustertest.Ago(time.Minute)})
 		},
-		"being deleted":    func(f *podFacts) { at := clustertest.Ago(-20 * time.Second); f.pod.DeletionTimestamp = &at },
-		"deletion is slow": func(f *podFacts) { at := clustertest.Ago(10 * time.Minute); f.pod.DeletionTimestamp = &at },
-		"succeeded":        func(f *podFacts) { f.pod.Status = corev1.PodStatus{Phase: corev1.PodSucceeded} },
+		"being deleted": func(f *podFacts) {
+			at := clustertest.Ago(-20 * time.Second)
+			f.pod.DeletionTimestamp = &at
+		},
+		"deletion is slow": func(f *podFacts) {
+			at := clustertest.Ago(10 * time.Minute)
+			f.pod.DeletionTimestamp = &at
+		},
+		"succeeded": func(f *podFacts) { f.pod.Status = corev1.PodStatus{Phase: corev1.PodSucceeded} },
 		"deleted by the provider": func(f *podFacts) {
 			f.pod.Status = corev1.PodStatus{Phase: corev1.PodFailed}
 			setPodCondition(f.pod,

@@ -127,7 +127,8 @@ func suggestName(kind, name string, otherNamespaces, siblings []string) string {
 func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err error) {
 	if f.pod.Spec.NodeName != "" {
 		f.node, err = cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().Get(ctx, f.pod.Spec.NodeName, metav1.GetOptions{}))
-		if f.nodeGone = apierrors.IsNotFound(err); f.nodeGone {
+		f.nodeGone = apierrors.IsNotFound(err)
+		if f.nodeGone {
 			f.node, err = nil, nil
 		}
 		if err != nil {
@@ -135,7 +136,8 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 		}
 	}
 	live := c.Read(ctx)
-	if f.gatherRules(live); live.Err() != nil {
+	f.gatherRules(live)
+	if live.Err() != nil {
 		return live.Err()
 	}
 	if alive, why, err := cluster.ControllerAlive(ctx, c, false); err == nil && !alive {
@@ -251,7 +253,8 @@ func (f *podFacts) gatherProvider(ctx context.Context, home, c *cluster.Cluster)
 		return console.Problemf("Peer them: "+home.Ref().SpillwayWithRemote(c.Ref(), "peer"),
 			"%s has no Peering for this cluster", c.Title())
 	}
-	if f.twin.namespace = tenantNamespace(&list.Items[i], f.pod.Namespace); f.twin.namespace == "" {
+	f.twin.namespace = tenantNamespace(&list.Items[i], f.pod.Namespace)
+	if f.twin.namespace == "" {
 		return nil
 	}
 	for _, list := range [][]Dependency{f.dependencies, f.related} {

@@ -42,7 +42,8 @@ func (f *podFacts) gatherHiddenServices(ctx context.Context, c *cluster.Cluster,
 			data[name] = o.Data
 		}
 	}
-	if f.hidden = state.HiddenServices(live, targets); f.hidden != nil {
+	f.hidden = state.HiddenServices(live, targets)
+	if f.hidden != nil {
 		f.hiddenServices = translate.ServiceRefs(f.pod.Namespace, &f.pod.Spec, data, f.hidden.Has)
 	}
 	f.gatherPortability(live, targets, data)

@@ -103,7 +103,8 @@ func (f podFacts) refusals() (messages []string, all bool) {
 		node := &f.virtualNodes[i]
 		o := fit.CheckRestrictions(f.pod, fit.RestrictionsOf(node))
 		message := o.Describe("the peer " + node.Labels[v1alpha1.LabelPeer])
-		if all = all && message != ""; message != "" && !slices.Contains(messages, message) {
+		all = all && message != ""
+		if message != "" && !slices.Contains(messages, message) {
 			messages = append(messages, message)
 		}
 	}

@@ -74,12 +74,18 @@ func poolChoiceCases() map[string]func(*podFacts) {
 			f.bindToRealNode()
 			f.setDecision(placement.ReasonWithGroup, "PodGroup train is at home")
 		},
-		"pending, too large": func(f *podFacts) { f.setPending(); f.setRequests(cpus("20"), "spot", "large") },
+		"pending, too large": func(f *podFacts) {
+			f.setPending()
+			f.setRequests(cpus("20"), "spot", "large")
+		},
 		"pending, no device, no match": func(f *podFacts) {
 			f.setPending()
 			f.setRequests(corev1.ResourceList{"nvidia.com/gpu": resource.MustParse("1")}, "large")
 		},
-		"pending, no policy": func(f *podFacts) { f.setPending(); f.policies = offloadedPodFacts().policies },
+		"pending, no policy": func(f *podFacts) {
+			f.setPending()
+			f.policies = offloadedPodFacts().policies
+		},
 		"pending, removed and cordoned": func(f *podFacts) {
 			f.setPending()
 			f.virtualNodes[0].Annotations, f.virtualNodes[1].Spec.Unschedulable = nil, true
@@ -101,11 +107,24 @@ func poolWaitCases() map[string]func(*podFacts) {
 		f.setPool(0, "spot", v1alpha1.PoolCapacity{Grows: &v1alpha1.PoolGrowth{}, ExhaustedUntil: new(clustertest.Ago(-time.Minute))})
 	}
 	return map[string]func(*podFacts){
-		"pending, exhausted":     func(f *podFacts) { exhaust(f); f.setPending(); f.setRequests(cpus("1"), "spot", "large") },
-		"twin waits for a node":  func(f *podFacts) { f.setTwinUnschedulable() },
-		"twin waits too long":    func(f *podFacts) { f.setTwinUnschedulable(); f.now = f.now.Add(time.Hour) },
-		"twin waits, exhausted":  func(f *podFacts) { f.setTwinUnschedulable(); exhaust(f) },
-		"twin waits, fixed pool": func(f *podFacts) { f.setTwinUnschedulable(); f.setPool(0, "spot", v1alpha1.PoolCapacity{}) },
+		"pending, exhausted": func(f *podFacts) {
+			exhaust(f)
+			f.setPending()
+			f.setRequests(cpus("1"), "spot", "large")
+		},
+		"twin waits for a node": func(f *podFacts) { f.setTwinUnschedulable() },
+		"twin waits too long": func(f *podFacts) {
+			f.setTwinUnschedulable()
+			f.now = f.now.Add(time.Hour)
+		},
+		"twin waits, exhausted": func(f *podFacts) {
+			f.setTwinUnschedulable()
+			exhaust(f)
+		},
+		"twin waits, fixed pool": func(f *podFacts) {
+			f.setTwinUnschedulable()
+			f.setPool(0, "spot", v1alpha1.PoolCapacity{})
+		},
 		"taken back": func(f *podFacts) {
 			f.setTwinUnschedulable()
 			f.pod.Annotations[v1alpha1.AnnotationTakeBack] = "taken back: pool spot of cloud has no node for it, and home has capacity"

@@ -206,7 +206,8 @@ func newTwin(f podFacts) *Twin {
 	if f.pod.Status.PodIP != t.PodIP {
 		t.PodIPAtHome = f.pod.Status.PodIP
 	}
-	if t.Warning = f.lastWarning(); t.Warning != nil && t.Warning.At != nil {
+	t.Warning = f.lastWarning()
+	if t.Warning != nil && t.Warning.At != nil {
 		t.Warning.age = duration.HumanDuration(f.now.Sub(*t.Warning.At))
 	}
 	return t

@@ -113,7 +113,8 @@ func (f *serviceFacts) readExportAndImport(ctx context.Context, c *cluster.Clust
 		return err
 	}
 	exports, err := client.ServiceExports(f.namespace).List(ctx, cluster.ByName(f.name))
-	if f.exchangeDisabled = apierrors.IsNotFound(err); f.exchangeDisabled {
+	f.exchangeDisabled = apierrors.IsNotFound(err)
+	if f.exchangeDisabled {
 		return nil
 	}
 	if err != nil {

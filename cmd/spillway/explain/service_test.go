@@ -296,7 +296,8 @@ func TestServiceReport(t *testing.T) {
 	for name, change := range serviceCases() {
 		f := exportedServiceFacts()
 		change(&f)
-		if got[name] = render(f); !slices.Contains([]string{"exported", "not exported", "only in another cluster",
+		got[name] = render(f)
+		if !slices.Contains([]string{"exported", "not exported", "only in another cluster",
 			"namespace missing there"}, name) {
 			got[name] = linesNotIn(got[name], baseline)
 		}

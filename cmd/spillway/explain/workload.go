@@ -57,10 +57,12 @@ func explainWorkload(ctx context.Context, opts options) (printer, error) {
 		return nil, err
 	}
 	live := home.Read(ctx)
-	if r.Places = podview.ReadCluster(live).Places(pods); live.Err() != nil {
+	r.Places = podview.ReadCluster(live).Places(pods)
+	if live.Err() != nil {
 		return nil, live.Err()
 	}
-	if r.OK = r.Failure == ""; len(pods) == 0 {
+	r.OK = r.Failure == ""
+	if len(pods) == 0 {
 		return r, nil
 	}
 	opts.namespace, opts.name = namespace, choosePod(r.Places, pods).Name

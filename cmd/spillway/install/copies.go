@@ -238,7 +238,8 @@ func (t *tenantNamespace) legacyKinds() (all, none map[string]bool) {
 	if t.home.Labels[v1alpha1.LabelOffload] == v1alpha1.OffloadServices {
 		return nil, map[string]bool{string(residency.Ingress): true, string(residency.NetworkPolicy): true}
 	}
-	if all, none = t.set.Kinds(); t.set.ClosedReason(t.home.Namespace) != "" {
+	all, none = t.set.Kinds()
+	if t.set.ClosedReason(t.home.Namespace) != "" {
 		return nil, none
 	}
 	return all, none

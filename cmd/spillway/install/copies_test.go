@@ -82,10 +82,18 @@ func TestObsoleteCopies(t *testing.T) {
 		change func(*shop)
 		want   string // ? marks what depends on the peer's serving Ingresses
 	}{
-		"a peer that no policy names":   {func(*shop) {}, everything},
-		"a peer that a policy allows":   {func(s *shop) { s.allowEdge(); s.copyAllSecrets(); s.addIngress(); s.bind(corev1.PodPending, "db") }, ""},
-		"a closed namespace":            {func(s *shop) { s.label(v1alpha1.OffloadDisabled) }, ""},
-		"the label for Services":        {func(s *shop) { s.label(v1alpha1.OffloadServices); s.addIngress() }, ""},
+		"a peer that no policy names": {func(*shop) {}, everything},
+		"a peer that a policy allows": {func(s *shop) {
+			s.allowEdge()
+			s.copyAllSecrets()
+			s.addIngress()
+			s.bind(corev1.PodPending, "db")
+		}, ""},
+		"a closed namespace": {func(s *shop) { s.label(v1alpha1.OffloadDisabled) }, ""},
+		"the label for Services": {func(s *shop) {
+			s.label(v1alpha1.OffloadServices)
+			s.addIngress()
+		}, ""},
 		"a terminating namespace":       {func(s *shop) { s.ns.DeletionTimestamp = &metav1.Time{} }, ""},
 		"an active peer keeps Services": {(*shop).activateEdge, "networkpolicy/deny"},
 		"None was never copied": {func(s *shop) { s.spec().Reflect.Services = v1alpha1.ReflectNone },
@@ -94,11 +102,17 @@ func TestObsoleteCopies(t *testing.T) {
 			s.copyAllSecrets()
 			s.ns.objects[objectRef{residency.Secret, "tls"}] = objectFlags{onlyIfWanted: true}
 		}, withDB},
-		"the label allows pods, but not All": {func(s *shop) { s.label(v1alpha1.OffloadEnabled); s.copyAllSecrets() },
+		"the label allows pods, but not All": {func(s *shop) {
+			s.label(v1alpha1.OffloadEnabled)
+			s.copyAllSecrets()
+		},
 			"secret/db secret/tls"},
 		"an Ingress and its key": {(*shop).addIngress,
 			"ingress/www? namespace/shop networkpolicy/deny secret/tls? service/web"},
-		"a refused pod in a closed namespace": {func(s *shop) { s.label(v1alpha1.OffloadDisabled); s.bind(corev1.PodPending, "db", "absent") }, withDB},
+		"a refused pod in a closed namespace": {func(s *shop) {
+			s.label(v1alpha1.OffloadDisabled)
+			s.bind(corev1.PodPending, "db", "absent")
+		}, withDB},
 		"a pod that no policy selects, and its token": {func(s *shop) {
 			s.allowEdge()
 			s.spec().PodSelector.MatchLabels = map[string]string{"app": "other"}
@@ -107,8 +121,14 @@ func TestObsoleteCopies(t *testing.T) {
 				corev1.Volume{VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
 					Sources: []corev1.VolumeProjection{{ServiceAccountToken: &corev1.ServiceAccountTokenProjection{Path: "token"}}}}}})
 		}, "secret/db token/" + translate.TokenSecretName("u")},
-		"a running pod keeps what it uses":         {func(s *shop) { s.copyAllSecrets(); s.bind(corev1.PodRunning, "db") }, "secret/tls"},
-		"an Ingress of running pods keeps its key": {func(s *shop) { s.addIngress(); s.bind(corev1.PodRunning) }, ""},
+		"a running pod keeps what it uses": {func(s *shop) {
+			s.copyAllSecrets()
+			s.bind(corev1.PodRunning, "db")
+		}, "secret/tls"},
+		"an Ingress of running pods keeps its key": {func(s *shop) {
+			s.addIngress()
+			s.bind(corev1.PodRunning)
+		}, ""},
 		"a rule makes the peer inactive": {func(s *shop) {
 			s.activateEdge()
 			s.namespaces["batch"].Annotations = map[string]string{residency.Annotation: "region=eu"}
@@ -130,10 +150,19 @@ func TestObsoleteCopies(t *testing.T) {
 			s.ns.objects[objectRef{residency.Secret, "db"}] = objectFlags{disabled: true}
 			s.bind(corev1.PodPending, "db", "tls")
 		}, "secret/db secret/tls"},
-		"a rule excludes the peer":        {func(s *shop) { s.allowEdge(); s.ns.Annotations = map[string]string{residency.Annotation: "region=eu"} }, everything},
-		"an invalid rule removes nothing": {func(s *shop) { s.allowEdge(); s.ns.Annotations = map[string]string{residency.Annotation: "=="} }, ""},
-		"a selector does not match":       {func(s *shop) { s.spec().Peers = byZone }, everything},
-		"the peer reports no labels":      {func(s *shop) { s.spec().Peers = byZone; delete(s.edge.node.Labels, corev1.LabelArchStable) }, ""},
+		"a rule excludes the peer": {func(s *shop) {
+			s.allowEdge()
+			s.ns.Annotations = map[string]string{residency.Annotation: "region=eu"}
+		}, everything},
+		"an invalid rule removes nothing": {func(s *shop) {
+			s.allowEdge()
+			s.ns.Annotations = map[string]string{residency.Annotation: "=="}
+		}, ""},
+		"a selector does not match": {func(s *shop) { s.spec().Peers = byZone }, everything},
+		"the peer reports no labels": {func(s *shop) {
+			s.spec().Peers = byZone
+			delete(s.edge.node.Labels, corev1.LabelArchStable)
+		}, ""},
 		"only slices with endpoints were copied": {func(s *shop) {
 			of := map[string]string{discoveryv1.LabelServiceName: "web"}
 			s.ns.slices = []*discoveryv1.EndpointSlice{{ObjectMeta: metav1.ObjectMeta{Name: "empty", Labels: of}},

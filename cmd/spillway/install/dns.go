@@ -157,7 +157,8 @@ func (i *installRun) editDNS(ctx context.Context, edit *dnsEdit, server *appsv1.
 		config.Data = map[string]string{}
 	}
 	config.Data[edit.key] = edit.value
-	if configMaps := i.home.Kube.CoreV1().ConfigMaps(config.Namespace); config.ResourceVersion == "" {
+	configMaps := i.home.Kube.CoreV1().ConfigMaps(config.Namespace)
+	if config.ResourceVersion == "" {
 		_, err = configMaps.Create(ctx, config, metav1.CreateOptions{})
 	} else {
 		_, err = configMaps.Update(ctx, config, metav1.UpdateOptions{})

@@ -38,7 +38,8 @@ func checkAccessSupported(ctx context.Context, c *cluster.Cluster, manifest stri
 	}
 	var obstacles []string
 	for _, p := range cluster.Pointers(list.Items) {
-		switch unpeer := c.Ref().Spillway("unpeer", p.Name); {
+		unpeer := c.Ref().Spillway("unpeer", p.Name)
+		switch {
 		case p.Spec.ClusterID == "":
 			obstacles = append(obstacles, fmt.Sprintf("no cluster has joined %s. Wait until one has, or remove it: %s", p.Name, unpeer))
 		case p.Spec.IsRevoked():

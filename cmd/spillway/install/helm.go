@@ -68,7 +68,8 @@ func (h *Helm) debugLog(format string, _ ...any) {
 	for _, prefix := range []string{"Created a new ", "Patch ", "Looks like there are no changes for "} {
 		if strings.HasPrefix(format, prefix) {
 			h.mu.Lock()
-			if h.objects++; h.onProgress != nil {
+			h.objects++
+			if h.onProgress != nil {
 				h.onProgress(h.objects)
 			}
 			h.mu.Unlock()

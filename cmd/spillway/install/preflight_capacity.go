@@ -75,7 +75,8 @@ func (g *collector) readPods(ctx context.Context) error {
 			}
 			addPodRequests(used[pod.Spec.NodeName], podresource.PodRequests(pod, podresource.PodResourcesOptions{}))
 		}
-		if options.Continue = list.Continue; options.Continue == "" {
+		options.Continue = list.Continue
+		if options.Continue == "" {
 			break
 		}
 	}

@@ -48,7 +48,8 @@ func TestAgentRequests(t *testing.T) {
 		return map[string]any{"node": map[string]any{"resources": map[string]any{"requests": all}}}
 	}
 	got := agentRequests(requests(map[string]any{"cpu": "20m", "memory": "40Mi"}), requests(map[string]any{"cpu": "5m"}))
-	if cpu, memory := got[corev1.ResourceCPU], got[corev1.ResourceMemory]; cpu.String() != "5m" || memory.String() != "40Mi" {
+	cpu, memory := got[corev1.ResourceCPU], got[corev1.ResourceMemory]
+	if cpu.String() != "5m" || memory.String() != "40Mi" {
 		t.Errorf("got %s of CPU and %s of memory", cpu.String(), memory.String())
 	}
 }

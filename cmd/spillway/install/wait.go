@@ -123,10 +123,12 @@ func WaitForRollout(ctx context.Context, c *cluster.Cluster, s *console.Steps, g
 		if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
 			return false, err
 		}
-		if lastErr = err; err != nil {
+		lastErr = err
+		if err != nil {
 			return false, nil // the API server of a new cluster may be briefly unavailable
 		}
-		if last = status; status == nil || status.isComplete() {
+		last = status
+		if status == nil || status.isComplete() {
 			return true, nil
 		}
 		s.Progress("%s", status)

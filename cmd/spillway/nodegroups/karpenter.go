@@ -189,7 +189,8 @@ func (p *nodePool) upTo(machine, size corev1.ResourceList) (upTo corev1.Resource
 	if count <= 0 {
 		return nil, true
 	}
-	if limited = !math.IsInf(count, 1); !limited {
+	limited = !math.IsInf(count, 1)
+	if !limited {
 		count = guessedNodes
 	}
 	upTo = scale(size, max(1, int64(count)))

@@ -125,7 +125,8 @@ func (inv Inventory) groupNodes(nodes []corev1.Node) []Group {
 	byKey := map[string][]corev1.Node{}
 	for _, n := range nodes {
 		pool := poolOf(&n)
-		if key := fmt.Sprint(pool.NodeSelector, pool.Taints); len(pool.NodeSelector) > 0 {
+		key := fmt.Sprint(pool.NodeSelector, pool.Taints)
+		if len(pool.NodeSelector) > 0 {
 			byKey[key] = append(byKey[key], n)
 		}
 	}

@@ -36,7 +36,10 @@ func TestPeerFlags_PodLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &peerFlags{priorityClass: row.flags["share-priority-class"], maxGrace: row.flags["share-max-grace"]}
-			f.changed = func(flag string) bool { _, ok := row.flags[flag]; return ok }
+			f.changed = func(flag string) bool {
+				_, ok := row.flags[flag]
+				return ok
+			}
 			var options peerOptions
 			err := f.parseShare(&options)
 			if row.wantErr != "" {

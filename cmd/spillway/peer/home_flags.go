@@ -72,7 +72,8 @@ func (f *homeFlags) parse() (o homeOptions, err error) {
 
 func parseAdditions[T any](texts []string, parse func(string) (T, error)) (out additions[T], _ error) {
 	for _, text := range texts {
-		if text = strings.TrimSpace(text); text == noEntries {
+		text = strings.TrimSpace(text)
+		if text == noEntries {
 			out.reset = true
 			continue
 		}
@@ -158,7 +159,10 @@ func (a additions[T]) merge(list []T, combine func(old, added T) (T, bool)) []T 
 		list = nil
 	}
 	for _, added := range a.entries {
-		if i := slices.IndexFunc(list, func(old T) bool { _, same := combine(old, added); return same }); i >= 0 {
+		if i := slices.IndexFunc(list, func(old T) bool {
+			_, same := combine(old, added)
+			return same
+		}); i >= 0 {
 			list[i], _ = combine(list[i], added)
 		} else {
 			list = append(list, added)

@@ -26,7 +26,8 @@ func TestHomeFlags_AddToTheLists(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if options.applyTo(borrow); fmt.Sprint(borrow.Networks, borrow.DNSZones, borrow.ImageMirrors) != step.want {
+		options.applyTo(borrow)
+		if fmt.Sprint(borrow.Networks, borrow.DNSZones, borrow.ImageMirrors) != step.want {
 			t.Errorf("%+v: got %+v, want %s", step.flags, borrow, step.want)
 		}
 	}

@@ -34,7 +34,8 @@ func (p *peerRun) removeHomeLists(ctx context.Context, want *v1alpha1.Borrow) er
 		"networks": {len(want.Networks), len(got.Networks)}, "dnsZones": {len(want.DNSZones), len(got.DNSZones)},
 		"imageMirrors": {len(want.ImageMirrors), len(got.ImageMirrors)},
 	} {
-		if wanted, stored := n[0], n[1]; wanted == 0 && stored > 0 {
+		wanted, stored := n[0], n[1]
+		if wanted == 0 && stored > 0 {
 			remove[field] = nil
 		}
 	}
@@ -70,7 +71,8 @@ func (p *peerRun) reportNetworks(ctx context.Context) error {
 	}
 	message := "spillwayd has not reported on them"
 	if c := peerings.Condition(p.consumerPeering, v1alpha1.ConditionNetworksOpen); c != nil {
-		if message = c.Message; c.Status == metav1.ConditionTrue {
+		message = c.Message
+		if c.Status == metav1.ConditionTrue {
 			p.steps.OK("home's networks are open", message)
 			return nil
 		}

@@ -128,7 +128,8 @@ func (r *inviteRun) checkExisting(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if r.providerPeering = peerings.Find(all, r.consumerName); r.providerPeering != nil {
+	r.providerPeering = peerings.Find(all, r.consumerName)
+	if r.providerPeering != nil {
 		r.clusterID = cmp.Or(r.clusterID, r.providerPeering.Spec.ClusterID)
 	}
 	if r.clusterID == r.provider.ID {

@@ -67,7 +67,10 @@ func (r *inviteRun) withdrawInvitation(ctx context.Context) (string, error) {
 
 func readAnswer(ctx context.Context, term console.Terminal, path string) (*invitation.Answer, error) {
 	text, err := console.ReadInput(ctx, term, console.Input{Name: "answer", Path: path, MaxSize: invitation.MaxSize,
-		IsComplete: func(text []byte) bool { _, err := invitation.DecodeAnswer(text); return err == nil }})
+		IsComplete: func(text []byte) bool {
+			_, err := invitation.DecodeAnswer(text)
+			return err == nil
+		}})
 	if err != nil {
 		return nil, err
 	}

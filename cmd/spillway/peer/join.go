@@ -33,7 +33,10 @@ type joinRun struct {
 func runJoin(ctx context.Context, term console.Terminal, options peerOptions, path string, hasTimeout bool) error {
 	r := &joinRun{peerRun: &peerRun{options: options}, result: Result{Command: "join"}}
 	text, err := console.ReadInput(ctx, term, console.Input{Name: "invitation", Path: path, MaxSize: invitation.MaxSize,
-		IsComplete: func(text []byte) bool { _, err := invitation.Decode(text); return err == nil }})
+		IsComplete: func(text []byte) bool {
+			_, err := invitation.Decode(text)
+			return err == nil
+		}})
 	r.steps = console.NewSteps(term, options.format)
 	if err == nil {
 		r.invitation, err = decodeInvitation(text)
@@ -136,7 +139,8 @@ func (r *joinRun) checkExisting(ctx context.Context) (string, error) {
 
 func (r *joinRun) checkInvitation(context.Context) (string, error) {
 	r.result.Invitation = invitationStatus(r.consumerPeering, r.invitation.ID)
-	if r.redeemed = r.result.Invitation != nil && r.result.Invitation.State == v1alpha1.InvitationRedeemed; r.redeemed {
+	r.redeemed = r.result.Invitation != nil && r.result.Invitation.State == v1alpha1.InvitationRedeemed
+	if r.redeemed {
 		c := peerings.Condition(r.consumerPeering, v1alpha1.ConditionAuthenticated)
 		if c != nil && !r.options.dryRun && (c.Reason == v1alpha1.ReasonCredentialRejected || c.Reason == v1alpha1.ReasonRevoked) {
 			return "", console.Problemf(askForInvitation,

@@ -43,7 +43,8 @@ func (r *joinRun) redeem(ctx context.Context) error {
 		}
 		return "", cmp.Or(errs...)
 	})
-	if r.steps.Changed = undoErr != nil; undoErr != nil {
+	r.steps.Changed = undoErr != nil
+	if undoErr != nil {
 		r.steps.Note("%s", undoErr)
 	}
 	return err
@@ -207,7 +208,8 @@ func (r *joinRun) waitForOutcome(ctx context.Context) (string, error) {
 	err := r.watchEnds(ctx, r.ends(), func() (bool, error) {
 		p := r.consumerPeering
 		if status := invitationStatus(p, r.invitation.ID); status != nil && p.Status.ObservedGeneration >= p.Generation {
-			if r.result.Invitation = status; status.State != v1alpha1.InvitationOpen {
+			r.result.Invitation = status
+			if status.State != v1alpha1.InvitationOpen {
 				return true, nil
 			}
 		}

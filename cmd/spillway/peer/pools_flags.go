@@ -39,9 +39,15 @@ func sharedPoolFlags() []poolFlag {
 	return []poolFlag{
 		{"pool", "gpu:accelerator=a100",
 			"pool to share and borrow: NAME of a proposed pool, or NAME:NODE_LABELS (repeat it, in order of preference)",
-			func(o *poolOptions, flag, v string) (err error) { o.selector, err = parseLabels(flag, v); return err }},
+			func(o *poolOptions, flag, v string) (err error) {
+				o.selector, err = parseLabels(flag, v)
+				return err
+			}},
 		{"pool-up-to", "web:cpu=64,memory=256Gi", "let the provider's autoscaler add nodes to a pool, for requests up to this sum",
-			func(o *poolOptions, flag, v string) (err error) { o.upTo, err = parseResources(flag, v); return err }},
+			func(o *poolOptions, flag, v string) (err error) {
+				o.upTo, err = parseResources(flag, v)
+				return err
+			}},
 		{"pool-node-size", "web:cpu=15,memory=60Gi", "free resources of the largest new node (default: estimated)",
 			func(o *poolOptions, flag, v string) (err error) {
 				o.nodeSize, err = parseResources(flag, v)
@@ -49,7 +55,10 @@ func sharedPoolFlags() []poolFlag {
 			}},
 		{"pool-starts-within", "web:5m", "how long a pod waits for a new node (default: 10m)", parseStartsWithin},
 		{"pool-taints", "gpu:nvidia.com/gpu", "taints of a pool's nodes at the provider, as KEY or KEY=VALUE",
-			func(o *poolOptions, _, v string) error { o.taints = parseTaints(v); return nil }},
+			func(o *poolOptions, _, v string) error {
+				o.taints = parseTaints(v)
+				return nil
+			}},
 	}
 }
 
@@ -57,10 +66,16 @@ func sharedPoolFlags() []poolFlag {
 func borrowedPoolFlags() []poolFlag {
 	return []poolFlag{
 		{"pool-node-labels", "web:spillway.dev/price=0.3", "labels to add to a pool's virtual node",
-			func(o *poolOptions, flag, v string) (err error) { o.nodeLabels, err = parseLabels(flag, v); return err }},
+			func(o *poolOptions, flag, v string) (err error) {
+				o.nodeLabels, err = parseLabels(flag, v)
+				return err
+			}},
 		{"pool-node-taints", "web:team=ml",
 			"taints of a pool's virtual node, instead of kubernetes.io/arch=ARCH for an architecture that this cluster lacks",
-			func(o *poolOptions, _, v string) error { o.nodeTaints = parseTaints(v); return nil }},
+			func(o *poolOptions, _, v string) error {
+				o.nodeTaints = parseTaints(v)
+				return nil
+			}},
 	}
 }
 

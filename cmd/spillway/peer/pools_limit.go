@@ -87,14 +87,16 @@ func (p *poolPlan) growthOf(o poolOptions) *v1alpha1.PoolGrowth {
 	}
 	var growth v1alpha1.PoolGrowth
 	if groups := p.groupsOf(pool); len(groups) == 1 && groups[0].Grows != nil {
-		if growth = *groups[0].Grows; slices.Contains(groups[0].Guessed, "upTo") {
+		growth = *groups[0].Grows
+		if slices.Contains(groups[0].Guessed, "upTo") {
 			growth.UpTo = nil
 		}
 	}
 	if pool.Grows != nil && (growth.NodeSize == nil || !isClamped(pool.Grows)) {
 		growth.NodeSize = pool.Grows.NodeSize // the user may have corrected it
 	}
-	if growth.NodeSize = merged(growth.NodeSize, o.nodeSize); growth.NodeSize.Cpu().IsZero() || growth.NodeSize.Memory().IsZero() {
+	growth.NodeSize = merged(growth.NodeSize, o.nodeSize)
+	if growth.NodeSize.Cpu().IsZero() || growth.NodeSize.Memory().IsZero() {
 		return nil
 	}
 	return &growth
@@ -117,7 +119,8 @@ func limitGrowth(g *v1alpha1.PoolGrowth, limit corev1.ResourceList) corev1.Resou
 	upTo := corev1.ResourceList{}
 	for name, size := range g.NodeSize {
 		q, listed := limit[name]
-		switch n := min(size.AsApproximateFloat64()*nodes, v1alpha1.MaxPoolQuantity); {
+		n := min(size.AsApproximateFloat64()*nodes, v1alpha1.MaxPoolQuantity)
+		switch {
 		case listed:
 		case name == corev1.ResourceMemory:
 			q = *resource.NewQuantity(int64(n/mebibyte+0.5)*mebibyte, resource.BinarySI)

@@ -146,7 +146,8 @@ func describeShare(share *v1alpha1.Share) string {
 	for name, amount := range share.Resources {
 		caps = append(caps, fmt.Sprintf("%s=%s", name, &amount))
 	}
-	if slices.Sort(caps); len(caps) == 0 {
+	slices.Sort(caps)
+	if len(caps) == 0 {
 		return text + ". To cap it, use --share-resources."
 	}
 	return text + ", with requests of at most " + strings.Join(caps, ", ") + ". Other resources, and limits, are not capped."

@@ -56,7 +56,8 @@ func ListMetadata(ctx context.Context, c *cluster.Cluster, kind residency.Kind, 
 			delete(item.Annotations, corev1.LastAppliedConfigAnnotation)
 			items = append(items, item)
 		}
-		if token = list.Continue; token == "" {
+		token = list.Continue
+		if token == "" {
 			return items, nil
 		}
 	}

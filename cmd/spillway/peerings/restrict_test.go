@@ -29,7 +29,8 @@ func TestRestrict(t *testing.T) {
 	if !kept("keys") || kept("pull") {
 		t.Error("only the labelled Secret keeps a pod at home")
 	}
-	if clusters.Home.Deny("get secrets"); kept("keys") {
+	clusters.Home.Deny("get secrets")
+	if kept("keys") {
 		t.Error("a Secret that may not be listed keeps a pod at home")
 	}
 }

@@ -23,7 +23,8 @@ func SummarizePaths(p *v1alpha1.Peering) string {
 		if !path.Up {
 			continue
 		}
-		if up++; up > 1 {
+		up++
+		if up > 1 {
 			continue
 		}
 		if path.RTT != nil {

@@ -33,7 +33,8 @@ func (r *PeeringRow) addAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, n
 		r.Credential = p.Status.Credential.DeepCopy()
 		r.Credential.Invitation = peerings.InvitationAt(r.Credential.Invitation, now)
 	}
-	if r.Access = newAccessRow(p, now); r.Access == nil {
+	r.Access = newAccessRow(p, now)
+	if r.Access == nil {
 		return
 	}
 	r.Notes = append(r.Notes, r.Access.notes(ref, p)...)

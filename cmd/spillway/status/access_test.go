@@ -14,7 +14,10 @@ import (
 )
 
 func accessCases() map[string]func(*v1alpha1.Peering) {
-	ago := func(d time.Duration) *metav1.Time { t := clustertest.Ago(d); return &t }
+	ago := func(d time.Duration) *metav1.Time {
+		t := clustertest.Ago(d)
+		return &t
+	}
 	fail := func(p *v1alpha1.Peering, reason string, types ...string) {
 		p.Status.Conditions = nil
 		for _, conditionType := range append(types, v1alpha1.ConditionReady) {

@@ -50,7 +50,8 @@ func (o *Objects) read(ctx context.Context, c *cluster.Cluster, name string) err
 		p.Cause = err
 		return p
 	}
-	if o.Peerings = selected; err == nil && name != "" {
+	o.Peerings = selected
+	if err == nil && name != "" {
 		o.Peerings, err = peerings.List(ctx, c, "")
 	}
 	if err != nil {

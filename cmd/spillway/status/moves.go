@@ -45,7 +45,8 @@ func (o *Overview) addMoves(migrations []v1alpha1.Migration, policies []v1alpha1
 		if peer == "" || mayUsePeer(p, peer) {
 			o.addPolicy(p)
 		}
-		if o.addUnreadable(v1alpha1.OffloadPolicyKind, p); p.Spec.When == v1alpha1.OffloadBurst &&
+		o.addUnreadable(v1alpha1.OffloadPolicyKind, p)
+		if p.Spec.When == v1alpha1.OffloadBurst &&
 			v1alpha1.Unreadable(p, "") == "" && (peer == "" || mayUsePeer(p, peer)) {
 			o.Bursts = append(o.Bursts, newBurstRow(p))
 		}

@@ -32,7 +32,8 @@ func (o *Overview) addFailingPods(objects Objects, peer string) {
 		}
 		kind, name := podview.Controller(pod)
 		subject := cmp.Or(kind, "Pod") + " " + pod.Namespace + "/" + cmp.Or(name, pod.Name)
-		if failing[subject] = append(failing[subject], pod); len(failing[subject]) == 1 {
+		failing[subject] = append(failing[subject], pod)
+		if len(failing[subject]) == 1 {
 			subjects = append(subjects, subject)
 		}
 	}

@@ -108,7 +108,8 @@ func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) PoolRow {
 		if kind == corev1.ResourcePods {
 			used = *resource.NewQuantity(int64(u.Pods), resource.DecimalSI)
 		}
-		if free.Sub(used); free.Sign() < 0 { // the offer has shrunk
+		free.Sub(used)
+		if free.Sign() < 0 { // the offer has shrunk
 			free = resource.Quantity{}
 		}
 		row.Free[kind] = free

@@ -100,7 +100,8 @@ func runStatus(ctx context.Context, term console.Terminal, opts options) error {
 	if opts.wait {
 		steps := console.NewSteps(console.Terminal{Out: term.Err, Err: term.Err}, "")
 		overview, waitErr = waitUntilReady(ctx, steps, opts)
-		if steps.Clear(); waitErr != nil && overview.Context == "" {
+		steps.Clear()
+		if waitErr != nil && overview.Context == "" {
 			return waitErr // no overview to print
 		}
 		if waitErr != nil {

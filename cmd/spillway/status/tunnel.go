@@ -97,7 +97,8 @@ func (o Overview) printTunnels(w io.Writer) error {
 			continue
 		}
 		for _, path := range r.Tunnel.Paths {
-			if rows++; rows == 1 {
+			rows++
+			if rows == 1 {
 				fmt.Fprintln(table, "\nTUNNEL\tSLOT\tNODE\tUP\tTRANSPORT\tENDPOINT\tRTT\tLOSS\tMTU\tRECEIVED\tSENT\tSINCE")
 			}
 			fmt.Fprintln(table, r.Name+"\t"+strings.Join(path.cells(), "\t"))

@@ -32,7 +32,8 @@ func waitUntilReady(ctx context.Context, steps *console.Steps, opts options) (Ov
 		switch {
 		case err == nil:
 			last = overview
-			if reason, action = overview.notReadyReason(); reason == "" {
+			reason, action = overview.notReadyReason()
+			if reason == "" {
 				reason, action = componentsNotReady(ctx, c)
 			}
 			if reason == "" {

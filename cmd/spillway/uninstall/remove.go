@@ -223,10 +223,12 @@ func (u *uninstallRun) waitUntilGone(ctx context.Context, message string, list f
 	var lastErr error
 	err := wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		names, err := list(ctx)
-		if lastErr = err; err != nil {
+		lastErr = err
+		if err != nil {
 			return false, nil
 		}
-		if left = names; len(left) > 0 {
+		left = names
+		if len(left) > 0 {
 			u.steps.Progress("waiting for %s", console.JoinMessages(left))
 		}
 		return len(left) == 0, nil

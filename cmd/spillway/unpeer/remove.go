@@ -252,7 +252,8 @@ func (u *Run) waitForPeering(ctx context.Context, r removal, pending func(latest
 		if r.isFinished(latest) {
 			return true
 		}
-		if status = pending(latest); status == "" {
+		status = pending(latest)
+		if status == "" {
 			return true
 		}
 		if blocked := cmp.Or(peerings.Condition(latest, v1alpha1.ConditionVolumesRemoved),

@@ -63,7 +63,8 @@ func run(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	defer func() {
-		if e := l.Down(context.WithoutCancel(ctx)); err == nil {
+		e := l.Down(context.WithoutCancel(ctx))
+		if err == nil {
 			err = e
 		}
 	}()

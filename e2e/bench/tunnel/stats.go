@@ -50,7 +50,8 @@ func compare(rounds []round, metric func(sample) float64) ratio {
 	for _, r := range rounds {
 		var ratios []float64
 		for _, p := range r.Pairs {
-			if a, b := metric(p.Subject), metric(p.Baseline); a > 0 && b > 0 {
+			a, b := metric(p.Subject), metric(p.Baseline)
+			if a > 0 && b > 0 {
 				ratios = append(ratios, a/b)
 			}
 		}

@@ -52,7 +52,8 @@ func measureMover(ctx context.Context, b *testbed.Testbed, d dataSet) (r transfe
 	if err == nil {
 		r.downtime, err = s.switchOver(ctx)
 	}
-	if r.peakMiB = stopSampling(); err != nil {
+	r.peakMiB = stopSampling()
+	if err != nil {
 		return r, err
 	}
 	if err := s.migrate(ctx, "release", migration, "--timeout", timeout.String()); err != nil {
@@ -86,11 +87,13 @@ func (s *source) firstRound(ctx context.Context, d dataSet) (time.Duration, erro
 			aborted = transfers[0].Status.Message
 			return nil
 		}
-		if movers = s.Movers(s.namespace); len(movers) != 2 {
+		movers = s.Movers(s.namespace)
+		if len(movers) != 2 {
 			return errors.Join(fmt.Errorf("%d movers run", len(movers)), err)
 		}
 		log, err := s.Home.CoreV1().Pods(s.namespace).GetLogs(movers[0].Name, &corev1.PodLogOptions{}).DoRaw(ctx)
-		if round = firstLoggedRound(log); round.Number == 0 {
+		round = firstLoggedRound(log)
+		if round.Number == 0 {
 			return errors.Join(errors.New("no round has finished"), err)
 		}
 		return nil

@@ -137,7 +137,8 @@ func (s *session) keepBusy(ctx context.Context) error {
 	fmt.Printf("\nThe dashboard is at %s\nFor another one: KUBECONFIG=%s %s dashboard\nCtrl-C removes the clusters.\n",
 		s.server.URL, s.Lab.Kubeconfig(), s.CLI())
 	for {
-		if err := s.burst(ctx); ctx.Err() != nil {
+		err := s.burst(ctx)
+		if ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err

@@ -169,5 +169,8 @@ func Every(d time.Duration, f func()) (stop func()) {
 			}
 		}
 	})
-	return func() { close(done); wg.Wait() }
+	return func() {
+		close(done)
+		wg.Wait()
+	}
 }

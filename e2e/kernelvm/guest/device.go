@@ -145,7 +145,10 @@ func runDevice() (string, error) {
 		if err := s.dev.Close(); err != nil {
 			return "", err
 		}
-		if err := s.run(func() error { _, err := netlink.LinkByName(s.name); return err }); !errors.As(err, &netlink.LinkNotFoundError{}) {
+		if err := s.run(func() error {
+			_, err := netlink.LinkByName(s.name)
+			return err
+		}); !errors.As(err, &netlink.LinkNotFoundError{}) {
 			return "", fmt.Errorf("the link was not deleted: %v", err)
 		}
 	}

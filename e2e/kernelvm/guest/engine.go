@@ -195,7 +195,10 @@ func (r *engineRun) start(role string) (string, error) {
 	engine.Set(topo)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	r.stop = func() error { cancel(); return <-done }
+	r.stop = func() error {
+		cancel()
+		return <-done
+	}
 	go func() { done <- engine.Run(ctx) }()
 	deadline := time.After(3 * time.Minute)
 	for {

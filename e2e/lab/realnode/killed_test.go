@@ -76,7 +76,10 @@ func killOwner(t *testing.T, name, trigger string) realnode.Plan {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
+	defer func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}()
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if !strings.Contains(lines.Text(), trigger) {
 			continue

@@ -46,7 +46,10 @@ func (b *Testbed) StartLoad(ctx context.Context, ledger *records.Ledger, namespa
 			}
 		}, recordInterval)
 	})
-	return func() { cancel(); wg.Wait() }
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 func endpointOf(pod Pod) string { return string(pod.UID) + pod.Status.PodIP }

@@ -54,7 +54,10 @@ func observe(ctx context.Context, l *lab.Lab, cluster string, kube kubernetes.In
 		}
 	}
 	stopped := make(chan struct{})
-	o.stop = sync.OnceFunc(func() { close(stopped); factory.Shutdown() })
+	o.stop = sync.OnceFunc(func() {
+		close(stopped)
+		factory.Shutdown()
+	})
 	factory.Start(stopped)
 	factory.WaitForCacheSync(ctx.Done())
 	return o, nil

@@ -79,16 +79,22 @@ func TestPlan(t *testing.T) {
 		"a duplicate Peering": {func(in *input) {
 			in.peering.Status.Conditions[0] = condition(v1alpha1.ConditionReady, metav1.ConditionFalse, v1alpha1.ReasonDuplicate)
 		}, []action{actionDelete}},
-		"a finalizer holds the profile":       {func(in *input) { in.peering = nil; in.profile.SetDeletionTimestamp(new(metav1.Now())) }, nil},
-		"the Peering was recreated":           {func(in *input) { in.peering.UID = "new" }, []action{actionUpdate}},
-		"the label was removed":               {func(in *input) { in.profile.SetLabels(nil) }, []action{actionUpdate}},
-		"a user added a label":                {func(in *input) { in.profile.SetLabels(map[string]string{labelClusterManager: managerName, "a": "b"}) }, nil},
-		"the peer was upgraded":               {func(in *input) { in.nodes[0] = virtualNode("eu", "v1.38.0") }, []action{actionUpdateStatus}},
-		"the version is not known":            {func(in *input) { in.nodes[0] = virtualNode("eu", "") }, nil},
-		"pools in two regions":                {func(in *input) { in.nodes = append(in.nodes, virtualNode("us", "v1.37.3")) }, []action{actionUpdateStatus}},
-		"only a message has changed":          {func(in *input) { in.peering.Status.Conditions[0].Message = "other" }, nil},
-		"a foreign profile":                   {foreign, []action{actionConflict}},
-		"a foreign profile without a Peering": {func(in *input) { foreign(in); in.peering = nil }, nil},
+		"a finalizer holds the profile": {func(in *input) {
+			in.peering = nil
+			in.profile.SetDeletionTimestamp(new(metav1.Now()))
+		}, nil},
+		"the Peering was recreated":  {func(in *input) { in.peering.UID = "new" }, []action{actionUpdate}},
+		"the label was removed":      {func(in *input) { in.profile.SetLabels(nil) }, []action{actionUpdate}},
+		"a user added a label":       {func(in *input) { in.profile.SetLabels(map[string]string{labelClusterManager: managerName, "a": "b"}) }, nil},
+		"the peer was upgraded":      {func(in *input) { in.nodes[0] = virtualNode("eu", "v1.38.0") }, []action{actionUpdateStatus}},
+		"the version is not known":   {func(in *input) { in.nodes[0] = virtualNode("eu", "") }, nil},
+		"pools in two regions":       {func(in *input) { in.nodes = append(in.nodes, virtualNode("us", "v1.37.3")) }, []action{actionUpdateStatus}},
+		"only a message has changed": {func(in *input) { in.peering.Status.Conditions[0].Message = "other" }, nil},
+		"a foreign profile":          {foreign, []action{actionConflict}},
+		"a foreign profile without a Peering": {func(in *input) {
+			foreign(in)
+			in.peering = nil
+		}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := published(t)

@@ -191,7 +191,10 @@ func (c *Controller) observe(now time.Time) (nodes []node, requeueAfter time.Dur
 func (c *Controller) findTwins(ctx context.Context, nodes []node) error {
 	used := map[string]bool{}
 	err := informer.Each(ctx, c.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin},
-		func(pod *corev1.Pod) bool { used[pod.Spec.NodeName] = true; return true })
+		func(pod *corev1.Pod) bool {
+			used[pod.Spec.NodeName] = true
+			return true
+		})
 	if err != nil {
 		return fmt.Errorf("list twins: %w", err)
 	}

@@ -13,7 +13,8 @@ func TestTrimAgent_IsIdempotent(t *testing.T) {
 		Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodScheduled}, {Type: corev1.PodReady, Status: corev1.ConditionTrue}}},
 	}
 	for i := range 2 {
-		if trimAgent(pod); !isAgentReady(pod) || pod.Spec.NodeName != "a" {
+		trimAgent(pod)
+		if !isAgentReady(pod) || pod.Spec.NodeName != "a" {
 			t.Fatalf("after %d calls, the agent is %+v", i+1, pod)
 		}
 	}

@@ -44,7 +44,10 @@ func (n node) isStaying() bool {
 
 func (n node) isServing() bool { return n.agentReady && n.warm }
 
-func (n node) isControlPlane() bool { _, labeled := n.Labels[labelControlPlane]; return labeled }
+func (n node) isControlPlane() bool {
+	_, labeled := n.Labels[labelControlPlane]
+	return labeled
+}
 
 // plan returns the nodes to label as gateways, and those to remove the label from. A gateway loses the label only once
 // enough others can carry the traffic. A gateway whose agent is not Ready is not replaced: otherwise each upgrade of

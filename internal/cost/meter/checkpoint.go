@@ -204,7 +204,8 @@ func (s *store) write(ctx context.Context, owner *v1alpha1.Peering, checkpoint C
 		}}},
 		BinaryData: map[string][]byte{checkpointKey: data},
 	})
-	if s.stale = err != nil; s.stale {
+	s.stale = err != nil
+	if s.stale {
 		return fmt.Errorf("write ConfigMap %s: %w", s.name, err)
 	}
 	s.exists, s.version = true, written.ResourceVersion

@@ -111,7 +111,8 @@ func (m *Meter) SetPools(peerName string, pools map[string]string) {
 	defer m.mu.Unlock()
 	p := m.peerLocked(peerName)
 	before := maps.Clone(p.pools)
-	if maps.Copy(p.pools, pools); !maps.Equal(before, p.pools) {
+	maps.Copy(p.pools, pools)
+	if !maps.Equal(before, p.pools) {
 		p.updateAll(m.cfg.Now())
 	}
 }
@@ -152,7 +153,8 @@ func (m *Meter) expire() {
 	defer m.mu.Unlock()
 	now := m.cfg.Now()
 	for name, p := range m.peers {
-		switch inUse, age := p.counters.expire(now), now.Sub(p.savedAt); {
+		inUse, age := p.counters.expire(now), now.Sub(p.savedAt)
+		switch {
 		case p.peering == nil && len(p.counters) == 0:
 			delete(m.peers, name)
 		case inUse && p.synced && age >= refreshInterval:
@@ -254,11 +256,13 @@ func (w *podWatch) set(pod *corev1.Pod, now requests) bool {
 	if before == now {
 		return false
 	}
-	if w.pods[pod.UID] = now; now.pods == 0 {
+	w.pods[pod.UID] = now
+	if now.pods == 0 {
 		delete(w.pods, pod.UID)
 	}
 	sum := w.namespaces[pod.Namespace].add(before, -1).add(now, 1)
-	if w.namespaces[pod.Namespace] = sum; sum.pods == 0 {
+	w.namespaces[pod.Namespace] = sum
+	if sum.pods == 0 {
 		delete(w.namespaces, pod.Namespace)
 	}
 	return true

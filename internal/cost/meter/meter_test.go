@@ -108,7 +108,10 @@ func (f *fixture) lead() {
 	ctx, cancel := context.WithCancel(f.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { m.Run(ctx) })
-	f.meter, f.stop = m, func() { cancel(); wg.Wait() }
+	f.meter, f.stop = m, func() {
+		cancel()
+		wg.Wait()
+	}
 	m.OnPeeringChange(nil, f.peering)
 	synctest.Wait()
 }
@@ -339,8 +342,11 @@ func TestMeter_Checkpoints(t *testing.T) {
 		between func(*fixture)
 		want    float64 // after a minute in each of two terms
 	}{
-		"one of an earlier Peering is ignored": {func(f *fixture) { f.peering = f.peering.DeepCopy(); f.peering.UID = "second" }, 60},
-		"a damaged one is ignored":             {func(f *fixture) { f.api.stored.BinaryData[checkpointKey] = []byte("text") }, 60},
+		"one of an earlier Peering is ignored": {func(f *fixture) {
+			f.peering = f.peering.DeepCopy()
+			f.peering.UID = "second"
+		}, 60},
+		"a damaged one is ignored": {func(f *fixture) { f.api.stored.BinaryData[checkpointKey] = []byte("text") }, 60},
 		"the rates of an old one end": {func(f *fixture) { f.advance(30 * 24 * time.Hour) },
 			(checkpointInterval + maxCheckpointAge).Seconds() + 60},
 	} {

@@ -65,11 +65,13 @@ func NewTable(aliases []Alias) (*Table, error) {
 	t.byAlias = slices.Clone(t.byRange)
 	slices.SortFunc(t.byAlias, func(a, b Alias) int { return a.As.Compare(b.As) })
 	for i := range aliases[min(1, len(aliases)):] {
-		if a, b := t.byRange[i], t.byRange[i+1]; a.Range.Overlaps(b.Range) {
+		a, b := t.byRange[i], t.byRange[i+1]
+		if a.Range.Overlaps(b.Range) {
 			return nil, fmt.Errorf("%s and %s overlap", a.Range, b.Range)
 		}
-		if a, b := t.byAlias[i], t.byAlias[i+1]; a.As.Overlaps(b.As) {
-			return nil, fmt.Errorf("aliases %s and %s of %s and %s overlap", a.As, b.As, a.Range, b.Range)
+		first, second := t.byAlias[i], t.byAlias[i+1]
+		if first.As.Overlaps(second.As) {
+			return nil, fmt.Errorf("aliases %s and %s of %s and %s overlap", first.As, second.As, first.Range, second.Range)
 		}
 	}
 	return t, nil

@@ -48,7 +48,10 @@ func (s *Server) Addr() netip.AddrPort { return s.tcp.Addr().(*net.TCPAddr).Addr
 
 // Serve serves until ctx is done, and then returns nil. It closes both ports and waits for its connections.
 func (s *Server) Serve(ctx context.Context) error {
-	stop := context.AfterFunc(ctx, func() { s.tcp.Close(); s.udp.Close() })
+	stop := context.AfterFunc(ctx, func() {
+		s.tcp.Close()
+		s.udp.Close()
+	})
 	defer stop()
 	var group sync.WaitGroup
 	defer group.Wait()

@@ -20,7 +20,10 @@ func TestDial_ConnectsToTheProxy(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := ""
-			_, err = Dial(t.Context(), func(_ context.Context, _, address string) (net.Conn, error) { got = address; return nil, refused }, via, "peer:443")
+			_, err = Dial(t.Context(), func(_ context.Context, _, address string) (net.Conn, error) {
+				got = address
+				return nil, refused
+			}, via, "peer:443")
 			if got != want || !errors.Is(err, refused) || strings.Contains(err.Error(), "secret") {
 				t.Errorf("%s: dialed %s with the error %v, want %s", text, got, err, want)
 			}

@@ -46,7 +46,8 @@ func checkEndpoints(in Input) (out []Finding) {
 				key = f
 			}
 			if lacks && !seen[key] {
-				if out, seen[key] = append(out, f), true; len(out) == maxEndpoints {
+				out, seen[key] = append(out, f), true
+				if len(out) == maxEndpoints {
 					return out
 				}
 			}

@@ -161,7 +161,8 @@ func (l *loader) list(ctx context.Context, prefix, resource string, visit visito
 		if !complete {
 			l.snapshot.skipped = append(l.snapshot.skipped, resource)
 		}
-		if token, remaining = page.Metadata.Continue, remaining-size; !ok || token == "" {
+		token, remaining = page.Metadata.Continue, remaining-size
+		if !ok || token == "" {
 			return ok
 		}
 	}
@@ -181,7 +182,8 @@ func (l *loader) get(ctx context.Context, request *rest.Request, limit int64, in
 		defer body.Close()
 		data, err = io.ReadAll(io.LimitReader(body, limit+1))
 	}
-	switch size = int64(len(data)); {
+	size = int64(len(data))
+	switch {
 	case apierrors.IsNotFound(err):
 		return 0, true
 	case apierrors.IsForbidden(err), size > limit:

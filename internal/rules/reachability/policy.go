@@ -22,7 +22,8 @@ func (s *Snapshot) addNetworkPolicy(p *networkingv1.NetworkPolicy) {
 			r.blocks = allAddresses()
 		}
 		for _, peer := range peers {
-			switch pods := newSelector(peer.PodSelector, ""); {
+			pods := newSelector(peer.PodSelector, "")
+			switch {
 			case peer.IPBlock != nil:
 				r.blocks = append(r.blocks, ipBlock(*peer.IPBlock))
 			case peer.NamespaceSelector != nil:

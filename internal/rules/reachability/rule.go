@@ -204,7 +204,8 @@ func (s *Snapshot) allowsCIDRs(r rule, cidrs []netip.Prefix) bool {
 				continue
 			}
 			for _, block := range other.blocks {
-				if missing = slices.DeleteFunc(missing, block.contains); len(missing) == 0 {
+				missing = slices.DeleteFunc(missing, block.contains)
+				if len(missing) == 0 {
 					return true
 				}
 			}

@@ -26,7 +26,8 @@ func TransferOf(l Lister, pvc *corev1.PersistentVolumeClaim) *v1alpha1.VolumeTra
 // Both are empty for other volumes. They are read from the PersistentVolume, which namespace users cannot write.
 func TransferredTo(pv metav1.Object) (peer, namespace string) {
 	annotations := pv.GetAnnotations()
-	if peer = pv.GetLabels()[v1alpha1.LabelPeer]; peer == "" || annotations[v1alpha1.AnnotationTransferredBy] == "" {
+	peer = pv.GetLabels()[v1alpha1.LabelPeer]
+	if peer == "" || annotations[v1alpha1.AnnotationTransferredBy] == "" {
 		return "", ""
 	}
 	return peer, annotations[v1alpha1.AnnotationOriginNamespace]

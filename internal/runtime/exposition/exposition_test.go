@@ -46,7 +46,8 @@ func TestSample(t *testing.T) {
 			if got := describeSample(row.line); got != row.want {
 				t.Errorf("%q, want %q", got, row.want)
 			}
-			if open := strings.IndexByte(row.line, '{'); row.want != "-" {
+			open := strings.IndexByte(row.line, '{')
+			if row.want != "-" {
 				if end := BlockEnd([]byte(row.line[open:])); row.line[open+end-1] != '}' ||
 					!strings.HasSuffix(row.want, ":"+row.line[open+end:]) {
 					t.Errorf("the block ends at %d", end)

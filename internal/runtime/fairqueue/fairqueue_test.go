@@ -31,7 +31,8 @@ func TestQueue_RoundRobin(t *testing.T) {
 				}
 				for step := range strings.FieldsSeq(row.steps) {
 					name, failed := strings.CutPrefix(step, "!")
-					switch key := (types.NamespacedName{Namespace: name[:1], Name: name}); {
+					key := types.NamespacedName{Namespace: name[:1], Name: name}
+					switch {
 					case step == ".":
 						take()
 					case failed:

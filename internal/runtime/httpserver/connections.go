@@ -54,7 +54,8 @@ func (l *perClientListener) acquire(client netip.Addr) bool {
 func (l *perClientListener) release(client netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.conns[client]--; l.conns[client] == 0 {
+	l.conns[client]--
+	if l.conns[client] == 0 {
 		delete(l.conns, client)
 	}
 }

@@ -43,7 +43,8 @@ func (s *connSet) remove(conn net.Conn) bool {
 	if i < 0 {
 		return false
 	}
-	if s.byClient[client] = slices.Delete(s.byClient[client], i, i+1); len(s.byClient[client]) == 0 {
+	s.byClient[client] = slices.Delete(s.byClient[client], i, i+1)
+	if len(s.byClient[client]) == 0 {
 		delete(s.byClient, client)
 	}
 	s.size--

@@ -103,7 +103,8 @@ func (l *sniListener) Close() error {
 		l.markClosed()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.open--; l.open == 0 {
+		l.open--
+		if l.open == 0 {
 			err = l.Listener.Close()
 		}
 	})

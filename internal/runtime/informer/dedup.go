@@ -42,7 +42,8 @@ func (d *PodDeduplicator) Dedup(pod *corev1.Pod) {
 	size := pod.Size()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.bytes += size; d.values == nil || d.bytes > maxDedupBytes {
+	d.bytes += size
+	if d.values == nil || d.bytes > maxDedupBytes {
 		d.values, d.bytes = map[dedupKey]any{}, size
 	}
 	s := dedupScope{d.values, dedupKey{namespace: pod.Namespace, workload: withoutSuffix(pod.Name)}}

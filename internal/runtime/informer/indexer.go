@@ -51,7 +51,8 @@ func (x *indexer[T]) set(key cache.ObjectName, o T) (before T) {
 
 func (x *indexer[T]) setLocked(key cache.ObjectName, o T) (before T) {
 	var none T
-	if before = x.objects[key]; o == none {
+	before = x.objects[key]
+	if o == none {
 		delete(x.objects, key)
 	} else {
 		x.objects[key] = o

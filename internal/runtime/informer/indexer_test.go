@@ -68,7 +68,10 @@ func TestCache_Any(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			calls := 0
-			got := c.Any(cache.NamespaceIndex, row.namespace, func(o *corev1.ConfigMap) bool { calls++; return row.match(o.Name) })
+			got := c.Any(cache.NamespaceIndex, row.namespace, func(o *corev1.ConfigMap) bool {
+				calls++
+				return row.match(o.Name)
+			})
 			if got != row.want || calls > row.maxCalls {
 				t.Errorf("%t after %d calls, want %t after at most %d", got, calls, row.want, row.maxCalls)
 			}

@@ -83,11 +83,17 @@ func TestListWatch_Outage(t *testing.T) {
 				configMaps := New(Options[*corev1.ConfigMap]{Name: "test", ListWatch: ListWatch(fake.NewClientset(), api, nil)})
 				ctx, cancel := context.WithCancel(t.Context())
 				ended := make(chan struct{})
-				go func() { defer close(ended); configMaps.Run(ctx) }()
+				go func() {
+					defer close(ended)
+					configMaps.Run(ctx)
+				}()
 				<-configMaps.Synced()
 				<-time.After(time.Minute) // a watch that closes immediately is an error
 
-				api.update(func() { api.down = c.down > 0; api.watched.Stop() })
+				api.update(func() {
+					api.down = c.down > 0
+					api.watched.Stop()
+				})
 				<-time.After(c.down)
 				api.update(func() {
 					api.list = corev1.ConfigMapList{ListMeta: metav1.ListMeta{ResourceVersion: "95"},
@@ -123,7 +129,8 @@ func TestRequestMostRecent(t *testing.T) {
 		"the next page": {metav1.ListOptions{Continue: "x"}, metav1.ListOptions{Continue: "x"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if requestMostRecent(&row.options); !equality.Semantic.DeepEqual(row.options, row.want) {
+			requestMostRecent(&row.options)
+			if !equality.Semantic.DeepEqual(row.options, row.want) {
 				t.Errorf("got %+v, want %+v", row.options, row.want)
 			}
 		})

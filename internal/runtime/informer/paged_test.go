@@ -93,7 +93,10 @@ func TestEach_PagesAndStops(t *testing.T) {
 		return &corev1.PodList{ListMeta: metav1.ListMeta{Continue: "more"}, Items: make([]corev1.Pod, o.Limit)}, nil
 	}
 	visited := 0
-	err := Each(t.Context(), endless, metav1.ListOptions{}, func(*corev1.Pod) bool { visited++; return visited < 60 })
+	err := Each(t.Context(), endless, metav1.ListOptions{}, func(*corev1.Pod) bool {
+		visited++
+		return visited < 60
+	})
 	if err != nil || visited != 60 || largest.Load() != EachPageSize {
 		t.Errorf("error %v, %d pods visited, in pages of %d", err, visited, largest.Load())
 	}

@@ -23,7 +23,8 @@ func TestWorkers(t *testing.T) {
 		Workers[string]{
 			Queue: queue, Count: 1, Synced: func() bool { return time.Since(start) >= 10*time.Second },
 			Reconcile: func(context.Context, string) (time.Duration, error) {
-				switch calls = append(calls, int(time.Since(start).Seconds())); len(calls) {
+				calls = append(calls, int(time.Since(start).Seconds()))
+				switch len(calls) {
 				case 1, 2, 4:
 					return 0, errors.New("conflict")
 				case 3:

@@ -106,8 +106,11 @@ func (r *restrictions) count(namespace string, added bool) {
 	defer r.mu.Unlock()
 	if added {
 		r.counts[namespace]++
-	} else if r.counts[namespace]--; r.counts[namespace] <= 0 {
-		delete(r.counts, namespace)
+	} else {
+		r.counts[namespace]--
+		if r.counts[namespace] <= 0 {
+			delete(r.counts, namespace)
+		}
 	}
 }
 

@@ -48,7 +48,8 @@ func (m *fakeMovers) Sync(ctx context.Context, spec movers.Spec) (movers.State, 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.status.Connected, m.status.Checked = true, true
-	if m.status.Current.CopiedBytes++; m.quick {
+	m.status.Current.CopiedBytes++
+	if m.quick {
 		m.status.Finished = []mover.Round{{Duration: time.Millisecond}}
 	}
 	return movers.State{Status: new(m.status), ReceiverReady: true}, nil

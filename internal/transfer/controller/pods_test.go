@@ -64,7 +64,8 @@ func TestController_ReadsTheLastStateOfADeletedPod(t *testing.T) {
 				f.start()
 				f.pass(5 * time.Second)
 				got, err := f.cfg.Transfers.Get(t.Context(), "data", metav1.GetOptions{})
-				if f.must(err); len(got.Status.Pods) != 1 {
+				f.must(err)
+				if len(got.Status.Pods) != 1 {
 					t.Fatalf("the terminating pod is not listed in %+v", got.Status)
 				}
 

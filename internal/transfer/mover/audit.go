@@ -18,7 +18,10 @@ func Audit(ctx context.Context, config Config) (string, error) {
 	s := &source{list: listing{volumes: volumes}, scope: scope{config.Restricted, config.Restricted}, final: true}
 	a := &auditor{cursor: cursor{list: &s.list}, digest: newDigest(), limit: config.ReadLimit}
 	defer a.cursor.close()
-	if err := s.scan(ctx, func(e *entry) error { a.digest.addEntry(*e); return nil }); err != nil {
+	if err := s.scan(ctx, func(e *entry) error {
+		a.digest.addEntry(*e)
+		return nil
+	}); err != nil {
 		return "", err
 	}
 	for file := range int32(len(s.list.entries)) {

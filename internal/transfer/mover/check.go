@@ -61,7 +61,8 @@ func (v volume) used(ctx context.Context) (usage, error) {
 		if n.hasLinks() {
 			linked[n.id()] = true
 		}
-		if used.inodes++; n.kind() == unix.S_IFDIR {
+		used.inodes++
+		if n.kind() == unix.S_IFDIR {
 			_ = n.eachChild(noEntry, count)
 		} else {
 			used.bytes += n.stat.Blocks * 512

@@ -52,7 +52,10 @@ func newTree(t testing.TB) tree {
 
 func (d tree) path(name string) string { return d.root + "/" + name }
 
-func (d tree) mkdir(name string) { d.t.Helper(); must(d.t, os.MkdirAll(d.path(name), 0o755)) }
+func (d tree) mkdir(name string) {
+	d.t.Helper()
+	must(d.t, os.MkdirAll(d.path(name), 0o755))
+}
 
 func (d tree) write(name string, data []byte) {
 	d.t.Helper()
@@ -77,11 +80,26 @@ func punch(path string, offset, length int64) error {
 	return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset, length)
 }
 
-func (d tree) remove(name string)          { d.t.Helper(); must(d.t, os.RemoveAll(d.path(name))) }
-func (d tree) link(old, name string)       { d.t.Helper(); must(d.t, os.Link(d.path(old), d.path(name))) }
-func (d tree) symlink(text, name string)   { d.t.Helper(); must(d.t, os.Symlink(text, d.path(name))) }
-func (d tree) fifo(name string)            { d.t.Helper(); must(d.t, unix.Mkfifo(d.path(name), 0o640)) }
-func (d tree) chmod(name string, m uint32) { d.t.Helper(); must(d.t, unix.Chmod(d.path(name), m)) }
+func (d tree) remove(name string) {
+	d.t.Helper()
+	must(d.t, os.RemoveAll(d.path(name)))
+}
+func (d tree) link(old, name string) {
+	d.t.Helper()
+	must(d.t, os.Link(d.path(old), d.path(name)))
+}
+func (d tree) symlink(text, name string) {
+	d.t.Helper()
+	must(d.t, os.Symlink(text, d.path(name)))
+}
+func (d tree) fifo(name string) {
+	d.t.Helper()
+	must(d.t, unix.Mkfifo(d.path(name), 0o640))
+}
+func (d tree) chmod(name string, m uint32) {
+	d.t.Helper()
+	must(d.t, unix.Chmod(d.path(name), m))
+}
 
 func (d tree) setXattr(name, key, value string) {
 	d.t.Helper()
@@ -212,7 +230,10 @@ func pipeBetween(t testing.TB, homeRole Role, source, target tree) *pipe {
 	keys, _, _ := NewKeys()
 	p.sender = newTestMover(t, Config{Role: Sender, Home: homeRole == Sender, Volumes: []string{source.root}}, keys)
 	p.receiver = newTestMover(t, Config{Role: Receiver, Home: homeRole == Receiver, Volumes: []string{target.root}}, keys)
-	t.Cleanup(func() { p.sender.close(); p.receiver.close() })
+	t.Cleanup(func() {
+		p.sender.close()
+		p.receiver.close()
+	})
 	return p
 }
 
@@ -228,7 +249,8 @@ type hookedConn struct {
 }
 
 func (c *hookedConn) Write(data []byte) (int, error) {
-	if c.left -= len(data); c.left < 0 && c.at != nil {
+	c.left -= len(data)
+	if c.left < 0 && c.at != nil {
 		c.at(c.Conn)
 		c.at = nil
 	}
@@ -243,11 +265,15 @@ func (p *pipe) try(final bool) (progress, error) {
 	home, remote := p.sender, p.receiver
 	homeSession := home.openSession(p.t.Context(), &hookedConn{a, p.at, p.offset})
 	remoteSession := remote.openSession(p.t.Context(), b)
-	if p.at = nil; remote.config.Home {
+	p.at = nil
+	if remote.config.Home {
 		home, remote, homeSession, remoteSession = remote, home, remoteSession, homeSession
 	}
 	var follower sync.WaitGroup
-	follower.Go(func() { defer remoteSession.close(); remote.follow(remoteSession) })
+	follower.Go(func() {
+		defer remoteSession.close()
+		remote.follow(remoteSession)
+	})
 	defer follower.Wait()
 	defer homeSession.close()
 	if err := homeSession.greet(); err != nil {
@@ -278,6 +304,9 @@ func (p *pipe) final() progress {
 
 func inBothDirections(t *testing.T, test func(*testing.T, Role)) {
 	for _, role := range []Role{Sender, Receiver} {
-		t.Run("home is the "+string(role), func(t *testing.T) { t.Parallel(); test(t, role) })
+		t.Run("home is the "+string(role), func(t *testing.T) {
+			t.Parallel()
+			test(t, role)
+		})
 	}
 }

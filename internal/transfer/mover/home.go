@@ -258,7 +258,8 @@ func (h *home) configure(settings Settings) {
 	if settings.Paused || settings.SkipUnchanged != h.settings.SkipUnchanged || !ptr.Equal(settings.FSGroup, h.settings.FSGroup) {
 		h.status.Finished, h.outdated = nil, true
 	}
-	if h.settings = settings; h.session != nil {
+	h.settings = settings
+	if h.session != nil {
 		h.session.limits.Store(settings.limits())
 	}
 }

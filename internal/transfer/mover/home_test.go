@@ -278,7 +278,10 @@ func TestMovers_RecoverFromADeadTunnelInTheFinalRound(t *testing.T) {
 				if err != nil {
 					return
 				}
-				context.AfterFunc(t.Context(), func() { cut(in); cut(out) })
+				context.AfterFunc(t.Context(), func() {
+					cut(in)
+					cut(out)
+				})
 				budget := &atomic.Int64{}
 				budget.Store(bytes)
 				go func() { _, _ = io.Copy(in, dropping{out, budget, t.Context().Done()}) }()
@@ -402,7 +405,8 @@ func TestConfig_ArgsAreItsFlags(t *testing.T) {
 	var got Config
 	flags := pflag.NewFlagSet("mover", pflag.ContinueOnError)
 	got.AddFlags(flags)
-	if must(t, flags.Parse(want.Args()[1:]), got.Validate()); !reflect.DeepEqual(got, want) {
+	must(t, flags.Parse(want.Args()[1:]), got.Validate())
+	if !reflect.DeepEqual(got, want) {
 		t.Errorf("config = %+v, want %+v", got, want)
 	}
 }

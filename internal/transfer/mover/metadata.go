@@ -44,7 +44,8 @@ func parseXattrs(text string) ([]xattr, bool) {
 			return nil, false
 		}
 		size := binary.BigEndian.Uint32([]byte(rest[:4]))
-		if rest = rest[4:]; int64(size) > int64(len(rest)) {
+		rest = rest[4:]
+		if int64(size) > int64(len(rest)) {
 			return nil, false
 		}
 		out, previous, text = append(out, xattr{name, rest[:size]}), name, rest[size:]

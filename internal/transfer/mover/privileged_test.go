@@ -79,7 +79,10 @@ func ext4(t *testing.T, options ...string) tree {
 	return mounted(t, "-oloop", image)
 }
 
-func (d tree) chown(name string, id int) { d.t.Helper(); must(d.t, os.Lchown(d.path(name), id, id)) }
+func (d tree) chown(name string, id int) {
+	d.t.Helper()
+	must(d.t, os.Lchown(d.path(name), id, id))
+}
 
 // withFSGroup does what the kubelet does to a new volume of a pod with fsGroup.
 func (d tree) withFSGroup() tree {
@@ -117,7 +120,10 @@ func startProcess(t *testing.T, config Config, keys Keys, capabilities []int) (a
 		started <- cmd.Start()
 	}()
 	must(t, <-started)
-	kill = func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }
+	kill = func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}
 	t.Cleanup(kill)
 	return listener.Addr().String(), kill
 }
@@ -239,11 +245,17 @@ func TestChecks_RefuseBeforeAnyDataIsSent(t *testing.T) {
 			sender: baseline(), receiver: baseline(), want: []string{`/d/null" is a device file`},
 		},
 		"restricted, and a private directory of another user": {
-			source:   func(d tree) { d.write("d/private/f", nil); d.chmod("d/private", 0o700) },
+			source: func(d tree) {
+				d.write("d/private/f", nil)
+				d.chmod("d/private", 0o700)
+			},
 			receiver: baseline(), want: []string{`/d/private"`, "permission denied"},
 		},
 		"restricted, and a private file of another user": {
-			source:   func(d tree) { d.write("d/private", []byte("x")); d.chmod("d/private", 0o600) },
+			source: func(d tree) {
+				d.write("d/private", []byte("x"))
+				d.chmod("d/private", 0o600)
+			},
 			receiver: baseline(), want: []string{`/d/private"`, "permission denied"},
 		},
 		"restricted, and a file that it cannot own": {
@@ -253,7 +265,10 @@ func TestChecks_RefuseBeforeAnyDataIsSent(t *testing.T) {
 			source: func(d tree) { d.write(lostAndFound+"/#12", nil) }, sender: baseline(), want: []string{`/lost+found" belongs to 0:0`},
 		},
 		"restricted, and a closed lost+found with a directory": {
-			source:   func(d tree) { d.write(lostAndFound+"/#12/f", nil); d.chmod(lostAndFound, 0o700) },
+			source: func(d tree) {
+				d.write(lostAndFound+"/#12/f", nil)
+				d.chmod(lostAndFound, 0o700)
+			},
 			receiver: baseline(), want: []string{`/lost+found"`, "permission denied"},
 		},
 		"restricted, and a file that it could not read again": {
@@ -274,7 +289,8 @@ func TestChecks_RefuseBeforeAnyDataIsSent(t *testing.T) {
 			}
 			c := startProcesses(t, source, row.target(t), row.sender, row.receiver)
 			s := c.await("there is a result", func(s *Status) bool { return s.Fatal || s.Checked })
-			if t.Log(s.Error); s.Checked || s.SentBytes != 0 {
+			t.Log(s.Error)
+			if s.Checked || s.SentBytes != 0 {
 				t.Fatalf("status = %+v", s)
 			}
 			expectError(t, errors.New(s.Error), false, row.want...)

@@ -106,7 +106,8 @@ func sendSums(ctx context.Context, s *session, t *target, unacked chan<- struct{
 		return s.send(frameSums, batch)
 	}
 	reader := &sumReader{cache: t.cache, cursor: cursor{list: &t.list}, visit: func(at position, sum checksum) error {
-		if batch = append(at.appendTo(batch), sum[:]...); len(batch) < sumsPerFrame*sumBytes {
+		batch = append(at.appendTo(batch), sum[:]...)
+		if len(batch) < sumsPerFrame*sumBytes {
 			return nil
 		}
 		return flush()
@@ -191,7 +192,8 @@ func (w *blockWriter) write(payload []byte) error {
 		w.cache.set(w.sums[at.file], at.block, b)
 		return nil
 	})
-	if w.unflushed += len(data); w.unflushed >= writebackBytes {
+	w.unflushed += len(data)
+	if w.unflushed >= writebackBytes {
 		w.unflushed = 0
 		_ = unix.SyncFileRange(w.fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) // the sync reports errors
 	}
@@ -270,7 +272,8 @@ func (w *blockWriter) closeFile(failed error) error {
 	if w.isStale {
 		w.sums[w.last.file].stamp = stamp{} // so that finish reads it again
 	}
-	if w.fd, w.unflushed = -1, 0; err != nil {
+	w.fd, w.unflushed = -1, 0
+	if err != nil {
 		return fileError(w.list.pathOf(w.last.file), err)
 	}
 	return nil

@@ -40,7 +40,8 @@ func (m *mover) serve(ctx context.Context, listener net.Listener) error {
 		workers.Go(func() {
 			secure := tls.Server(conn, m.peerTLS)
 			err := secure.HandshakeContext(handshake)
-			if stop(); err != nil {
+			stop()
+			if err != nil {
 				m.log.Debug("rejected a connection", zap.Stringer("from", conn.RemoteAddr()), zap.Error(err))
 				_ = conn.Close()
 				return

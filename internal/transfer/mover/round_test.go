@@ -55,7 +55,10 @@ func TestRound_CopiesFilesAndTheirChanges(t *testing.T) {
 				d.symlink("..//./x/", "odd")
 				d.symlink("loop", "loop")
 			},
-			func(d tree) { d.remove("odd"); d.symlink("/", "odd") },
+			func(d tree) {
+				d.remove("odd")
+				d.symlink("/", "odd")
+			},
 		},
 		"hard links are split, joined and lose their first name": {
 			func(d tree) {
@@ -66,11 +69,23 @@ func TestRound_CopiesFilesAndTheirChanges(t *testing.T) {
 					d.link(pair[0], pair[1])
 				}
 			},
-			func(d tree) { d.remove("b"); d.write("b", noise(1, 9000)); d.remove("c/x"); d.link("a", "0") },
+			func(d tree) {
+				d.remove("b")
+				d.write("b", noise(1, 9000))
+				d.remove("c/x")
+				d.link("a", "0")
+			},
 		},
 		"setuid, setgid and sticky bits survive a write": {
-			func(d tree) { d.write("d/f", []byte("1")); d.chmod("d/f", 0o6755); d.chmod("d", 0o3775) },
-			func(d tree) { d.writeAt("d/f", 0, []byte("2")); d.chmod("d/f", 0o6755) },
+			func(d tree) {
+				d.write("d/f", []byte("1"))
+				d.chmod("d/f", 0o6755)
+				d.chmod("d", 0o3775)
+			},
+			func(d tree) {
+				d.writeAt("d/f", 0, []byte("2"))
+				d.chmod("d/f", 0o6755)
+			},
 		},
 		"extended attributes": {
 			func(d tree) {
@@ -99,14 +114,21 @@ func TestRound_CopiesFilesAndTheirChanges(t *testing.T) {
 			},
 		},
 		"times to the nanosecond, also before 1970": {
-			func(d tree) { d.write("f", nil); d.symlink("f", "s"); d.setTime("s", unix.Timespec{Sec: -5, Nsec: 1}) },
+			func(d tree) {
+				d.write("f", nil)
+				d.symlink("f", "s")
+				d.setTime("s", unix.Timespec{Sec: -5, Nsec: 1})
+			},
 			func(d tree) {
 				d.setTime("s", unix.Timespec{Sec: -5, Nsec: 2})
 				d.setTime(".", unix.Timespec{Nsec: 999999999})
 			},
 		},
 		"names that are not UTF-8": {
-			func(d tree) { d.write("\xff\xfe/a\nb", []byte("1")); d.write(strings.Repeat("n", 255), nil) },
+			func(d tree) {
+				d.write("\xff\xfe/a\nb", []byte("1"))
+				d.write(strings.Repeat("n", 255), nil)
+			},
 			func(d tree) {
 				d.write("\xff\xfd", nil)
 				d.write("\xff\xfe.", nil)
@@ -138,7 +160,12 @@ func TestRound_CopiesFilesAndTheirChanges(t *testing.T) {
 				d.write("0", []byte("linked"))
 				eachPair(func(name string, from, _ func(tree, string)) { from(d, name) })
 			},
-			func(d tree) { eachPair(func(name string, _, to func(tree, string)) { d.remove(name); to(d, name) }) },
+			func(d tree) {
+				eachPair(func(name string, _, to func(tree, string)) {
+					d.remove(name)
+					to(d, name)
+				})
+			},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -193,7 +220,8 @@ func TestRound_HandlesMoreSumsThanMayBeInFlight(t *testing.T) {
 			cache.set(f, i, &block{pages: 1})
 		}
 	}
-	if p.final(); cache.blocks != 1 {
+	p.final()
+	if cache.blocks != 1 {
 		t.Errorf("the target has %d blocks, want 1", cache.blocks)
 	}
 }
@@ -244,7 +272,8 @@ func TestRound_DoesNotReadTheTargetAgain(t *testing.T) {
 	}
 	p.source.remove("f")
 	p.source.remove("g")
-	if p.round(); len(cache.files) != 0 || cache.blocks != 0 {
+	p.round()
+	if len(cache.files) != 0 || cache.blocks != 0 {
 		t.Errorf("the cache of an empty target has %d files and %d blocks", len(cache.files), cache.blocks)
 	}
 }
@@ -305,13 +334,22 @@ func TestRound_SkipsFilesThatChangeUnlessItIsFinal(t *testing.T) {
 		change func(tree)
 		path   string
 	}{
-		"a file vanishes":               {func(d tree) { d.remove("z1") }, "z1"},
-		"a directory becomes a symlink": {func(d tree) { d.remove("z2"); d.symlink("/", "z2") }, "z2/f"},
-		"a file becomes a FIFO":         {func(d tree) { d.remove("z3"); d.fifo("z3") }, "z3"},
-		"a file becomes a directory":    {func(d tree) { d.remove("z3"); d.mkdir("z3") }, "z3"},
-		"the current file shrinks":      {func(d tree) { must(d.t, os.Truncate(d.path("m"), 5)) }, "m"},
-		"a file that was read changes":  {func(d tree) { d.writeAt("a", 0, []byte("x")) }, "a"},
-		"a file appears":                {func(d tree) { d.write("z2/new", nil) }, "z2"},
+		"a file vanishes": {func(d tree) { d.remove("z1") }, "z1"},
+		"a directory becomes a symlink": {func(d tree) {
+			d.remove("z2")
+			d.symlink("/", "z2")
+		}, "z2/f"},
+		"a file becomes a FIFO": {func(d tree) {
+			d.remove("z3")
+			d.fifo("z3")
+		}, "z3"},
+		"a file becomes a directory": {func(d tree) {
+			d.remove("z3")
+			d.mkdir("z3")
+		}, "z3"},
+		"the current file shrinks":     {func(d tree) { must(d.t, os.Truncate(d.path("m"), 5)) }, "m"},
+		"a file that was read changes": {func(d tree) { d.writeAt("a", 0, []byte("x")) }, "a"},
+		"a file appears":               {func(d tree) { d.write("z2/new", nil) }, "z2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBothDirections(t, func(t *testing.T, role Role) {
@@ -332,7 +370,8 @@ func TestFinalRound_FailsOnAWriteToAPageThatWasDirty(t *testing.T) {
 	var memory []byte
 	p := midRound(t, Sender, func(*pipe) { memory[1]++ })
 	var fs unix.Statfs_t
-	if must(t, unix.Statfs(p.source.root, &fs)); fs.Type == unix.TMPFS_MAGIC {
+	must(t, unix.Statfs(p.source.root, &fs))
+	if fs.Type == unix.TMPFS_MAGIC {
 		t.Skip("needs TMPDIR on a disk: tmpfs never cleans a page")
 	}
 	memory = p.source.mmap("a")
@@ -351,7 +390,10 @@ func TestFinalRound_VouchesForTheTarget(t *testing.T) {
 		"size":           func(d tree) { d.writeAt("a", mib, []byte("x")) },
 		"an extra file":  func(d tree) { d.write("z9", nil) },
 		"a missing file": func(d tree) { d.remove("z3") },
-		"a hard link":    func(d tree) { d.remove("z1"); d.link("a", "z1") },
+		"a hard link": func(d tree) {
+			d.remove("z1")
+			d.link("a", "z1")
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

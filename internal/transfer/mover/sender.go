@@ -137,7 +137,8 @@ func (r *sendRound) compareBlock(fd int, at position, proof *proof) error {
 	}
 	targetHas, targetSum := r.targetAt == at, r.targetSum
 	r.queue.add(b, targetHas || r.final || proof != nil, func() error {
-		if r.countBlock(at, b); b.pages != 0 && proof != nil {
+		r.countBlock(at, b)
+		if b.pages != 0 && proof != nil {
 			proof.add(blockSum{at.block, b.sum})
 		}
 		bothEmpty := b.pages == 0 && !targetHas

@@ -109,7 +109,8 @@ func newRacingWriter(t *testing.T, d tree, seed uint64) *racingWriter {
 		_ = unix.Munmap(w.page)
 	})
 	for i := range racedFiles {
-		if d.write(fmt.Sprint("d/", i), noise(uint64(i), 2*blockSize)); i < mappedFiles {
+		d.write(fmt.Sprint("d/", i), noise(uint64(i), 2*blockSize))
+		if i < mappedFiles {
 			w.maps = append(w.maps, d.mmap(fmt.Sprint("d/", i)))
 		}
 	}
@@ -160,7 +161,8 @@ func TestSkip_MissesNoWrite(t *testing.T) {
 				go func() {
 					var err error
 					for i := 0; i < 8 && err == nil; i++ {
-						if err = w.change(); w.random.IntN(2) == 0 {
+						err = w.change()
+						if w.random.IntN(2) == 0 {
 							p.elapse()
 						}
 					}
@@ -171,7 +173,8 @@ func TestSkip_MissesNoWrite(t *testing.T) {
 				}
 				must(t, <-done)
 				skipped += p.final().Skips.Bytes
-				if expectEqual(t, p.source, p.target); p.audit() != p.digest {
+				expectEqual(t, p.source, p.target)
+				if p.audit() != p.digest {
 					t.Fatal("the audit has another digest")
 				}
 			}
@@ -238,7 +241,8 @@ func TestAudit_FindsAMissedWrite(t *testing.T) {
 	for _, f := range p.sender.tracker.files { // as if the kernel had not changed the ctime
 		f.stat.ctime = after.Ctim.Nano()
 	}
-	if p.final(); differences(t, p.source, p.target) == "" {
+	p.final()
+	if differences(t, p.source, p.target) == "" {
 		t.Fatal("the write was not missed")
 	}
 	if p.audit() == p.digest {

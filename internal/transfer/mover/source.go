@@ -62,7 +62,8 @@ func (s *source) scan(ctx context.Context, added func(*entry) error) error {
 		if err != nil {
 			return noEntry, err
 		}
-		if w.noteLinks(n, index); s.tracker != nil && e.Size > 0 {
+		w.noteLinks(n, index)
+		if s.tracker != nil && e.Size > 0 {
 			s.tracked[index] = s.tracker.observe(n)
 		}
 		if s.final {
@@ -93,7 +94,8 @@ func (s *source) inspect(n *node, e *entry) error {
 	}
 	count := blocksOf(func(index int64) error {
 		s.totalBytes += min(blockSize, e.Size-index*blockSize)
-		if s.blocks++; s.blocks > maxBytes/blockSize {
+		s.blocks++
+		if s.blocks > maxBytes/blockSize {
 			return errTooMuchData
 		}
 		return nil

@@ -82,7 +82,8 @@ func (c *sumCache) forgetFrom(f *fileSums, index int64) {
 	for last := len(f.groups) - 1; last >= 0; last-- {
 		keep, _ := findBlock(f.groups[last], index)
 		c.blocks -= int64(len(f.groups[last]) - keep)
-		if f.groups[last] = f.groups[last][:keep]; keep > 0 {
+		f.groups[last] = f.groups[last][:keep]
+		if keep > 0 {
 			return
 		}
 		f.groups = slices.Delete(f.groups, last, last+1)
@@ -112,7 +113,8 @@ func (c *sumCache) set(f *fileSums, index int64, b *block) {
 		group = slices.Clone(group) // a full group needs no spare capacity
 	}
 	c.blocks += int64(len(group))
-	if f.groups[g] = group; len(group) == 0 {
+	f.groups[g] = group
+	if len(group) == 0 {
 		f.groups = slices.Delete(f.groups, g, g+1)
 	}
 }
@@ -176,7 +178,8 @@ func (r *sumReader) read(ctx context.Context, file int32, f *fileSums) error {
 		}
 		r.queue.add(b, true, func() error {
 			r.cache.set(f, index, b)
-			if f.known = index + 1; b.pages == 0 {
+			f.known = index + 1
+			if b.pages == 0 {
 				return nil
 			}
 			return r.visit(position{file, index}, b.sum)

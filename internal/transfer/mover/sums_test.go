@@ -14,7 +14,8 @@ func TestSumCache_BehavesLikeASortedMap(t *testing.T) {
 	b := &block{}
 	for step := range 20_000 {
 		index := r.Int64N(4 * groupBlocks)
-		switch b.pages, b.sum[0] = uint16(r.IntN(1+step%3*20)), byte(step); {
+		b.pages, b.sum[0] = uint16(r.IntN(1+step%3*20)), byte(step)
+		switch {
 		case r.IntN(500) == 0:
 			cache.forgetFrom(f, index)
 			maps.DeleteFunc(want, func(i int64, _ checksum) bool { return i >= index })

@@ -42,7 +42,8 @@ func (t *target) prune(ctx context.Context) error {
 	w.visit = func(n *node) (index int32, err error) {
 		if n.parent == noEntry {
 			index, tops = tops[0], tops[1:]
-			if t.exists[index] = true; t.scope.skipLostAndFound {
+			t.exists[index] = true
+			if t.scope.skipLostAndFound {
 				_ = unix.Unlinkat(n.dir, lostAndFound, unix.AT_REMOVEDIR) // the source may have none; fails unless it is empty
 			}
 			return index, nil

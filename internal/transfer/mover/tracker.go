@@ -74,7 +74,8 @@ func (t *tracker) startRound() Skips {
 	if t == nil {
 		return Skips{}
 	}
-	if t.round, t.started = t.round+1, t.now(); !t.firstScan.IsZero() {
+	t.round, t.started = t.round+1, t.now()
+	if !t.firstScan.IsZero() {
 		t.skips.Observed = t.started.Sub(t.firstScan)
 	}
 	return t.skips

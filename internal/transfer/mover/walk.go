@@ -76,7 +76,8 @@ func sortedNames(dir interface{ Readdirnames(int) ([]string, error) }) (names []
 	for err == nil {
 		var batch []string
 		batch, err = dir.Readdirnames(4096)
-		if names = append(names, batch...); len(names) > maxFiles {
+		names = append(names, batch...)
+		if len(names) > maxFiles {
 			return nil, errTooManyFiles
 		}
 	}

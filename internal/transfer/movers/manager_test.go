@@ -85,7 +85,8 @@ func (f *fixture) manager() *Manager {
 }
 
 func (f *fixture) Configure(_ context.Context, settings mover.Settings) (*mover.Status, error) {
-	if f.settings = settings; f.callErr != nil {
+	f.settings = settings
+	if f.callErr != nil {
 		return nil, f.callErr
 	}
 	return new(f.status), nil
@@ -270,7 +271,10 @@ func TestSync_SenderFollowsThePod(t *testing.T) {
 			sender := endFor(row.spec.Transfer, true)
 			row.edit(&f.spec)
 			var state State
-			writes := f.writes(func() { state = f.sync(); f.sync() })
+			writes := f.writes(func() {
+				state = f.sync()
+				f.sync()
+			})
 			if !row.replaced {
 				if writes != nil || !state.Status.Connected {
 					t.Errorf("wrote %v", writes)
@@ -308,7 +312,8 @@ func TestSync_RestoresKeys(t *testing.T) {
 	want := secret.Data["key"]
 	secret.Data["key"], f.callErr = []byte("other"), errors.New("wrong key")
 	must(secrets.Update(t.Context(), secret, metav1.UpdateOptions{}))
-	if f.sync(); f.job(f.home) != nil {
+	f.sync()
+	if f.job(f.home) != nil {
 		t.Error("the mover keeps running with another key")
 	}
 	f.terminate(f.home)
@@ -334,7 +339,8 @@ func TestForeignObjects(t *testing.T) {
 			if state := f.sync(); !strings.Contains(state.Refused, "does not belong to this transfer") {
 				t.Errorf("%T: %+v", object, state)
 			}
-			if f.stop(); !f.stop() {
+			f.stop()
+			if !f.stop() {
 				t.Errorf("%T: a user's pod counts as a mover", object)
 			}
 			kind := strings.ToLower(strings.Split(fmt.Sprintf("%T", object), ".")[1][:3])
@@ -355,16 +361,19 @@ func TestStop(t *testing.T) {
 			t.Fatal("gone while both pods terminate")
 		}
 	}
-	if f.terminate(f.home); f.stop() {
+	f.terminate(f.home)
+	if f.stop() {
 		t.Fatal("gone while one pod terminates")
 	}
 	pod := must(f.client.CoreV1().Pods("shop").Get(t.Context(), f.remote.name()+"-abcde", metav1.GetOptions{}))
 	pod.DeletionGracePeriodSeconds = new(int64(0))
-	if must(f.client.CoreV1().Pods("shop").Update(t.Context(), pod, metav1.UpdateOptions{})); f.stop() {
+	must(f.client.CoreV1().Pods("shop").Update(t.Context(), pod, metav1.UpdateOptions{}))
+	if f.stop() {
 		t.Fatal("gone although a pod that was deleted by force may be running")
 	}
 	pod.Status.Phase = corev1.PodFailed
-	if must(f.client.CoreV1().Pods("shop").Update(t.Context(), pod, metav1.UpdateOptions{})); !f.stop() {
+	must(f.client.CoreV1().Pods("shop").Update(t.Context(), pod, metav1.UpdateOptions{}))
+	if !f.stop() {
 		t.Fatal("waits for a finalizer")
 	}
 	left := len(must(f.client.CoreV1().Secrets("").List(t.Context(), metav1.ListOptions{})).Items) +
@@ -377,7 +386,8 @@ func TestStop(t *testing.T) {
 
 func TestStop_PodMayBeOnItsWay(t *testing.T) {
 	f := newFixture(t, toPeer())
-	if f.sync(); f.stop() || !f.stop() {
+	f.sync()
+	if f.stop() || !f.stop() {
 		t.Error("the pods must be gone in the call after the one that deletes the Jobs")
 	}
 }
@@ -440,9 +450,15 @@ func TestSync_Explains(t *testing.T) {
 		}},
 		"no tunnel": {arrange: receiver(func(p *corev1.Pod) { p.Status.PodIP = "" }), waiting: "home has no route to pod"},
 		"a broken tunnel": {waiting: "run spillway doctor west: i/o timeout",
-			arrange: func(f *fixture) { f.run(f.remote); f.status.Error = "i/o timeout" }},
+			arrange: func(f *fixture) {
+				f.run(f.remote)
+				f.status.Error = "i/o timeout"
+			}},
 		"no control connection": {waiting: "sender at home does not respond; if this lasts, allow the controller to reach pods on TCP port 7451",
-			arrange: func(f *fixture) { f.run(f.remote); f.callErr = errors.New("timeout") }},
+			arrange: func(f *fixture) {
+				f.run(f.remote)
+				f.callErr = errors.New("timeout")
+			}},
 		"a very long message": {arrange: failedCreate(strings.Repeat("ä", 5000)), waiting: "cannot be created: ää"},
 	} {
 		t.Run(name, func(t *testing.T) {

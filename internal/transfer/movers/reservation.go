@@ -87,7 +87,8 @@ func raise(list, least corev1.ResourceList) {
 func pullImages(out *corev1.PodSpec, images map[string]corev1.PullPolicy) {
 	const program = programDir + "/spillwayd"
 	own := &out.Containers[0]
-	if delete(images, own.Image); len(images) == 0 {
+	delete(images, own.Image)
+	if len(images) == 0 {
 		return
 	}
 	container := func(name, image string, policy corev1.PullPolicy) corev1.Container {

@@ -35,7 +35,8 @@ func TestReserve(t *testing.T) {
 		}
 		var images []string
 		for _, c := range pod.Spec.InitContainers {
-			if images = append(images, c.Image); len(c.VolumeMounts) != 1 {
+			images = append(images, c.Image)
+			if len(c.VolumeMounts) != 1 {
 				t.Errorf("%s mounts %v", c.Name, c.VolumeMounts)
 			}
 		}
@@ -104,11 +105,13 @@ func TestStop_KeepsThePlace(t *testing.T) {
 			f.run(holder)
 		}
 		stop(mover.Receiver, mover.Holder)
-		if f.terminate(f.home); stop(mover.Receiver, mover.Holder) || f.job(f.home) != nil || f.job(f.remote) == nil || f.job(holder) == nil {
+		f.terminate(f.home)
+		if stop(mover.Receiver, mover.Holder) || f.job(f.home) != nil || f.job(f.remote) == nil || f.job(holder) == nil {
 			t.Error("not only the sender is stopped")
 		}
 		stop(mover.Holder)
-		if f.terminate(f.remote); !stop(mover.Holder) || (f.job(holder) != nil) != holderRuns {
+		f.terminate(f.remote)
+		if !stop(mover.Holder) || (f.job(holder) != nil) != holderRuns {
 			t.Errorf("the holder runs: %t, and its Job is %v", holderRuns, f.job(holder))
 		}
 	}

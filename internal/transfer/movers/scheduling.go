@@ -153,11 +153,13 @@ func copyPodAffinity(out, workload *corev1.Affinity, spec Spec) {
 			adaptTerm(&(*preferred)[i].PodAffinityTerm, spec)
 		}
 	}
-	if out.PodAffinity = workload.PodAffinity; out.PodAffinity != nil {
+	out.PodAffinity = workload.PodAffinity
+	if out.PodAffinity != nil {
 		adapt(&out.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution,
 			&out.PodAffinity.PreferredDuringSchedulingIgnoredDuringExecution, true)
 	}
-	if out.PodAntiAffinity = workload.PodAntiAffinity; out.PodAntiAffinity != nil {
+	out.PodAntiAffinity = workload.PodAntiAffinity
+	if out.PodAntiAffinity != nil {
 		adapt(&out.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution,
 			&out.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution, spec.Pod == nil)
 	}

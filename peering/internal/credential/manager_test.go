@@ -153,7 +153,8 @@ func (f *fixture) settle() State {
 		f.writes = 1
 		delay := m.sync(f.Context(), f.now)
 		idle := f.writes == 1 && delay == resyncInterval
-		if f.respond(); hadAccess && !f.hasAccess() {
+		f.respond()
+		if hadAccess && !f.hasAccess() {
 			f.Fatalf("locked out with %q; the provider accepts %q", f.load().Credentials(), f.accepted)
 		}
 		if idle {
@@ -204,7 +205,8 @@ func TestManager_RefusedInvitationDoesNoHarm(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, map[string]string{v1alpha1.InvitationSecretKey: row.text, "token": "first\n"})
 			f.silent = true
-			if data := f.data(v1alpha1.InvitationConfigMap); row.key != "" {
+			data := f.data(v1alpha1.InvitationConfigMap)
+			if row.key != "" {
 				data[row.key] = row.value
 				f.setData(v1alpha1.InvitationConfigMap, data)
 			}
@@ -251,7 +253,8 @@ func TestManager_ReportsFailingRotation(t *testing.T) {
 	f.peering.Annotations = map[string]string{v1alpha1.AnnotationRotateCredential: "1"}
 	m := f.start()
 	for elapsed, want := range []string{"", v1alpha1.ReasonRotationFailed} {
-		if m.sync(t.Context(), f.now.Add(time.Duration(elapsed)*responseTimeout)); m.State().RotationReason != want {
+		m.sync(t.Context(), f.now.Add(time.Duration(elapsed)*responseTimeout))
+		if m.State().RotationReason != want {
 			t.Errorf("reason %q, want %q", m.State().RotationReason, want)
 		}
 	}
@@ -293,7 +296,8 @@ func TestManager_RestoresDeletedSecret(t *testing.T) {
 	f.settle()
 	m := f.start()
 	f.must(f.local.CoreV1().Secrets(v1alpha1.SystemNamespace).Delete(t.Context(), "spillway-credential-cloud", metav1.DeleteOptions{}))
-	if m.sync(t.Context(), f.now); !f.hasAccess() {
+	m.sync(t.Context(), f.now)
+	if !f.hasAccess() {
 		t.Error("a restart would lock the consumer out")
 	}
 }

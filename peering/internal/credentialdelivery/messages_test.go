@@ -29,7 +29,8 @@ func TestRequest_Proves(t *testing.T) {
 	if !request.Proves("current") || request.Proves("other") {
 		t.Error("the proof does not identify the credential")
 	}
-	if request.PublicKey = NewKey().Public(); request.Proves("current") {
+	request.PublicKey = NewKey().Public()
+	if request.Proves("current") {
 		t.Error("the proof is valid for another key")
 	}
 	if RotationRequest(NewKey(), "").Proves("") {

@@ -341,7 +341,8 @@ func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, resu
 		result.annotateFailed = true
 	}
 	var keys network.Keys
-	if keys, result.KeysErr = c.discovery.keys.ensure(ctx); keys.Current == nil {
+	keys, result.KeysErr = c.discovery.keys.ensure(ctx)
+	if keys.Current == nil {
 		return
 	}
 	local := result.Cluster.Local(&p.Spec, result.LocalCIDRs, keys.Current)

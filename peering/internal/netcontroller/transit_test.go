@@ -69,7 +69,10 @@ func TestTransitCIDRs(t *testing.T) {
 		"the target is only a consumer": {peering("west", "100.64.0.0/16", lends),
 			peering("far", "100.65.0.0/16", exports), []string{"far"}, nil},
 		"the target imports Services with offloaded pods": {
-			peering("west", "100.64.0.0/16", func(p *v1alpha1.Peering) { lends(p); exports(p) }),
+			peering("west", "100.64.0.0/16", func(p *v1alpha1.Peering) {
+				lends(p)
+				exports(p)
+			}),
 			peering("far", "100.65.0.0/16", nil), []string{"far"}, []string{"100.65.0.0/16"},
 		},
 	} {

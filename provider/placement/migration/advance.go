@@ -110,7 +110,8 @@ func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.Migratio
 	if a.restore() {
 		return a.status, nil // the view lacks the restored workloads
 	}
-	if a.adoptSources(); !isFinal(a.status.Phase) {
+	a.adoptSources()
+	if !isFinal(a.status.Phase) {
 		a.updateCounts()
 		if n := a.moved(); n > a.status.MostMoved { // a pod whose readiness flaps is not progress
 			a.status.MostMoved, a.status.ProgressTime = n, a.timestamp()

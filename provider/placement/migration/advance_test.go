@@ -49,7 +49,8 @@ func (x *fixture) tick() {
 	before := x.m.Status
 	status, placements := Advance(x.m, view, x.now)
 	x.m.Status, x.view.Restarted = status, false
-	if s := fmt.Sprintf("%s %d%% %s", status.Phase, status.Share, status.Moved); status.Phase != before.Phase ||
+	s := fmt.Sprintf("%s %d%% %s", status.Phase, status.Share, status.Moved)
+	if status.Phase != before.Phase ||
 		status.Share != before.Share {
 		x.trace = append(x.trace, s)
 		placements = nil // the status is written first
@@ -83,7 +84,8 @@ func (x *fixture) until(t *testing.T, phase v1alpha1.MigrationPhase) time.Durati
 	t.Helper()
 	start := x.now
 	for range 3600 {
-		if x.tick(); x.m.Status.Phase == phase {
+		x.tick()
+		if x.m.Status.Phase == phase {
 			return x.now.Sub(start)
 		}
 	}
@@ -238,7 +240,11 @@ func TestAdvance_BeforeStart(t *testing.T) {
 			"Refused: no capacity; no peer"},
 		"paused":      {func(x *fixture) { x.m.Spec.Paused = true }, "Paused: paused before anything has moved"},
 		"rolled back": {func(x *fixture) { x.m.Spec.Rollback = true }, "RolledBack: rolled back before anything had moved"},
-		"paused, and back": {func(x *fixture) { x.m.Spec.Paused = true; x.tick(); x.m.Spec.Rollback = true },
+		"paused, and back": {func(x *fixture) {
+			x.m.Spec.Paused = true
+			x.tick()
+			x.m.Spec.Rollback = true
+		},
 			"RolledBack: rolled back before anything had moved"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -300,7 +306,8 @@ func TestAdvance_StepsChange(t *testing.T) {
 	}
 	x.m.Spec.Steps = []int32{20, 100}
 	x.until(t, v1alpha1.MigrationCompleted)
-	if x.expectShare(t, 100); x.moves != 10 {
+	x.expectShare(t, 100)
+	if x.moves != 10 {
 		t.Errorf("%d moved", x.moves)
 	}
 }

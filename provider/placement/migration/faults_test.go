@@ -55,10 +55,13 @@ func (c *migratingCluster) tick() {
 	// otherwise the status is written first
 	if len(placements) > 0 && status.Phase == before.Phase && status.Share == before.Share {
 		c.Step(placements[0].Wish)
-	} else if c.Steps++; c.Rand.IntN(2) == 0 {
-		c.SyncController()
 	} else {
-		c.SyncKubelet()
+		c.Steps++
+		if c.Rand.IntN(2) == 0 {
+			c.SyncController()
+		} else {
+			c.SyncKubelet()
+		}
 	}
 	c.checkStallIsExplained()
 }
@@ -95,13 +98,15 @@ func TestAdvance_WithFaults(t *testing.T) {
 				if c.Rand.IntN(100) == 0 {
 					c.InjectFault()
 				}
-				if c.tick(); isFinal(c.m.Status.Phase) {
+				c.tick()
+				if isFinal(c.m.Status.Phase) {
 					break
 				}
 			}
 			c.QuotaExceeded, c.Broken = false, "none"
 			for range 10000 {
-				if c.tick(); isFinal(c.m.Status.Phase) && c.ReadyPods() == c.Replicas && len(c.Pods) == c.Replicas {
+				c.tick()
+				if isFinal(c.m.Status.Phase) && c.ReadyPods() == c.Replicas && len(c.Pods) == c.Replicas {
 					break
 				}
 			}

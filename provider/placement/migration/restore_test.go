@@ -31,7 +31,8 @@ func TestAdvance_RestoredMigrationDoesNotStartAgain(t *testing.T) {
 				t.Errorf("%s: Stalled is %t", phase, stalled)
 			}
 			x.m.Name, x.m.Status = "copy", v1alpha1.MigrationStatus{}
-			if x.tick(); x.m.Status.Phase != v1alpha1.MigrationMoving {
+			x.tick()
+			if x.m.Status.Phase != v1alpha1.MigrationMoving {
 				t.Errorf("%s: a copy under another name is %s", phase, x.m.Status.Phase)
 			}
 		})

@@ -35,10 +35,12 @@ func (s *Storage) planPVC(name, to string, mapping map[string]string, rollback b
 	if pv != nil {
 		p.From, p.Size = pv.Labels[v1alpha1.LabelPeer], *pv.Spec.Capacity.Storage()
 	}
-	if p.Refusal = cmp.Or(s.transferInProgress(pvc), unbound(pvc, pv)); p.Refusal != "" {
+	p.Refusal = cmp.Or(s.transferInProgress(pvc), unbound(pvc, pv))
+	if p.Refusal != "" {
 		return p
 	}
-	if p.There = p.From == to; p.There {
+	p.There = p.From == to
+	if p.There {
 		return p
 	}
 	p.TargetClass = s.targetClass(pvc, to, mapping)

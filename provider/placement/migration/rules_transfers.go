@@ -52,8 +52,10 @@ func (c *checker) withPVCs(s workloadInfo) workloadInfo {
 			s.pvcs = append(s.pvcs, p)
 		}
 	}
-	if moving := s.movingPVCs(); len(s.members) == 0 && len(s.pvcs) > 0 {
-		if s.from = c.to; len(moving) > 0 {
+	moving := s.movingPVCs()
+	if len(s.members) == 0 && len(s.pvcs) > 0 {
+		s.from = c.to
+		if len(moving) > 0 {
 			s.from = moving[0].From
 		}
 	}
@@ -210,7 +212,10 @@ func (c *checker) checkMapping() {
 	}
 	for _, pattern := range slices.Sorted(maps.Keys(c.in.Spec.Volumes.TargetSizes)) {
 		if !slices.ContainsFunc(c.workloads, func(s workloadInfo) bool {
-			return slices.ContainsFunc(s.pvcs, func(p PVCPlan) bool { matches, _ := path.Match(pattern, p.Name); return matches })
+			return slices.ContainsFunc(s.pvcs, func(p PVCPlan) bool {
+				matches, _ := path.Match(pattern, p.Name)
+				return matches
+			})
 		}) {
 			c.warn("no PVC of these workloads matches %s, so its target size has no effect: check the name", pattern)
 		}
@@ -248,7 +253,8 @@ func (c *checker) checkStorageQuotas(pvcs []PVCPlan, transfers int) {
 				total.Add(count(len(pvcs)))
 				amount = "more than " + amount
 			}
-			if total.Add(more); !more.IsZero() && total.Cmp(hard) > 0 {
+			total.Add(more)
+			if !more.IsZero() && total.Cmp(hard) > 0 {
 				c.refuse("the transfers need %s of %s until their release, and the ResourceQuota %s has %s of %s used: raise it",
 					amount, name, q.Name, used.String(), hard.String())
 			}
@@ -274,7 +280,8 @@ func (c *checker) checkReservationQuotas() {
 		for _, name := range slices.Sorted(maps.Keys(q.Status.Hard)) {
 			more := need[corev1.ResourceName(strings.TrimPrefix(string(name), corev1.DefaultResourceRequestsPrefix))]
 			total, hard := q.Status.Used[name].DeepCopy(), q.Status.Hard[name]
-			if total.Add(more); len(q.Spec.Scopes) == 0 && q.Spec.ScopeSelector == nil && !more.IsZero() && total.Cmp(hard) > 0 {
+			total.Add(more)
+			if len(q.Spec.Scopes) == 0 && q.Spec.ScopeSelector == nil && !more.IsZero() && total.Cmp(hard) > 0 {
 				c.refuse("holding the pods' places in %s before they are stopped needs %s more of %s than they use, which exceeds the "+
 					"ResourceQuota %s: raise it to %s, or add --skip-checks=Reservation", c.to, more.String(), name, q.Name, total.String())
 			}
@@ -305,7 +312,8 @@ func (c *checker) checkPeerStorage(pvcs []PVCPlan) {
 		need.Add(p.Size)
 	}
 	total := used.DeepCopy()
-	if total.Add(need); total.Cmp(limit) > 0 {
+	total.Add(need)
+	if total.Cmp(limit) > 0 {
 		c.refuse("the volumes need %s of storage, and peer %s shares %s, of which %s is used: ask the provider for more, "+
 			"or move fewer workloads", need.String(), c.to, limit.String(), used.String())
 	}

@@ -94,9 +94,10 @@ func (s *Storage) targetClass(pvc *corev1.PersistentVolumeClaim, to string, mapp
 	if class != nil && class.Parameters[v1alpha1.KeyLocalClass] != "" {
 		return class.Parameters[v1alpha1.KeyLocalClass]
 	}
-	if class = s.findClass(func(c *storagev1.StorageClass) bool {
+	class = s.findClass(func(c *storagev1.StorageClass) bool {
 		return c.Annotations[volumes.AnnotationDefaultClass] == "true" && !isSpillwayClass(c)
-	}); class != nil {
+	})
+	if class != nil {
 		return class.Name
 	}
 	return ""

@@ -44,7 +44,8 @@ func TestAdvance_ProgressResetsTimeout(t *testing.T) {
 		x.w.Members[i].Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 	}
 	for i := range 8 {
-		if slow(i); x.m.Status.Phase == v1alpha1.MigrationRollingBack {
+		slow(i)
+		if x.m.Status.Phase == v1alpha1.MigrationRollingBack {
 			t.Fatalf("rolls back after %d pods: %s", i, x.m.Status.Message)
 		}
 	}
@@ -86,7 +87,8 @@ func TestAdvance_NewerMigrationDeleted(t *testing.T) {
 		t.Errorf("message = %q", got)
 	}
 	before := x.m.Status
-	if x.tick(); before.Message != x.m.Status.Message || x.m.Status.Phase != v1alpha1.MigrationPaused {
+	x.tick()
+	if before.Message != x.m.Status.Message || x.m.Status.Phase != v1alpha1.MigrationPaused {
 		t.Errorf("it is %s: %s", x.m.Status.Phase, x.m.Status.Message)
 	}
 }

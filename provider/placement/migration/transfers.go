@@ -163,7 +163,8 @@ func (a *stateMachine) forwardMoves(mw v1alpha1.MigratedWorkload, share int32) [
 		}
 	}
 	slices.Reverse(failing)
-	if moves = append(failing, moves...); share >= 100 {
+	moves = append(failing, moves...)
+	if share >= 100 {
 		return append(moves, scaledDown...)
 	}
 	return moves[:min(max(needed, 0), len(moves))]
@@ -293,7 +294,8 @@ func (a *stateMachine) failIfAborted() bool {
 			needed := slices.ContainsFunc(a.groupsOf(mw), func(g pvcGroup) bool {
 				return !g.scaledDown && slices.Contains(g.names, t.Spec.PVCs[0].Name)
 			})
-			if a.status.Workloads[i].TransferAttempt++; needed || t.Status.Reason != v1alpha1.ReasonTransferPVCDeleted {
+			a.status.Workloads[i].TransferAttempt++
+			if needed || t.Status.Reason != v1alpha1.ReasonTransferPVCDeleted {
 				first = cmp.Or(first, t)
 			}
 		}

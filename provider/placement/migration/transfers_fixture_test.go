@@ -117,7 +117,8 @@ func (x *statefulFixture) advance() View {
 	x.t.Helper()
 	view := x.observe()
 	status, placements := Advance(x.m, view, x.now)
-	if x.m.Status = status; len(placements) > 0 {
+	x.m.Status = status
+	if len(placements) > 0 {
 		x.t.Fatalf("pods with PVCs are moved: %+v", placements[0].Wish)
 	}
 	return view
@@ -147,7 +148,8 @@ func (x *statefulFixture) runTransfers() {
 	}
 	for _, t := range x.transfers {
 		before := t.Status.Phase
-		if x.runTransfer(t); t.Status.Phase != before {
+		x.runTransfer(t)
+		if t.Status.Phase != before {
 			t.Status.ProgressTime = new(metav1.NewTime(x.now))
 		}
 	}
@@ -192,7 +194,8 @@ func (x *statefulFixture) run(seconds int) {
 func (x *statefulFixture) until(phase v1alpha1.MigrationPhase) {
 	x.t.Helper()
 	for range 3600 {
-		if x.tick(); x.m.Status.Phase == phase {
+		x.tick()
+		if x.m.Status.Phase == phase {
 			return
 		}
 	}

@@ -66,7 +66,8 @@ func (a *stateMachine) setRollbackMethod(mw v1alpha1.MigratedWorkload, spec *v1a
 	switch {
 	case forward == nil || !slices.EqualFunc(forward.Spec.PVCs, spec.PVCs, func(p, q v1alpha1.TransferPVC) bool { return p.UID == q.UID }):
 	case a.spec.Rollback && method != v1alpha1.TransferCopy:
-		if spec.Method, spec.Reverts = method, forward.Name; !retainsDisks(forward) {
+		spec.Method, spec.Reverts = method, forward.Name
+		if !retainsDisks(forward) {
 			return releasedMessage(forward.Name)
 		}
 	case a.needsNoCopy(mw, forward):

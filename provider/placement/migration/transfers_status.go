@@ -101,7 +101,8 @@ func (a *stateMachine) leftBehindSuffix() string {
 	var first volumeMove
 	for _, mw := range a.status.Workloads {
 		for _, move := range a.forwardMoves(mw, 100) {
-			if names = append(names, pvcNames(move.spec.PVCs)...); first.pod == nil {
+			names = append(names, pvcNames(move.spec.PVCs)...)
+			if first.pod == nil {
 				first = move
 			}
 		}
@@ -128,7 +129,8 @@ func (a *stateMachine) rolledBackSuffix() string {
 		}
 	}
 	suffix := ""
-	if slices.Sort(names); len(names) > 0 {
+	slices.Sort(names)
+	if len(names) > 0 {
 		suffix = fmt.Sprintf("; the data of %s stays %s, because its source is no longer a peer", listPVCs(names), locative(placeOf(a.spec.To)))
 	}
 	var unmoved []string

@@ -157,7 +157,8 @@ func TestTransfers_UncommittedAreAborted(t *testing.T) {
 			x.copying = stallCopy
 			x.run(10)
 			change(x)
-			if x.tick(); x.m.Status.Phase == rolledBack {
+			x.tick()
+			if x.m.Status.Phase == rolledBack {
 				t.Error("rolled back while the transfer may still commit")
 			}
 			x.run(60)
@@ -230,7 +231,8 @@ func TestTransfers_RollbackMethod(t *testing.T) {
 			"spillway unpeer west --discard-volumes and then spillway migrate rollback --discard-writes")
 		x.rollBack(v1alpha1.TransferDiscardWrites)
 		x.until(rolledBack)
-		if x.expect("0>west, 0>home Aborted, 0>home DiscardWrites"); x.transfers[2].Spec.Reverts != x.transfers[0].Name {
+		x.expect("0>west, 0>home Aborted, 0>home DiscardWrites")
+		if x.transfers[2].Spec.Reverts != x.transfers[0].Name {
 			t.Errorf("reverts %q", x.transfers[2].Spec.Reverts)
 		}
 	})
@@ -388,7 +390,8 @@ func TestTransfers_WithFaults(t *testing.T) {
 				if r.IntN(8) == 0 {
 					x.injectFault(r)
 				}
-				if view := x.advance(); r.IntN(4) > 0 {
+				view := x.advance()
+				if r.IntN(4) > 0 {
 					x.write(view)
 				}
 				x.checkInvariants(&ended)
@@ -402,7 +405,8 @@ func TestTransfers_WithFaults(t *testing.T) {
 				x.tick()
 				x.checkInvariants(&ended)
 			}
-			if outcomes[x.m.Status.Phase]++; !slices.Contains([]v1alpha1.MigrationPhase{completed, rolledBack}, x.m.Status.Phase) {
+			outcomes[x.m.Status.Phase]++
+			if !slices.Contains([]v1alpha1.MigrationPhase{completed, rolledBack}, x.m.Status.Phase) {
 				t.Errorf("it is %s: %s; transfers: %s", x.m.Status.Phase, x.m.Status.Message, x.history())
 			}
 		})

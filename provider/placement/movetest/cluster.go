@@ -163,7 +163,8 @@ func (c *Cluster) apply(move placement.Move) {
 	if move.Kind == placement.Evict && !unchanged {
 		return
 	}
-	switch m := c.Pods[i]; move.Kind {
+	m := c.Pods[i]
+	switch move.Kind {
 	case placement.Evict:
 		if m.Labels[v1alpha1.LabelMoving] == "" {
 			c.Moved[m.UID]++

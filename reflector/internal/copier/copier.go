@@ -161,7 +161,8 @@ func (c *Copier[T]) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k c
 		action = c.decide(ns.Pair, local)
 	}
 	if action != residency.Sync {
-		if in.Skip = action == residency.Retain; !in.Skip {
+		in.Skip = action == residency.Retain
+		if !in.Skip {
 			c.home.Budget.Release(k)
 		}
 		if ok && (in.Skip || !copied) {

@@ -151,7 +151,8 @@ func (b *ByteBudget) releaseLocked(k Key) {
 	if b.nodes[k.Node] == 0 {
 		delete(b.nodes, k.Node)
 	}
-	if delete(ns.objects, k); len(ns.objects) == 0 {
+	delete(ns.objects, k)
+	if len(ns.objects) == 0 {
 		delete(b.namespaces, k.Namespace)
 	}
 }

@@ -11,10 +11,12 @@ func TestExpectations_Create(t *testing.T) {
 	if e.IsCreatePending(k, at) {
 		t.Error("a create is pending before any was recorded")
 	}
-	if e.ExpectCreate(k, at); !e.IsCreatePending(k, at.Add(time.Second)) || e.IsCreatePending(k, at.Add(ExpectationsTimeout)) {
+	e.ExpectCreate(k, at)
+	if !e.IsCreatePending(k, at.Add(time.Second)) || e.IsCreatePending(k, at.Add(ExpectationsTimeout)) {
 		t.Error("the create is not pending, or is pending for too long")
 	}
-	if e.ClearCreate(k); e.IsCreatePending(k, at) {
+	e.ClearCreate(k)
+	if e.IsCreatePending(k, at) {
 		t.Error("the create is pending after it was cleared")
 	}
 }

@@ -116,7 +116,8 @@ func (ns *RemoteNamespace) PodEnv(local *corev1.Pod) translate.Env {
 		return translate.MirrorImage(image, rules.PolicyMirrors, rules.PeeringMirrors)
 	}
 	pool := ns.Pair.Pool(env.NodeName)
-	if env.NodeLabels = pool.NodeLabels; pool.Name != "" {
+	env.NodeLabels = pool.NodeLabels
+	if pool.Name != "" {
 		env.PoolHasLabel = func(key string, values []string) bool { return pool.Terms.HasLabel(key, values, pool.StartsWithin > 0) }
 		env.Terms.PriorityClass, env.Terms.Nodes = pool.Terms.PriorityClass, pool.Terms.NodeSelector
 		env.Pool = translate.Pool{Name: pool.Name, Taints: pool.Terms.Taints, Grows: pool.StartsWithin > 0}

@@ -12,7 +12,8 @@ func TestStatusLimiter_StatusesAreBounded(t *testing.T) {
 	writes, longest := 0, time.Duration(0)
 	for at := start; at.Before(start.Add(10 * time.Minute)); at = at.Add(50 * time.Millisecond) {
 		wait := limiter.Reserve(k, at)
-		if longest = max(longest, wait); wait == 0 {
+		longest = max(longest, wait)
+		if wait == 0 {
 			writes++
 		}
 	}

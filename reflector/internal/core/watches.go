@@ -107,7 +107,8 @@ func (ns *RemoteNamespace) watchLocked(k Kind) *activeWatch {
 	w, objects := &activeWatch{stop: cancel, usedAt: time.Now()}, state.source.newWatch(state.optional)
 	state.watch = w
 	p.wg.Go(func() {
-		if objects.Run(ctx); objects.Len() > 0 {
+		objects.Run(ctx)
+		if objects.Len() > 0 {
 			ns.Watch(k) // an object arrived while the idle watch was being stopped
 		}
 	})
@@ -136,7 +137,8 @@ func (ns *RemoteNamespace) markKnown(k Kind, w *activeWatch) {
 	}
 	ns.mu.Unlock()
 	first := all && !ns.synced.Swap(true)
-	switch p := ns.Pair; {
+	p := ns.Pair
+	switch {
 	case first:
 		p.enqueueNamespace(ns.Local)
 	case awaited && k == KindPod:

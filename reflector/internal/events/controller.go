@@ -147,7 +147,8 @@ func (c *Controller) reconcile(ctx context.Context, k core.Key, event pendingEve
 		return 0, true, nil
 	}
 	next, requeueAfter := c.plan(want, now)
-	if done = next == eventNone && requeueAfter == 0; next != eventNone {
+	done = next == eventNone && requeueAfter == 0
+	if next != eventNone {
 		ctx, cancel := context.WithTimeout(ctx, core.RequestTimeout)
 		defer cancel()
 		err = c.apply(ctx, want, next, now)

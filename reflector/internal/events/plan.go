@@ -70,7 +70,8 @@ func (h *eventHistory) plan(want *corev1.Event, startedAt, now time.Time) (next 
 	case have.state == eventExists, have.state == eventUnknown && want.LastTimestamp.Time.Before(startedAt):
 		return eventGet, 0
 	case have.state != eventRecorded:
-		if h.refill(now); h.tokens < 1 {
+		h.refill(now)
+		if h.tokens < 1 {
 			return eventNone, 0
 		}
 		return eventCreate, 0

@@ -83,7 +83,10 @@ func (c *Controller) watchNormalEvents(ctx context.Context, ns *core.RemoteNames
 			defer close(done)
 			c.watch(watchCtx, ns, "normal events", normalPodEvents)
 		}()
-		stop = func() { cancel(); <-done }
+		stop = func() {
+			cancel()
+			<-done
+		}
 	}
 	stop()
 }

@@ -139,7 +139,8 @@ func (c *Controller) recordTwinDeleted(namespace string, twin *corev1.Pod) {
 	deletion := twinDeletion{message: "it no longer exists at the provider"}
 	if isTerminating(twin) {
 		cause := translate.DeletionCause(twin, namespace)
-		if deletion.message = cause.Message; twin.Spec.NodeName != "" {
+		deletion.message = cause.Message
+		if twin.Spec.NodeName != "" {
 			deletion.cause = &cause
 		}
 	}

@@ -40,7 +40,8 @@ func TestWriteHistory_Duplicate(t *testing.T) {
 			}
 		})
 	}
-	if h.forget(k); h.isDuplicate(k, newAppliedStep(next, pod, nil, at)) {
+	h.forget(k)
+	if h.isDuplicate(k, newAppliedStep(next, pod, nil, at)) {
 		t.Error("the step of a deleted pod is still recorded")
 	}
 }
@@ -56,7 +57,8 @@ func TestWriteHistory_Rejection(t *testing.T) {
 	if got := h.rejectionWait(k, other, at); got != 0 {
 		t.Errorf("a changed one waits %s", got)
 	}
-	if h.recordRejection(k, nil, at); h.rejectionWait(k, twin, at) != 0 {
+	h.recordRejection(k, nil, at)
+	if h.rejectionWait(k, twin, at) != 0 {
 		t.Error("it waits after the rejection was cleared")
 	}
 	patch, status := step{kind: core.StepPatch, patch: []byte("1")}, step{kind: core.StepPatch, patch: []byte("1"), subresource: "resize"}

@@ -276,7 +276,8 @@ func planWithTwin(local, twin *corev1.Pod, env planEnv) step {
 	env.Now = env.apiNow()
 	status := translate.PodStatus(local, twin, env.Env)
 	s := planStatus(local, status)
-	if s.message = disruptionMessage(local, &status, env.NodeName); s.message != "" {
+	s.message = disruptionMessage(local, &status, env.NodeName)
+	if s.message != "" {
 		s.reason = reasonDisrupted
 	}
 	return s

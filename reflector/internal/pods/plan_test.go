@@ -90,7 +90,10 @@ func crashLooping(pod *corev1.Pod) {
 }
 
 func inPhase(p corev1.PodPhase) func(*corev1.Pod) {
-	return func(pod *corev1.Pod) { Running(pod); pod.Status.Phase = p }
+	return func(pod *corev1.Pod) {
+		Running(pod)
+		pod.Status.Phase = p
+	}
 }
 
 // exited marks the container as terminated.

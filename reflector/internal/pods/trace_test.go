@@ -61,7 +61,10 @@ func TestStartupTraces_AnyOrder(t *testing.T) {
 					"saw scheduled":   func() { traces.onTwinChange(scheduled) },
 					"saw ready":       func() { traces.onTwinChange(ready) },
 					"wrote scheduled": func() { traces.onStatusWritten(local, scheduled) },
-					"wrote ready":     func() { traces.onStatusWritten(local, ready); reported = time.Now() },
+					"wrote ready": func() {
+						traces.onStatusWritten(local, ready)
+						reported = time.Now()
+					},
 				}
 				spans.Reset()
 				start := time.Now()

@@ -24,7 +24,8 @@ func hasDataSource(pvc *corev1.PersistentVolumeClaim) bool {
 // namespace at home, where neither a twin nor a backing PVC can refer to them.
 func sourceName(pvc *corev1.PersistentVolumeClaim) (string, error) {
 	ref := pvc.Spec.DataSourceRef
-	if from := pvc.Spec.DataSource; ref == nil {
+	from := pvc.Spec.DataSource
+	if ref == nil {
 		ref = &corev1.TypedObjectReference{APIGroup: from.APIGroup, Kind: from.Kind, Name: from.Name}
 	}
 	if ptr.Deref(ref.APIGroup, "") != "" || ref.Kind != core.PVCKind {

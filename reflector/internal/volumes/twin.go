@@ -140,10 +140,12 @@ func (c *pvcCopier) IsMissing(ns *core.RemoteNamespace, name string) bool {
 func (c *Controller) twinInputFor(ns *core.RemoteNamespace, name string) *twinInput {
 	p := ns.Pair
 	in := &twinInput{peer: p.Config.Peer, used: len(p.ReferencingPods(core.KindPVC, ns.Local, name)) > 0}
-	if in.local, _ = c.pvcs.Local.Get(ns.Local, name); in.local == nil {
+	in.local, _ = c.pvcs.Local.Get(ns.Local, name)
+	if in.local == nil {
 		return in
 	}
-	if in.pv = c.volumeOf(in.local); in.pv == nil {
+	in.pv = c.volumeOf(in.local)
+	if in.pv == nil {
 		_, known := c.pvs.Get("", in.local.Spec.VolumeName)
 		scheduled := usesOurProvisioner(in.local) && in.local.Annotations[AnnotationSelectedNode] != ""
 		in.binding = (known || scheduled) && in.local.Status.Phase != corev1.ClaimLost

@@ -94,7 +94,8 @@ func (f *fixture) runController(reconcile func(*v1alpha1.Peering)) {
 				continue
 			}
 			before := p.Status.DeepCopy()
-			if reconcile(p); !equality.Semantic.DeepEqual(before, &p.Status) {
+			reconcile(p)
+			if !equality.Semantic.DeepEqual(before, &p.Status) {
 				_, _ = c.Peerings.UpdateStatus(ctx, p, metav1.UpdateOptions{}) // retried
 			}
 		}
@@ -321,9 +322,18 @@ func TestRefusals(t *testing.T) {
 		"discard without undo": {shares, "revoke peer --discard-credential", "requires --undo"},
 		"discard with access":  {shares, "revoke peer --undo --discard-credential", "is not revoked"},
 		"revoke at a consumer": {borrows, "revoke peer", "at the provider"},
-		"rotate while revoked": {func(p *v1alpha1.Peering) { shares(p); p.Spec.Share.Revoked = true }, "rotate peer", "is revoked"},
-		"rotate before a join": {func(p *v1alpha1.Peering) { shares(p); p.Status.Tenant.JoinTime = nil }, "rotate peer", "has not joined"},
-		"an older provider": {func(p *v1alpha1.Peering) { shares(p); p.Status.Tenant.CredentialIssueTime = nil },
+		"rotate while revoked": {func(p *v1alpha1.Peering) {
+			shares(p)
+			p.Spec.Share.Revoked = true
+		}, "rotate peer", "is revoked"},
+		"rotate before a join": {func(p *v1alpha1.Peering) {
+			shares(p)
+			p.Status.Tenant.JoinTime = nil
+		}, "rotate peer", "has not joined"},
+		"an older provider": {func(p *v1alpha1.Peering) {
+			shares(p)
+			p.Status.Tenant.CredentialIssueTime = nil
+		},
 			"rotate peer", "too old"},
 		"a rejected credential": {func(p *v1alpha1.Peering) {
 			borrows(p)

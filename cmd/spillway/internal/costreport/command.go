@@ -125,7 +125,8 @@ func (o options) period(now time.Time) (p period, err error) {
 	if o.since != "" && o.from != "" {
 		return p, console.Usagef("Use one of them.", "--since and --from both set the start of the period")
 	}
-	if p.To = now; o.to != "" {
+	p.To = now
+	if o.to != "" {
 		if p.To, err = parseTime("to", o.to, now.Location()); err != nil {
 			return p, err
 		}
@@ -136,7 +137,8 @@ func (o options) period(now time.Time) (p period, err error) {
 			return p, console.Usagef("Use a duration like 90m, 24h or 7d.", "--since %q is not a duration", o.since)
 		}
 	}
-	if p.From = p.To.Add(-time.Duration(length)); o.from != "" {
+	p.From = p.To.Add(-time.Duration(length))
+	if o.from != "" {
 		if p.From, err = parseTime("from", o.from, now.Location()); err != nil {
 			return p, err
 		}
@@ -144,7 +146,8 @@ func (o options) period(now time.Time) (p period, err error) {
 	if p.To.After(now) {
 		p.To = now
 	}
-	if p.From, p.To = p.From.Truncate(time.Second), p.To.Truncate(time.Second); !p.From.Before(p.To) {
+	p.From, p.To = p.From.Truncate(time.Second), p.To.Truncate(time.Second)
+	if !p.From.Before(p.To) {
 		return p, console.Usagef("Use a start that is in the past, and before the end.", "the period %s is empty", p)
 	}
 	return p, nil

@@ -168,7 +168,8 @@ func TestPrometheus_SendsTokenAndQuotesSelector(t *testing.T) {
 		if got := r.Header.Get("Authorization"); got != "Bearer "+token || r.URL.Path != "/prefix/api/v1/query_range" {
 			t.Errorf("got a request for %s with %q, want the token %s", r.URL.Path, got, token)
 		}
-		if query, want := r.FormValue("query"), `{cluster="a\"} or {b=\"\\",env="x,y"}`; !strings.Contains(query, want) {
+		query, want := r.FormValue("query"), `{cluster="a\"} or {b=\"\\",env="x,y"}`
+		if !strings.Contains(query, want) {
 			t.Errorf("the query %s lacks %s", query, want)
 		}
 	}

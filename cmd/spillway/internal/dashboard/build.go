@@ -89,7 +89,8 @@ func buildHome(nodes []*corev1.Node, workloads []workload) (h home) {
 		if node.Labels[v1alpha1.LabelPeer] != "" {
 			continue
 		}
-		if h.Nodes++; cluster.IsNodeReady(node) {
+		h.Nodes++
+		if cluster.IsNodeReady(node) {
 			h.ReadyNodes++
 		}
 	}

@@ -238,7 +238,8 @@ func TestInventory_WithoutNodes(t *testing.T) {
 				s = newSnapshot(tc.pod, tc.peering).forbid(resourceNodes)
 			}
 			inv := newInventory(s)
-			if peer, problems := inv.peerOf[tc.pod.Spec.NodeName], accessProblems(s, inv); peer != tc.peer || len(problems) != tc.warnings {
+			peer, problems := inv.peerOf[tc.pod.Spec.NodeName], accessProblems(s, inv)
+			if peer != tc.peer || len(problems) != tc.warnings {
 				t.Errorf("%s: got peer %q and problems %v, want %q and %d", name, peer, problems, tc.peer, tc.warnings)
 			}
 		})
@@ -274,7 +275,8 @@ func TestBuildState_Migrations(t *testing.T) {
 				steps = append(steps, s.State)
 			}
 			for _, g := range got.Migrations[0].Gates {
-				if gates = append(gates, g.State); strings.Contains(g.Check, "hunter2") {
+				gates = append(gates, g.State)
+				if strings.Contains(g.Check, "hunter2") {
 					t.Errorf("%s: the gate shows a password: %s", name, g.Check)
 				}
 			}

@@ -171,7 +171,10 @@ func (a *fakeAPI) open(namespaces ...string) *page {
 			a.t.Error(err)
 		}
 	})
-	a.t.Cleanup(func() { cancel(); group.Wait() })
+	a.t.Cleanup(func() {
+		cancel()
+		group.Wait()
+	})
 	var printed struct{ URL string }
 	if err := json.NewDecoder(reader).Decode(&printed); err != nil {
 		a.t.Fatal(err)
@@ -199,7 +202,8 @@ func (p *page) await(what string, condition func(state) bool) state {
 	for p.events.Scan() {
 		var s state
 		if data, found := strings.CutPrefix(p.events.Text(), "data: "); found && json.Unmarshal([]byte(data), &s) == nil && s.Context != "" {
-			if last = data; !s.Loading && condition(s) {
+			last = data
+			if !s.Loading && condition(s) {
 				return s
 			}
 		}

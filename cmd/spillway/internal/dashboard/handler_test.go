@@ -97,7 +97,10 @@ func TestHandler_OneTimeURL(t *testing.T) {
 func TestHandler_LimitsExplains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, release := newTestHandler(), make(chan struct{})
-		h.explain = func(context.Context, string, string) (explanation, error) { <-release; return explanation{}, nil }
+		h.explain = func(context.Context, string, string) (explanation, error) {
+			<-release
+			return explanation{}, nil
+		}
 		call := func() int { return request(h, "GET", testHost, "/"+h.token+"/api/explain?namespace=a&name=b").Code }
 		for range maxExplains {
 			go call()

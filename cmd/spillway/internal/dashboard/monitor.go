@@ -123,7 +123,8 @@ func (m *monitor) pollScope(ctx context.Context, current scope, scopes chan<- sc
 		_, readable := m.cache.readablePods()
 		lost := wasReadable && !readable
 		due := (current.namespaces != nil || !readable) && time.Since(searched) >= m.intervals.scope
-		if wasReadable = readable; !lost && !due {
+		wasReadable = readable
+		if !lost && !due {
 			continue
 		}
 		searched = time.Now()

@@ -77,7 +77,8 @@ func (inv inventory) tenantNamespaces(peerings []v1alpha1.Peering) (all []tenant
 				byName[pod.Namespace] = &tenantNamespace{Tenant: tenant, Namespace: pod.Namespace, Origin: pod.Annotations[v1alpha1.AnnotationOriginNamespace]}
 			}
 			ns := byName[pod.Namespace]
-			if ns.Pods++; podstatus.IsReady(pod) {
+			ns.Pods++
+			if podstatus.IsReady(pod) {
 				ns.Ready++
 			}
 			requests := pod.Spec.Containers[0].Resources.Requests
@@ -109,7 +110,8 @@ func (inv inventory) workloads() []workload {
 		key := workloadOf(pod)
 		w := byKey[key]
 		w.Namespace, w.Kind, w.Name = key.namespace, key.kind, key.name
-		if w.Pods++; inv.isUnknown(pod) {
+		w.Pods++
+		if inv.isUnknown(pod) {
 			w.Unknown++
 		} else if podstatus.IsReady(pod) {
 			w.Ready++

@@ -91,7 +91,8 @@ func (m *monitor) keepSynced(ctx context.Context, src source, col *collection) {
 			delay = m.intervals.permissions
 			m.cache.update(func() { col.replace(forbidden, nil) })
 		case apierrors.IsNotFound(err):
-			if delay = m.intervals.notServed; src.namespace != "" {
+			delay = m.intervals.notServed
+			if src.namespace != "" {
 				delay = m.intervals.permissions // every namespace polls
 			}
 			m.cache.update(func() { col.replace(notServed, nil) })
@@ -140,7 +141,8 @@ func (s source) listAll(ctx context.Context) (objects map[string]runtime.Object,
 			return nil, "", err
 		}
 		list := page.(metav1.ListInterface)
-		if opts.Continue = list.GetContinue(); opts.Continue == "" {
+		opts.Continue = list.GetContinue()
+		if opts.Continue == "" {
 			return objects, list.GetResourceVersion(), nil
 		}
 	}

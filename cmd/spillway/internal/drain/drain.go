@@ -177,7 +177,8 @@ func (d *drainer) run(ctx context.Context) (err error) {
 	if err := d.readSnapshot(ctx); err != nil { // pods may have been bound before the cordon took effect
 		return err
 	}
-	if d.plan = planDrain(d.snapshot); !d.opts.force {
+	d.plan = planDrain(d.snapshot)
+	if !d.opts.force {
 		if err := d.plan.checkSafe(d.opts.peer); err != nil {
 			return err
 		}

@@ -149,7 +149,8 @@ func (d *drainer) evictAll(ctx context.Context) (string, error) {
 		if current == nil {
 			continue
 		}
-		if d.gone = e.observe(current); d.gone == len(e.all) {
+		d.gone = e.observe(current)
+		if d.gone == len(e.all) {
 			return console.Plural(d.gone, "pod") + " evicted", nil
 		}
 		for _, pod := range e.next(time.Now(), d.opts.maxConcurrent) {

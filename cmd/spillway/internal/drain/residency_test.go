@@ -17,7 +17,8 @@ func TestDrain_Residency(t *testing.T) {
 			})}
 			d.snapshot.nodes = []*corev1.Node{virtualNode("edge")}
 			live := d.home.Read(t.Context())
-			if d.snapshot.readPolicies(live); live.Err() != nil {
+			d.snapshot.readPolicies(live)
+			if live.Err() != nil {
 				t.Fatal(live.Err())
 			}
 			if plan := planDrain(d.snapshot); len(plan.stranded) != stranded ||

@@ -41,8 +41,14 @@ func (r *run) exclusively(ctx context.Context, do func(context.Context) error) e
 		return err
 	}
 	electing, stop := context.WithCancel(klog.NewContext(ctx, klog.Logger{}))
-	go func() { elector.Run(electing); close(ended) }()
-	defer func() { stop(); <-ended }()
+	go func() {
+		elector.Run(electing)
+		close(ended)
+	}()
+	defer func() {
+		stop()
+		<-ended
+	}()
 	r.steps.Current("no other command is running")
 	select {
 	case <-ended:
@@ -53,7 +59,8 @@ func (r *run) exclusively(ctx context.Context, do func(context.Context) error) e
 		}
 		return console.Problemf("Check your permissions for Leases.", "cannot acquire the Lease %s in %s", lock.Describe(), r.home.Title())
 	case held := <-leading:
-		if err = do(held); held.Err() != nil && ctx.Err() == nil {
+		err = do(held)
+		if held.Err() != nil && ctx.Err() == nil {
 			return console.Problemf("", "lost the Lease %s: %s did not answer", lock.Describe(), r.home.Title())
 		}
 	}
@@ -180,7 +187,8 @@ func (r *run) write(ctx context.Context, step handover.Step) error {
 	if err != nil {
 		return err
 	}
-	if r.steps.Changed = true; created != nil {
+	r.steps.Changed = true
+	if created != nil {
 		objects.Add(created)
 	}
 	return nil

@@ -119,7 +119,8 @@ func (r *run) read(ctx context.Context) error {
 	if r.record, err = handover.RecordOf(records, r.namespace); err != nil {
 		return console.Problemf("Restore it, or use the version of spillway that started the handover.", "%s", err)
 	}
-	if r.result.Phase = ""; r.record != nil {
+	r.result.Phase = ""
+	if r.record != nil {
 		r.result.Phase, r.result.Workloads, r.result.Disks, r.checked = r.record.Phase, r.record.Workloads, r.record.Disks, nil
 		if r.record.Peering != homePeering.Name {
 			return console.Problemf("Give the context of that cluster.", "namespace %s is being handed over to %s", r.namespace, r.record.Peering)

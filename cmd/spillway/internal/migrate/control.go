@@ -99,7 +99,8 @@ func (r *operationRunner) run(ctx context.Context, op operation) (err error) {
 	err = watcher.waitUntil(ctx, "has "+op.goal, func(current *v1alpha1.Migration) bool {
 		return current.Status.ObservedGeneration >= current.Generation && op.isDone(current)
 	})
-	if r.migration = watcher.migration; err != nil {
+	r.migration = watcher.migration
+	if err != nil {
 		return err
 	}
 	if err := op.postcondition(r.home.Flags, r.migration); err != nil {

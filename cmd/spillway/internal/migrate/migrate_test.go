@@ -94,11 +94,13 @@ func TestPrintProgress_SkipsTheStatusFromBeforeARollback(t *testing.T) {
 	})
 	var out bytes.Buffer
 	w := &progressWatcher{steps: &console.Steps{W: &out}, home: &cluster.Cluster{}, migration: m}
-	if w.printProgress(m); out.Len() > 0 {
+	w.printProgress(m)
+	if out.Len() > 0 {
 		t.Errorf("it prints the progress of the move:\n%s", &out)
 	}
 	m.Status.Phase, m.Status.ObservedGeneration = v1alpha1.MigrationRollingBack, m.Generation
-	if w.printProgress(m); out.Len() == 0 {
+	w.printProgress(m)
+	if out.Len() == 0 {
 		t.Error("it does not print the progress of the rollback")
 	}
 }

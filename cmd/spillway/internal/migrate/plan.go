@@ -67,7 +67,8 @@ func (o *planOptions) complete() error {
 	if err != nil {
 		return err
 	}
-	if o.to = to.peer; o.to == "" {
+	o.to = to.peer
+	if o.to == "" {
 		return console.Usagef("Name a peer with --to.", "a plan is for a move to a peer")
 	}
 	for _, name := range o.namespaces {

@@ -81,7 +81,8 @@ func buildPlan(live *state.Live, home handover.Cluster, namespaces []string) *mi
 	}
 	nodes, _ := live.Nodes()
 	for _, n := range nodes {
-		if a := n.Status.Allocatable; n.Labels[v1alpha1.LabelPeer] == p.To {
+		a := n.Status.Allocatable
+		if n.Labels[v1alpha1.LabelPeer] == p.To {
 			p.Allocatable.add(size{Pods: a.Pods().Value(), MilliCPU: a.Cpu().MilliValue(), MemoryBytes: a.Memory().Value()})
 		}
 	}

@@ -27,7 +27,8 @@ func (p *migrationPlan) rows() [][]string {
 		var sum size
 		migrate, handOver := 0, 0
 		for _, w := range ns.Workloads {
-			if sum.add(w.size); w.CanMigrate {
+			sum.add(w.size)
+			if w.CanMigrate {
 				migrate++
 			}
 			if w.CanHandOver {
@@ -51,8 +52,11 @@ func (p *migrationPlan) print(out io.Writer, markdown bool) error {
 	for i, row := range p.rows() {
 		if !markdown {
 			fmt.Fprintln(table, strings.Join(row, "\t"))
-		} else if fmt.Fprintf(w, "| %s |\n", strings.Join(row, " | ")); i == 0 {
-			fmt.Fprintf(w, "|%s\n", strings.Repeat("---|", len(row)))
+		} else {
+			fmt.Fprintf(w, "| %s |\n", strings.Join(row, " | "))
+			if i == 0 {
+				fmt.Fprintf(w, "|%s\n", strings.Repeat("---|", len(row)))
+			}
 		}
 	}
 	if err := table.Flush(); err != nil {

@@ -14,7 +14,8 @@ func TestAssignWaves(t *testing.T) {
 		for i := range n {
 			namespaces[i] = plannedNamespace{Name: fmt.Sprint(i), Calls: []string{"unplanned"}}
 			for j := range n {
-				if reaches[i][j] = i == j || r.IntN(6) == 0; reaches[i][j] && i != j {
+				reaches[i][j] = i == j || r.IntN(6) == 0
+				if reaches[i][j] && i != j {
 					namespaces[i].Calls = append(namespaces[i].Calls, fmt.Sprint(j))
 				}
 			}

@@ -132,7 +132,8 @@ func (r *releaser) find(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 4*cluster.RequestTimeout)
 	defer cancel()
 	home, namespace, err := r.opts.open(ctx)
-	if r.home = home; err != nil {
+	r.home = home
+	if err != nil {
 		return err
 	}
 	if name, isTransfer := strings.CutPrefix(r.opts.name, transferPrefix); isTransfer {
@@ -240,7 +241,8 @@ func (r *releaser) watchMigration(ctx context.Context, isDone func(*v1alpha1.Mig
 	m, gone := r.migration, false
 	err := cluster.WatchUntil(ctx, Source(r.home, m.Namespace), cluster.ByName(m.Name), func(found map[string]*v1alpha1.Migration) bool {
 		current := found[m.Namespace+"/"+m.Name]
-		if gone = current == nil || current.UID != m.UID; gone || current.Status.ObservedGeneration < m.Generation {
+		gone = current == nil || current.UID != m.UID
+		if gone || current.Status.ObservedGeneration < m.Generation {
 			return gone
 		}
 		r.migration = current

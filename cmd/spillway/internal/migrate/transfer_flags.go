@@ -68,7 +68,8 @@ func (t *transferFlags) parse(flags *pflag.FlagSet) error {
 		if err != nil {
 			return err
 		}
-		if t.fields[f.field] = value; t.given == "" {
+		t.fields[f.field] = value
+		if t.given == "" {
 			t.given = f.flag
 		}
 	}
@@ -119,7 +120,8 @@ func parseRate(flag, value string) (*resource.Quantity, error) {
 func parseEnum[T ~string](flag, value string, all ...T) (T, error) {
 	var names []string
 	for _, v := range all {
-		if names = append(names, string(v)); strings.EqualFold(string(v), value) {
+		names = append(names, string(v))
+		if strings.EqualFold(string(v), value) {
 			return v, nil
 		}
 	}

@@ -55,7 +55,8 @@ func (w *progressWatcher) printTransfers(m *v1alpha1.Migration) (active bool) {
 		w.steps.Note("%s", line)
 	}
 	if action := downtimeAction(w.home.Flags, m); action != w.downtimeAction {
-		if w.downtimeAction = action; action != "" {
+		w.downtimeAction = action
+		if action != "" {
 			w.steps.Note("→ %s", action)
 		}
 	}

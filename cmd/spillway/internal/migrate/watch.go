@@ -63,7 +63,8 @@ func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone fun
 	err := cluster.WatchUntil(ctx, Source(w.home, w.migration.Namespace), cluster.ByName(w.migration.Name),
 		func(found map[string]*v1alpha1.Migration) bool {
 			current := found[w.migration.Namespace+"/"+w.migration.Name]
-			if gone = current == nil || current.UID != uid; gone {
+			gone = current == nil || current.UID != uid
+			if gone {
 				return true
 			}
 			if current.Generation < w.migration.Generation {

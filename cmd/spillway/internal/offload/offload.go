@@ -80,7 +80,8 @@ func (o *options) parse(args []string, when, selector string, hasSelector bool) 
 	if len(args) == 0 || args[0] == "" {
 		return console.Usagef("Name one, as in: spillway offload shop --when Burst.", "there is no namespace to offload")
 	}
-	if o.namespace = args[0]; len(validation.IsDNS1123Label(o.namespace)) > 0 {
+	o.namespace = args[0]
+	if len(validation.IsDNS1123Label(o.namespace)) > 0 {
 		return console.Usagef("To list them: kubectl get namespaces", "%q is not a valid namespace name", o.namespace)
 	}
 	if o.name != "" && len(validation.IsDNS1123Subdomain(o.name)) > 0 {

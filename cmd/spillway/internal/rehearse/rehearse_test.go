@@ -67,13 +67,17 @@ func newSimulation(f faults, namespace string) *simulation {
 		home: &cluster.Cluster{Kube: s.kube, VolumeTransfers: s}, steps: console.NewSteps(console.Terminal{Out: &s.out}, ""),
 	}
 	on := func(verb, resource string, do func(clienttesting.Action)) {
-		s.kube.PrependReactor(verb, resource, func(a clienttesting.Action) (bool, runtime.Object, error) { do(a); return false, nil, nil })
+		s.kube.PrependReactor(verb, resource, func(a clienttesting.Action) (bool, runtime.Object, error) {
+			do(a)
+			return false, nil, nil
+		})
 	}
 	on("create", "persistentvolumeclaims", func(a clienttesting.Action) {
 		pvc := a.(clienttesting.CreateAction).GetObject().(*corev1.PersistentVolumeClaim)
 		pvc.UID, pvc.Spec.VolumeName = "pvc", "pv"
 		pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}
-		if pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain; !s.existingVolume {
+		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+		if !s.existingVolume {
 			pv.Annotations = map[string]string{"pv.kubernetes.io/provisioned-by": "disk.example.com"}
 		}
 		_ = s.kube.Tracker().Add(pv)
@@ -101,7 +105,8 @@ func newSimulation(f faults, namespace string) *simulation {
 // verify returns the status of the next pod's container verify, if the disk should have these files.
 func (s *simulation) verify(files []string) []corev1.ContainerStatus {
 	exit := &corev1.ContainerStateTerminated{Message: strings.Join(files, " ")}
-	switch s.pods++; s.pods {
+	s.pods++
+	switch s.pods {
 	case s.emptyAt:
 		exit.Message = "new"
 	case s.damagedAt:
@@ -132,7 +137,8 @@ func (s *simulation) Create(_ context.Context, t *v1alpha1.VolumeTransfer, _ met
 	if s.interrupt != nil {
 		s.interrupt()
 	}
-	if t.Status.Phase, t.Status.Message = s.phase, "no space"; s.phase != "" {
+	t.Status.Phase, t.Status.Message = s.phase, "no space"
+	if s.phase != "" {
 		return t, nil
 	}
 	t.Status.Phase, t.Status.Volumes = v1alpha1.TransferCompleted, []v1alpha1.TransferVolume{{RetainedVolume: "retained", SourcePVC: "source"}}

@@ -72,7 +72,10 @@ func (r *rehearsal) rehearse(ctx context.Context) error {
 		do   func() error
 	}{
 		{"data written at home", func() error { return r.start(ctx) }},
-		{"volume transferred to " + r.opts.peer, func() error { filesAtHome = r.files; return r.transfer(ctx, false) }},
+		{"volume transferred to " + r.opts.peer, func() error {
+			filesAtHome = r.files
+			return r.transfer(ctx, false)
+		}},
 		{"data intact in " + r.opts.peer, func() error { return r.verifyNextPod(ctx, true) }},
 		{"data intact on the retained disk", func() error { return r.verifyRetained(ctx, filesAtHome) }},
 		{"retained disk released", func() error { return r.release(ctx, false) }},

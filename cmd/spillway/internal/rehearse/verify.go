@@ -138,7 +138,8 @@ func (r *rehearsal) poll(ctx context.Context, check func() (waitingFor string, e
 		case err == nil && waitingFor == "":
 			return nil
 		case ctx.Err() == nil:
-			if last = waitingFor; err != nil {
+			last = waitingFor
+			if err != nil {
 				last = cluster.StatusMessage(err)
 			}
 			r.steps.Progress("%s", last)

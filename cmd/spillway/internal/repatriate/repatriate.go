@@ -282,7 +282,8 @@ func (r *runner) countOffloaded(pods map[string]*corev1.Pod) (moving map[string]
 		if pod.CreationTimestamp.After(r.requestedAt) || p == nil || !r.selected[p.Namespace+"/"+p.Name] {
 			continue
 		}
-		if name, why := p.Namespace+"/"+p.Name, set.StaysInPeer(pod); why == "" {
+		name, why := p.Namespace+"/"+p.Name, set.StaysInPeer(pod)
+		if why == "" {
 			moving[name]++
 		} else {
 			staying[blockedPods{Policy: name, Reason: why}]++

@@ -139,7 +139,8 @@ func (s consumerState) transferBlockers(ref cluster.KubeconfigRef) []Blocker {
 	for i := range s.transfers {
 		t := &s.transfers[i]
 		for _, pvc := range t.Spec.PVCs {
-			switch name := t.Spec.Namespace + "/" + pvc.Name; {
+			name := t.Spec.Namespace + "/" + pvc.Name
+			switch {
 			case t.Status.Phase.IsInProgress():
 				out = append(out, s.inTransfer(ref, t, name))
 			case !s.pvsKnown && t.Spec.To != "" && t.Status.Phase.IsCommitted():

@@ -34,7 +34,10 @@ func TestClean_State(t *testing.T) {
 			}
 			cleaned := 0
 			c := Cleaner{StateFile: filepath.Join(dir, "spillway", "node.json"),
-				CleanKernel: func(context.Context) error { cleaned++; return nil }}
+				CleanKernel: func(context.Context) error {
+					cleaned++
+					return nil
+				}}
 			for range 2 {
 				if err := c.Clean(t.Context()); err != nil {
 					t.Fatal(err)

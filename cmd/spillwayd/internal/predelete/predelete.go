@@ -38,7 +38,8 @@ func Check(ctx context.Context, peerings peeringclient.Peerings, timeout time.Du
 		if apierrors.IsNotFound(err) { // the CRD is gone
 			list, err = &v1alpha1.PeeringList{}, nil
 		}
-		if listErr = err; err != nil {
+		listErr = err
+		if err != nil {
 			return false, nil
 		}
 		names = nil

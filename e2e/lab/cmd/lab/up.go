@@ -124,7 +124,8 @@ type serveRequest struct {
 // validate checks that the flags are consistent.
 func (o upOptions) validate(isRoot bool) error {
 	hasRealNodes := o.real > 0 && isRoot
-	switch networks, versions := len(o.networks), len(o.versions); {
+	networks, versions := len(o.networks), len(o.versions)
+	switch {
 	case o.inCluster && !hasRealNodes:
 		return errors.New("--in-cluster needs real nodes: run as root, with --real 1 or more")
 	case o.database && !hasRealNodes:

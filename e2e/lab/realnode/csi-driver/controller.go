@@ -57,7 +57,8 @@ func requestedFSType(req *csi.CreateVolumeRequest) (string, error) {
 			return "", status.Error(codes.InvalidArgument,
 				"a disk attaches to one node at a time: for ReadWriteMany or ReadOnlyMany use the class shared")
 		}
-		if fsType = cmp.Or(c.GetMount().GetFsType(), ext4); fsType != ext4 && fsType != xfs {
+		fsType = cmp.Or(c.GetMount().GetFsType(), ext4)
+		if fsType != ext4 && fsType != xfs {
 			return "", status.Errorf(codes.InvalidArgument, "file system %q is not supported: use ext4 or xfs", fsType)
 		}
 	}

@@ -30,7 +30,10 @@ func Handler(target func(*http.Request) string) http.HandlerFunc {
 		}
 		defer client.Close()
 		_, _ = io.WriteString(client, "HTTP/1.1 200 Connection established\r\n\r\n")
-		go func() { _, _ = io.Copy(upstream, client); _ = upstream.Close() }()
+		go func() {
+			_, _ = io.Copy(upstream, client)
+			_ = upstream.Close()
+		}()
 		_, _ = io.Copy(client, upstream)
 	}
 }

@@ -171,7 +171,8 @@ func TestReviewClient_IsRateLimited(t *testing.T) {
 			t.Errorf("token %d was accepted", i)
 		}
 	}
-	if took, least := time.Since(start), (more-1)*time.Second/reviewQPS; took < least || api.tokenReviews.Load() != burst+more {
+	took, least := time.Since(start), (more-1)*time.Second/reviewQPS
+	if took < least || api.tokenReviews.Load() != burst+more {
 		t.Errorf("%d reviews in %s, want %d in %s or more", api.tokenReviews.Load(), took, burst+more, least)
 	}
 }
