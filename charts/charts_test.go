@@ -128,7 +128,7 @@ func TestRender_InstallOrder(t *testing.T) {
 		"ClusterRole/spillwayd", "ClusterRoleBinding/spillwayd", "Deployment/spillway-controller",
 		"MutatingWebhookConfiguration/spillway-webhook"}
 	for i, name := range order {
-		if position[name] == 0 || i > 0 && position[name] < position[order[i-1]] {
+		if position[name] == 0 || (i > 0 && position[name] < position[order[i-1]]) {
 			t.Errorf("%s is object %d of %d, after %v", name, position[name], len(all), order[:i])
 		}
 	}

@@ -165,7 +165,7 @@ func TestPriorityClasses_ClusterAutoscaler(t *testing.T) {
 			t.Fatal(err)
 		}
 		getsNodes[class.Name] = class.Value >= defaultCutoff
-		if class.Value > defaultPriority || class.Value == defaultPriority && class.Name != "spillway-tenant-trusted" || class.GlobalDefault {
+		if class.Value > defaultPriority || (class.Value == defaultPriority && class.Name != "spillway-tenant-trusted") || class.GlobalDefault {
 			t.Errorf("%s does not yield to the provider's own pods: value %d, globalDefault %t", class.Name, class.Value,
 				class.GlobalDefault)
 		}

@@ -203,7 +203,7 @@ func (o observation) tunnelDownSuffix() string {
 // isWrongCluster reports whether the peer's cluster ID, or the ID that it expects for this cluster, does not match.
 func isWrongCluster(o observation) bool {
 	remote := o.link.Remote
-	return remote.Spec.ClusterID != o.localClusterID || remote.Status.ClusterID != "" && remote.Status.ClusterID != o.spec.ClusterID
+	return remote.Spec.ClusterID != o.localClusterID || (remote.Status.ClusterID != "" && remote.Status.ClusterID != o.spec.ClusterID)
 }
 
 func nodeReadyCondition(o observation) conditionState {

@@ -165,7 +165,7 @@ func TestConditions(t *testing.T) {
 				if c.ObservedGeneration != row.obs.generation {
 					t.Errorf("%s has generation %d, want %d", c.Type, c.ObservedGeneration, row.obs.generation)
 				}
-				if c.Message == "" || c.Type == v1alpha1.ConditionReady && !strings.Contains(c.Message, row.wantMessage) {
+				if c.Message == "" || (c.Type == v1alpha1.ConditionReady && !strings.Contains(c.Message, row.wantMessage)) {
 					t.Errorf("%s has message %q, want %q", c.Type, c.Message, row.wantMessage)
 				}
 			}

@@ -92,7 +92,7 @@ func (c *Controller) hasPodsInPeer(ctx context.Context, p *v1alpha1.Peering, nam
 // runsInPeer reports whether the status of a pod on a virtual node shows a twin that has not terminated.
 func runsInPeer(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOfNoCopy(pod)
-	started := pod.Status.Phase == corev1.PodRunning || pod.Status.Phase == corev1.PodPending && pod.Status.StartTime != nil
+	started := pod.Status.Phase == corev1.PodRunning || (pod.Status.Phase == corev1.PodPending && pod.Status.StartTime != nil)
 	return started && (owner == nil || owner.Kind != "DaemonSet")
 }
 

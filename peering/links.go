@@ -26,7 +26,7 @@ func (c *Controller) ensureLink(ctx context.Context, p *v1alpha1.Peering) (*link
 		return l, nil
 	}
 	secrets, err := credential.Load(ctx, c.cfg.Client.CoreV1(), p)
-	if l != nil && (err != nil || secrets.IsEmpty() || same && secrets.SameAccess(current.Secrets)) {
+	if l != nil && (err != nil || secrets.IsEmpty() || (same && secrets.SameAccess(current.Secrets))) {
 		c.queue.AddAfter(p.Name, credentialRetryInterval)
 		return l, nil // no better credential is available
 	}

@@ -30,7 +30,7 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 	last, known := c.lastNodes[p.Name]
 	offered := hasOffer(s.Remote) && s.Answered
 	var existing []corev1.Node
-	if !known && (offered || s.Lost && len(p.Status.Nodes) > 0) {
+	if !known && (offered || (s.Lost && len(p.Status.Nodes) > 0)) {
 		// All nodes must be known from the start: the twins of pods on any other would be deleted as leftovers.
 		list, err := c.cfg.Client.CoreV1().Nodes().List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer + "=" + p.Name})
 		if err != nil {

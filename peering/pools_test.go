@@ -128,7 +128,7 @@ func TestConditions_PoolsOffered(t *testing.T) {
 				o.spec.Borrow, o.link.Remote.Status = row.borrow.Spec.Borrow, *row.remote
 			}))
 			got := meta.FindStatusCondition(conditions, v1alpha1.ConditionPoolsOffered)
-			if (got == nil) != (row.want == "") || got != nil && (got.Status != metav1.ConditionFalse || !strings.Contains(got.Message, row.want)) {
+			if (got == nil) != (row.want == "") || (got != nil && (got.Status != metav1.ConditionFalse || !strings.Contains(got.Message, row.want))) {
 				t.Errorf("%s: condition %+v, want %q", name, got, row.want)
 			}
 			if !meta.IsStatusConditionTrue(conditions, v1alpha1.ConditionReady) {

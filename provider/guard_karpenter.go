@@ -129,7 +129,7 @@ func newBoundPods(cfg *Config, changed func()) *informer.Cache[*corev1.Pod] {
 		}},
 		Changed: func(oldPod, newPod *corev1.Pod) {
 			if tolerates := toleratesTaint(newPod); tolerates != toleratesTaint(oldPod) ||
-				tolerates && !maps.Equal(oldPod.Labels, newPod.Labels) {
+				(tolerates && !maps.Equal(oldPod.Labels, newPod.Labels)) {
 				changed()
 			}
 		},

@@ -144,7 +144,7 @@ func (g *guardReconciler) reconcile(ctx context.Context, rejected []reflector.Te
 	if err != nil {
 		return err
 	}
-	if !g.syncNodeLabels(in.topologyKey) || in.topologyKey != v1alpha1.LabelPeer && !podsSynced {
+	if !g.syncNodeLabels(in.topologyKey) || (in.topologyKey != v1alpha1.LabelPeer && !podsSynced) {
 		return nil // an event follows
 	}
 	if in.topologyKey == "" {

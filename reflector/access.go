@@ -56,7 +56,7 @@ func (p *Pair) heldNamespaces() map[string]bool {
 		// PVCs of a namespace that home does not have are left to the provider, which keeps them and notifies its
 		// administrator.
 		_, exists := p.core.Home.Namespaces.Get("", ns.Local)
-		if !ns.HasSynced() || ns.Twins.Len() > 0 || exists && ns.Copies[core.KindPVC].Len() > 0 {
+		if !ns.HasSynced() || ns.Twins.Len() > 0 || (exists && ns.Copies[core.KindPVC].Len() > 0) {
 			held[ns.Local] = true
 		}
 	}

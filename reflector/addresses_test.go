@@ -33,7 +33,7 @@ func TestPair_PodIPIsTranslated(t *testing.T) {
 			for _, ip := range pod.Status.PodIPs {
 				got = append(got, ip.IP)
 			}
-			if pod.Status.PodIP != want || want != "" && (len(got) != 1 || got[0] != want) || want == "" && len(got) > 0 {
+			if pod.Status.PodIP != want || (want != "" && (len(got) != 1 || got[0] != want)) || (want == "" && len(got) > 0) {
 				env.Errorf("%s: the pod shows %q and %q, want %q", what, pod.Status.PodIP, got, want)
 			}
 		}

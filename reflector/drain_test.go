@@ -57,7 +57,7 @@ func TestDrain_WaitsForTheFirstLists(t *testing.T) {
 					env.advance(slowListDelay)
 				}
 				left, err := env.pair.Drain(env.Context(), row.force)
-				if left != 0 || (err != nil) != row.wantErr || err != nil && !strings.Contains(err.Error(), "have not been listed yet") {
+				if left != 0 || (err != nil) != row.wantErr || (err != nil && !strings.Contains(err.Error(), "have not been listed yet")) {
 					env.Errorf("Drain() = %d, %v; want no pods, and the error about the lists: %t", left, err, row.wantErr)
 				}
 			})

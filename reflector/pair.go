@@ -160,7 +160,7 @@ func (p *Pair) Drain(ctx context.Context, force bool) (left int, err error) {
 	}
 	volumes, _ := p.home.Volumes(p.core.Config.Peer)
 	for _, pod := range pods {
-		if !force && (pod.DeletionTimestamp != nil || len(volumes) > 0 && pod.Labels[v1alpha1.LabelVolumeTransfer] != "") {
+		if !force && (pod.DeletionTimestamp != nil || (len(volumes) > 0 && pod.Labels[v1alpha1.LabelVolumeTransfer] != "")) {
 			continue
 		}
 		opts := metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(pod.UID))}

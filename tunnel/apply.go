@@ -29,7 +29,7 @@ func apply(c Change) error {
 	case Rule:
 		err = applyRule(item, c.Add)
 	}
-	if c.Add && errors.Is(err, syscall.EEXIST) || !c.Add && isNotFound(err) {
+	if (c.Add && errors.Is(err, syscall.EEXIST)) || (!c.Add && isNotFound(err)) {
 		return nil
 	}
 	if err != nil {

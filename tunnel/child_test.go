@@ -179,7 +179,7 @@ func waitForApplied(engine *Engine) string {
 		if applied {
 			return ""
 		}
-		if waited := time.Since(start); waited > 3*time.Minute || err != nil && waited > 30*time.Second {
+		if waited := time.Since(start); waited > 3*time.Minute || (err != nil && waited > 30*time.Second) {
 			return fmt.Sprint(err)
 		}
 		<-time.After(5 * time.Millisecond)

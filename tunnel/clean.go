@@ -67,7 +67,7 @@ func removeDeviceState(deviceName func(slot int) string) error {
 func peerCIDRs(routes []Route) []netip.Prefix {
 	var out []netip.Prefix
 	for _, r := range routes {
-		if r.Table == tableMain || r.Table >= tableSlot && r.Table < tableSlot+MaxSlots {
+		if r.Table == tableMain || (r.Table >= tableSlot && r.Table < tableSlot+MaxSlots) {
 			out = append(out, r.Dst)
 		}
 	}

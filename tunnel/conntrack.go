@@ -86,7 +86,7 @@ func staleFlowsBetween(before, after Packets) staleFlows {
 				final := lost || slices.ContainsFunc(p.Shortcuts, func(s Shortcut) bool { return s.As == remote })
 				out.changes = append(out.changes, natChange{remote: remote, before: oldRules, after: rules[remote], graceful: !final})
 			}
-			if gained || len(after.Devices) > 0 && slots[p.Name] != p.Slots { // flows are hashed by the number of slots
+			if gained || (len(after.Devices) > 0 && slots[p.Name] != p.Slots) { // flows are hashed by the number of slots
 				out.rerouted = append(out.rerouted, remote)
 			}
 			if gained && len(rules[remote]) > 0 {
@@ -105,7 +105,7 @@ func (c natChange) matches(flow *netlink.ConntrackFlow) bool {
 	if c.untranslatedOnly && (client != seenAs || dialed != server) {
 		return false
 	}
-	return c.remote.Contains(server) && c.obsoletes(client, seenAs) || c.remote.Contains(client) && c.obsoletes(server, dialed)
+	return (c.remote.Contains(server) && c.obsoletes(client, seenAs)) || (c.remote.Contains(client) && c.obsoletes(server, dialed))
 }
 
 // obsoletes reports whether the change affects the local end of a flow, given its address in this cluster and the

@@ -219,7 +219,7 @@ func (e *Engine) reconcile() {
 		status.applied = topo
 	}
 	status.mtu = InnerMTU(uplinkMTU, selfAddrs(*topo))
-	status.changed = len(repaired) > 0 || !alreadyApplied && err == nil
+	status.changed = len(repaired) > 0 || (!alreadyApplied && err == nil)
 	if !alreadyApplied {
 		repaired = nil
 	}

@@ -48,7 +48,7 @@ func TestShortcuts(t *testing.T) {
 						viaRegularAlias := mapAddr(c.podAddr(j), c.podCIDR, aliasAll(c, a, c.podCIDR))
 						want := mapAddr(a.podAddr(i), a.podCIDR, aliasAll(a, c, a.podCIDR)).String()
 						got := pod.call(probeRequest{"tcp", netip.AddrPortFrom(viaShortcut, podPort), 3000, when == "no Service" || i == 0})
-						if open := when == "a Service" && i != 0; open && got != want || !open && !strings.HasPrefix(got, "error") {
+						if open := when == "a Service" && i != 0; (open && got != want) || (!open && !strings.HasPrefix(got, "error")) {
 							t.Errorf("%s: pod %d to pod %d at %s: got %s; the client's alias is %s", when, i, j, viaShortcut, got, want)
 						}
 						for _, closed := range []netip.AddrPort{netip.AddrPortFrom(viaShortcut, podPort+1),

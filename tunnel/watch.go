@@ -75,7 +75,7 @@ type linkMTUs map[int32]uint32
 
 // update records the MTU in a link message, and reports whether it differs from a previously recorded one.
 func (s linkMTUs) update(m syscall.NetlinkMessage) bool {
-	if m.Header.Type != unix.RTM_NEWLINK && m.Header.Type != unix.RTM_DELLINK || len(m.Data) < unix.SizeofIfInfomsg {
+	if (m.Header.Type != unix.RTM_NEWLINK && m.Header.Type != unix.RTM_DELLINK) || len(m.Data) < unix.SizeofIfInfomsg {
 		return false
 	}
 	link := nl.DeserializeIfInfomsg(m.Data).Index

@@ -82,7 +82,7 @@ func (o options) validate(args []string) error {
 	switch {
 	case len(args) > 0:
 		return fmt.Errorf("unexpected argument %q: only flags are accepted", args[0])
-	case o.version == "" && !o.typeCheck || strings.HasPrefix(o.version, "v"):
+	case (o.version == "" && !o.typeCheck) || strings.HasPrefix(o.version, "v"):
 		return fmt.Errorf("--version %q: specify a version such as 0.5.0", o.version)
 	case o.program != "" && len(o.platforms) > 1:
 		return errors.New("--program requires a single platform: specify one with --platforms")

@@ -185,7 +185,7 @@ func TestInvite_Refusals(t *testing.T) {
 				row.prepare(t, p)
 			}
 			code, out, errs := p.run(t, row.args...)
-			if code == exitOK || row.args[0] == "invite" && out != "" {
+			if code == exitOK || (row.args[0] == "invite" && out != "") {
 				t.Errorf("exit %d, stdout %q", code, out)
 			}
 			expectOutput(t, errs, row.want)

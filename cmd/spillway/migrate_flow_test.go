@@ -250,7 +250,7 @@ func TestMigrate_PauseResumeRollback(t *testing.T) {
 		go func() {
 			_ = cluster.WatchUntil(ctx, migrate.Source(c, "shop"), cluster.ByName(name), func(found map[string]*v1alpha1.Migration) bool {
 				m := found["shop/"+name]
-				if m.Generation == 1 || m.Spec.Paused && phase != v1alpha1.MigrationPaused {
+				if m.Generation == 1 || (m.Spec.Paused && phase != v1alpha1.MigrationPaused) {
 					return false
 				}
 				s := ref(phase, 1, moved, "as requested").status

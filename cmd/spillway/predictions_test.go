@@ -320,7 +320,7 @@ func (w *world) compare(c worldCase, p prediction) {
 	case "Burst":
 		did, _ = w.eventsUntil(c.namespace)
 		sent := strings.Contains(did, "Sent to")
-		agrees = p.stranded == !sent && (!sent && len(p.peers) == 0 || len(p.peers) > 0 && strings.Contains(did, "Sent to pool main of "+p.peers[0]))
+		agrees = p.stranded == !sent && ((!sent && len(p.peers) == 0) || (len(p.peers) > 0 && strings.Contains(did, "Sent to pool main of "+p.peers[0])))
 	default:
 		decision, warnings := w.eventsUntil(c.namespace)
 		refused := strings.HasPrefix(decision, "Refused")

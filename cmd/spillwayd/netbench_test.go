@@ -11,7 +11,7 @@ func TestParseTarget(t *testing.T) {
 	} {
 		t.Run(text, func(t *testing.T) {
 			got, err := parseTarget(text)
-			if (err != nil) != (want == "") || err == nil && got.String() != want {
+			if (err != nil) != (want == "") || (err == nil && got.String() != want) {
 				t.Errorf("parseTarget(%q) = %s, %v; want %q", text, got, err, want)
 			}
 		})

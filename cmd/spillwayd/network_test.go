@@ -26,7 +26,7 @@ func TestNetworkOptions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := row.options.parse()
-			if (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+			if (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("error %v, want %q", err, row.want)
 			}
 		})

@@ -24,7 +24,7 @@ func TestListenOnePort_InvalidFlags(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("KUBERNETES_SERVICE_HOST", map[bool]string{true: "10.96.0.1"}[row.inCluster])
 			server, err := row.o.listenOnePort()
-			if server != nil || (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+			if server != nil || (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("%v, error %v, want %q", server, err, row.want)
 			}
 		})

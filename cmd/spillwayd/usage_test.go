@@ -32,7 +32,7 @@ func TestUsageOptions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := usageOptions{address: row.address, pod: row.pod, interval: row.interval}
 			addr, err := o.parse()
-			if (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+			if (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("error %v, want %q", err, row.want)
 			}
 			if err == nil && addr.IsValid() != (row.address != "") {

@@ -175,7 +175,7 @@ func (s *scenario) expectProviderRefuses(clusterID string) {
 	})
 	p := s.providerPeering()
 	s.Log(p.Status.Invitation.Message)
-	if p.Spec.ClusterID != clusterID || p.Status.Tenant != nil && p.Status.Tenant.JoinTime != nil {
+	if p.Spec.ClusterID != clusterID || (p.Status.Tenant != nil && p.Status.Tenant.JoinTime != nil) {
 		s.Errorf("spec.clusterID is %q, want %q and no join time: %s", p.Spec.ClusterID, clusterID, toYAML(p.Status.Tenant))
 	}
 }

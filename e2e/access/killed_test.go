@@ -80,7 +80,7 @@ func (s *scenario) withKills(plan killPlan, do func()) (kills int) {
 			killedAfter, err := k.stop()
 			s.Logf("killed spillwayd in %s %d times, after:\n%s", target.Name(), len(killedAfter), strings.Join(killedAfter, "\n"))
 			kills += len(killedAfter)
-			if err != nil || plan.only == 0 && len(killedAfter) == 0 {
+			if err != nil || (plan.only == 0 && len(killedAfter) == 0) {
 				s.Errorf("spillwayd in %s was not killed and restarted: %v", target.Name(), err)
 			}
 		}()

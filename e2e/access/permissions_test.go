@@ -107,7 +107,7 @@ func (s *scenario) expectDenied(results map[string]error) {
 }
 
 func isDenied(err error) bool {
-	return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) && strings.Contains(err.Error(), "ValidatingAdmissionPolicy")
+	return apierrors.IsForbidden(err) || (apierrors.IsInvalid(err) && strings.Contains(err.Error(), "ValidatingAdmissionPolicy"))
 }
 
 // testInvitationPermissions uses the token of an invitation for everything but its one request. tenant has joined.

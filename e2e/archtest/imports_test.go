@@ -127,7 +127,7 @@ func internalImportViolations(from string, p pkg) []string {
 	}
 	for _, imported := range p.Imports {
 		to, ok := strings.CutPrefix(imported, module+"/")
-		if !ok || isUnder(to, "cmd") && !sameProgram(from, to) || isUnder(to, "e2e") || isUnder(from, "e2e") {
+		if !ok || (isUnder(to, "cmd") && !sameProgram(from, to)) || isUnder(to, "e2e") || isUnder(from, "e2e") {
 			continue
 		}
 		if target := componentOf(to).path; target != own.path && !slices.Contains(own.mayImport, target) {

@@ -266,7 +266,7 @@ func sharedState(s source) []string {
 		if literal, ok := node.(*ast.CompositeLit); ok {
 			t, ok := literal.Type.(*ast.SelectorExpr)
 			if ok && (fmt.Sprint(t.X, ".", t.Sel) == "migration.Input" ||
-				fmt.Sprint(t.X, ".", t.Sel) == "placement.Input" && s.path != "provider/placer/bursts_input.go" && !strings.Contains(s.path, "test/")) {
+				(fmt.Sprint(t.X, ".", t.Sel) == "placement.Input" && s.path != "provider/placer/bursts_input.go" && !strings.Contains(s.path, "test/"))) {
 				violations = append(violations, s.at(literal)+": "+why)
 			}
 		}

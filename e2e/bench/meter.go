@@ -126,7 +126,7 @@ func cpuTimes(clusters []*benchCluster) (all [2]map[string]time.Duration, err er
 func countWrites(requests []lab.RequestCount, client string) map[string]int64 {
 	writes := map[string]int64{}
 	for _, r := range requests {
-		if !r.IsWrite() || r.Resource == "leases" || client != "" && r.Client != client {
+		if !r.IsWrite() || r.Resource == "leases" || (client != "" && r.Client != client) {
 			continue
 		}
 		name := r.Verb + " " + r.Resource

@@ -126,7 +126,7 @@ func scaleVerdicts(points []point) []verdict {
 			list = append(list, watchVerdicts(p)...)
 		}
 		floor, spillway, ok := p.stage(stagePods)
-		if !ok || p.Dimension != dimensionPods || p.Size != targetPods && p.Size != largePods {
+		if !ok || p.Dimension != dimensionPods || (p.Size != targetPods && p.Size != largePods) {
 			continue
 		}
 		list = append(list,

@@ -205,7 +205,7 @@ func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start
 		case <-time.After(shortTimeout):
 			s.Fatal("the client's log does not end")
 		}
-		if sum := tally.Since(start); sum.Failed > 0 || s.alone && len(sum.Stalled()) > 0 {
+		if sum := tally.Since(start); sum.Failed > 0 || (s.alone && len(sum.Stalled()) > 0) {
 			s.Errorf("over the whole test: %s", sum)
 		}
 	}

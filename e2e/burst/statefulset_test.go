@@ -125,7 +125,7 @@ func (p *processTracker) scan(now time.Time) {
 			continue
 		}
 		alive[pid] = true
-		if since, known := p.firstSeen[pid]; p.pods[pid] != "" || known && now.Sub(since) > execWindow {
+		if since, known := p.firstSeen[pid]; p.pods[pid] != "" || (known && now.Sub(since) > execWindow) {
 			continue
 		} else if !known {
 			p.firstSeen[pid] = now

@@ -97,7 +97,7 @@ func TestCostTotals(t *testing.T) {
 			var stderr strings.Builder
 			cmd.Stderr = &stderr
 			out, err := cmd.Output()
-			if err != nil || !strings.Contains(stderr.String(), row.warning) || row.warning == "" && stderr.Len() > 0 {
+			if err != nil || !strings.Contains(stderr.String(), row.warning) || (row.warning == "" && stderr.Len() > 0) {
 				t.Errorf("got %v and %q, want the warning %q", err, &stderr, row.warning)
 			}
 			_, rows, _ := strings.Cut(string(out), "\n")

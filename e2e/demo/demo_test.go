@@ -57,7 +57,7 @@ func TestCheckPods(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := checkPods(row.all, row.twins, 2)
-			if (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+			if (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("got %v, want %q", err, row.want)
 			}
 		})

@@ -59,7 +59,7 @@ func (c *cluster) takeInventory(ctx context.Context) (inventory, error) {
 
 func (inv *inventory) add(resource string, items []metav1.PartialObjectMetadata) {
 	for _, o := range items {
-		if o.Namespace == namespace || resource == "namespaces" && o.Name == namespace || isGatewayState(resource, o) {
+		if o.Namespace == namespace || (resource == "namespaces" && o.Name == namespace) || isGatewayState(resource, o) {
 			continue
 		}
 		name := o.Name
@@ -76,8 +76,8 @@ func (inv *inventory) add(resource string, items []metav1.PartialObjectMetadata)
 func isGatewayState(resource string, o metav1.PartialObjectMetadata) bool {
 	keys := []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret}
 	return o.Namespace == v1alpha1.SystemNamespace &&
-		(resource == "secrets" && slices.Contains(keys, o.Name) ||
-			resource == "leases" && strings.HasPrefix(o.Name, v1alpha1.GatewayPrefix))
+		((resource == "secrets" && slices.Contains(keys, o.Name)) ||
+			(resource == "leases" && strings.HasPrefix(o.Name, v1alpha1.GatewayPrefix)))
 }
 
 // diffInventories lists the added (+) and recreated (~) objects, then the removed (-) ones, each sorted by name.

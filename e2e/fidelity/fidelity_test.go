@@ -277,7 +277,7 @@ func (p *podPair) compare(byName, twins map[string]*corev1.Pod, events []corev1.
 		if v != nil && p.wantWarning != "" { // Events may arrive after the pod's state has changed
 			v.addWarnings(pod, events)
 		}
-		if v == nil || p.wantWarning != "" && !v.hasWarning(p.wantWarning) && (!p.orSucceeds || v["phase"] != string(corev1.PodSucceeded)) {
+		if v == nil || (p.wantWarning != "" && !v.hasWarning(p.wantWarning) && (!p.orSucceeds || v["phase"] != string(corev1.PodSucceeded))) {
 			p.failure += fmt.Sprintf("not settled: %s: %v\n", side, viewOf(pod, twins[pod.Name]))
 		}
 		p.views[i] = v

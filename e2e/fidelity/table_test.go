@@ -63,7 +63,7 @@ func TestCompareViews(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			seen := map[difference]bool{}
 			got := compareViews(home, row.peer, row.expected, seen)
-			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want it to contain %q", got, row.want)
 			}
 			if row.seen != "" && !seen[row.seen] {

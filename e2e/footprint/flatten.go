@@ -88,7 +88,7 @@ func isVolatileField(kind, path string) bool {
 		return isUnder(path, "status.images") // the kubelet keeps images until it needs the disk space
 	case kind == "pods": // the kubelet reports container resources some time after the start
 		return isUnder(path, "status.resources") || isUnder(path, "status.allocatedResources") ||
-			isUnder(path, "status.containerStatuses") && strings.Contains(path, "esources")
+			(isUnder(path, "status.containerStatuses") && strings.Contains(path, "esources"))
 	case kind == "leases.coordination.k8s.io":
 		return path == "spec.holderIdentity" // any replica may be the leader
 	}

@@ -108,7 +108,7 @@ func TestHolds(t *testing.T) {
 						return ctx.Err()
 					}
 				})
-				if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+				if (err == nil) != (tc.want == "") || (err != nil && !strings.Contains(err.Error(), tc.want)) {
 					t.Errorf("%s: got %v, want an error containing %q", name, err, tc.want)
 				}
 				if err == nil && time.Since(start) < window {

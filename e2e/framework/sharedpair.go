@@ -60,7 +60,7 @@ func attachShared(ctx context.Context, o Options) (*ClusterPair, error) {
 	if err := json.Unmarshal(text, &d.features); err != nil {
 		return nil, fmt.Errorf("read features of the shared pair: %w", err)
 	}
-	if o.Metrics && !d.Metrics || o.Debug && d.Debug == nil || o.Tunnel != d.Tunnel {
+	if (o.Metrics && !d.Metrics) || (o.Debug && d.Debug == nil) || o.Tunnel != d.Tunnel {
 		return nil, fmt.Errorf("the shared pair does not match the requested options: it has %+v", d.features)
 	}
 	return d, d.connect(ctx)

@@ -111,7 +111,7 @@ func (env *testEnv) expectSelfPromotionDenied(t *testing.T, node string) {
 	} {
 		_, err := peerings.Patch(t.Context(), awayName, types.MergePatchType, []byte(`{"status":`+status+`}`),
 			metav1.PatchOptions{DryRun: []string{metav1.DryRunAll}}, "status")
-		if (err == nil) != allowed || err != nil && !strings.Contains(err.Error(), "an agent may only change status.tunnel.paths") {
+		if (err == nil) != allowed || (err != nil && !strings.Contains(err.Error(), "an agent may only change status.tunnel.paths")) {
 			t.Errorf("an agent writes the status %s: %v", status, err)
 		}
 	}

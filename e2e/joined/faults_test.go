@@ -141,7 +141,9 @@ func (env *testEnv) awaitReportedEndpoint(t *testing.T, cluster, peer string) {
 	}
 	want := net.JoinHostPort(node.Status.Addresses[0].Address, fmt.Sprint(v1alpha1.TunnelPort))
 	// A tunnel may still be on TLS after an earlier partition. The side that accepted that connection knows no address.
-	matches := func(endpoint, transport string) bool { return endpoint == want || endpoint == "" && transport == "TLS" }
+	matches := func(endpoint, transport string) bool {
+		return endpoint == want || (endpoint == "" && transport == "TLS")
+	}
 	framework.Eventually(t, waitTimeout, cluster+" reports the endpoint "+want, func(ctx context.Context) error {
 		p, err := env.clusters[cluster].Peerings.Get(ctx, peer, metav1.GetOptions{})
 		if err != nil {

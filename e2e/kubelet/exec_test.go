@@ -44,7 +44,7 @@ func (f *fixture) testExitCodes(t *testing.T, protocol string) {
 				t.Errorf("%s: out %q, err %q", e.name, out.String(), stderr.String())
 			}
 			var exit utilexec.CodeExitError
-			if (err == nil) != (code == "0") || err != nil && !errors.As(err, &exit) {
+			if (err == nil) != (code == "0") || (err != nil && !errors.As(err, &exit)) {
 				t.Errorf("%s: exit %s gives %v", e.name, code, err)
 			}
 			errs = append(errs, errorText(err))

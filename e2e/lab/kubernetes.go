@@ -90,7 +90,7 @@ func (o Options) otherVersions(programs []string) []string {
 	for _, c := range o.Clusters {
 		for _, name := range programs {
 			at := c.program(name)
-			if at == name || slices.Contains(names, at) || c.Real == 0 && slices.Contains(nodePrograms(), name) {
+			if at == name || slices.Contains(names, at) || (c.Real == 0 && slices.Contains(nodePrograms(), name)) {
 				continue
 			}
 			names = append(names, at)

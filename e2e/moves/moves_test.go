@@ -188,7 +188,7 @@ func (f *fixture) runMoves(kind v1alpha1.WorkloadKind, name string, desired plac
 				log = append(log, string(m.Kind)+" "+m.Pod.Name)
 			}
 		}
-		if done || shouldStop != nil && shouldStop(log) {
+		if done || (shouldStop != nil && shouldStop(log)) {
 			return log
 		}
 	}

@@ -77,7 +77,7 @@ func (s *scenario) expectNoTraceOfPools(at place, cpu int) {
 	twins := s.twins("web")
 	for _, twin := range twins {
 		if spec := twin.Spec; spec.PriorityClassName != v1alpha1.TenantPriorityClass || twin.Labels[v1alpha1.LabelPool] != "" ||
-			len(spec.NodeSelector) > 0 || spec.Affinity != nil && spec.Affinity.NodeAffinity != nil {
+			len(spec.NodeSelector) > 0 || (spec.Affinity != nil && spec.Affinity.NodeAffinity != nil) {
 			s.Errorf("twin %s has the class %q, the labels %v, the selector %v and the affinity %v", twin.Name, spec.PriorityClassName,
 				twin.Labels, spec.NodeSelector, spec.Affinity)
 		}

@@ -60,7 +60,7 @@ func TestLedger_Verify(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var l Ledger
 			file := appendTo(t, &l, row.copy(appendTo(t, &l, nil, "east", 3)), "west", row.appends)
-			if err := verify(&l, file); (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+			if err := verify(&l, file); (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("got %v, want %q", err, row.want)
 			}
 		})

@@ -65,7 +65,7 @@ func (p modelPolicy) targets(peer string) bool {
 }
 
 func (n *modelNamespace) isOpenTo(peer string) bool {
-	return n.label == "enabled" || n.label == "" && slices.ContainsFunc(n.policies, func(p modelPolicy) bool { return p.targets(peer) })
+	return n.label == "enabled" || (n.label == "" && slices.ContainsFunc(n.policies, func(p modelPolicy) bool { return p.targets(peer) }))
 }
 
 // copiesAll reports whether a policy asks for all Secrets and ConfigMaps in a peer.
@@ -108,7 +108,7 @@ func (m *model) granted(namespace, peer, object string) bool {
 				return m.namespaces[other].isOpenTo(peer) && (m.allows(other, peer) || m.namespaces[other].selector == invalidSelector)
 			})
 		return n.isOpenTo(peer) || n.label == "services" ||
-			m.peers[peer].allServices && active && slices.ContainsFunc(peerNames, n.isOpenTo)
+			(m.peers[peer].allServices && active && slices.ContainsFunc(peerNames, n.isOpenTo))
 	case "networkpolicies/web", "ingresses/web":
 		return n.isOpenTo(peer)
 	}
@@ -127,9 +127,9 @@ func (m *model) kept(namespace, peer, object string) bool {
 // before the last change.
 func (m *model) mayHave(namespace, peer, object string) bool {
 	notExcluded := m.allows(namespace, peer) || m.namespaces[namespace].selector == invalidSelector
-	return m.granted(namespace, peer, object) && notExcluded || m.kept(namespace, peer, object)
+	return (m.granted(namespace, peer, object) && notExcluded) || m.kept(namespace, peer, object)
 }
 
 func (m *model) mustHave(namespace, peer, object string, had bool) bool {
-	return m.granted(namespace, peer, object) && m.allows(namespace, peer) || had && m.mayHave(namespace, peer, object)
+	return (m.granted(namespace, peer, object) && m.allows(namespace, peer)) || (had && m.mayHave(namespace, peer, object))
 }

@@ -88,7 +88,7 @@ func (s *scenario) isolationCheck(name string, want bool) func(context.Context) 
 		if err != nil {
 			return err
 		}
-		if value, ok := twin.Labels[v1alpha1.LabelIsolated]; ok != want || want && value != v1alpha1.IsolatedIngress {
+		if value, ok := twin.Labels[v1alpha1.LabelIsolated]; ok != want || (want && value != v1alpha1.IsolatedIngress) {
 			return fmt.Errorf("the twin has %s=%q", v1alpha1.LabelIsolated, value)
 		}
 		return nil
@@ -135,7 +135,7 @@ func (s *scenario) expectProviderPoliciesProtected(remote string) {
 // expectDenied fails the test unless err is an Invalid or Forbidden error that contains substring.
 func (s *scenario) expectDenied(action, substring string, err error) {
 	s.Helper()
-	if !apierrors.IsInvalid(err) && !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), substring) {
+	if (!apierrors.IsInvalid(err) && !apierrors.IsForbidden(err)) || !strings.Contains(err.Error(), substring) {
 		s.Errorf("%s: got %v, want a rejection with %q", action, err, substring)
 	}
 }

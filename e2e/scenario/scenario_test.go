@@ -413,7 +413,7 @@ func (s *scenario) checkPodGone(ctx context.Context, name string) error {
 // checkTwinGone returns an error if a twin with the same UID still exists.
 func (s *scenario) checkTwinGone(ctx context.Context, twin *corev1.Pod) error {
 	current, err := s.provider.Kube.CoreV1().Pods(twin.Namespace).Get(ctx, twin.Name, getOptions())
-	if apierrors.IsNotFound(err) || err == nil && current.UID != twin.UID {
+	if apierrors.IsNotFound(err) || (err == nil && current.UID != twin.UID) {
 		return nil
 	}
 	if err != nil {

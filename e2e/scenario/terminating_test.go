@@ -42,7 +42,7 @@ func TestTenantNamespaceDeleted(t *testing.T) {
 			if err := errors.Join(checkReady(pod), err); err != nil {
 				return err
 			}
-			if current.UID == twin.UID || name == "before" && pod.UID != before.UID {
+			if current.UID == twin.UID || (name == "before" && pod.UID != before.UID) {
 				return fmt.Errorf("twin %s of %s", current.UID, name)
 			}
 		}

@@ -213,7 +213,7 @@ func withoutResync(writes map[string]int64) map[string]int64 {
 	}
 	const bindings = 4 // three for the tenant, one for its namespace
 	maps.DeleteFunc(out, func(name string, n int64) bool {
-		return strings.HasPrefix(name, "apply ") && n <= 2 || name == "apply rolebindings" && n <= bindings
+		return (strings.HasPrefix(name, "apply ") && n <= 2) || (name == "apply rolebindings" && n <= bindings)
 	})
 	return out
 }

@@ -25,7 +25,7 @@ func (p testPackage) name() string { return strings.TrimSpace(p.path + " " + p.p
 
 // inTier reports whether a value of -tier selects the part.
 func (p testPackage) inTier(tier string) bool {
-	return tier == p.tier || tier == tierAll || tier == tierE2E && p.tier != tierMain
+	return tier == p.tier || tier == tierAll || (tier == tierE2E && p.tier != tierMain)
 }
 
 // longFormCores is the factor by which a package needs more cores in its long form, which has more pods and the race
@@ -36,7 +36,7 @@ const longFormCores = 1.3
 // overlap, then the longest.
 func plan(packages []testPackage, tier string, long bool) []testPackage {
 	packages = slices.DeleteFunc(slices.Clone(packages),
-		func(p testPackage) bool { return !p.inTier(tier) || p.long && !long })
+		func(p testPackage) bool { return !p.inTier(tier) || (p.long && !long) })
 	rank := func(p testPackage) int {
 		if p.pair {
 			return 0
@@ -60,7 +60,7 @@ func nextRunnable(waiting []testPackage, running []requirements, capacity requir
 	plainPairWaiting := slices.ContainsFunc(waiting, func(p testPackage) bool { return p.pair && !p.tunnel })
 	pairInUse := slices.ContainsFunc(running, func(n requirements) bool { return n.pair })
 	for i, p := range waiting {
-		if p.tunnel && plainPairWaiting || p.pair && pairInUse {
+		if (p.tunnel && plainPairWaiting) || (p.pair && pairInUse) {
 			continue
 		}
 		if p.fits(capacity, running) {
@@ -100,7 +100,7 @@ func (p testPackage) selectTests(all []string, run string) ([]string, error) {
 		return nil, fmt.Errorf("-run %s: %w", run, err)
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(name string) bool {
-		return !pattern.MatchString(name) || len(p.only) > 0 && !slices.Contains(p.only, name) || slices.Contains(p.excluded, name)
+		return !pattern.MatchString(name) || (len(p.only) > 0 && !slices.Contains(p.only, name)) || slices.Contains(p.excluded, name)
 	}), nil
 }
 

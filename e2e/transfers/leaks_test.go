@@ -97,8 +97,8 @@ func (f *fixture) checkNoMoverObjects(ctx context.Context, cluster string) error
 		}
 		for _, o := range list.Items {
 			transfer := o.Labels[v1alpha1.LabelVolumeTransfer]
-			if o.Namespace == f.NamespaceIn(cluster, f.namespace) && (transfer != "" || testbed.IsMoverName(o.Name)) ||
-				o.Namespace == lab.SpillwayNamespace && transfer != "" && !f.isOfAnotherTest(ctx, transfer) {
+			if (o.Namespace == f.NamespaceIn(cluster, f.namespace) && (transfer != "" || testbed.IsMoverName(o.Name))) ||
+				(o.Namespace == lab.SpillwayNamespace && transfer != "" && !f.isOfAnotherTest(ctx, transfer)) {
 				errs = append(errs, fmt.Errorf("%s has %s %s/%s", cluster, resource.Resource, o.Namespace, o.Name))
 			}
 		}

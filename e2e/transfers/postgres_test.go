@@ -127,7 +127,7 @@ func (db database) underLoad(cluster string, move func()) {
 	})
 	text := <-report
 	match := regexp.MustCompile(`transactions actually processed: ([1-9]\d*)`).FindStringSubmatch(text)
-	if match == nil || !strings.Contains(text, "administrator command") && !strings.Contains(text, "aborted") {
+	if match == nil || (!strings.Contains(text, "administrator command") && !strings.Contains(text, "aborted")) {
 		db.Fatalf("pgbench did not run until the server stopped:\n%s", text)
 	}
 	acknowledged, _ := strconv.Atoi(match[1])

@@ -97,7 +97,7 @@ func (a *Agent) Report() report.Node {
 	}
 	r.Kernel, r.Cause = r.Tunnel.Kernel, causeOf(r)
 	for _, n := range s.Nodes {
-		r.Gateway = r.Gateway || n.Name == a.cfg.Node && n.Gateway
+		r.Gateway = r.Gateway || (n.Name == a.cfg.Node && n.Gateway)
 	}
 	if pool != nil {
 		for _, m := range pool.Members() {

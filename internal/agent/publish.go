@@ -107,7 +107,7 @@ func (p *publisher) isDue(key probe.Key, path view.Path, now time.Time) bool {
 	routeChanged := path.Transport != last.path.Transport || path.Endpoint != last.path.Endpoint || path.MTU != last.path.MTU
 	healthChanged := path.Up != last.path.Up || !path.Since.Equal(last.path.Since) || !slices.Equal(path.Unreached, last.path.Unreached)
 	stateChanged := routeChanged || healthChanged
-	return stateChanged || now.Sub(last.at) >= statsPublishInterval && !reflect.DeepEqual(path, last.path)
+	return stateChanged || (now.Sub(last.at) >= statsPublishInterval && !reflect.DeepEqual(path, last.path))
 }
 
 // pathStatuses returns the current state of this node's tunnels.

@@ -28,7 +28,7 @@ func TestIsInitiator_BothSidesAgree(t *testing.T) {
 				t.Errorf("a announces %v, b announces %v: a initiates %v, b initiates %v; want exactly one", aAnnounces,
 					bAnnounces, first, second)
 			}
-			if first && !bAnnounces && aAnnounces || second && !aAnnounces && bAnnounces {
+			if (first && !bAnnounces && aAnnounces) || (second && !aAnnounces && bAnnounces) {
 				t.Errorf("a announces %v, b announces %v: the initiator knows no endpoint", aAnnounces, bAnnounces)
 			}
 		}

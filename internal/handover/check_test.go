@@ -94,7 +94,7 @@ func TestCheck(t *testing.T) {
 			tc.arrange(w)
 			before := w.dump()
 			got := Check(w.facts(shop), tc.options).Refusals
-			if tc.want == "" && len(got) > 0 || tc.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message+got[0].Remedy, tc.want)) {
+			if (tc.want == "" && len(got) > 0) || (tc.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message+got[0].Remedy, tc.want))) {
 				t.Errorf("got %+v, want %q", got, tc.want)
 			}
 			if !slices.Equal(before, w.dump()) {

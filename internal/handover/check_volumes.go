@@ -27,7 +27,7 @@ func (c *checker) checkPVCs() {
 		switch {
 		case c.leaves(pvc) && moves:
 			c.refuse(CauseOptions, name, remedyLeave, "%s stays at home, but its workload does not", name)
-		case c.leaves(pvc) || stays && !moves:
+		case c.leaves(pvc) || (stays && !moves):
 		case !moves && isGenerated(pvc): // checkMoves refuses the VolumeTransfer that it belongs to
 		case stays || len(users) > 1:
 			c.refuse(CauseVolume, name, "Keep its workloads at home with --leave, and copy its data by other means.",

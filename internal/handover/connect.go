@@ -275,7 +275,7 @@ func (p *planner) awaitEndpoints(pods []*corev1.Pod) *Step {
 func (p *planner) slicesOf(side Side, s *corev1.Service, exchange string) []*discoveryv1.EndpointSlice {
 	return slices.DeleteFunc(List[discoveryv1.EndpointSlice](p.cluster(side).Objects, s.Namespace), func(slice *discoveryv1.EndpointSlice) bool {
 		return slice.Labels[discoveryv1.LabelServiceName] != s.Name || slice.Labels[v1alpha1.LabelExchange] != exchange ||
-			len(s.Spec.IPFamilies) > 1 && string(slice.AddressType) != string(s.Spec.IPFamilies[0])
+			(len(s.Spec.IPFamilies) > 1 && string(slice.AddressType) != string(s.Spec.IPFamilies[0]))
 	})
 }
 

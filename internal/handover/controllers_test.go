@@ -215,7 +215,7 @@ func (w *world) runPods() {
 			}
 		}
 		switch {
-		case w.rand.IntN(2) == 0 || pod.DeletionTimestamp != nil && isTwin && w.twinsNeverStop:
+		case w.rand.IntN(2) == 0 || (pod.DeletionTimestamp != nil && isTwin && w.twinsNeverStop):
 		case pod.DeletionTimestamp != nil:
 			w.cloud.Remove(pod)
 			for volume, user := range w.mounts {
@@ -227,7 +227,7 @@ func (w *world) runPods() {
 			edit(w, Cloud, pod, func(o *corev1.Pod) { o.Spec.NodeName = "node" })
 		case pod.Spec.NodeName != "" && mountable && pod.Status.Phase == "":
 			if pv != nil {
-				if other := w.mounts[pv.Name]; other != "" || !w.data[pv.Name] && !w.userDeploys && w.record(shop).Phase == Starting {
+				if other := w.mounts[pv.Name]; other != "" || (!w.data[pv.Name] && !w.userDeploys && w.record(shop).Phase == Starting) {
 					w.Fatalf("%s mounts %s, which is empty or mounted by %q", key, pv.Name, other)
 				}
 				w.mounts[pv.Name] = key

@@ -149,7 +149,7 @@ func (p *planner) copyOf(original Object) Object {
 // user's manifests could not be applied after a change.
 func (p *planner) adaptClass(set *appsv1.StatefulSet, template *corev1.PersistentVolumeClaim) {
 	name := volumes.ClassOf(template)
-	if class := Get[storagev1.StorageClass](p.Cloud.Objects, "", name); name == "" || class != nil && class.Provisioner != v1alpha1.VolumeProvisioner {
+	if class := Get[storagev1.StorageClass](p.Cloud.Objects, "", name); name == "" || (class != nil && class.Provisioner != v1alpha1.VolumeProvisioner) {
 		return
 	}
 	template.Spec.StorageClassName = nil

@@ -289,7 +289,7 @@ func (p *planner) restorePolicies(side Side) func() *Step {
 			return s
 		}
 		return each(p.record.Disks, func(d Disk) *Step {
-			if !p.owns(side, d) || side == Cloud && d.Retained {
+			if !p.owns(side, d) || (side == Cloud && d.Retained) {
 				return nil
 			}
 			return p.setReclaimPolicy(d, d.ReclaimPolicy)

@@ -38,7 +38,7 @@ func (p *planner) moveDeployment(w Workload) *Step {
 		return first(awaitReplacement, stopSource, awaitStop, p.moveDisks(w.String()), startTarget, p.awaitNative(w))
 	}
 	return first(startTarget, func() *Step {
-		if p.isStopped(source) || p.to == Home && !slices.ContainsFunc(p.pods(Cloud, w), isReady) {
+		if p.isStopped(source) || (p.to == Home && !slices.ContainsFunc(p.pods(Cloud, w), isReady)) {
 			return nil
 		}
 		return first(func() *Step { return p.awaitReplicas(w) }, func() *Step { return p.awaitEndpoints(p.pods(p.to, w)) })

@@ -69,13 +69,13 @@ func (p *planner) moveOrdinal(w Workload, n int32) *Step {
 		return wait("the controller of %s %s", w, locative(p.from))
 	case pod != nil && pod.DeletionTimestamp == nil: // the controller scales down only while the other pods are Ready
 		return remove(p.from, pod)
-	case pod != nil || p.from == Home && p.hasTwin(name):
+	case pod != nil || (p.from == Home && p.hasTwin(name)):
 		return wait("pod %s to terminate %s", name, locative(p.from))
 	}
 	if s := p.moveDisks("pod/" + name)(); s != nil {
 		return s
 	}
-	if start, end := ordinalsOf(target); start <= n && n < end || p.to == Home && !p.isHeld(target) {
+	if start, end := ordinalsOf(target); (start <= n && n < end) || (p.to == Home && !p.isHeld(target)) {
 		return nil
 	}
 	start, end := w.FirstOrdinal, n+1

@@ -375,7 +375,7 @@ func TestDependenciesAndUnlink(t *testing.T) {
 		if strings.Contains(line, v1alpha1.LabelHandoverFence) {
 			continue // see TestFence
 		}
-		if strings.Contains(line, "spillway.dev/handover") && !strings.Contains(line, "peering/") || strings.Contains(line, v1alpha1.JoinAlways) {
+		if (strings.Contains(line, "spillway.dev/handover") && !strings.Contains(line, "peering/")) || strings.Contains(line, v1alpha1.JoinAlways) {
 			t.Errorf("left: %s", line)
 		}
 	}

@@ -128,7 +128,7 @@ func (p *planner) isHeld(o Object) bool {
 }
 
 // isStopped reports whether a workload is held at zero, or does not exist.
-func (p *planner) isStopped(o Object) bool { return o == nil || p.isHeld(o) && replicasOf(o) == 0 }
+func (p *planner) isStopped(o Object) bool { return o == nil || (p.isHeld(o) && replicasOf(o) == 0) }
 
 // stopSource stops a workload in the cluster that it leaves.
 func (p *planner) stopSource(w Workload) *Step {
@@ -188,7 +188,7 @@ func locative(side Side) string {
 func (p *planner) completeStopped() *Step {
 	return each(p.record.Workloads, func(w Workload) *Step {
 		source, target := p.workload(p.from, w), p.workload(p.to, w)
-		if !p.isHeld(target) || source != nil && !p.isHeld(source) || replicasOf(source)+replicasOf(target) >= w.Replicas {
+		if !p.isHeld(target) || (source != nil && !p.isHeld(source)) || replicasOf(source)+replicasOf(target) >= w.Replicas {
 			return nil
 		}
 		if p.to == Cloud && (p.checkHold(w) != nil || p.checkCopy(w) != nil) {

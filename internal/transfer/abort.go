@@ -84,7 +84,7 @@ func (p *planner) deleteTarget(v *volume) *Step {
 		case pv.Annotations[volumes.AnnotationProvisionedBy] != "" && !pv.CreationTimestamp.Before(&p.transfer.CreationTimestamp):
 			policy = corev1.PersistentVolumeReclaimDelete
 		}
-		if isRetainedBy(pv, p.transfer.Name) || v.target != nil && policy != pv.Spec.PersistentVolumeReclaimPolicy {
+		if isRetainedBy(pv, p.transfer.Name) || (v.target != nil && policy != pv.Spec.PersistentVolumeReclaimPolicy) {
 			return handOver(pv, policy)
 		}
 	}

@@ -67,7 +67,7 @@ func resync(v *volume) *Step {
 // awaitBinding waits until a PVC that has a volume is bound to it.
 func awaitBinding(v *volume) *Step {
 	if v.pvc == nil || !leadsTo(v.pv, v.spec.UID) ||
-		v.pvc.Status.Phase == corev1.ClaimBound && v.pv.Status.Phase == corev1.VolumeBound {
+		(v.pvc.Status.Phase == corev1.ClaimBound && v.pv.Status.Phase == corev1.VolumeBound) {
 		return nil
 	}
 	if step := resync(v); step != nil {

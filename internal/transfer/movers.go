@@ -65,7 +65,7 @@ func (p *planner) syncMovers() *Step {
 // disk, or it is a retained disk that is not marked as overwritten, so that DiscardWrites could still take it for
 // intact.
 func (p *planner) isProtected(v *volume) bool {
-	return v.target == nil || p.overwrites() && v.target.Annotations[v1alpha1.AnnotationOverwrittenBy] == ""
+	return v.target == nil || (p.overwrites() && v.target.Annotations[v1alpha1.AnnotationOverwrittenBy] == "")
 }
 
 // markOverwritten gives up the content of a retained disk. That happens as late as possible, because DiscardWrites is the

@@ -143,7 +143,7 @@ func (p *planner) plan() *Step {
 func (p *planner) finish() *Step {
 	t := p.transfer
 	needed := p.status.Phase == v1alpha1.TransferAborted &&
-		(t.Labels[v1alpha1.LabelMigration] == "" || p.status.Reason == v1alpha1.ReasonTransferPVCDeleted && len(p.status.Volumes) > 0)
+		(t.Labels[v1alpha1.LabelMigration] == "" || (p.status.Reason == v1alpha1.ReasonTransferPVCDeleted && len(p.status.Volumes) > 0))
 	switch {
 	case hasFinalizer(t):
 		return patch(t, removeFinalizer)

@@ -144,7 +144,7 @@ func (p *planner) holdPods() *Step {
 // after maxDowntime, so that a restart does not lift that limit.
 func (p *planner) trackReadiness() {
 	pod := p.victim()
-	if !p.spec.IsWayBack() || !p.isBeforeStop() && (p.status.StopTime != nil || pod == nil) {
+	if !p.spec.IsWayBack() || (!p.isBeforeStop() && (p.status.StopTime != nil || pod == nil)) {
 		return
 	}
 	since := p.status.ProgressTime

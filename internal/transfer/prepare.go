@@ -50,7 +50,7 @@ func (p *planner) checkSource(v *volume) *Step {
 		return p.abort(v1alpha1.ReasonTransferNotRevertible, "a pod may have used the disk of PVC %s: use the method Copy", v.PVC)
 	case v.pv == nil && !p.copies():
 		return nil
-	case !v.hasSource() || !leadsTo(v.pv, v.spec.UID) && !p.isFenced(v.pv):
+	case !v.hasSource() || (!leadsTo(v.pv, v.spec.UID) && !p.isFenced(v.pv)):
 		return p.abort(v1alpha1.ReasonTransferSourceChanged, "PersistentVolume %s of PVC %s was deleted or replaced", v.Volume, v.PVC)
 	case p.copies() && v.isSourceTerminating():
 		return p.abort(v1alpha1.ReasonTransferSourceChanged, "PersistentVolume %s or %s, or PVC %s, is being deleted",

@@ -178,7 +178,7 @@ func hasDiskOf(twin *corev1.PersistentVolumeClaim, uid types.UID) bool {
 // verifyPod checks that the pod is Ready. The PVC of a scaled-down ordinal has none, and only the digest vouches for it.
 func (p *planner) verifyPod(v *volume) *Step {
 	pods := slices.DeleteFunc(p.users(), func(pod *corev1.Pod) bool { return !Mounts(&pod.Spec, v.PVC) })
-	if slices.ContainsFunc(pods, isReady) || len(pods) == 0 && p.facts.Workload.desiredPods(v.PVC) == 0 {
+	if slices.ContainsFunc(pods, isReady) || (len(pods) == 0 && p.facts.Workload.desiredPods(v.PVC) == 0) {
 		return nil
 	}
 	return wait(v1alpha1.ReasonTransferPodNotReady, "the release waits for a Ready pod that mounts PVC %s", v.PVC)

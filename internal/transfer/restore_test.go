@@ -19,7 +19,7 @@ func settleRestored(t *testing.T, transfer *v1alpha1.VolumeTransfer, f *Facts) *
 			return transfer
 		}
 		changed, ok := step.Object.(*v1alpha1.VolumeTransfer)
-		if !ok || step.Kind != Patch && step.Kind != PatchStatus {
+		if !ok || (step.Kind != Patch && step.Kind != PatchStatus) {
 			t.Fatalf("got the step %s %T", step.Kind, step.Object)
 		}
 		transfer = changed

@@ -63,7 +63,7 @@ func (s store[T]) put(o T) {
 }
 
 func (s store[T]) create(o T, finalizers ...string) error {
-	if _, exists := s.objects[o.GetName()]; exists || o.GetNamespace() != "" && s.world.namespaceDeleted {
+	if _, exists := s.objects[o.GetName()]; exists || (o.GetNamespace() != "" && s.world.namespaceDeleted) {
 		return errRejected
 	}
 	o = o.DeepCopyObject().(T)
@@ -133,7 +133,7 @@ func (w *world) write(step Step) error {
 		if step.Kind == Patch {
 			return w.pods.apply(step.Kind, o)
 		}
-		if pod := w.pods.get(o.Name); pod == nil || pod.UID != o.UID || step.Kind == Evict && w.isActive(budgetExhausted) && w.containerOf(pod) != nil {
+		if pod := w.pods.get(o.Name); pod == nil || pod.UID != o.UID || (step.Kind == Evict && w.isActive(budgetExhausted) && w.containerOf(pod) != nil) {
 			return errRejected
 		}
 		w.deletePod(w.pods.get(o.Name))

@@ -168,7 +168,7 @@ func (w *world) deleteUserData(namespace bool) {
 	for i, v := range w.volumes {
 		pv := w.pvs.get(v.pv)
 		if !v.deleted && (namespace || i == 0) {
-			v.deleted, v.expendable = true, v.expendable || undoing || pv != nil && !isRetain(pv) || w.released[w.latest]
+			v.deleted, v.expendable = true, v.expendable || undoing || (pv != nil && !isRetain(pv)) || w.released[w.latest]
 		}
 	}
 	for _, pvc := range w.pvcs.list() {
@@ -204,7 +204,7 @@ func (w *world) damageTarget(t *simTransfer, kind faultKind) bool {
 		return w.pvcs.get(name) != nil
 	}
 	d := w.disks[v.TargetTwin]
-	if d == nil || t.Spec.Reverts != "" || t.Status.Phase != v1alpha1.TransferCopying && t.Status.Phase != v1alpha1.TransferStopping {
+	if d == nil || t.Spec.Reverts != "" || (t.Status.Phase != v1alpha1.TransferCopying && t.Status.Phase != v1alpha1.TransferStopping) {
 		return false
 	}
 	w.disks[d.name] = &disk{name: d.name, inPeer: true, twinUID: "other"} // the receiver keeps the old one

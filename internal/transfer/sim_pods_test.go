@@ -104,7 +104,7 @@ func (w *world) chooseNode(pod *corev1.Pod) (node string) {
 			})
 		}
 		pv := w.pvs.get(pvc.Spec.VolumeName)
-		if pv == nil || pvc.Status.Phase != corev1.ClaimBound || node != "" && node != nodeOf(pv) || w.isSilent(nodeOf(pv)) {
+		if pv == nil || pvc.Status.Phase != corev1.ClaimBound || (node != "" && node != nodeOf(pv)) || w.isSilent(nodeOf(pv)) {
 			return ""
 		}
 		node = nodeOf(pv)
@@ -157,7 +157,7 @@ func (w *world) startPod(pod *corev1.Pod) {
 		}
 		pv := w.pvs.get(pvc.Spec.VolumeName)
 		if !leadsTo(pv, pvc.UID) || nodeOf(pv) != pod.Spec.NodeName || w.diskOf(pv) == nil ||
-			pvc.Spec.AccessModes[0] == corev1.ReadWriteOncePod && w.isMounted(w.diskOf(pv)) {
+			(pvc.Spec.AccessModes[0] == corev1.ReadWriteOncePod && w.isMounted(w.diskOf(pv))) {
 			return
 		}
 		c.disks, pvs = append(c.disks, w.diskOf(pv)), append(pvs, pv)
@@ -254,7 +254,7 @@ func (w *world) stopMovers(t *simTransfer, keep []mover.Role) (gone bool) {
 	gone = !slices.Contains(keep, mover.Receiver)
 	for _, role := range []mover.Role{mover.Sender, mover.Receiver, mover.Holder, mover.Auditor} {
 		pod := w.pods.get(moverName(t, role))
-		if pod != nil && (!slices.Contains(keep, role) || !slices.Contains(keep, mover.Receiver) && w.containerOf(pod) == nil) {
+		if pod != nil && (!slices.Contains(keep, role) || (!slices.Contains(keep, mover.Receiver) && w.containerOf(pod) == nil)) {
 			w.deletePod(pod)
 			gone = false
 		}

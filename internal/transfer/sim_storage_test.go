@@ -74,7 +74,7 @@ func (w *world) syncPVCs() {
 			pv = w.pvs.get("pvc-" + string(pvc.UID))
 		}
 		switch {
-		case leadsTo(pv, pvc.UID) || pvc.Status.Phase == "" && leadsTo(pv, "") && isReservedFor(pv, simNamespace, pvc.Name):
+		case leadsTo(pv, pvc.UID) || (pvc.Status.Phase == "" && leadsTo(pv, "") && isReservedFor(pv, simNamespace, pvc.Name)):
 			w.bind(pv, pvc)
 		case pvc.Status.Phase == corev1.ClaimBound:
 			w.pvcs.update(pvc.Name, func(pvc *simPVC) { pvc.Status.Phase = corev1.ClaimLost })
@@ -129,7 +129,7 @@ func (w *world) reclaim() {
 	for _, pv := range w.pvs.list() {
 		d := w.diskOf(pv)
 		switch {
-		case peerOf(pv) != "" || d != nil && w.isMounted(d) && (d.attachedAs == pv.Name || shouldReclaim(pv)):
+		case peerOf(pv) != "" || (d != nil && w.isMounted(d) && (d.attachedAs == pv.Name || shouldReclaim(pv))):
 		case slices.Contains(pv.Finalizers, finalizerAttacher):
 			w.pvs.removeFinalizer(pv, finalizerAttacher)
 			if d != nil {
@@ -148,7 +148,7 @@ func (w *world) reflectVolumes() {
 		switch {
 		case peerOf(pv) == "":
 		case shouldReclaim(pv):
-			if d := w.diskOf(pv); w.peer.Gone || !w.isSilent(peerNode) && (d == nil || !w.isMounted(d)) {
+			if d := w.diskOf(pv); w.peer.Gone || (!w.isSilent(peerNode) && (d == nil || !w.isMounted(d))) {
 				w.deleteDisk(d, pv)
 				w.pvs.removeFinalizer(pv, v1alpha1.FinalizerVolume)
 				w.pvs.delete(pv.Name, 0)

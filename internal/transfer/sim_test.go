@@ -169,7 +169,7 @@ func TestSimulation_DeadPeer(t *testing.T) {
 			for i := 0; i < 2 && w.faults[peerDies] == nil; i++ {
 				name := w.begin(copyMethod)
 				w.runUntil("it completes", func() bool {
-					return w.faults[peerDies] != nil || !w.status(name).Phase.IsInProgress() && w.isServing()
+					return w.faults[peerDies] != nil || (!w.status(name).Phase.IsInProgress() && w.isServing())
 				})
 			}
 			w.pending, w.faults[peerDies] = nil, &fault{end: w.now.Add(24 * time.Hour)}

@@ -246,7 +246,7 @@ func (w *world) isServing() bool {
 
 func (w *world) checkInvariants() {
 	for _, v := range w.volumes {
-		d, lost := v.current, v.expendable || v.current.inPeer && w.peer.Gone
+		d, lost := v.current, v.expendable || (v.current.inPeer && w.peer.Gone)
 		if pv := w.pvs.get(v.pv); leadsTo(pv, v.uid) && pv.Spec.CSI.VolumeHandle != d.name && pv.Spec.CSI.VolumeHandle != foreignDisk {
 			w.fail("the PVC leads to disk %s, but %s is current", pv.Spec.CSI.VolumeHandle, d.name)
 		}

@@ -146,7 +146,7 @@ func (p *planner) checkVolume(pvc *corev1.PersistentVolumeClaim, pv *corev1.Pers
 	if pv == nil && pvc.Spec.VolumeName != "" && !p.copies() {
 		return "" // unpeering may have deleted it
 	}
-	if !leadsTo(pv, pvc.UID) || p.copies() && (!isLive(pv) || pvc.Status.Phase != corev1.ClaimBound) {
+	if !leadsTo(pv, pvc.UID) || (p.copies() && (!isLive(pv) || pvc.Status.Phase != corev1.ClaimBound)) {
 		return "it is not bound, or its volume is being deleted"
 	}
 	switch peer := peerOf(pv); {
@@ -251,6 +251,6 @@ func (p *planner) targetClass(spec v1alpha1.TransferPVC) *storagev1.StorageClass
 	}
 	local := class.Parameters[v1alpha1.KeyLocalClass]
 	return find(func(c *storagev1.StorageClass) bool {
-		return !isOurs(c) && (c.Name == local || local == "" && c.Annotations[volumes.AnnotationDefaultClass] == "true")
+		return !isOurs(c) && (c.Name == local || (local == "" && c.Annotations[volumes.AnnotationDefaultClass] == "true"))
 	})
 }

@@ -57,7 +57,7 @@ func (p *planner) keptMovers() []mover.Role {
 	case slices.ContainsFunc(p.volumes(), (*volume).hasSource):
 		return []mover.Role{mover.Receiver, mover.Holder}
 	case !slices.ContainsFunc(p.users(), hasStarted) && slices.ContainsFunc(p.volumes(), func(v *volume) bool {
-		return v.pv == nil && v.target != nil || p.isSwitched(v) && p.since(&v.pv.CreationTimestamp) < holdTimeout
+		return (v.pv == nil && v.target != nil) || (p.isSwitched(v) && p.since(&v.pv.CreationTimestamp) < holdTimeout)
 	}):
 		return []mover.Role{mover.Holder}
 	}

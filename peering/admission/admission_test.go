@@ -387,7 +387,7 @@ func TestReview_Unsteerable(t *testing.T) {
 				t.Fatalf("code %d: %v", recorder.Code, err)
 			}
 			if got.Response.Allowed != allowed || len(got.Response.Patch) > 0 ||
-				!allowed && !strings.Contains(got.Response.Result.Message, `"1d" is not a duration`) {
+				(!allowed && !strings.Contains(got.Response.Result.Message, `"1d" is not a duration`)) {
 				t.Errorf("failurePolicy %s: %+v", failure, got.Response)
 			}
 		})

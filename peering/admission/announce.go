@@ -92,7 +92,7 @@ func (s *Server) awaitAnnounced(ctx context.Context, namespace string) {
 	defer cancel()
 	ticker := time.NewTicker(cachePollInterval)
 	defer ticker.Stop()
-	isCached := func(set policy.Set) bool { return set.Len() >= awaited.policies || awaited.inferred && !set.Empty() }
+	isCached := func(set policy.Set) bool { return set.Len() >= awaited.policies || (awaited.inferred && !set.Empty()) }
 	for !isCached(s.cfg.Policies.Set(namespace)) && waitCtx.Err() == nil {
 		select {
 		case <-waitCtx.Done():

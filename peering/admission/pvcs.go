@@ -87,7 +87,7 @@ func canRedirect(set policy.Set, pvc *corev1.PersistentVolumeClaim) bool {
 		return false
 	}
 	class := spec.StorageClassName
-	return set.IsSpillwayClass(v1alpha1.VolumeClass) && (class == nil || *class != "" && !set.IsSpillwayClass(*class))
+	return set.IsSpillwayClass(v1alpha1.VolumeClass) && (class == nil || (*class != "" && !set.IsSpillwayClass(*class)))
 }
 
 // templateName returns the volumeClaimTemplate from which a StatefulSet would derive the name of a PVC.

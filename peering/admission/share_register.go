@@ -92,7 +92,7 @@ func (s *Server) applyShareConfig(ctx context.Context, cert *keyPair, hasTenants
 	want := registrationac.ValidatingWebhookConfiguration(v1alpha1.WebhookName)
 	if hasTenants {
 		want.WithWebhooks(s.shareWebhook(cert))
-	} else if apierrors.IsNotFound(err) || err == nil && len(live.Webhooks) == 0 {
+	} else if apierrors.IsNotFound(err) || (err == nil && len(live.Webhooks) == 0) {
 		return "", nil // no tenants and nothing to remove
 	}
 	live, err = configs.Apply(ctx, want, metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true})

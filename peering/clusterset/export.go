@@ -71,7 +71,7 @@ func servicePort(p corev1.ServicePort) mcs.ServicePort {
 // it.
 func Name(clusterID string) string {
 	name := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
+		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') {
 			return r
 		}
 		return '-'

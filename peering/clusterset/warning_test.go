@@ -47,8 +47,8 @@ func TestServiceWarnings(t *testing.T) {
 				t.Errorf("sharing %+v, want %+v", got, row.want)
 			}
 			got := ServiceWarnings(service)
-			if row.warning == "" && len(got) > 0 ||
-				row.warning != "" && (len(got) != 1 || !strings.HasPrefix(got[0].Message, row.warning)) {
+			if (row.warning == "" && len(got) > 0) ||
+				(row.warning != "" && (len(got) != 1 || !strings.HasPrefix(got[0].Message, row.warning))) {
 				t.Errorf("warnings %v, want %q", got, row.warning)
 			}
 		})

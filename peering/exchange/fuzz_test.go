@@ -132,7 +132,7 @@ func checkService(t *testing.T, s *corev1.Service) {
 	names, numbers := sets.New[string](), sets.New[corev1.ServicePort]()
 	for _, p := range s.Spec.Ports {
 		number := corev1.ServicePort{Protocol: p.Protocol, Port: p.Port}
-		named := len(validation.IsDNS1123Label(p.Name)) == 0 || p.Name == "" && len(s.Spec.Ports) == 1
+		named := len(validation.IsDNS1123Label(p.Name)) == 0 || (p.Name == "" && len(s.Spec.Ports) == 1)
 		if !named || names.Has(p.Name) || numbers.Has(number) || len(validation.IsValidPortNum(int(p.Port))) > 0 {
 			t.Errorf("invalid port %+v among %+v", p, s.Spec.Ports)
 		}
@@ -148,14 +148,14 @@ func checkSlice(t *testing.T, s *discoveryv1.EndpointSlice) {
 	checkMeta(t, &s.ObjectMeta)
 	names := sets.New[string]()
 	for _, p := range s.Ports {
-		if name := *p.Name; names.Has(name) || name != "" && len(validation.IsDNS1123Label(name)) > 0 {
+		if name := *p.Name; names.Has(name) || (name != "" && len(validation.IsDNS1123Label(name)) > 0) {
 			t.Errorf("invalid port name %q", name)
 		}
 		names.Insert(*p.Name)
 	}
 	for _, e := range s.Endpoints {
 		if len(e.Addresses) == 0 || len(e.Addresses) > 100 || e.NodeName != nil || e.TargetRef != nil ||
-			e.Hostname != nil && len(validation.IsDNS1123Label(*e.Hostname)) > 0 {
+			(e.Hostname != nil && len(validation.IsDNS1123Label(*e.Hostname)) > 0) {
 			t.Errorf("invalid endpoint %+v", e)
 		}
 		for _, text := range e.Addresses {
@@ -175,7 +175,7 @@ func checkOpened(t *testing.T, s *discoveryv1.EndpointSlice) {
 	}
 	_, headlessSlice := s.Labels[corev1.IsHeadlessService]
 	otherPort := slices.ContainsFunc(s.Ports, func(p discoveryv1.EndpointPort) bool { return ptr.Deref(p.Port, 0) != 8080 })
-	if own && (otherPort || headlessSlice && s.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP)) {
+	if own && (otherPort || (headlessSlice && s.Annotations[v1alpha1.AnnotationExportedType] != string(mcs.ClusterSetIP))) {
 		t.Errorf("our pods are open beyond port 8080: %+v", s)
 	}
 }

@@ -68,7 +68,7 @@ func (f *fixture) expect(what, want string, state func() string) {
 	var got string
 	if err := wait.PollUntilContextTimeout(f.Context(), 10*time.Millisecond, 20*time.Second, true, func(context.Context) (bool, error) {
 		got = state()
-		return got == want || want != "" && strings.Contains(got, want), nil
+		return got == want || (want != "" && strings.Contains(got, want)), nil
 	}); err != nil {
 		f.Fatalf("%s: %q, want %q", what, got, want)
 	}

@@ -147,7 +147,7 @@ func (e *Exchange) enqueueAll() {
 	}
 }
 
-func sameLocation(a, b *Location) bool { return a == b || a != nil && b != nil && *a == *b }
+func sameLocation(a, b *Location) bool { return a == b || (a != nil && b != nil && *a == *b) }
 
 func newPeerSyncer(e *Exchange, p Peer) *peerSyncer {
 	s := &peerSyncer{

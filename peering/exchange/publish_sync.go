@@ -67,7 +67,7 @@ func (p *publisher) sync(ctx context.Context, key types.NamespacedName) (time.Du
 		published = notPublished(reasonNotServed, err.Error())
 	} else if isPermanentError(err) {
 		return 0, errors.Join(err, p.updateCondition(ctx, serviceExport, notPublished(reasonRefused, shortMessage(err))))
-	} else if err != nil || after > 0 && len(want) == 0 { // the condition stays until the DNSEndpoint is gone
+	} else if err != nil || (after > 0 && len(want) == 0) { // the condition stays until the DNSEndpoint is gone
 		return after, err
 	}
 	return after, p.updateCondition(ctx, serviceExport, published)

@@ -39,7 +39,7 @@ func (s *peerSyncer) shouldExport(export *mcs.ServiceExport) (ok bool, withheld 
 	if ns, known := s.exchange.namespaces.Get("", export.Namespace); known {
 		rule = residency.Check(ns, &metav1.ObjectMeta{Name: s.name, Labels: s.current().Labels})
 	}
-	if rule.Verdict == residency.Allowed || rule.Verdict == residency.Invalid && s.isAlreadyExported(export) {
+	if rule.Verdict == residency.Allowed || (rule.Verdict == residency.Invalid && s.isAlreadyExported(export)) {
 		return true, ""
 	}
 	return false, rule.Message

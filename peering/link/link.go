@@ -226,7 +226,7 @@ func (l *Link) recordProbe(err error, now time.Time) {
 		l.log.Info("peer is reachable again", zap.String("peer", l.name))
 		l.dialer.CloseAll() // connections opened during the outage may hang for minutes
 	}
-	if (err == nil) != (before == nil) || first || wasLost && err == nil {
+	if (err == nil) != (before == nil) || first || (wasLost && err == nil) {
 		l.onChange()
 	}
 }
@@ -256,7 +256,7 @@ func (l *Link) declareLost(now time.Time) bool {
 	if last.IsZero() {
 		last = l.started
 	}
-	if l.lost || l.err == nil && now.Sub(last) < LostAfter+probeInterval || now.Sub(last) < LostAfter {
+	if l.lost || (l.err == nil && now.Sub(last) < LostAfter+probeInterval) || now.Sub(last) < LostAfter {
 		return false
 	}
 	l.lost = true

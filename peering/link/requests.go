@@ -85,7 +85,7 @@ func (l *Link) Request(ctx context.Context, wanted map[string]string, granted []
 	before := l.requested
 	l.mu.Unlock()
 	configMaps := l.Client.CoreV1().ConfigMaps(l.endpoint.TenantNamespace)
-	if before == nil || now.Sub(before.syncedAt) > requestResyncInterval && hasUngranted(granted, wanted) {
+	if before == nil || (now.Sub(before.syncedAt) > requestResyncInterval && hasUngranted(granted, wanted)) {
 		have, err := configMaps.Get(ctx, v1alpha1.RequestsConfigMap, metav1.GetOptions{})
 		if err != nil {
 			return fmt.Errorf("get namespace requests from peer %s: %w", l.name, err)

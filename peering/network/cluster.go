@@ -308,7 +308,7 @@ func trueFirst(a, b bool) int {
 // serviceEndpoints returns the endpoints of a LoadBalancer or NodePort Service, or nil while it has no address.
 func serviceEndpoints(svc *corev1.Service, protocol corev1.Protocol, hosts []string) []string {
 	i := slices.IndexFunc(svc.Spec.Ports, func(p corev1.ServicePort) bool {
-		return p.Protocol == protocol || p.Protocol == "" && protocol == corev1.ProtocolTCP
+		return p.Protocol == protocol || (p.Protocol == "" && protocol == corev1.ProtocolTCP)
 	})
 	switch {
 	case i < 0:

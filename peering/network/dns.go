@@ -58,7 +58,7 @@ func DNSServices(services []corev1.Service) []netip.AddrPort {
 	for i := range services {
 		svc := &services[i]
 		isDNSPort := func(p corev1.ServicePort) bool { return p.Port == dnsPort && p.Protocol == corev1.ProtocolUDP }
-		if svc.Name != "kube-dns" && svc.Labels["k8s-app"] != "kube-dns" || !slices.ContainsFunc(svc.Spec.Ports, isDNSPort) {
+		if (svc.Name != "kube-dns" && svc.Labels["k8s-app"] != "kube-dns") || !slices.ContainsFunc(svc.Spec.Ports, isDNSPort) {
 			continue
 		}
 		for _, a := range Addrs(svc.Spec.ClusterIPs) { // skips the None of a headless Service

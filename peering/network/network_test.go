@@ -327,7 +327,7 @@ func TestParseNetwork(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err = Parse(string(text))
-			if (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+			if (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("error %v, want %q", err, row.want)
 			}
 		})
@@ -364,7 +364,7 @@ func TestAllocate_FieldOwnership(t *testing.T) {
 	edited[pods].As = "10.55.0.0/16"
 	manual := Allocate(peeringtest.PeeringWith(edited, []string{"10.244.0.0/16"}, nil), Occupied{Own: own}, nil)
 	if manual.Write || len(manual.Apply) != 2 ||
-		manual.All[0].As.String() != "10.55.0.0/16" && manual.All[1].As.String() != "10.55.0.0/16" {
+		(manual.All[0].As.String() != "10.55.0.0/16" && manual.All[1].As.String() != "10.55.0.0/16") {
 		t.Errorf("manual alias: %+v", manual)
 	}
 	coOwned := Allocate(peeringtest.PeeringWith(edited, nil, []string{"10.244.0.0/16"}), Occupied{Own: own}, nil)
@@ -424,8 +424,8 @@ func TestAllocate_Accepted(t *testing.T) {
 				t.Fatalf("%+v", out)
 			}
 			got := out.All[0].As
-			if row.want != "" && got.String() != row.want ||
-				row.want == "" && (got.String() == pods || !Prefixes([]string{"100.64.0.0/10"})[0].Overlaps(got)) {
+			if (row.want != "" && got.String() != row.want) ||
+				(row.want == "" && (got.String() == pods || !Prefixes([]string{"100.64.0.0/10"})[0].Overlaps(got))) {
 				t.Errorf("alias is %s, want %q", got, row.want)
 			}
 			if address.Overlapping([]netip.Prefix{got}, row.o.Routed) {
@@ -465,7 +465,7 @@ func TestKeyTaken(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := KeyTaken(row.self, row.announced, localKeys, []*v1alpha1.Peering{row.self, row.other})
-			if (err == nil) != (row.want == "") || err != nil && (!errors.Is(err, ErrKey) || !strings.Contains(err.Error(), row.want)) {
+			if (err == nil) != (row.want == "") || (err != nil && (!errors.Is(err, ErrKey) || !strings.Contains(err.Error(), row.want))) {
 				t.Errorf("error %v, want %q", err, row.want)
 			}
 		})

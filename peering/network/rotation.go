@@ -95,7 +95,7 @@ func IsOutdated(announced *v1alpha1.ClusterNetwork, spec *v1alpha1.PeeringSpec) 
 // PeerKeyState reports whether the peer of p has accepted exactly the keys of the local gateways.
 func PeerKeyState(p *v1alpha1.Peering, local []v1alpha1.GatewaySlot) v1alpha1.PeerKeyState {
 	ready := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady)
-	inactive := p.Status.Tunnel == nil || p.Spec.IsRevoked() || ready != nil && ready.Reason == v1alpha1.ReasonDuplicate
+	inactive := p.Status.Tunnel == nil || p.Spec.IsRevoked() || (ready != nil && ready.Reason == v1alpha1.ReasonDuplicate)
 	if inactive || len(local) == 0 || len(RemoteGateways(p)) == 0 {
 		return v1alpha1.PeerKeysNoTunnel
 	}
@@ -155,7 +155,7 @@ func (r Rotation) NextStep(all []*v1alpha1.Peering) RotationStep {
 
 // Status returns status.tunnel.keyRotation of p. It is nil without a request, and until the next keys exist.
 func (r Rotation) Status(p *v1alpha1.Peering) *v1alpha1.KeyRotation {
-	if r.Request == "" || r.InProgress() && r.Keys.Next == nil {
+	if r.Request == "" || (r.InProgress() && r.Keys.Next == nil) {
 		return nil
 	}
 	return &v1alpha1.KeyRotation{Request: r.Request, Switched: !r.InProgress(), Peer: PeerKeyState(p, r.Keys.gateways(r.Slots))}

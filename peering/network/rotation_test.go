@@ -191,7 +191,7 @@ func TestCheck_Keys(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := gatewaysOf(key)
 			row.edit(n)
-			if err := Check(n); (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+			if err := Check(n); (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 				t.Errorf("%s: error %v, want %q", name, err, row.want)
 			}
 		})

@@ -260,7 +260,7 @@ func AffectsShortcuts(before, after *v1alpha1.Peering) bool {
 		tunnelChanged := IsTunnelDown(before.Status.Conditions) != IsTunnelDown(after.Status.Conditions)
 		hasOpenShortcuts := HasTunnel(&after.Spec) &&
 			after.Spec.Tunnel.Remote != nil && len(after.Spec.Tunnel.Remote.OpenShortcuts) > 0
-		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) || tunnelChanged && hasOpenShortcuts
+		return !slices.Equal(acceptedAliases(before), acceptedAliases(after)) || (tunnelChanged && hasOpenShortcuts)
 	}
 	return slices.ContainsFunc([]*v1alpha1.Peering{before, after}, func(p *v1alpha1.Peering) bool {
 		if p == nil || p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil {

@@ -136,7 +136,7 @@ func TestReadyCondition(t *testing.T) {
 				p.Spec.Peers = append(p.Spec.Peers, v1alpha1.PeerChoice{Name: peer})
 			}
 			got := readyCondition(p, row.fits, row.peers)
-			if (got.Status == metav1.ConditionTrue) != (row.want == "") || row.want != "" && got.Message != row.want {
+			if (got.Status == metav1.ConditionTrue) != (row.want == "") || (row.want != "" && got.Message != row.want) {
 				t.Errorf("%s: %s", got.Status, got.Message)
 			}
 		})

@@ -125,7 +125,7 @@ func (p *Policies) restrictionsChanged(namespace string) {
 	ns, found := p.reader.Namespace(namespace)
 	policies, _ := p.reader.Policies(namespace)
 	migrations, _ := p.reader.Migrations(namespace)
-	if found && metav1.HasLabel(ns.ObjectMeta, v1alpha1.LabelOffload) || !p.Set(namespace).Empty() || len(policies)+len(migrations) > 0 {
+	if (found && metav1.HasLabel(ns.ObjectMeta, v1alpha1.LabelOffload)) || !p.Set(namespace).Empty() || len(policies)+len(migrations) > 0 {
 		p.rebuild(namespace)
 	}
 }

@@ -100,11 +100,11 @@ func (s Set) StaysInPeer(pod *corev1.Pod) string {
 	switch p := s.For(pod.Labels); {
 	case pod.Labels[v1alpha1.LabelMoving] != "":
 		return ""
-	case owner == nil || owner.Kind != "ReplicaSet" && owner.Kind != "StatefulSet":
+	case owner == nil || (owner.Kind != "ReplicaSet" && owner.Kind != "StatefulSet"):
 		return "only pods of ReplicaSets and StatefulSets are moved"
 	case len(translate.Claims(&pod.Spec)) > 0:
 		return "pods with PVCs stay with their volumes, which spillway migrate --volumes moves"
-	case PodGroupName(pod) != "" || p != nil && p.Spec.Burst != nil && TogetherLabel(p.Spec.Burst, pod) != "":
+	case PodGroupName(pod) != "" || (p != nil && p.Spec.Burst != nil && TogetherLabel(p.Spec.Burst, pod) != ""):
 		return "the pods of a group stay together"
 	case migrates:
 		return "a Migration places them"

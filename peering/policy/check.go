@@ -76,7 +76,7 @@ func (s Set) checkPeer(namespace *corev1.Namespace, pod *corev1.Pod, v volumes.V
 		return fit.Obstacle{Cause: fit.Policy, Message: why}
 	}
 	undecided := v.Constraint == volumes.Unknown || v.Constraint == volumes.Held
-	if v.ExcludesPeers() || v.HomeOnly() && !s.PeersOnly(pod) || undecided {
+	if v.ExcludesPeers() || (v.HomeOnly() && !s.PeersOnly(pod)) || undecided {
 		return fit.Obstacle{Cause: fit.Volume, Message: v.Message}
 	}
 	return s.checkMigration(pod, v, place.Peer)

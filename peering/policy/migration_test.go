@@ -119,7 +119,7 @@ func TestMigration_NewestGoverns(t *testing.T) {
 				got = m.Name
 			}
 			if empty := len(withMigrations(row.all...).Migrations()) == 0; empty != withMigrations(row.all...).Empty() ||
-				empty && got != "" {
+				(empty && got != "") {
 				t.Errorf("%q governs, but the set has no Migration", got)
 			}
 			if got != row.want {

@@ -17,7 +17,7 @@ func (s Set) OpenPodRules(namespace *corev1.Namespace, peer string, nodes []Virt
 	}
 	migrates := false
 	for _, c := range s.placements {
-		migrates = migrates || c.allowsPeer(peer) && !c.YieldsToPolicy()
+		migrates = migrates || (c.allowsPeer(peer) && !c.YieldsToPolicy())
 	}
 	for i := range s.rules {
 		r := &s.rules[i]
@@ -29,7 +29,7 @@ func (s Set) OpenPodRules(namespace *corev1.Namespace, peer string, nodes []Virt
 			return matches
 		})
 		open = open || allows
-		rules = append(rules, v1alpha1.OpenPodRule{Selector: r.pods.String(), Open: allows || migrates && !r.isNever()})
+		rules = append(rules, v1alpha1.OpenPodRule{Selector: r.pods.String(), Open: allows || (migrates && !r.isNever())})
 	}
 	for len(rules) > 0 && rules[len(rules)-1].Open {
 		rules = rules[:len(rules)-1]

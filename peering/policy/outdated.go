@@ -75,7 +75,7 @@ func policyRequirements(pod *corev1.Pod) (terms [][]corev1.NodeSelectorRequireme
 	for _, term := range requiredNodeTerms(pod.Spec.Affinity) {
 		terms = append(terms, without(term.MatchExpressions, func(e corev1.NodeSelectorRequirement) bool {
 			peer, isPeerLabel := strings.CutPrefix(e.Key, v1alpha1.LabelPeerPrefix)
-			return isSizeRequirement(e) || isPeerLabel && slices.Contains(avoided, peer)
+			return isSizeRequirement(e) || (isPeerLabel && slices.Contains(avoided, peer))
 		}))
 	}
 	return terms

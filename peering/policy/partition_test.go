@@ -74,7 +74,7 @@ func TestPartitions(t *testing.T) {
 				t.Fatalf("pod %v, governed by %v: in %v, with the rest in %v", pod, policy, got, gotAll)
 			}
 			if strict := policy != nil && policy.Spec.FailurePolicy == v1alpha1.FailurePolicyFail; gotAll[0].Strict != strict ||
-				policy != nil && got[0].Strict != strict {
+				(policy != nil && got[0].Strict != strict) {
 				t.Fatalf("pod %v, governed by %v: strict %v", pod, policy, gotAll)
 			}
 		}

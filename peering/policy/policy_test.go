@@ -152,7 +152,7 @@ func schedulable(pod *corev1.Pod) []string {
 		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
 		fits, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(node)
 		peer := labels[v1alpha1.LabelPeer]
-		if err != nil || !fits || peer != "" && !tolerates(pod, peer) {
+		if err != nil || !fits || (peer != "" && !tolerates(pod, peer)) {
 			continue
 		}
 		out = append(out, name)

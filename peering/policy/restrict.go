@@ -193,7 +193,7 @@ func (s Set) mayOffload(pod *corev1.Pod, out Steered) bool {
 func (s Set) toleratedExcludedPeers(tolerations []corev1.Toleration) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.excluded)), func(peer string) bool {
 		return !slices.ContainsFunc(tolerations, func(t corev1.Toleration) bool {
-			return toleratesAllPeers(t) || toleratesVirtualNodes(t) && t.Value == peer
+			return toleratesAllPeers(t) || (toleratesVirtualNodes(t) && t.Value == peer)
 		})
 	})
 }

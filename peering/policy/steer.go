@@ -161,7 +161,7 @@ func extendDefaultTolerations(list []corev1.Toleration) {
 func hasAssignedNode(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
 	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
-	return pod.Spec.NodeName != "" || mirror || owner != nil && owner.Kind == "DaemonSet"
+	return pod.Spec.NodeName != "" || mirror || (owner != nil && owner.Kind == "DaemonSet")
 }
 
 // toleratesVirtualNodes reports whether t tolerates the virtual nodes of at least one peer.
@@ -215,7 +215,7 @@ func tolerate(list []corev1.Toleration, toleration corev1.Toleration) []corev1.T
 	covers := func(t corev1.Toleration) bool {
 		matchesKey := t.Key == toleration.Key || t.Key == ""
 		matchesEffect := t.Effect == "" || t.Effect == toleration.Effect
-		return t == toleration || matchesKey && t.Operator == corev1.TolerationOpExists && matchesEffect
+		return t == toleration || (matchesKey && t.Operator == corev1.TolerationOpExists && matchesEffect)
 	}
 	if slices.ContainsFunc(list, covers) {
 		return list

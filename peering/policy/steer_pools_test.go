@@ -148,7 +148,7 @@ func TestOutdated_IgnoresSizeRequirements(t *testing.T) {
 	for before, old := range sets {
 		for now, current := range sets {
 			want := current.Outdated(afterWebhook(old, &corev1.Pod{}))
-			if got := current.Outdated(afterWebhook(old, podRequesting("8"))); got != want || got && before == now {
+			if got := current.Outdated(afterWebhook(old, podRequesting("8"))); got != want || (got && before == now) {
 				t.Errorf("from %s to %s: outdated = %t with requests, %t without", before, now, got, want)
 			}
 		}

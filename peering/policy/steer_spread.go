@@ -22,7 +22,7 @@ func topologyKeys() []string {
 // run at home, zone spread matters more than being able to offload, unless the policy says otherwise.
 func (r *rule) relaxedKeys() []string {
 	spec := &r.policy.Spec
-	if r.isPeersOnly() || spec.When == v1alpha1.OffloadBurst && spec.Burst != nil && spec.Burst.ZoneSpread == v1alpha1.ZoneSpreadPrefer {
+	if r.isPeersOnly() || (spec.When == v1alpha1.OffloadBurst && spec.Burst != nil && spec.Burst.ZoneSpread == v1alpha1.ZoneSpreadPrefer) {
 		return topologyKeys()
 	}
 	return []string{corev1.LabelHostname}

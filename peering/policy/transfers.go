@@ -113,7 +113,7 @@ func (s *Steered) preferHolder(t *v1alpha1.VolumeTransfer) {
 
 // isSettled reports whether a Migration has finished, and no rollback is about to begin.
 func isSettled(m *v1alpha1.Migration) bool {
-	return m.Status.Phase == v1alpha1.MigrationRolledBack || m.Status.Phase == v1alpha1.MigrationCompleted && !m.Spec.Rollback
+	return m.Status.Phase == v1alpha1.MigrationRolledBack || (m.Status.Phase == v1alpha1.MigrationCompleted && !m.Spec.Rollback)
 }
 
 // FollowsVolumes reports whether the volumes of a pod that has not started decide alone where it runs, and the verdict
@@ -127,7 +127,7 @@ func (s Set) FollowsVolumes(pod *corev1.Pod) (volumes.Verdict, bool) {
 	unsteered := pod.Annotations[v1alpha1.AnnotationPolicy] == "" && pod.Annotations[v1alpha1.AnnotationPlacement] != "" &&
 		slices.Contains(pod.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: v1alpha1.GatePlacement})
 	followsVolume := known && (v.Migrated || unsteered)
-	return v, v.Constraint == volumes.Held || followsVolume && !s.forPod(pod).excludes(peer)
+	return v, v.Constraint == volumes.Held || (followsVolume && !s.forPod(pod).excludes(peer))
 }
 
 // isAllowedByVolume reports whether a pod may run in a peer regardless of its policy, because it mounts a volume that
@@ -160,7 +160,7 @@ func (s Set) isAllowedByVolume(object metav1.Object, peer string) bool {
 func (s Set) isMoverIn(pod *corev1.Pod, pvc, peer string) bool {
 	return slices.ContainsFunc(s.transfers, func(t *v1alpha1.VolumeTransfer) bool {
 		return t.Name == pod.Labels[v1alpha1.LabelVolumeTransfer] && slices.ContainsFunc(t.Status.Volumes, func(v v1alpha1.TransferVolume) bool {
-			return t.Spec.From == peer && v.SourcePVC == pvc || t.Spec.To == peer && v.TargetPVC == pvc
+			return (t.Spec.From == peer && v.SourcePVC == pvc) || (t.Spec.To == peer && v.TargetPVC == pvc)
 		})
 	})
 }

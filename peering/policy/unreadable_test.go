@@ -66,7 +66,7 @@ func TestUnreadable(t *testing.T) {
 			if diff := cmp.Diff(row.refusal, set.Evaluate(namespace(""), pod, VirtualNode{"east", nodes()["east"]}).Refusal); diff != "" {
 				t.Errorf("in a peer: %s", diff)
 			}
-			if why := set.Unsteerable(pod); (why == "") != row.created || !row.created && !strings.Contains(why, "OffloadPolicy p") {
+			if why := set.Unsteerable(pod); (why == "") != row.created || (!row.created && !strings.Contains(why, "OffloadPolicy p")) {
 				t.Errorf("created: %t, want %t: %s", why == "", row.created, why)
 			}
 			if diff := cmp.Diff([]string{"p"}, set.UnreadablePolicies(pod.Labels)); diff != "" {

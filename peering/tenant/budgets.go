@@ -100,7 +100,7 @@ func refusesBudgets(quota *corev1.ResourceQuota) bool {
 // stays false until the quotas allow them too, because the consumer reports a rejection to its users and retries
 // slowly.
 func (t *Tenants) keepsBudgets(want Tenant, state *State, previous *v1alpha1.Tenant) bool {
-	if allowed := want.allowsBudgets(); !allowed || previous != nil && previous.Terms != nil && previous.Terms.KeepsBudgets {
+	if allowed := want.allowsBudgets(); !allowed || (previous != nil && previous.Terms != nil && previous.Terms.KeepsBudgets) {
 		return allowed
 	}
 	for _, namespace := range state.names {

@@ -53,7 +53,7 @@ func TestPolicies_Credentials(t *testing.T) {
 				maps.Copy(after, row.change)
 				r.object = &corev1.ConfigMap{ObjectMeta: meta, Data: after}
 			}
-			if got := validate(t, policies, r); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if got := validate(t, policies, r); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})

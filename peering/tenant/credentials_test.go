@@ -39,7 +39,7 @@ func newCredentialFixture(t *testing.T, clusterID string) *credentialFixture {
 	}}
 	f.client.PrependReactor("*", "*", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		// Writes of ServiceAccounts are repeated with the write that follows them.
-		if a.GetVerb() == "get" || a.GetVerb() == "list" || f.writes != 0 && a.GetResource().Resource == "serviceaccounts" {
+		if a.GetVerb() == "get" || a.GetVerb() == "list" || (f.writes != 0 && a.GetResource().Resource == "serviceaccounts") {
 			return false, nil, nil
 		}
 		f.killed = f.writes == 0 && a.GetResource().Resource != "serviceaccounts"

@@ -98,7 +98,7 @@ func (t *Tenants) limitDrains(ctx context.Context, want Tenant, state *State, no
 	pods, overdue, writes := t.overduePods(want, state, namespaces, now), map[string]bool{}, map[string]func() error{}
 	maxGrace := max(want.holdLimit(), corev1.DefaultTerminationGracePeriodSeconds)
 	for uid, pod := range pods {
-		if state.overdue[pod.Namespace] || !overdue[pod.Namespace] && len(t.Caches.budgets.Index(indexUnlimited, pod.Namespace)) > 0 {
+		if state.overdue[pod.Namespace] || (!overdue[pod.Namespace] && len(t.Caches.budgets.Index(indexUnlimited, pod.Namespace)) > 0) {
 			overdue[pod.Namespace] = true
 		}
 		if !metav1.HasLabel(pod.ObjectMeta, v1alpha1.LabelHoldExpired) {

@@ -79,7 +79,7 @@ func TestEnsure_HoldLimit(t *testing.T) {
 					p.settle()
 					got := p.stored("pods", namespace, name).(*corev1.Pod)
 					if metav1.HasLabel(got.ObjectMeta, v1alpha1.LabelHoldExpired) != expired ||
-						expired && !maps.Equal(got.Annotations, map[string]string{autoscaler.AnnotationSafeToEvict: "true"}) {
+						(expired && !maps.Equal(got.Annotations, map[string]string{autoscaler.AnnotationSafeToEvict: "true"})) {
 						t.Errorf("pod %s has %v and %v, want expired: %t", name, got.Labels, got.Annotations, expired)
 					}
 				}

@@ -79,7 +79,7 @@ func NewHomeEndpoints(client kubernetes.Interface, log *zap.Logger) *HomeEndpoin
 func (f *HomeEndpoints) Set(origin string, lost bool, reachable []netip.Prefix) {
 	f.mu.Lock()
 	before, wasLost := f.lost[origin]
-	changed := wasLost != lost || lost && !slices.Equal(before.reachable, reachable)
+	changed := wasLost != lost || (lost && !slices.Equal(before.reachable, reachable))
 	if lost {
 		f.lost[origin] = lostConsumer{reachable}
 	} else {

@@ -60,7 +60,7 @@ func TestHomeEndpoints(t *testing.T) {
 					t.Fatal(err)
 				}
 				for i, e := range got.Endpoints {
-					if *e.Conditions.Ready != ready[0] && i == 0 || *e.Conditions.Serving != ready[1] {
+					if (*e.Conditions.Ready != ready[0] && i == 0) || *e.Conditions.Serving != ready[1] {
 						t.Errorf("%s: endpoint %d of %s is %+v", what, i, name, e.Conditions)
 					}
 				}

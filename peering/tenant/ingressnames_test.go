@@ -81,7 +81,7 @@ func TestPolicies_IngressNames(t *testing.T) {
 	} {
 		t.Run(label, func(t *testing.T) {
 			got := validate(t, policies, policyRequest{username: row.user, object: row.object, namespace: row.namespace, existing: existing})
-			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("%s: got %q, want %q", label, got, row.want)
 			}
 		})

@@ -25,7 +25,7 @@ func consumerOf(p *v1alpha1.Peering) string {
 // owns reports whether a namespace belongs to the tenant.
 func (t Tenant) owns(ns *corev1.Namespace) bool {
 	owner := ns.Labels[v1alpha1.LabelTenant]
-	return owner == t.consumer || owner == unboundPrefix+t.Peering && ns.Name == t.Namespace()
+	return owner == t.consumer || (owner == unboundPrefix+t.Peering && ns.Name == t.Namespace())
 }
 
 // ensureUnbound reconciles a Peering without spec.clusterID. It needs only the namespace for its invitation.
@@ -71,7 +71,7 @@ func (s credentialState) joinTime(requests *corev1.ConfigMap) *metav1.Time {
 		return joined
 	}
 	connected := requests != nil && len(requests.Data)+len(requests.Annotations) > 0
-	if len(s.invitation) > 0 && !connected || s.created.IsZero() {
+	if (len(s.invitation) > 0 && !connected) || s.created.IsZero() {
 		return nil
 	}
 	return &s.created

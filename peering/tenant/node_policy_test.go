@@ -59,7 +59,7 @@ func TestNodePolicies_Tokens(t *testing.T) {
 			if row.username != "" {
 				request.username = row.username
 			}
-			if got := validate(t, policies, request); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if got := validate(t, policies, request); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
@@ -175,7 +175,7 @@ func TestNodePolicies_Leases(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := validate(t, policies, policyRequest{username: row.username, namespace: namespace, old: row.old, object: row.object})
-			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("%s: %q, want %q", name, got, row.want)
 			}
 		})

@@ -53,7 +53,7 @@ func TestPolicies_Endpoints(t *testing.T) {
 				namespace = untunneled
 			}
 			got := validate(t, policies, policyRequest{username: row.user, object: slice, namespace: namespace})
-			if (got == "") != row.want || got != "" && !strings.Contains(got, "own cluster or to the Internet") {
+			if (got == "") != row.want || (got != "" && !strings.Contains(got, "own cluster or to the Internet")) {
 				t.Errorf("got %q", got)
 			}
 		})
@@ -93,7 +93,7 @@ func TestPolicies_IngressAnnotations(t *testing.T) {
 				ingress.Annotations[a] = "anything"
 			}
 			got := validate(t, policies, policyRequest{username: userTenant, object: ingress, namespace: namespace})
-			if (got == "") != row.want || got != "" && !strings.Contains(got, "have annotations among") {
+			if (got == "") != row.want || (got != "" && !strings.Contains(got, "have annotations among")) {
 				t.Errorf("got %q", got)
 			}
 		})
@@ -128,7 +128,7 @@ func TestPolicies_Finalizers(t *testing.T) {
 			if row.old != nil {
 				d.old = row.old
 			}
-			if got := validate(t, policies, d); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if got := validate(t, policies, d); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
@@ -167,7 +167,7 @@ func TestPolicies_IngressEndpoints(t *testing.T) {
 				slice.AddressType = discoveryv1.AddressTypeFQDN
 			}
 			if got := validate(t, policies, policyRequest{username: userTenant, object: slice,
-				namespace: namespace}); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				namespace: namespace}); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("refusal %q, want %q", got, row.want)
 			}
 		})
@@ -234,7 +234,7 @@ func TestPolicies_Data(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.request.namespace = namespace
-			if got := validate(t, policies, row.request); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if got := validate(t, policies, row.request); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("%s: refusal %q, want %q", name, got, row.want)
 			}
 		})

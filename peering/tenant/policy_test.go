@@ -285,7 +285,7 @@ func TestPolicies(t *testing.T) {
 			for user, want := range map[string]string{userTenant: row.want, "alice": row.want, userSpillwayd: ""} {
 				got := validate(t, policies,
 					policyRequest{username: user, object: row.object, namespace: namespaces[row.object.GetNamespace()]})
-				if want == "" && got != "" || !strings.Contains(got, want) {
+				if (want == "" && got != "") || !strings.Contains(got, want) {
 					t.Errorf("%s got %q, want %q", user, got, want)
 				}
 			}
@@ -324,7 +324,7 @@ func TestPolicies_PVCs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.request.namespace = namespace
-			if got := validate(t, policies, row.request); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if got := validate(t, policies, row.request); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
@@ -355,7 +355,7 @@ func TestPolicies_NetworkPolicies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			row.request.namespace = namespace
-			if got := validate(t, policies, row.request); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if got := validate(t, policies, row.request); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
@@ -388,7 +388,7 @@ func TestPolicies_Tokens(t *testing.T) {
 				request.Spec.ExpirationSeconds = &row.seconds
 			}
 			if got := validate(t, policies, policyRequest{username: row.user, object: request,
-				namespace: namespace}); row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				namespace: namespace}); (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
@@ -423,7 +423,7 @@ func TestPolicies_IngressHosts(t *testing.T) {
 				ingress.Spec.DefaultBackend = &networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web"}}
 			}
 			got := validate(t, policies, policyRequest{username: userTenant, object: ingress, namespace: namespace})
-			if (got == "") != row.want || got != "" && !strings.Contains(got, "only use the hosts *.shop.example.com, shop.example.com") {
+			if (got == "") != row.want || (got != "" && !strings.Contains(got, "only use the hosts *.shop.example.com, shop.example.com")) {
 				t.Errorf("got %q", got)
 			}
 		})

@@ -81,7 +81,7 @@ func TestPolicies_PodsInPools(t *testing.T) {
 				row.change(&twin.Spec)
 			}
 			got := validate(t, policies, policyRequest{username: userTenant, object: twin, namespace: namespace})
-			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})
@@ -115,7 +115,7 @@ func TestPolicies_PodUpdatesInPools(t *testing.T) {
 			twin := poolTwin(row.pool)
 			row.change(twin)
 			got := validate(t, policies, policyRequest{username: userTenant, object: twin, old: poolTwin(row.pool), namespace: namespace})
-			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})

@@ -85,7 +85,7 @@ func (t *Tenants) priorityClass(ctx context.Context, requested string) (none sch
 	name := cmp.Or(requested, v1alpha1.TenantPriorityClass)
 	class, err := t.Client.SchedulingV1().PriorityClasses().Get(ctx, name, metav1.GetOptions{})
 	switch {
-	case err == nil && (class.Value > 0 || class.Value == 0 && ptr.Deref(class.PreemptionPolicy, "") != corev1.PreemptNever):
+	case err == nil && (class.Value > 0 || (class.Value == 0 && ptr.Deref(class.PreemptionPolicy, "") != corev1.PreemptNever)):
 		return none, fmt.Errorf("PriorityClass %s has the value %d: tenant pods need a value below 0, or 0 with preemptionPolicy Never, "+
 			"so that they never displace this cluster's own pods (share.priorityClassName)", name, class.Value)
 	case err == nil:

@@ -176,7 +176,7 @@ func TestEnsure_Exhaustion(t *testing.T) {
 			p.reconcileAt(start.Add(at))
 			pool, state := p.peering.Status.Pools[1], p.tenants.Made["home"]
 			if got := pool.Capacity.ExhaustedBy; got != by || pool.Capacity.CanGrow() != (by == "") || pool.Offer.Cpu().Value() != 64 ||
-				requeueAfter > 0 && state.RequeueAfter() != requeueAfter {
+				(requeueAfter > 0 && state.RequeueAfter() != requeueAfter) {
 				t.Errorf("%s: exhausted by %q until %v, requeue after %s; want %q and %s", what, got, pool.Capacity.ExhaustedUntil,
 					state.RequeueAfter(), by, requeueAfter)
 			}

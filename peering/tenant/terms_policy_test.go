@@ -104,7 +104,7 @@ func TestPolicies_Pods(t *testing.T) {
 			pod := compliantPod(row.change)
 			for _, user := range []string{userTenant, "alice"} {
 				got := validate(t, policies, policyRequest{username: user, object: pod, namespace: tenantNamespace("shop", withAllTerms)})
-				if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+				if (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 					t.Errorf("%s got %q, want %q", user, got, row.want)
 				}
 			}
@@ -147,7 +147,7 @@ func TestPolicies_PodUpdates(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := validate(t, policies, policyRequest{username: userTenant, object: row.after, old: row.before, namespace: namespace})
-			if row.want == "" && got != "" || !strings.Contains(got, row.want) {
+			if (row.want == "" && got != "") || !strings.Contains(got, row.want) {
 				t.Errorf("got %q, want %q", got, row.want)
 			}
 		})

@@ -129,7 +129,7 @@ func TestParseSample(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, namespace, ok := parseSample([]byte(row.line))
-			if got := string(namespace); ok != (row.want != "-") || ok && got != row.want {
+			if got := string(namespace); ok != (row.want != "-") || (ok && got != row.want) {
 				t.Errorf("namespace %q, %v; want %q", got, ok, row.want)
 			}
 		})

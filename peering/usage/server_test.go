@@ -353,7 +353,7 @@ func TestServer_Run(t *testing.T) {
 		body, err := io.ReadAll(response.Body)
 		_ = response.Body.Close()
 		if want := i < 2; err != nil || (response.StatusCode == http.StatusOK) != want ||
-			strings.Contains(string(body), "1.50 17") != want || want && !response.Uncompressed {
+			strings.Contains(string(body), "1.50 17") != want || (want && !response.Uncompressed) {
 			t.Errorf("token %s: %s %q %v", token, response.Status, body, err)
 		}
 	}

@@ -47,7 +47,7 @@ func targets(nodes []*corev1.Node, tenants map[string]map[string]bool) []target 
 func isVirtual(n *corev1.Node) bool {
 	_, peer := n.Labels[v1alpha1.LabelPeer]
 	return peer || n.Labels[labelType] == typeVirtual || slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool {
-		return t.Key == taintVirtual || t.Key == v1alpha1.TaintVirtualNode || t.Key == labelType && t.Value == typeVirtual
+		return t.Key == taintVirtual || t.Key == v1alpha1.TaintVirtualNode || (t.Key == labelType && t.Value == typeVirtual)
 	})
 }
 

@@ -80,9 +80,9 @@ func (s *Snapshot) localEndpoints(node string, slice *discoveryv1.EndpointSlice)
 	var out []netip.Addr
 	for _, e := range slice.Endpoints {
 		for _, text := range e.Addresses {
-			a, ok := s.parsePodIP(text, e.NodeName == nil || e.TargetRef != nil && e.TargetRef.Kind == "Pod")
+			a, ok := s.parsePodIP(text, e.NodeName == nil || (e.TargetRef != nil && e.TargetRef.Kind == "Pod"))
 			namesNode := e.NodeName != nil && *e.NodeName == node
-			if ok && (namesNode || e.NodeName == nil && s.mayHost(node, a)) {
+			if ok && (namesNode || (e.NodeName == nil && s.mayHost(node, a))) {
 				out = append(out, a)
 			}
 		}
@@ -94,7 +94,7 @@ func (s *Snapshot) localEndpoints(node string, slice *discoveryv1.EndpointSlice)
 // so; gateways send it packets for its own pods only.
 func (s *Snapshot) mayHost(node string, addr netip.Addr) bool {
 	i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == node })
-	return i >= 0 && (s.Told && !s.Nodes[i].Gateway || s.Nodes[i].inPodCIDRs(addr))
+	return i >= 0 && ((s.Told && !s.Nodes[i].Gateway) || s.Nodes[i].inPodCIDRs(addr))
 }
 
 func (n Node) inPodCIDRs(addr netip.Addr) bool {
@@ -109,7 +109,7 @@ func (s *Snapshot) parsePodIP(text string, knownPod bool) (netip.Addr, bool) {
 		return slices.ContainsFunc(cidrs, func(r netip.Prefix) bool { return r.Contains(addr) })
 	}
 	isNodeIP := func(n Node) bool { return slices.Contains(n.Addrs, addr) }
-	return addr, err == nil && (in(s.Pods) || knownPod && in(s.NodeRanges) && !slices.ContainsFunc(s.Nodes, isNodeIP))
+	return addr, err == nil && (in(s.Pods) || (knownPod && in(s.NodeRanges) && !slices.ContainsFunc(s.Nodes, isNodeIP)))
 }
 
 // twinIPs returns the addresses of the twins of a peer's pods on this node.
@@ -133,7 +133,7 @@ func twinIPs(p *v1alpha1.Peering, pods []*corev1.Pod) []string {
 func allowsAllPorts(slice *discoveryv1.EndpointSlice) bool {
 	manager := slice.Labels[discoveryv1.LabelManagedBy]
 	custom := manager != managedByKubernetes && manager != v1alpha1.ManagedByExchange
-	return isHeadless(slice) || custom && len(slice.Ports) == 0 ||
+	return isHeadless(slice) || (custom && len(slice.Ports) == 0) ||
 		slices.ContainsFunc(slice.Ports, func(p discoveryv1.EndpointPort) bool { return p.Port == nil })
 }
 

@@ -46,7 +46,7 @@ func (b *budget) set(key types.NamespacedName, size int) bool {
 	used := b.namespaces[key.Namespace] - before
 	b.total -= before
 	delete(b.sizes, key)
-	fits := size <= before || used+size <= reservedBytes || used+size <= maxNamespaceBytes && b.total+size <= maxCacheBytes
+	fits := size <= before || used+size <= reservedBytes || (used+size <= maxNamespaceBytes && b.total+size <= maxCacheBytes)
 	if fits && size > 0 {
 		b.sizes[key], b.total, used = size, b.total+size, used+size
 	}

@@ -30,7 +30,7 @@ func externalPorts(p *v1alpha1.Peering, in input, accepted []address.Alias, node
 	for _, slice := range all {
 		if slice.AddressType == discoveryv1.AddressTypeFQDN || slice.Labels[v1alpha1.LabelOrigin] != "" ||
 			// the API server is handled separately
-			slice.Namespace == metav1.NamespaceDefault && slice.Labels[discoveryv1.LabelServiceName] == "kubernetes" {
+			(slice.Namespace == metav1.NamespaceDefault && slice.Labels[discoveryv1.LabelServiceName] == "kubernetes") {
 			continue
 		}
 		for _, a := range externalAddrs(slice, accepted, virtual) {

@@ -62,7 +62,7 @@ func (n *localPodCache) run(ctx context.Context) {
 
 // hasSynced reports whether the caches have synced or are not needed.
 func (n *localPodCache) hasSynced() bool {
-	return !n.started.Load() || n.pods.hasSynced() && n.ingressNamespaces.HasSynced()
+	return !n.started.Load() || (n.pods.hasSynced() && n.ingressNamespaces.HasSynced())
 }
 
 // isProviderOnly reports whether this cluster lends to the peer without borrowing from it. Only the peer's own pods may

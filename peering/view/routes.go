@@ -65,7 +65,7 @@ func addRoutes(known v1alpha1.NodeRoutes, cidrs []netip.Prefix, node string, now
 	maps.Copy(out, known)
 	for _, r := range cidrs {
 		entry, ok := out[r.String()]
-		if ok && now.Sub(entry.Seen.Time) < routeRenewInterval || !ok && len(out) >= maxRoutes {
+		if (ok && now.Sub(entry.Seen.Time) < routeRenewInterval) || (!ok && len(out) >= maxRoutes) {
 			continue
 		}
 		out[r.String()] = v1alpha1.NodeRoute{Node: node, Seen: metav1.NewTime(now.UTC().Truncate(time.Second))}

@@ -60,7 +60,7 @@ func (s *Snapshot) externalEndpoints(endpoints []string) []string {
 	for _, e := range endpoints {
 		addrPort, err := netip.ParseAddrPort(e)
 		a := addrPort.Addr().Unmap().WithZone("")
-		if err != nil || !v1alpha1.IsNonRoutable(a) && !slices.ContainsFunc(internal, func(r netip.Prefix) bool { return r.Contains(a) }) {
+		if err != nil || (!v1alpha1.IsNonRoutable(a) && !slices.ContainsFunc(internal, func(r netip.Prefix) bool { return r.Contains(a) })) {
 			out = append(out, e) // the agent checks the addresses of a host name when it resolves it
 		}
 	}

@@ -27,7 +27,7 @@ func SlotServiceName(slot int) string { return v1alpha1.GatewayPrefix + strconv.
 func (v *View) EnsureSlotEndpoint(ctx context.Context, slot int, addr netip.Addr, port uint16) (bool, error) {
 	name := SlotServiceName(slot)
 	service, err := v.cfg.Client.CoreV1().Services(v1alpha1.SystemNamespace).Get(ctx, name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && len(service.Spec.Selector) > 0 {
+	if apierrors.IsNotFound(err) || (err == nil && len(service.Spec.Selector) > 0) {
 		return false, nil
 	}
 	if err != nil {

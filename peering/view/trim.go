@@ -156,7 +156,7 @@ func trimSlice(s *discoveryv1.EndpointSlice, self string, isReal func(node strin
 		}
 
 		local := e.NodeName != nil && *e.NodeName == self
-		unneeded := !local && (onlyLocal || e.NodeName != nil && isReal(*e.NodeName))
+		unneeded := !local && (onlyLocal || (e.NodeName != nil && isReal(*e.NodeName)))
 		if unneeded {
 			continue
 		}

@@ -81,7 +81,7 @@ func New(cfg Config) (*View, error) {
 			if sameContent(before, after) {
 				return
 			}
-			if after != nil && (after.Spec.Borrow != nil && hasTunnel(after) || hasOpenShortcuts(after)) {
+			if after != nil && ((after.Spec.Borrow != nil && hasTunnel(after)) || hasOpenShortcuts(after)) {
 				v.slicesOnce.Do(func() {
 					v.slicesStarted.Store(true)
 					close(v.startSlices)

@@ -121,7 +121,7 @@ func TestDeliver_OutageLosesNoLine(t *testing.T) {
 		for start := range 16 {
 			for _, length := range []int{1, 2, 3, 4, 5, 8, 31} {
 				store := &scriptedStore{status: func(n int, lines []string) int {
-					return statusIf(start <= n && n < start+length || slices.Contains(lines, "bad"), http.StatusInternalServerError)
+					return statusIf((start <= n && n < start+length) || slices.Contains(lines, "bad"), http.StatusInternalServerError)
 				}}
 				done := store.deliver(t, batch...)
 				slices.Sort(store.stored)

@@ -281,7 +281,7 @@ func (b *logStream) Read(p []byte) (int, error) {
 			}
 			b.next++
 		}
-		eof := b.broken || b.instance.terminated && b.next == len(b.instance.lines) || !b.follow
+		eof := b.broken || (b.instance.terminated && b.next == len(b.instance.lines)) || !b.follow
 		b.f.mu.Unlock()
 		if b.rest != "" {
 			n := copy(p, b.rest)

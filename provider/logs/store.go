@@ -97,7 +97,7 @@ func NewStore(cfg StoreConfig) (*Store, error) {
 		return nil, fmt.Errorf("invalid format %q: must be %s or %s", cfg.Format, OTLP, Loki)
 	}
 	u, err := url.Parse(cfg.URL)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return nil, fmt.Errorf("invalid address %q: must be a URL such as http://loki.monitoring:3100/otlp/v1/logs", cfg.URL)
 	}
 	if strings.Trim(u.Path, "/") == "" {

@@ -60,7 +60,7 @@ func (g partners) onlyInPeers() bool {
 func pinnedToNode(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOfNoCopy(pod)
 	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
-	return mirror || owner != nil && owner.Kind == "DaemonSet"
+	return mirror || (owner != nil && owner.Kind == "DaemonSet")
 }
 
 // affinityMatches returns all pods that a pod's required affinity selects. Pods of one template share the result.

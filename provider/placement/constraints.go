@@ -95,7 +95,7 @@ func (p *pass) decideConstrained(c *candidatePod) bool {
 		p.admit(c, ReasonKeptAtHome, c.KeptAtHome)
 	case v.Constraint == volumes.Unknown:
 		p.decide(c, Wait, nil, ReasonWaitingForPVC, v.String())
-	case v.Constraint == volumes.CloneInPeer || v.Peer != "" && c.policy != nil:
+	case v.Constraint == volumes.CloneInPeer || (v.Peer != "" && c.policy != nil):
 		p.pinToPeer(c, v.Message)
 	case c.Steered && !c.PeersOnly && podaffinity.NeedsBinding(c.Pod.Pod) && p.partners(c).onlyInPeers():
 		p.pinToPeer(c, "the pods that its required affinity selects are in a peer")
@@ -178,7 +178,7 @@ func (p *pass) reportMisfit(c *candidatePod) {
 func (p *pass) virtualNodeFor(c *candidatePod, accept func(*node) bool) *node {
 	noSchedule := func(t *corev1.Taint) bool { return t.Effect != corev1.TaintEffectPreferNoSchedule }
 	for _, n := range p.snapshot.virtual {
-		if p.snapshot.ineligibleReason(c.shape.podClass, n) != "" || c.reserved != n && !p.fits(n, c.shape) {
+		if p.snapshot.ineligibleReason(c.shape.podClass, n) != "" || (c.reserved != n && !p.fits(n, c.shape)) {
 			continue
 		}
 		_, untolerated := schedulingcorev1.FindMatchingUntoleratedTaint(logr.Discard(), n.Spec.Taints, c.Spec.Tolerations, noSchedule, true)

@@ -321,7 +321,7 @@ func TestDecide_RespectsMaxConcurrent(t *testing.T) {
 				if d.Pod == p.Pod && d.Action == ComeHome {
 					coming[p.Policy]++
 					returned++
-					if !p.Movable || !p.Settled && Ready(p.Pod) || p.Migrating || p.DeletionTimestamp != nil || !virtual[p.Spec.NodeName] {
+					if !p.Movable || (!p.Settled && Ready(p.Pod)) || p.Migrating || p.DeletionTimestamp != nil || !virtual[p.Spec.NodeName] {
 						t.Errorf("seed %d: %s may not come home", seed+round, p.Name)
 					}
 				}

@@ -73,7 +73,7 @@ func (s *simulation) run(d time.Duration, each func()) {
 		}
 		s.start()
 		s.evict()
-		if s.changed || !s.next.IsZero() && !s.now.Before(s.next) {
+		if s.changed || (!s.next.IsZero() && !s.now.Before(s.next)) {
 			s.changed = false
 			s.decide()
 		}
@@ -136,7 +136,7 @@ func (s *simulation) schedule() {
 		var best *corev1.Node
 		for _, n := range s.nodes {
 			peer := n.Labels[v1alpha1.LabelPeer]
-			tolerated := peer == "" && !s.rejectHome || peer != "" && wasSentTo(p, n)
+			tolerated := (peer == "" && !s.rejectHome) || (peer != "" && wasSentTo(p, n))
 			if tolerated && free[n.Name] >= cpuOf(p) && (best == nil || free[n.Name] > free[best.Name]) {
 				best = n
 			}

@@ -65,7 +65,7 @@ func (n *node) order() int {
 
 // startsWithin returns how long a twin may wait for a new node, or zero if none is expected.
 func (n *node) startsWithin() time.Duration {
-	if n.info == nil || !n.info.CanGrow() && !n.scalingUp {
+	if n.info == nil || (!n.info.CanGrow() && !n.scalingUp) {
 		return 0
 	}
 	return n.info.Grows.Timeout()

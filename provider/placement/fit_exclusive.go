@@ -27,7 +27,7 @@ func newExclusiveResources(pods []Pod) []exclusiveResource {
 	found := map[corev1.ResourceName]exclusiveResource{}
 	for i := range pods {
 		pod := pods[i].Pod
-		if pod == nil || pods[i].Policy < 0 && !pods[i].Steered {
+		if pod == nil || (pods[i].Policy < 0 && !pods[i].Steered) {
 			continue
 		}
 		for port := range hostPorts(pod) {

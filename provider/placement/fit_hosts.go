@@ -81,7 +81,7 @@ func (h *hosts) find(s *podShape) int {
 
 // fits reports whether an existing or a new node fits a shape. Without hosts, the sum decides alone.
 func (h *hosts) fits(s *podShape) bool {
-	return h == nil || h.newNode != nil && h.newNode.firstInsufficient(s.requests) < 0 || h.find(s) >= 0
+	return h == nil || (h.newNode != nil && h.newNode.firstInsufficient(s.requests) < 0) || h.find(s) >= 0
 }
 
 // hasExistingNode reports whether a shape is known to need no new node behind a virtual node that has capacity for it.

@@ -52,8 +52,8 @@ func (c *candidatePod) isMisplaced() bool {
 		return false
 	}
 	excludes := func(r corev1.NodeSelectorRequirement) bool {
-		return r.Key == v1alpha1.LabelPeer && (r.Operator == corev1.NodeSelectorOpIn && !slices.Contains(r.Values, peer) ||
-			r.Operator == corev1.NodeSelectorOpExists && peer == Home || r.Operator == corev1.NodeSelectorOpDoesNotExist && peer != Home)
+		return r.Key == v1alpha1.LabelPeer && ((r.Operator == corev1.NodeSelectorOpIn && !slices.Contains(r.Values, peer)) ||
+			(r.Operator == corev1.NodeSelectorOpExists && peer == Home) || (r.Operator == corev1.NodeSelectorOpDoesNotExist && peer != Home))
 	}
 	return !slices.ContainsFunc(a.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms,
 		func(t corev1.NodeSelectorTerm) bool { return !slices.ContainsFunc(t.MatchExpressions, excludes) })

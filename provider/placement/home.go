@@ -54,7 +54,7 @@ func (p *pass) reserveForReturns(r *policyState) *returnsInProgress {
 		t := owners[uid]
 		out.leaving += t.leaving
 		out.inFlight += max(t.leaving, t.arriving)
-		if out.until.IsZero() || !t.until.IsZero() && t.until.Before(out.until) {
+		if out.until.IsZero() || (!t.until.IsZero() && t.until.Before(out.until)) {
 			out.until = t.until
 		}
 		for _, c := range t.gone[:max(0, len(t.gone)-t.replaced)] {
@@ -82,7 +82,7 @@ func (p *pass) movesByOwner(r *policyState) map[types.UID]*ownerMoves {
 		return owners[c.owner()]
 	}
 	for _, c := range r.pods {
-		if c.location != atPeer || !c.isTerminating() && !c.isReleased() {
+		if c.location != atPeer || (!c.isTerminating() && !c.isReleased()) {
 			continue
 		}
 		t := movesOf(c)

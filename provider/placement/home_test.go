@@ -200,7 +200,7 @@ func TestDecide_ComeHome(t *testing.T) {
 			}
 			out := Decide(in)
 			got := formatDecisions(out.Decisions)
-			if len(row.state.Held) == 0 && row.state.Returnable > 1 || row.state.Returning > 1 {
+			if (len(row.state.Held) == 0 && row.state.Returnable > 1) || row.state.Returning > 1 {
 				got = ""
 				for _, d := range out.Decisions {
 					got += fmt.Sprintf("%s %s %s\n", d.Action, d.Pod.Name, d.Peer)
@@ -214,7 +214,7 @@ func TestDecide_ComeHome(t *testing.T) {
 			if diff := cmp.Diff(row.state, state); diff != "" {
 				t.Errorf("state (-want +got):\n%s", diff)
 			}
-			if got := out.Next; row.next == 0 != got.IsZero() || row.next != 0 && !got.Equal(noon().Add(row.next)) {
+			if got := out.Next; row.next == 0 != got.IsZero() || (row.next != 0 && !got.Equal(noon().Add(row.next))) {
 				t.Errorf("next %v, want %v after noon", got, row.next)
 			}
 		})

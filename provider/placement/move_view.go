@@ -201,7 +201,7 @@ func placeByAffinity(pod *corev1.Pod) (string, bool) {
 	place, known := "", false
 	for i, term := range terms { // terms are ORed
 		p, ok := placeByTerm(term)
-		if !ok || i > 0 && p != place {
+		if !ok || (i > 0 && p != place) {
 			return "", false
 		}
 		place, known = p, true

@@ -65,7 +65,7 @@ func (p *pass) place(c *candidatePod) {
 	case (c.location == unscheduled || c.location == sentToPeer) && c.policy != nil && c.usesDefaultScheduler() &&
 		len(c.Spec.SchedulingGates) == 0:
 		p.overflow(c)
-	case (c.location == unscheduled || c.location == sentToPeer) && (c.PeersOnly || c.Steered && c.policy == nil):
+	case (c.location == unscheduled || c.location == sentToPeer) && (c.PeersOnly || (c.Steered && c.policy == nil)):
 		if !c.PeersOnly || !p.reportVolumes(c) {
 			p.reportMisfit(c)
 		}

@@ -181,7 +181,7 @@ func (p *pass) exclusions(b *batch) (out []string) {
 	var unselected []string
 	for _, o := range c.policy.places {
 		switch why := p.exclusion(b, o.node); {
-		case why == "" || b.only != nil && b.only != o.node:
+		case why == "" || (b.only != nil && b.only != o.node):
 		case c.shape.requirements.Check(o.node.Node).Cause == fit.Selector:
 			unselected = append(unselected, o.node.place+" "+why)
 		default:

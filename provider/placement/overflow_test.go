@@ -203,7 +203,7 @@ func TestDecide_Overflow(t *testing.T) {
 			if len(out.History.Room) > 0 {
 				return // Next also reflects the stabilization window
 			}
-			if got := out.Next; row.next == 0 != got.IsZero() || row.next != 0 && !got.Equal(noon().Add(row.next)) {
+			if got := out.Next; row.next == 0 != got.IsZero() || (row.next != 0 && !got.Equal(noon().Add(row.next))) {
 				t.Errorf("next %v, want %v after noon", got, row.next)
 			}
 		})

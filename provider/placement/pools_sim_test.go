@@ -81,7 +81,7 @@ func refused(p *Pod) bool { return pendingTwin(p.Pod).Message == string(autoscal
 // reportScaleUp tells all waiting pods if the stock is used up. Like Karpenter, it tells only some about a new node.
 func (s *simulation) reportScaleUp(pool *simulatedPool) {
 	for _, p := range s.pods {
-		if _, waiting := pool.waiting[p]; !waiting || pool.silent || pool.ready.IsZero() && pool.hosts < pool.stock {
+		if _, waiting := pool.waiting[p]; !waiting || pool.silent || (pool.ready.IsZero() && pool.hosts < pool.stock) {
 			continue
 		}
 		message := string(autoscaler.ScaleUpRefused)

@@ -64,8 +64,8 @@ func (p *pass) fitsByPreemption(c *candidatePod, n *node) bool {
 // nil. Home does not know which twins share a node, so a single victim must request at least as much as c, and have
 // the same node requirements.
 func (p *pass) victimFor(c *candidatePod, n *node) *candidatePod {
-	if c.constrained || c.hasPVC() || c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil &&
-		len(c.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) > 0 {
+	if c.constrained || c.hasPVC() || (c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil &&
+		len(c.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution) > 0) {
 		return nil
 	}
 	for _, o := range slices.Backward(n.lowerPods(c)) {
@@ -111,7 +111,7 @@ func (p *pass) loadPreemptions() {
 	p.preempted = map[types.UID]Return{}
 	for _, c := range p.pods {
 		last, found := p.in.History.Preempted[c.UID]
-		if !found || c.location != atPeer || c.pendingTwin() == nil && p.in.Now.Sub(last.Last) >= failingPeerBackoff {
+		if !found || c.location != atPeer || (c.pendingTwin() == nil && p.in.Now.Sub(last.Last) >= failingPeerBackoff) {
 			continue
 		}
 		p.preempted[c.UID] = last

@@ -92,7 +92,7 @@ func (c *candidatePod) canTakeBack() bool {
 		return false
 	}
 	// A pod that was not sent and does not tolerate its node has a template with nodeName.
-	placed := c.policy != nil && len(c.attempts) > 0 || c.Steered && toleratesVirtualNodes(c.Pod.Pod)
+	placed := (c.policy != nil && len(c.attempts) > 0) || (c.Steered && toleratesVirtualNodes(c.Pod.Pod))
 	return placed && !c.hasPVC() && isRecreated(c.Pod.Pod) && !pinnedToNode(c.Pod.Pod)
 }
 
@@ -107,7 +107,7 @@ func isRecreated(pod *corev1.Pod) bool {
 	if owner == nil {
 		return false
 	}
-	return owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet" || owner.Kind == "Job" && owner.APIVersion == "batch/v1"
+	return owner.Kind == "ReplicaSet" || owner.Kind == "StatefulSet" || (owner.Kind == "Job" && owner.APIVersion == "batch/v1")
 }
 
 func toleratesVirtualNodes(pod *corev1.Pod) bool {
@@ -127,14 +127,14 @@ func (p *pass) wasTakenBack(c *candidatePod, n *node) bool {
 	}
 	key := takeBackKey(c, n)
 	last, found := p.takenBack[key]
-	return found && p.in.Now.Sub(last.Last) < failingPeerBackoff || p.overdue[key]
+	return (found && p.in.Now.Sub(last.Last) < failingPeerBackoff) || p.overdue[key]
 }
 
 // loadTakeBacks expires the records of earlier take-backs, and restores those of pods that are still being deleted.
 func (p *pass) loadTakeBacks() {
 	p.takenBack, p.takenNow, p.overdue = map[string]Return{}, map[string]Return{}, map[string]bool{}
 	for _, c := range p.pods {
-		if c.location != atPeer || c.pendingTwin() == nil && !c.isTakenBack() {
+		if c.location != atPeer || (c.pendingTwin() == nil && !c.isTakenBack()) {
 			continue
 		}
 		key := takeBackKey(c, c.node)
@@ -223,7 +223,7 @@ func (p *pass) takeBack(homeless []*candidatePod) {
 // completes the take-back of a group of which only some members are marked.
 func (p *pass) takeBackCandidates() (marked, due [][]*candidatePod) {
 	for _, c := range p.pods {
-		if c.group == nil && (c.isTerminating() || !c.isTakenBack() && !c.canTakeBack()) || c.group != nil && c != c.group.members[0] {
+		if (c.group == nil && (c.isTerminating() || (!c.isTakenBack() && !c.canTakeBack()))) || (c.group != nil && c != c.group.members[0]) {
 			continue
 		}
 		pods := []*candidatePod{c}
@@ -231,7 +231,7 @@ func (p *pass) takeBackCandidates() (marked, due [][]*candidatePod) {
 			pods = c.group.members
 		}
 		if slices.ContainsFunc(pods, func(o *candidatePod) bool {
-			return c.group != nil && o.policy == nil || o.location != gated && !o.isTakenBack() && !o.canTakeBack()
+			return (c.group != nil && o.policy == nil) || (o.location != gated && !o.isTakenBack() && !o.canTakeBack())
 		}) {
 			continue
 		}
@@ -341,7 +341,7 @@ func (p *pass) reserveInPeer(pods []*candidatePod, from *candidatePod, onlyExist
 		return nil
 	}
 	skip := func(n *node) bool {
-		return from != nil && (n == from.node || p.hasFailed(from, n)) || onlyExisting && !n.hasExistingNode(c.shape)
+		return (from != nil && (n == from.node || p.hasFailed(from, n))) || (onlyExisting && !n.hasExistingNode(c.shape))
 	}
 	if c.policy == nil {
 		return p.virtualNodeFor(c, func(n *node) bool { return !skip(n) })

@@ -88,7 +88,7 @@ func TestNext_RestoresUnreplacedPod(t *testing.T) {
 			now := movingOf(w.Members[1]).At.Add(row.after)
 			next, _ := Next(w, DesiredPlacement{To: Home, Count: 2, AtOnce: 1}, now)
 			for _, moves := range [][]Move{next, CleanupMoves(w, now)} {
-				if len(moves) != row.want || row.want > 0 && (moves[0].Kind != Restore || moves[0].Pod.Name != "b") {
+				if len(moves) != row.want || (row.want > 0 && (moves[0].Kind != Restore || moves[0].Pod.Name != "b")) {
 					t.Errorf("moves %v, want %d", moves, row.want)
 				}
 			}
@@ -102,7 +102,7 @@ func TestCleanupMoves_FullQuota(t *testing.T) {
 		t.Run(refused, func(t *testing.T) {
 			w := Workload{Kind: "Deployment", Replicas: 3, Refused: refused,
 				Members: parseMembers("a@home b@home c@west,released d@west,released")}
-			if moves := CleanupMoves(w, movingOf(w.Members[2]).At); len(moves) != want || want > 0 && moves[0].Kind != Evict {
+			if moves := CleanupMoves(w, movingOf(w.Members[2]).At); len(moves) != want || (want > 0 && moves[0].Kind != Evict) {
 				t.Errorf("refused %q: moves %v, want %d", refused, moves, want)
 			}
 		})

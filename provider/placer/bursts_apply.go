@@ -158,7 +158,7 @@ func (b *burstController) writeAll(ctx context.Context, writes []podWrite, budge
 	for i := range writes {
 		write := &writes[i]
 		slots <- struct{}{}
-		if ctx.Err() != nil || b.cfg.Clock.Since(start) >= budget && !begun[write.group] {
+		if ctx.Err() != nil || (b.cfg.Clock.Since(start) >= budget && !begun[write.group]) {
 			<-slots
 			continue
 		}

@@ -166,7 +166,7 @@ func (b *burstController) setFollows(pod *placement.Pod, set policy.Set) bool {
 		return false
 	}
 	v, follows := set.FollowsVolumes(pod.Pod)
-	if !follows || v.Peer != "" && b.cfg.Closed(pod.Namespace) != "" {
+	if !follows || (v.Peer != "" && b.cfg.Closed(pod.Namespace) != "") {
 		return false
 	}
 	pod.Follows, pod.Steered, pod.Volumes = true, true, v
@@ -198,7 +198,7 @@ func (b *burstController) requestsOf(pod *corev1.Pod) corev1.ResourceList {
 func isPinnedToNode(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
 	_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
-	return mirror || owner != nil && owner.Kind == "DaemonSet"
+	return mirror || (owner != nil && owner.Kind == "DaemonSet")
 }
 
 // movable reports whether a controller would replace the pod, and whether that controller has all replicas Ready.

@@ -187,5 +187,5 @@ func validateResponse(code int, body []byte) error {
 // lacksValue reports whether a sample of a vector has neither a float value nor a histogram.
 func lacksValue(sample json.RawMessage) bool {
 	var s struct{ Value, Histogram [2]any }
-	return json.Unmarshal(sample, &s) != nil || s.Value[1] == nil && s.Histogram[1] == nil
+	return json.Unmarshal(sample, &s) != nil || (s.Value[1] == nil && s.Histogram[1] == nil)
 }

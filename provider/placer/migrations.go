@@ -292,7 +292,7 @@ func pauseIfUnreadable(mg *v1alpha1.Migration) *v1alpha1.Migration {
 func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, pass migrationPass) (migration.View, []placement.Workload) {
 	set := m.cfg.Policies.Set(mg.Namespace)
 	v := migration.View{Unpeered: m.unpeered(mg), Residency: migrationRules{set, mg.Namespace}, PodVolumes: set.Volumes}
-	idle := mg.Status.Phase == v1alpha1.MigrationRolledBack || mg.Status.Phase == v1alpha1.MigrationCompleted && !mg.Spec.Rollback
+	idle := mg.Status.Phase == v1alpha1.MigrationRolledBack || (mg.Status.Phase == v1alpha1.MigrationCompleted && !mg.Spec.Rollback)
 	if mg.Spec.Volumes != nil { // its PVCs can follow, and those that stay behind are reported even after the end
 		v.Residency, v.Volumes, idle = set, m.volumeView(mg, pass), false
 	}

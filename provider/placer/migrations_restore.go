@@ -19,7 +19,7 @@ func (m *migrationController) recordFinalStatus(ctx context.Context, mg *v1alpha
 		return owner == nil || owner.UID == mg.UID
 	})
 	failedAt, failed := m.checkFailedAt[mg.UID]
-	if want == mg.Annotations[v1alpha1.AnnotationFinalStatus] || mg.Status.Phase == "" || failed && m.cfg.Clock.Since(failedAt) < checkRetryDelay {
+	if want == mg.Annotations[v1alpha1.AnnotationFinalStatus] || mg.Status.Phase == "" || (failed && m.cfg.Clock.Since(failedAt) < checkRetryDelay) {
 		return
 	}
 	var value any

@@ -71,7 +71,7 @@ func (m *migrationController) needsTransferWatch(ctx context.Context, all []*v1a
 		return false
 	}
 	list, err := s.client.List(ctx, metav1.ListOptions{LabelSelector: v1alpha1.LabelMigration, Limit: 1})
-	s.inheritedNone = isUnavailable(err) || err == nil && len(list.Items) == 0
+	s.inheritedNone = isUnavailable(err) || (err == nil && len(list.Items) == 0)
 	return err == nil && !s.inheritedNone
 }
 

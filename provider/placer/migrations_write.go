@@ -115,7 +115,7 @@ func (m *migrationController) checkInput(ctx context.Context, mg *v1alpha1.Migra
 	if in.Storage != nil {
 		in.Storage.Disabled = !m.cfg.Transfers || !live.HasVolumeTransfers()
 	}
-	if live.Err() == nil && (in.Namespace == nil || mg.Spec.Volumes != nil && in.Storage == nil) {
+	if live.Err() == nil && (in.Namespace == nil || (mg.Spec.Volumes != nil && in.Storage == nil)) {
 		return in, fmt.Errorf("namespace %s or its volumes cannot be read", mg.Namespace)
 	}
 	return in, live.Err()

@@ -117,7 +117,7 @@ func (m *mover) restore(ctx context.Context, move placement.Move) error {
 func (m *mover) evict(ctx context.Context, move placement.Move) (refused bool, err error) {
 	pod := move.Pod
 	current, err := m.client.CoreV1().Pods(pod.Namespace).Get(ctx, pod.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && !isUnchanged(current, pod) {
+	if apierrors.IsNotFound(err) || (err == nil && !isUnchanged(current, pod)) {
 		return false, nil // the cache was stale
 	}
 	if err != nil {

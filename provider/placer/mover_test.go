@@ -173,7 +173,7 @@ func TestMover_APIErrors(t *testing.T) {
 				client, events := informertest.NewClientset(move.Pod), record.NewFakeRecorder(10)
 				recordPodWrites(client, row.apiErr)
 				refused, err := NewMover(client, events).Move(t.Context(), move)
-				if row.patch && move.Kind == placement.Evict || apierrors.IsTooManyRequests(row.apiErr) && move.Kind != placement.Evict {
+				if (row.patch && move.Kind == placement.Evict) || (apierrors.IsTooManyRequests(row.apiErr) && move.Kind != placement.Evict) {
 					continue
 				}
 				if refused != (row.refused && move.Kind == placement.Evict) || (err != nil) != row.failed {

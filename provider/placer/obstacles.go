@@ -46,7 +46,7 @@ func (o *checkedMover) Move(ctx context.Context, m placement.Move) (refused bool
 	o.mu.Lock()
 	last, known := o.blocked[m.Pod.UID]
 	o.mu.Unlock()
-	if known && o.cfg.Clock.Since(last.checkedAt) < obstacleRecheckInterval || o.check(ctx, m) {
+	if (known && o.cfg.Clock.Since(last.checkedAt) < obstacleRecheckInterval) || o.check(ctx, m) {
 		return true, nil
 	}
 	return o.Mover.Move(ctx, m)

@@ -79,7 +79,7 @@ func needsPlacer(set policy.Set, pod *corev1.Pod) bool {
 		return isUnschedulable(pod) && podaffinity.NeedsBinding(pod)
 	}
 	v := set.Volumes(pod)
-	return v.HomeOnly() || v.Peer != "" && isUnschedulable(pod)
+	return v.HomeOnly() || (v.Peer != "" && isUnschedulable(pod))
 }
 
 // waitingSince returns since when a steered pod has had no node, or its twin has been pending. A pod in a peer counts only if a

@@ -84,7 +84,7 @@ func (s *statusWriter) write(ctx context.Context, p *v1alpha1.OffloadPolicy, des
 // clear removes the conditions from a policy that no longer has when: Burst.
 func (s *statusWriter) clear(ctx context.Context, p *v1alpha1.OffloadPolicy) error {
 	last, known := s.written[p.UID]
-	if last.cleared || !known && len(ownedConditions(p.Status.Conditions)) == 0 {
+	if last.cleared || (!known && len(ownedConditions(p.Status.Conditions)) == 0) {
 		return nil
 	}
 	if err := s.apply(ctx, p, []metav1.Condition{}); err != nil {

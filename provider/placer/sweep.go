@@ -30,7 +30,7 @@ func Sweep(ctx context.Context, caches *Caches, m Mover, isManaged func(placemen
 		case pod.DeletionTimestamp != nil:
 		case !ok:
 			apply(placement.Move{Kind: placement.Evict, Pod: pod, Why: "The pod's controller was deleted."})
-		case seen[key] || isManaged != nil && isManaged(w):
+		case seen[key] || (isManaged != nil && isManaged(w)):
 		default:
 			seen[key] = true
 			moves := placement.CleanupMoves(w, now)

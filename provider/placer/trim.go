@@ -117,12 +117,12 @@ func trimContainer(c corev1.Container) corev1.Container {
 // hasHandlerWithHost reports whether a probe or hook of a container names a host, which Pod Security forbids.
 func hasHandlerWithHost(c *corev1.Container) bool {
 	hasHost := func(http *corev1.HTTPGetAction, tcp *corev1.TCPSocketAction) bool {
-		return http != nil && http.Host != "" || tcp != nil && tcp.Host != ""
+		return (http != nil && http.Host != "") || (tcp != nil && tcp.Host != "")
 	}
 	inHook := func(h *corev1.LifecycleHandler) bool { return h != nil && hasHost(h.HTTPGet, h.TCPSocket) }
 	inProbe := func(p *corev1.Probe) bool { return p != nil && hasHost(p.HTTPGet, p.TCPSocket) }
 	return inProbe(c.LivenessProbe) || inProbe(c.ReadinessProbe) || inProbe(c.StartupProbe) ||
-		c.Lifecycle != nil && (inHook(c.Lifecycle.PostStart) || inHook(c.Lifecycle.PreStop))
+		(c.Lifecycle != nil && (inHook(c.Lifecycle.PostStart) || inHook(c.Lifecycle.PreStop)))
 }
 
 // trimNode keeps the fields that the scheduling rules read, and the capacity of a pool whatever its size.
@@ -203,7 +203,7 @@ func samePod(a, b *corev1.Pod) bool {
 
 func sameOwner(a, b metav1.Object) bool {
 	x, y := metav1.GetControllerOfNoCopy(a), metav1.GetControllerOfNoCopy(b)
-	return x == y || x != nil && y != nil && x.UID == y.UID
+	return x == y || (x != nil && y != nil && x.UID == y.UID)
 }
 
 func samePodCondition(a, b corev1.PodCondition) bool {

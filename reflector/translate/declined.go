@@ -38,7 +38,7 @@ func Declined(local, stored *corev1.Pod, subresources ...string) ([]byte, error)
 		}
 		value = string(text)
 	}
-	if value == nil && recorded == "" || value == recorded {
+	if (value == nil && recorded == "") || value == recorded {
 		return nil, nil
 	}
 	return json.Marshal(patchMap{"metadata": patchMap{"annotations": patchMap{v1alpha1.AnnotationDeclined: value}}})
@@ -88,7 +88,7 @@ func subtractPatch(patch, other patchMap) patchMap {
 func subtractFields(fields, other patchMap) patchMap {
 	var remaining patchMap
 	for key, value := range fields {
-		if rest := subtractValue(value, other[key]); rest != nil || value == nil && !hasKey(other, key) {
+		if rest := subtractValue(value, other[key]); rest != nil || (value == nil && !hasKey(other, key)) {
 			remaining = setKey(remaining, key, rest)
 		}
 	}

@@ -174,7 +174,7 @@ func removeStaleKeys(local, twin *corev1.Pod, labels, annotations patchMap) (pat
 	}
 	staleAnnotation := func(key string) bool {
 		return isStale(local.Annotations, key, isSyncedAnnotation) ||
-			isToolAnnotation(key) && key != argoCompareOptions && key != argoSyncOptions
+			(isToolAnnotation(key) && key != argoCompareOptions && key != argoSyncOptions)
 	}
 	if !anyKey(twin.Labels, staleLabel) && !anyKey(twin.Annotations, staleAnnotation) {
 		return labels, annotations

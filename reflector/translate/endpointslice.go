@@ -59,7 +59,7 @@ func twinEndpoint(local *discoveryv1.Endpoint, slice *discoveryv1.EndpointSlice,
 	// an imported Service has no selector, so the peer finds no endpoints itself
 	exported := slice.Labels[v1alpha1.LabelExchange] != ""
 	inThisPeer := local.NodeName != nil &&
-		(*local.NodeName == env.NodeName || env.InPeer != nil && env.InPeer(*local.NodeName))
+		(*local.NodeName == env.NodeName || (env.InPeer != nil && env.InPeer(*local.NodeName)))
 	if inThisPeer && !exported && !CustomEndpoints(slice) {
 		return nil
 	}

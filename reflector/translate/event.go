@@ -26,7 +26,7 @@ const EventComponent = "spillway"
 //
 // The caller must have checked that remote is about the current twin of local.
 func Event(remote *corev1.Event, local *corev1.Pod, env Env) *corev1.Event {
-	if remote.Type != corev1.EventTypeWarning && !WantsAllEvents(local) || remote.InvolvedObject.Kind != "Pod" ||
+	if (remote.Type != corev1.EventTypeWarning && !WantsAllEvents(local)) || remote.InvolvedObject.Kind != "Pod" ||
 		isScaleUpPrevented(remote) {
 		return nil
 	}

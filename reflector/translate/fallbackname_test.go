@@ -49,7 +49,7 @@ func TestTwin_FallbackNames(t *testing.T) {
 	}
 	env := testEnv()
 	env.OtherName = func(secret bool, name string) string {
-		if name == "regcred" && secret || name == "mesh" && !secret {
+		if (name == "regcred" && secret) || (name == "mesh" && !secret) {
 			return FallbackName(name)
 		}
 		return name

@@ -101,8 +101,8 @@ func NeedsTokenSecret(spec *corev1.PodSpec) bool {
 }
 
 func mountsRootCA(v *corev1.VolumeSource) bool {
-	return v.ConfigMap != nil && v.ConfigMap.Name == rootCAConfigMap ||
-		v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, projectsRootCA)
+	return (v.ConfigMap != nil && v.ConfigMap.Name == rootCAConfigMap) ||
+		(v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, projectsRootCA))
 }
 
 func projectsRootCA(s corev1.VolumeProjection) bool {

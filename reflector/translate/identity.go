@@ -47,7 +47,7 @@ func dropIdentitySources(volume *corev1.ProjectedVolumeSource, name string) bool
 		return s.ServiceAccountToken != nil || s.PodCertificate != nil
 	})
 	emptied := before > 0 && len(volume.Sources) == 0
-	return emptied || token && strings.HasPrefix(name, apiAccessPrefix)
+	return emptied || (token && strings.HasPrefix(name, apiAccessPrefix))
 }
 
 func dropMounts(c *corev1.Container, volumes []string) {
@@ -142,7 +142,7 @@ func fitHostname(spec *corev1.PodSpec, local *corev1.Pod, env Env) {
 	}
 	host, domain := cmp.Or(spec.Hostname, local.Name), env.DNS.domain()
 	fqdn := func(namespace string) string { return host + "." + spec.Subdomain + "." + namespace + ".svc." + domain }
-	override := env.HostnameOverride && env.RemoteNamespace != local.Namespace || len(fqdn(env.RemoteNamespace)) > maxHostnameLength
+	override := (env.HostnameOverride && env.RemoteNamespace != local.Namespace) || len(fqdn(env.RemoteNamespace)) > maxHostnameLength
 	if localFQDN := fqdn(local.Namespace); override && len(localFQDN) <= maxHostnameLength && !spec.HostNetwork {
 		spec.SetHostnameAsFQDN, spec.HostnameOverride = nil, &localFQDN
 	}

@@ -33,7 +33,7 @@ func MirrorImage(image string, lists ...[]v1alpha1.ImageMirror) string {
 func fullImageName(image string) string {
 	const hub = "docker.io"
 	registry, path, found := strings.Cut(image, "/")
-	if !found || !strings.ContainsAny(registry, ".:") && registry != "localhost" {
+	if !found || (!strings.ContainsAny(registry, ".:") && registry != "localhost") {
 		registry, path = hub, image
 	}
 	if registry != hub && registry != "index."+hub {

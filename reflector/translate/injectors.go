@@ -35,7 +35,7 @@ func isInjectionAnnotation(key string) bool {
 
 // isOptOutLabel reports whether a label is one that skipInjectors adds to turn an injector off.
 func isOptOutLabel(key, value string) bool {
-	return key == istioInject && value == "false" || key == kumaInject && value == "disabled"
+	return (key == istioInject && value == "false") || (key == kumaInject && value == "disabled")
 }
 
 // skipInjectors keeps the known injectors from a new twin, including those that inject into all pods of a namespace.

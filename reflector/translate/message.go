@@ -44,7 +44,7 @@ func LocalizeMessage(message, remote, home string) string {
 		}
 		end := i + len(remote)
 		out.WriteString(message[:i])
-		if isNameChar(before) || end < len(message) && isNameChar(message[end]) {
+		if isNameChar(before) || (end < len(message) && isNameChar(message[end])) {
 			out.WriteString(remote)
 		} else {
 			out.WriteString(home)

@@ -72,7 +72,7 @@ func sameService(peers []networkingv1.NetworkPolicyPeer, namespace string, other
 			return ok && b.cidr.Contains(other.addr) &&
 				!slices.ContainsFunc(b.except, func(e netip.Prefix) bool { return e.Contains(other.addr) })
 		}
-		if other.podLabels == nil || p.PodSelector != nil && !selectorMatches(p.PodSelector, other.podLabels) {
+		if other.podLabels == nil || (p.PodSelector != nil && !selectorMatches(p.PodSelector, other.podLabels)) {
 			return false
 		}
 		if p.NamespaceSelector == nil {
@@ -353,7 +353,7 @@ func TestNetworkPolicy_PreservesSemantics(t *testing.T) {
 			isolated := w.env(twin.home.namespace).Isolated(w.locals[i].Labels)
 			for _, other := range append(w.endpoints, w.twins...) {
 				for _, direction := range []networkingv1.PolicyType{networkingv1.PolicyTypeIngress, networkingv1.PolicyTypeEgress} {
-					if direction == networkingv1.PolicyTypeIngress && (!other.ingress || other.home.podLabels == nil && !isolated) {
+					if direction == networkingv1.PolicyTypeIngress && (!other.ingress || (other.home.podLabels == nil && !isolated)) {
 						continue // DNS opens no connections, and a provider blocks external ingress by default
 					}
 					for _, port := range probePorts() {

@@ -51,7 +51,7 @@ func ConfigMapReplace(want, have *corev1.ConfigMap) bool {
 // match want.
 func SecretReplace(want, have *corev1.Secret) bool {
 	return secretType(want) != secretType(have) ||
-		isTrue(have.Immutable) && (!isTrue(want.Immutable) || !sameSecretData(want, have))
+		(isTrue(have.Immutable) && (!isTrue(want.Immutable) || !sameSecretData(want, have)))
 }
 
 func sameConfigMapData(a, b *corev1.ConfigMap) bool {

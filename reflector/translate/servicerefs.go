@@ -62,7 +62,7 @@ func parseServiceHost(host string, exists func(service, namespace string) bool) 
 	labels := strings.Split(strings.ToLower(strings.Trim(host, ".")), ".")
 	for first := range min(2, len(labels)-1) {
 		rest := labels[first:]
-		if len(rest) == 2 && first == 0 || len(rest) > 2 && rest[2] == "svc" {
+		if (len(rest) == 2 && first == 0) || (len(rest) > 2 && rest[2] == "svc") {
 			if exists(rest[0], rest[1]) {
 				return rest[0], rest[1]
 			}

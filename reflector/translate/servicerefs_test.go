@@ -29,7 +29,7 @@ func TestServiceRefs(t *testing.T) {
 			spec := webPod().Spec
 			spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: text}}
 			got := ServiceRefs("shop", &spec, nil, exists)
-			if len(got) > 1 || (len(got) == 0) != (want == "") || len(got) == 1 && got[0].String() != want {
+			if len(got) > 1 || (len(got) == 0) != (want == "") || (len(got) == 1 && got[0].String() != want) {
 				t.Errorf("%v, want %q", got, want)
 			}
 		})

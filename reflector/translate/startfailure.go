@@ -50,7 +50,7 @@ func StartFailure(local, twin *corev1.Pod, env Env) string {
 		}
 	}
 	if sandbox := podstatus.Condition(twin, corev1.PodReadyToStartContainers); slices.ContainsFunc(all, hasRun) ||
-		sandbox != nil && sandbox.Status == corev1.ConditionTrue {
+		(sandbox != nil && sandbox.Status == corev1.ConditionTrue) {
 		return ""
 	}
 	return env.SandboxFailure

@@ -80,7 +80,7 @@ func stringDrift[S ~string](p patchMap, key string, have, want S) patchMap {
 // listDrift handles lists without a merge strategy, which a patch replaces.
 func listDrift[T any](p patchMap, key string, have, want []T) patchMap {
 	switch {
-	case len(have) == 0 && len(want) == 0 || equality.Semantic.DeepEqual(have, want):
+	case (len(have) == 0 && len(want) == 0) || equality.Semantic.DeepEqual(have, want):
 		return p
 	case len(want) == 0:
 		return setKey(p, key, nil)
@@ -91,7 +91,7 @@ func listDrift[T any](p patchMap, key string, have, want []T) patchMap {
 // mergedListDrift handles lists with a merge strategy, which need the replace directive.
 func mergedListDrift[T any](p patchMap, key string, have, want []T) patchMap {
 	switch {
-	case len(have) == 0 && len(want) == 0 || equality.Semantic.DeepEqual(have, want):
+	case (len(have) == 0 && len(want) == 0) || equality.Semantic.DeepEqual(have, want):
 		return p
 	case len(want) == 0:
 		return setKey(p, key, nil)

@@ -61,7 +61,7 @@ func isAllowedToleration(t *corev1.Toleration, taints []string) bool {
 	case corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable, corev1.TaintNodeMemoryPressure:
 		return true
 	}
-	return slices.Contains(taints, t.Key) || t.Operator != corev1.TolerationOpExists && slices.Contains(taints, t.Key+"="+t.Value)
+	return slices.Contains(taints, t.Key) || (t.Operator != corev1.TolerationOpExists && slices.Contains(taints, t.Key+"="+t.Value))
 }
 
 // namespaceOwner returns a controller reference to the twin's namespace. Without a controller, `kubectl drain` refuses

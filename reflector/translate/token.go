@@ -122,7 +122,7 @@ func tokenMode(spec *corev1.PodSpec) *int32 {
 			if runAsUser == nil && pod != nil {
 				runAsUser = pod.RunAsUser
 			}
-			if runAsUser == nil || user != 0 && user != *runAsUser {
+			if runAsUser == nil || (user != 0 && user != *runAsUser) {
 				return nil
 			}
 			user = *runAsUser

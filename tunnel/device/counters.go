@@ -56,7 +56,7 @@ func (r *dropCounters) sample() {
 func (r *dropCounters) observeGap(gap uint64) {
 	for {
 		current := r.minGap.Load()
-		if current != 0 && current <= gap+1 || r.minGap.CompareAndSwap(current, gap+1) {
+		if (current != 0 && current <= gap+1) || r.minGap.CompareAndSwap(current, gap+1) {
 			return
 		}
 	}

@@ -126,7 +126,7 @@ func (t *slotTable) leave(name string, now time.Time) {
 // recordAnnouncement records a member's announcement, unless it is older than the stored one.
 func (t *slotTable) recordAnnouncement(name string, a announcement, now time.Time) {
 	m, ok := t.members[name]
-	if !ok || a.session == m.announced.session && a.version < m.announced.version {
+	if !ok || (a.session == m.announced.session && a.version < m.announced.version) {
 		return
 	}
 	m.announced = a
@@ -302,7 +302,7 @@ func (t *slotTable) releaseStale(now time.Time) {
 		t.demotedAt = now
 	}
 	for slot := range t.own {
-		if t.clusterKnown && slot >= t.slots || !t.demotedAt.IsZero() && now.Sub(t.demotedAt) >= demotionGracePeriod {
+		if (t.clusterKnown && slot >= t.slots) || (!t.demotedAt.IsZero() && now.Sub(t.demotedAt) >= demotionGracePeriod) {
 			delete(t.own, slot)
 		}
 	}

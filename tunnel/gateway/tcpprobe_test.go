@@ -113,7 +113,7 @@ func probeUntilEOF(addr netip.AddrPort) {
 	var group sync.WaitGroup
 	for range workers {
 		group.Go(func() {
-			for n := 0; n == 0 || n < maxProbes && !done.Load(); n++ {
+			for n := 0; n == 0 || (n < maxProbes && !done.Load()); n++ {
 				all.Add(1)
 				if !canConnect(addr) {
 					missed.Add(1)

@@ -62,8 +62,8 @@ func (s *Server) cnameToFollow(r rewrite, m *dns.Msg, qtype uint16) *dns.CNAME {
 		if !ok || !strings.EqualFold(c.Hdr.Name, r.upstreamName) {
 			continue
 		}
-		if _, isHomeName := r.zones.replaceNamespace(c.Target, r.names.toLocal); isHomeName &&
-			r.upstreamName != r.clientName || s.set.contains(c.Target) || s.isResolvedAtHome(r.names, c.Target) {
+		if _, isHomeName := r.zones.replaceNamespace(c.Target, r.names.toLocal); (isHomeName &&
+			r.upstreamName != r.clientName) || s.set.contains(c.Target) || s.isResolvedAtHome(r.names, c.Target) {
 			return c
 		}
 		return nil

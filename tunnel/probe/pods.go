@@ -98,7 +98,7 @@ func (p *PodProber) Unreached(peer string) (unreachable []netip.Addr, undecided 
 		if pod.Peer != peer {
 			continue
 		}
-		undecided = undecided || !s.everReached && !s.nodeSilent && !s.isUnreachable(now)
+		undecided = undecided || (!s.everReached && !s.nodeSilent && !s.isUnreachable(now))
 		if s.isUnreachable(now) {
 			unreachable = append(unreachable, pod.Remote)
 		}
@@ -168,7 +168,7 @@ func (p *PodProber) record(pod Pod, result podResult) {
 		p.mu.Unlock()
 		return
 	}
-	statusChanged := result == podReachable && !s.everReached || s.nodeSilent != (result == nodeSilent)
+	statusChanged := (result == podReachable && !s.everReached) || s.nodeSilent != (result == nodeSilent)
 	s.inFlight, s.nodeSilent = false, result == nodeSilent
 	switch result {
 	case podReachable:

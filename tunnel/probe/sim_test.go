@@ -277,7 +277,7 @@ func TestPath_BlackHole(t *testing.T) {
 					sim.responder.state(), row.wantUp, row.within)
 			}
 			sim.run(10 * time.Second)
-			if sim.initiator.up != row.wantUp || row.wantUp && (sim.initiator.mtu <= row.pathMTU-8 || sim.initiator.mtu > row.pathMTU) {
+			if sim.initiator.up != row.wantUp || (row.wantUp && (sim.initiator.mtu <= row.pathMTU-8 || sim.initiator.mtu > row.pathMTU)) {
 				t.Errorf("later %+v, want up=%v with nearly %d", sim.initiator.state(), row.wantUp, row.pathMTU)
 			}
 			sim.path = losslessPath(20 * ms)

@@ -145,7 +145,7 @@ func (b *bridge) streamToSocket() error {
 	messages := growBatch(nil)
 	for {
 		n := 0
-		for n == 0 || n < len(messages) && hasBufferedFrame(r) {
+		for n == 0 || (n < len(messages) && hasBufferedFrame(r)) {
 			buf := messages[n].Buffers[0][:maxDatagram]
 			size, err := readFrame(r, buf)
 			if err != nil {

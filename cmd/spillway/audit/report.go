@@ -233,7 +233,7 @@ func (r report) failure() error {
 		if len(p.Violations) > 0 {
 			violating = append(violating, p.Name)
 		}
-		if p.Inventory != stateCurrent || r.Namespace != "" && p.Omitted > 0 {
+		if p.Inventory != stateCurrent || (r.Namespace != "" && p.Omitted > 0) {
 			unknown = append(unknown, p.Name)
 		}
 	}

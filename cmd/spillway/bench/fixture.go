@@ -169,7 +169,7 @@ func (f *Fixture) createService(ctx context.Context) error {
 // waitForRunning waits until the pod is running with an IP, or has terminated.
 func (f *Fixture) waitForRunning(ctx context.Context, name string) (*corev1.Pod, error) {
 	return f.waitForPod(ctx, name, func(pod *corev1.Pod) bool {
-		return pod.Status.Phase == corev1.PodRunning && pod.Status.PodIP != "" || podstatus.IsTerminal(pod)
+		return (pod.Status.Phase == corev1.PodRunning && pod.Status.PodIP != "") || podstatus.IsTerminal(pod)
 	})
 }
 

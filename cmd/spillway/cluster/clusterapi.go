@@ -76,7 +76,7 @@ func parseClusterAPIRef(ref KubeconfigRef) (namespace, name string, err error) {
 	if !qualified {
 		namespace, name = "", ref.Cluster
 	}
-	if qualified && len(validation.IsDNS1123Label(namespace)) > 0 || len(validation.IsDNS1123Subdomain(name)) > 0 {
+	if (qualified && len(validation.IsDNS1123Label(namespace)) > 0) || len(validation.IsDNS1123Subdomain(name)) > 0 {
 		return "", "", console.Usagef("Use NAME or NAMESPACE/NAME, for example fleet/cloud.",
 			"--remote-cluster %q is not a valid name", ref.Cluster)
 	}

@@ -51,7 +51,7 @@ func IsUnreachable(err error) bool {
 	}
 	var netErr net.Error
 	var opErr *net.OpError
-	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &opErr) || errors.As(err, &netErr) && netErr.Timeout()
+	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &opErr) || (errors.As(err, &netErr) && netErr.Timeout())
 }
 
 func isUntrustedCertificate(err error) bool {

@@ -36,7 +36,7 @@ func ControllerAlive(ctx context.Context, c *Cluster, wait bool) (alive bool, re
 		return alive || !wait || !renewedRecently(lease, c.Clock.Now())
 	})
 	requestFailed := err != nil && !errors.Is(err, context.DeadlineExceeded)
-	if requestFailed || reason == "" && !alive {
+	if requestFailed || (reason == "" && !alive) {
 		return false, "", WrapError(c, fmt.Sprintf("read the Lease %s", leaseName()), err)
 	}
 	return alive, reason, nil

@@ -60,7 +60,7 @@ func (g *groupList) Set(group string) error {
 // sends nothing to the API server, and leaves it to the first request to report an error.
 func Login(ref KubeconfigRef) {
 	c, err := Open(ref, "cluster")
-	if err != nil || c.Config.ExecProvider == nil && c.Config.AuthProvider == nil {
+	if err != nil || (c.Config.ExecProvider == nil && c.Config.AuthProvider == nil) {
 		return
 	}
 	transport, err := rest.HTTPWrappersForConfig(c.Config, noServer{})

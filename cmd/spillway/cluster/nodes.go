@@ -29,6 +29,6 @@ func IsNodeReady(node *corev1.Node) bool {
 func RealNodes(nodes []corev1.Node) []corev1.Node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n corev1.Node) bool {
 		system := n.Status.NodeInfo.OperatingSystem
-		return IsVirtual(&n) || system != "" && system != "linux"
+		return IsVirtual(&n) || (system != "" && system != "linux")
 	})
 }

@@ -249,7 +249,7 @@ func (s *Server) get(w http.ResponseWriter, path string) {
 func inCollection(path, collection, resource string) bool {
 	parent := path[:strings.LastIndex(path, "/")]
 	prefix := strings.TrimSuffix(collection, resource)
-	return parent == collection || strings.HasPrefix(parent, prefix+"namespaces/") && strings.HasSuffix(parent, "/"+resource)
+	return parent == collection || (strings.HasPrefix(parent, prefix+"namespaces/") && strings.HasSuffix(parent, "/"+resource))
 }
 
 func matchesSelectors(r *http.Request, object map[string]any) bool {

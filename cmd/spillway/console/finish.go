@@ -19,7 +19,7 @@ func (f *Failure) Unwrap() error { return f.error }
 // AsFailure wraps err in a Failure, unless it is nil or a usage error.
 func AsFailure(err error) error {
 	var p *Problem
-	if err == nil || errors.As(err, &p) && p.isUsage {
+	if err == nil || (errors.As(err, &p) && p.isUsage) {
 		return err
 	}
 	return &Failure{err}

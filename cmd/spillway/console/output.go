@@ -226,7 +226,7 @@ func (s *Steps) Progress(format string, args ...any) {
 		return
 	}
 	now := time.Now()
-	if gap := now.Sub(s.lastProgressTime); gap < time.Second || text == s.lastProgress && gap < progressRepeatInterval {
+	if gap := now.Sub(s.lastProgressTime); gap < time.Second || (text == s.lastProgress && gap < progressRepeatInterval) {
 		return
 	}
 	s.lastProgressTime, s.lastProgress = now, text

@@ -27,7 +27,7 @@ func checkForwardPolicy(snap snapshot) finding {
 			}
 			found = append(found, fmt.Sprintf("%s: chain %s has the policy DROP on %s", s.context, d.chain, nodes))
 			fixes = append(fixes, fmt.Sprintf("on %s run `%s`", nodes, d.command))
-			onGateway = onGateway || d.onGateway && len(s.nodes) > 1
+			onGateway = onGateway || (d.onGateway && len(s.nodes) > 1)
 		}
 	}
 	message, fix := strings.Join(found, "; "), strings.Join(fixes, "; ")

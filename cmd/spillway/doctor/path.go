@@ -96,7 +96,7 @@ func (snap snapshot) checkDirection(slot int, local, remote *report.Path) findin
 		return fmt.Sprintf("Open UDP %s (or TCP %[1]s for TLS) towards the gateways of %s: firewall, security group, port forwarding to %s.", port, target,
 			console.OrDash(endpoint))
 	}
-	if local.Up || local.RxBytes > 0 && (remote == nil || remote.RxBytes > 0) {
+	if local.Up || (local.RxBytes > 0 && (remote == nil || remote.RxBytes > 0)) {
 		return passed("")
 	}
 	if remote == nil {

@@ -237,7 +237,7 @@ func (f podFacts) toleratesVirtualNode() bool {
 		})
 	}
 	return slices.ContainsFunc(f.pod.Spec.Tolerations, func(t corev1.Toleration) bool {
-		return len(f.virtualNodes) == 0 && t.Key == v1alpha1.TaintVirtualNode ||
+		return (len(f.virtualNodes) == 0 && t.Key == v1alpha1.TaintVirtualNode) ||
 			slices.ContainsFunc(taints, func(taint corev1.Taint) bool { return t.ToleratesTaint(klog.Logger{}, &taint, false) })
 	})
 }

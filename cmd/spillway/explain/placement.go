@@ -60,7 +60,7 @@ func newPlacementStatus(f podFacts) *placementStatus {
 		}
 	}
 	for _, s := range eventEntries(events, "event") {
-		if p.Decision == nil || s.At != nil && p.Decision.At != nil && s.At.After(*p.Decision.At) {
+		if p.Decision == nil || (s.At != nil && p.Decision.At != nil && s.At.After(*p.Decision.At)) {
 			if s.At != nil {
 				s.age = duration.HumanDuration(f.now.Sub(*s.At))
 			}
@@ -68,7 +68,7 @@ func newPlacementStatus(f podFacts) *placementStatus {
 		}
 	}
 	// the members of a group never overflow singly
-	if d := p.Decision; d == nil || d.Reason != placement.ReasonWaitingForGroup && d.Reason != placement.ReasonWithGroup {
+	if d := p.Decision; d == nil || (d.Reason != placement.ReasonWaitingForGroup && d.Reason != placement.ReasonWithGroup) {
 		p.WaitingFor = f.burstWaitMessage(p.Attempts)
 	}
 	noMessage := p.WaitingFor == "" && p.Moving == "" && p.Volume == ""

@@ -41,7 +41,7 @@ func (f podFacts) otherPools() (fits []poolFit) {
 	for i := range f.virtualNodes {
 		node := &f.virtualNodes[i]
 		pool := poolFit{Peer: node.Labels[v1alpha1.LabelPeer], Pool: node.Labels[v1alpha1.LabelPool]}
-		if bound := f.pod.Spec.NodeName; pool.Pool == "" || bound == node.Name || bound != "" && pool.Peer != f.peerName() {
+		if bound := f.pod.Spec.NodeName; pool.Pool == "" || bound == node.Name || (bound != "" && pool.Peer != f.peerName()) {
 			continue
 		}
 		pool.Mismatch = f.poolMismatch(node)
@@ -82,7 +82,7 @@ func (f podFacts) capacityAdvice() (advice []string) {
 		node := &f.virtualNodes[i]
 		info := nodepool.InfoOf(node)
 		growing := info != nil && info.Grows != nil
-		if cause := f.policies.Check(f.namespace, f.pod, node).Cause; cause == fit.None || cause == fit.Size && !growing {
+		if cause := f.policies.Check(f.namespace, f.pod, node).Cause; cause == fit.None || (cause == fit.Size && !growing) {
 			grows[node.Labels[v1alpha1.LabelPeer]] = grows[node.Labels[v1alpha1.LabelPeer]] || growing
 		}
 	}
@@ -135,7 +135,7 @@ func (f podFacts) poolReason(others []poolFit) string {
 // diagnoseTakeBack applies if the pod is about to be deleted because it cannot start in its peer.
 func diagnoseTakeBack(f podFacts) *verdict {
 	why := f.pod.Annotations[v1alpha1.AnnotationTakeBack]
-	if why == "" || f.pod.Status.Phase != corev1.PodPending && hasRun(f.pod) {
+	if why == "" || (f.pod.Status.Phase != corev1.PodPending && hasRun(f.pod)) {
 		return nil
 	}
 	return &verdict{text: fmt.Sprintf("is about to be replaced, because it cannot start in the peer %s (%s)", f.peerName(), why),

@@ -47,7 +47,7 @@ func (f podFacts) checkTraffic(ctx context.Context, c *cluster.Cluster) trafficR
 
 func (f serviceFacts) checkTraffic(ctx context.Context, c *cluster.Cluster) trafficReport {
 	borrows := slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool { return p.Spec.Borrow != nil })
-	if f.service == nil || f.inTenantNamespace || !borrows && !f.clusters.PeeringsForbidden {
+	if f.service == nil || f.inTenantNamespace || (!borrows && !f.clusters.PeeringsForbidden) {
 		return trafficReport{}
 	}
 	network, warning := loadNetwork(ctx, c, f.namespace)

@@ -144,11 +144,11 @@ func (f *serviceFacts) readExportAndImport(ctx context.Context, c *cluster.Clust
 // their cause, so they count only while a condition confirms a failure, or if the user may not read Peerings.
 func (f *serviceFacts) readImportError(ctx context.Context, c *cluster.Cluster) error {
 	export := f.exportCondition(mcs.ServiceExportConditionReady)
-	failing := export != nil && export.Reason == string(mcs.ServiceExportReasonFailed) ||
+	failing := (export != nil && export.Reason == string(mcs.ServiceExportReasonFailed)) ||
 		slices.ContainsFunc(f.clusters.Peerings, func(p v1alpha1.Peering) bool {
 			return meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionServicesExchanged)
 		})
-	if f.exchangeDisabled || f.serviceImport != nil || !failing && !f.clusters.PeeringsForbidden {
+	if f.exchangeDisabled || f.serviceImport != nil || (!failing && !f.clusters.PeeringsForbidden) {
 		return nil
 	}
 	events, err := cluster.IgnoreForbidden(c.Kube.CoreV1().Events(f.namespace).List(ctx, metav1.ListOptions{

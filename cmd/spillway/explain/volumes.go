@@ -57,7 +57,7 @@ func (f podFacts) pvcAdvice() []string {
 		if !seen {
 			names = append(names, name)
 		}
-		if !seen || s.At != nil && (last.At == nil || s.At.After(*last.At)) {
+		if !seen || (s.At != nil && (last.At == nil || s.At.After(*last.At))) {
 			latest[name] = s
 		}
 	}
@@ -86,7 +86,7 @@ func diagnoseVolumes(f podFacts) *verdict {
 	case v.Constraint == volumes.Held:
 		return f.heldVerdict()
 	case peer != "":
-		if v.ExcludesPeers() || v.Peer != "" && v.Peer != peer {
+		if v.ExcludesPeers() || (v.Peer != "" && v.Peer != peer) {
 			return f.volumeVerdict(fmt.Sprintf("cannot start in the peer %s: ", peer))
 		}
 	case f.pod.Spec.NodeName != "":
@@ -132,7 +132,7 @@ func (f podFacts) keptByVolume() string {
 		return f.volumes.Message
 	}
 	if _, migrates := f.migrationPlacement(); !f.volumes.HomeOnly() || f.keptByPolicy() != "" ||
-		!migrates && f.policies.For(f.pod.Labels) == nil {
+		(!migrates && f.policies.For(f.pod.Labels) == nil) {
 		return ""
 	}
 	return f.volumes.Message

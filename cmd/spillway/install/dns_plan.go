@@ -69,7 +69,7 @@ func (c coreDNS) plan(agentAddress string) (*dnsEdit, error) {
 	// A restart proves the configuration, but may stop a single replica before its successor runs. Unknown imports need
 	// the proof.
 	replicas := c.deployment.Spec.Replicas
-	restart := replicas != nil && *replicas > 1 || !server.block.has("reload") || importsOther
+	restart := (replicas != nil && *replicas > 1) || !server.block.has("reload") || importsOther
 	// The limit bounds the memory that queries take while no agent answers.
 	block := clustersetBlock(server, "forward . "+agentAddress, "max_concurrent 1000")
 	if importsCustom {

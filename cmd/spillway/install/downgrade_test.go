@@ -47,7 +47,7 @@ func TestCheckAccessSupported(t *testing.T) {
 				}
 			}
 			err := checkAccessSupported(t.Context(), home, older, t.Logf)
-			if (err == nil) != (row.wantFromOlderCRDs == "") || err != nil && !strings.Contains(err.Error(), row.wantFromOlderCRDs) {
+			if (err == nil) != (row.wantFromOlderCRDs == "") || (err != nil && !strings.Contains(err.Error(), row.wantFromOlderCRDs)) {
 				t.Errorf("got %v, want %q", err, row.wantFromOlderCRDs)
 			}
 		})

@@ -118,7 +118,7 @@ func TestCheckUpgradePath(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := checkUpgradePath(cluster.KubeconfigRef{}, row.from, row.to)
-			if row.wantErr == "" && err != nil || row.wantErr != "" && (err == nil || !strings.Contains(err.Error(), row.wantErr)) {
+			if (row.wantErr == "" && err != nil) || (row.wantErr != "" && (err == nil || !strings.Contains(err.Error(), row.wantErr))) {
 				t.Errorf("error %v, want %q", err, row.wantErr)
 			}
 		})
@@ -149,7 +149,7 @@ func TestCheckValues(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := checkValues(ch, row.values)
-			if len(row.want) == 0 && err != nil || len(row.want) > 0 && err == nil {
+			if (len(row.want) == 0 && err != nil) || (len(row.want) > 0 && err == nil) {
 				t.Fatalf("error %v", err)
 			}
 			for _, want := range row.want {

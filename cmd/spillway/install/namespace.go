@@ -84,7 +84,7 @@ const releaseLockTimeout = 10 * time.Minute
 // Unlock marks a pending release as failed, so that the next revision can be created. Without force, it fails if the
 // release has been pending for less than releaseLockTimeout.
 func (h *Helm) Unlock(current *release.Release, force bool) error {
-	if current == nil || !current.Info.Status.IsPending() && current.Info.Status != release.StatusUninstalling {
+	if current == nil || (!current.Info.Status.IsPending() && current.Info.Status != release.StatusUninstalling) {
 		return nil
 	}
 	if age := h.cluster.Clock.Now().Sub(current.Info.LastDeployed.Time); age < releaseLockTimeout && !force {
@@ -97,7 +97,7 @@ func (h *Helm) Unlock(current *release.Release, force bool) error {
 }
 
 func equalValues(a, b map[string]any) bool {
-	return len(a) == 0 && len(b) == 0 || reflect.DeepEqual(normalizeValues(a), normalizeValues(b))
+	return (len(a) == 0 && len(b) == 0) || reflect.DeepEqual(normalizeValues(a), normalizeValues(b))
 }
 
 // normalizeValues round-trips values through JSON, as Helm does when it stores a release.

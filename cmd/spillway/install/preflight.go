@@ -101,7 +101,7 @@ func checkKubernetesVersion(f clusterState) console.Finding {
 	case err != nil:
 		return console.Warn(check, fmt.Sprintf("Spillway needs 1.%d or newer.", minMinorVersion),
 			"cannot parse the API server's version %q", f.version)
-	case v.Major() < 1 || v.Major() == 1 && v.Minor() < minMinorVersion:
+	case v.Major() < 1 || (v.Major() == 1 && v.Minor() < minMinorVersion):
 		return console.Fail(check, fmt.Sprintf("Upgrade the cluster to 1.%d or newer.", minMinorVersion),
 			"Kubernetes %s is too old", f.version)
 	case v.Major() > 1 || v.Minor() > maxTestedMinorVersion:

@@ -45,7 +45,7 @@ func (inv Inventory) checkAutoscalers(provider string, share *v1alpha1.Share) []
 	}
 	if slices.Contains(inv.Autoscalers, ClusterAutoscaler) {
 		priority, known := inv.priorities[share.PriorityClassName]
-		noticed := known && priority >= expendablePriority || share.PriorityClassName == v1alpha1.ScaleUpPriorityClass
+		noticed := (known && priority >= expendablePriority) || share.PriorityClassName == v1alpha1.ScaleUpPriorityClass
 		switch {
 		case share.PriorityClassName == v1alpha1.TrustedPriorityClass: // applies to all pools
 		case len(share.Pools) == 0 && !noticed:

@@ -99,7 +99,7 @@ func (p *nodePool) labels() map[string]string {
 func (p *nodePool) allows(key, value string) bool {
 	return !slices.ContainsFunc(p.Spec.Template.Spec.Requirements, func(r corev1.NodeSelectorRequirement) bool {
 		listed := slices.Contains(r.Values, value)
-		rulesOut := r.Operator == corev1.NodeSelectorOpIn && !listed || r.Operator == corev1.NodeSelectorOpNotIn && listed
+		rulesOut := (r.Operator == corev1.NodeSelectorOpIn && !listed) || (r.Operator == corev1.NodeSelectorOpNotIn && listed)
 		return r.Key == key && rulesOut
 	})
 }

@@ -104,7 +104,7 @@ func (g Group) rank(homeArchs []string) int {
 			rank = 0
 		}
 	}
-	if g.accelerated || arch != "" && !slices.Contains(homeArchs, arch) {
+	if g.accelerated || (arch != "" && !slices.Contains(homeArchs, arch)) {
 		return rank + 4
 	}
 	if len(g.Taints) > 0 && rank > 0 { // AKS taints all spot nodes

@@ -157,7 +157,7 @@ func checkAnswer(c *cluster.Cluster, p *v1alpha1.Peering, status *v1alpha1.Invit
 		return console.Problemf(again, "the invitation for %s has expired", p.Name)
 	case status.State == v1alpha1.InvitationRefused:
 		return console.Problemf(again, "the invitation for %s was refused: %s", p.Name, status.Message)
-	case answer.ConsumerID == c.ID || p.Spec.ClusterID != "" && p.Spec.ClusterID != answer.ConsumerID:
+	case answer.ConsumerID == c.ID || (p.Spec.ClusterID != "" && p.Spec.ClusterID != answer.ConsumerID):
 		return console.Problemf("Ask for an answer from the cluster that you have invited.",
 			"the answer comes from cluster %s, but the invitation is meant for another cluster", answer.ConsumerID)
 	case peerings.ModeOf(p) != v1alpha1.TunnelModeTunnel:

@@ -190,7 +190,7 @@ func (r *joinRun) abandonedInvitation(ctx context.Context) *invitation.Invitatio
 		return nil
 	}
 	received, err := r.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.CredentialSecretPrefix+r.name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && len(received.Data[tokenKey]) == 0 {
+	if apierrors.IsNotFound(err) || (err == nil && len(received.Data[tokenKey]) == 0) {
 		return r.previous
 	}
 	return nil

@@ -391,7 +391,7 @@ func (p *peerRun) waitForToken(ctx context.Context, tenant v1alpha1.Tenant) erro
 	switch {
 	case err == nil:
 		return nil
-	case lastErr != nil && !wait.Interrupted(err) || ctx.Err() != nil:
+	case (lastErr != nil && !wait.Interrupted(err)) || ctx.Err() != nil:
 		return cluster.WrapError(p.provider,
 			fmt.Sprintf("read the Secret %s/%s with the credential", tenant.Namespace, tenant.RenewalSecretName), err)
 	}

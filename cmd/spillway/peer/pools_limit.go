@@ -61,7 +61,7 @@ func (p *poolPlan) adoptOrdinary(given []poolOptions) (options []poolOptions) {
 		isNew := slices.ContainsFunc(proposed, func(o nodegroups.Group) bool { return o.Name == g.Name })
 		hasCapacity := g.Nodes > 0 || g.Grows != nil
 		sharedAndGrows := g.Grows != nil && p.sharedIndex(g.Name) >= 0
-		offers := isNew && hasCapacity || sharedAndGrows
+		offers := (isNew && hasCapacity) || sharedAndGrows
 		if offers && g.IsOrdinary(p.homeArchs) && !slices.Contains(names, g.Name) {
 			names = append(names, g.Name)
 		}

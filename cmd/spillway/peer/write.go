@@ -122,7 +122,7 @@ func (p *peerRun) caBundleFor(ctx context.Context, server string) []byte {
 // mergeCABundles appends the cluster's CA to the kubeconfig's bundle. An empty bundle means the system roots, and stays
 // empty unless the kubeconfig points at a login proxy.
 func mergeCABundles(kubeconfig, clusterCA []byte, proxied bool) []byte {
-	if bytes.Contains(kubeconfig, bytes.TrimSpace(clusterCA)) || len(kubeconfig) == 0 && !proxied {
+	if bytes.Contains(kubeconfig, bytes.TrimSpace(clusterCA)) || (len(kubeconfig) == 0 && !proxied) {
 		return kubeconfig
 	}
 	if len(kubeconfig) == 0 {

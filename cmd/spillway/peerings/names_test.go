@@ -16,7 +16,7 @@ func TestNameFromContext(t *testing.T) {
 	} {
 		t.Run(context, func(t *testing.T) {
 			got := NameFromContext(context)
-			if len(got) > MaxNameLength || !strings.Contains(got, strings.Trim(want, "-")) || len(context) < 40 && got != want {
+			if len(got) > MaxNameLength || !strings.Contains(got, strings.Trim(want, "-")) || (len(context) < 40 && got != want) {
 				t.Errorf("NameFromContext(%q) = %q, want %q", context, got, want)
 			}
 			if got != "" && CheckName("--name", got) != nil {

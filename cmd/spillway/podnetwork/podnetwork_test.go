@@ -59,7 +59,7 @@ func TestFind(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if row.want == "" && got.Message != "" || !strings.Contains(got.Fix, row.want) {
+			if (row.want == "" && got.Message != "") || !strings.Contains(got.Fix, row.want) {
 				t.Errorf("%+v, want %q", got, row.want)
 			}
 		})

@@ -65,7 +65,7 @@ func (o *Overview) addMigrationFailure(m *v1alpha1.Migration) {
 		}
 		severity = SeverityWarning
 	case failed:
-	case action == "" || m.Spec.Paused || m.Spec.Rollback && m.Status.Phase != v1alpha1.MigrationRollingBack:
+	case action == "" || m.Spec.Paused || (m.Spec.Rollback && m.Status.Phase != v1alpha1.MigrationRollingBack):
 		return
 	default:
 		severity = SeverityWarning

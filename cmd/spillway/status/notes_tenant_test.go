@@ -28,7 +28,7 @@ func TestNotes_TenantDefaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			got := peeringNotes(cluster.KubeconfigRef{},
 				&v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &row.share}, Status: v1alpha1.PeeringStatus{Tenant: &row.tenant}})
-			if row.want == "" && len(got) > 0 || row.want != "" && (len(got) != 1 || !strings.Contains(got[0].Action, row.want)) {
+			if (row.want == "" && len(got) > 0) || (row.want != "" && (len(got) != 1 || !strings.Contains(got[0].Action, row.want))) {
 				t.Errorf("%s: %v, want %q", name, got, row.want)
 			}
 		})

@@ -35,7 +35,7 @@ func (o *Overview) addTransfers(all []v1alpha1.VolumeTransfer, pvs []*corev1.Per
 		}
 		// a Migration reports the failures of its own transfers
 		if t.Labels[v1alpha1.LabelMigration] == "" && (t.Status.Phase == v1alpha1.TransferAborting ||
-			t.Status.Phase == v1alpha1.TransferAborted && o.isRecent(t.Status.ProgressTime)) {
+			(t.Status.Phase == v1alpha1.TransferAborted && o.isRecent(t.Status.ProgressTime))) {
 			o.Failures = append(o.Failures, newProblem(SeverityWarning, "VolumeTransfer "+t.Name,
 				console.Sentence(transfers.Describe(transfers.Summary(t))), "For details: "+o.flags.Kubectl("describe volumetransfer", t.Name)))
 		}

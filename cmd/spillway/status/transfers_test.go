@@ -40,7 +40,7 @@ func TestSummarize_ReportsAMigratedPodThatIsDown(t *testing.T) {
 		t.Run(age.String(), func(t *testing.T) {
 			objects := Objects{Now: pod.CreationTimestamp.Add(age), PVs: []*corev1.PersistentVolume{pv}, Pods: []*corev1.Pod{pod}}
 			problems := Summarize(objects, "").objectProblems()
-			if len(problems) != want || want > 0 && !strings.Contains(problems[0].Message, "to cloud with its data, and has been down for 5m: no room") {
+			if len(problems) != want || (want > 0 && !strings.Contains(problems[0].Message, "to cloud with its data, and has been down for 5m: no room")) {
 				t.Errorf("after %s: %+v", age, problems)
 			}
 		})

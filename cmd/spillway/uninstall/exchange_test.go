@@ -112,7 +112,7 @@ func TestDetachCoreDNS(t *testing.T) {
 			u := &uninstallRun{home: p.Open(t, "home"), steps: console.NewSteps(console.Terminal{Out: io.Discard, Err: io.Discard}, "")}
 			u.found.chart = []*resource.Info{{Name: row.role}}
 			err := u.detachCoreDNS(t.Context())
-			if (err != nil) != row.refused || err != nil && !strings.Contains(err.Error(), "edit configmap "+row.configMap) {
+			if (err != nil) != row.refused || (err != nil && !strings.Contains(err.Error(), "edit configmap "+row.configMap)) {
 				t.Errorf("error %v, want a refusal: %t", err, row.refused)
 			}
 			config, err := u.home.Kube.CoreV1().ConfigMaps("kube-system").Get(t.Context(), row.configMap, metav1.GetOptions{})

@@ -27,7 +27,7 @@ func TestCheckSafe(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := checkSafe(row.found, row.options, home)
-			if len(row.want) == 0 && err != nil || len(row.want) > 0 && err == nil {
+			if (len(row.want) == 0 && err != nil) || (len(row.want) > 0 && err == nil) {
 				t.Fatalf("error %v", err)
 			}
 			for _, want := range row.want {

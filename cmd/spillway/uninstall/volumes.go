@@ -72,7 +72,7 @@ func dependentPVCs(s volumes.Snapshot, all []v1alpha1.VolumeTransfer) []string {
 		ofTransfer := slices.ContainsFunc(all, func(t v1alpha1.VolumeTransfer) bool {
 			return t.Name == pvc.Labels[v1alpha1.LabelVolumeTransfer] && t.Spec.Namespace == pvc.Namespace
 		})
-		if depends && !ofTransfer || pvc.Namespace == v1alpha1.SystemNamespace {
+		if (depends && !ofTransfer) || pvc.Namespace == v1alpha1.SystemNamespace {
 			names = append(names, pvc.Namespace+"/"+pvc.Name)
 		}
 	}

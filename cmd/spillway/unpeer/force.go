@@ -172,7 +172,7 @@ func giveUpDisks(ctx context.Context, c *cluster.Cluster, namespace string) erro
 // removeFinalizers removes Spillway's finalizers for the parts that r removes.
 func removeFinalizers(ctx context.Context, r removal) error {
 	latest, err := r.cluster.Peerings.Get(ctx, r.peering.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && latest.UID != r.peering.UID {
+	if apierrors.IsNotFound(err) || (err == nil && latest.UID != r.peering.UID) {
 		return nil
 	}
 	if err != nil {
@@ -199,7 +199,7 @@ func (r removal) keptFinalizers(finalizers []string) []string {
 	for _, finalizer := range finalizers {
 		stillBorrows := !r.borrow && r.peering.Spec.Borrow != nil
 		stillShares := !r.share && r.peering.Spec.Share != nil
-		stays := finalizer == peerings.FinalizerConsumer && stillBorrows || finalizer == peerings.FinalizerProvider && stillShares
+		stays := (finalizer == peerings.FinalizerConsumer && stillBorrows) || (finalizer == peerings.FinalizerProvider && stillShares)
 		if stays || !strings.HasPrefix(finalizer, peerings.FinalizerPrefix) {
 			kept = append(kept, finalizer)
 		}

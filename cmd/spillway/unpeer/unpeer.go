@@ -319,7 +319,7 @@ func (u *Run) preview(ctx context.Context) error {
 	if u.Peering.Spec.Share != nil && !u.Options.borrowOnly {
 		u.previewPVCs(ctx, u.Home, u.Peering)
 	}
-	if !isBorrowing(u.Peering) || u.Peering.Spec.Share != nil && !u.Options.borrowOnly {
+	if !isBorrowing(u.Peering) || (u.Peering.Spec.Share != nil && !u.Options.borrowOnly) {
 		if err := u.previewTwins(ctx); err != nil || !isBorrowing(u.Peering) {
 			return err
 		}

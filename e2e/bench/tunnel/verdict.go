@@ -18,7 +18,7 @@ type verdict struct {
 func (v verdict) isMet() bool {
 	const precision = 100
 	value, bound := math.Round(v.value*precision), math.Round(v.bound*precision)
-	return v.isLowerBound && value >= bound || !v.isLowerBound && value <= bound
+	return (v.isLowerBound && value >= bound) || (!v.isLowerBound && value <= bound)
 }
 
 func (v verdict) status() string {

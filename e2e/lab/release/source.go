@@ -62,7 +62,7 @@ func NewSource(mirror string, progress io.Writer) (*Source, error) {
 		return s, nil
 	}
 	u, err := url.Parse(strings.TrimRight(mirror, "/"))
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, fmt.Errorf("the mirror %q is not a URL such as https://mirror.example/kubernetes", mirror)
 	}
 	s.mirror = u

@@ -164,7 +164,7 @@ func TestFetch_Program(t *testing.T) {
 				}
 			}
 			err := h.source(row.mirrorPath).Fetch(t.Context(), f, dir)
-			if (err == nil) != (row.wantErr == "") || err != nil && !strings.Contains(err.Error(), row.wantErr) {
+			if (err == nil) != (row.wantErr == "") || (err != nil && !strings.Contains(err.Error(), row.wantErr)) {
 				t.Errorf("got %v, want %q", err, row.wantErr)
 			}
 			if diff := cmp.Diff(row.want, readFiles(t, dir), cmpopts.EquateEmpty()); diff != "" {
@@ -224,7 +224,7 @@ func TestFetch_Archive(t *testing.T) {
 			h.handlers[f.Path] = respondWith(row.archive)
 			h.handlers[f.Sums] = respondWith(sumOf("x") + "  others.tar.gz\n" + sumOf(row.archive) + "  c.tar.gz\n")
 			err := h.source("").Fetch(t.Context(), f, dir)
-			if (err == nil) != (row.wantErr == "") || err != nil && !strings.Contains(err.Error(), row.wantErr) {
+			if (err == nil) != (row.wantErr == "") || (err != nil && !strings.Contains(err.Error(), row.wantErr)) {
 				t.Errorf("got %v, want %q", err, row.wantErr)
 			}
 			got := readFiles(t, dir)
@@ -307,7 +307,7 @@ func TestNewSource(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, err := NewSource(row.mirror, nil)
-			if (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+			if (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 				t.Fatalf("got %v, want %q", err, row.want)
 			}
 			if err != nil {

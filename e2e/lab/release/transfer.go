@@ -121,7 +121,7 @@ func classifyError(ctx context.Context, from *url.URL, err error) error {
 	}
 	err = fmt.Errorf("get %s: %w", from.Redacted(), err)
 	var dns *net.DNSError
-	if errors.As(err, &dns) && dns.IsNotFound || errors.As(err, new(*tls.CertificateVerificationError)) {
+	if (errors.As(err, &dns) && dns.IsNotFound) || errors.As(err, new(*tls.CertificateVerificationError)) {
 		return err
 	}
 	return transientError{err}

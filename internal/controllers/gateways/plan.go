@@ -57,7 +57,7 @@ func plan(p Policy, nodes []node) (add, remove []string) {
 	hasWorkers := false
 	for _, n := range nodes {
 		inGroup := p.Group.Matches(labels.Set(n.Labels))
-		hasWorkers = hasWorkers || inGroup && !n.isControlPlane()
+		hasWorkers = hasWorkers || (inGroup && !n.isControlPlane())
 		switch {
 		case !network.IsGateway(n.Node):
 			if inGroup && n.isStaying() && n.agentReady {

@@ -58,7 +58,7 @@ func (all counters) set(key cost.Key, amounts cost.Amounts, prices cost.Prices, 
 			if isCurrent(c) {
 				amount = amounts[resource]
 			}
-			if c.Resource == resource && (c.Amount != amount || amount > 0 && c.Price != price) {
+			if c.Resource == resource && (c.Amount != amount || (amount > 0 && c.Price != price)) {
 				c = c.at(now)
 				c.Amount, c.Price = amount, price
 				all[key][i], changed = c, true

@@ -56,7 +56,7 @@ func (f *fakeConfigMaps) Create(_ context.Context, c *corev1.ConfigMap, _ metav1
 	if f.err != nil {
 		return nil, f.err
 	}
-	if f.stored == nil && c.ResourceVersion != "" || f.stored != nil && f.stored.ResourceVersion != c.ResourceVersion {
+	if (f.stored == nil && c.ResourceVersion != "") || (f.stored != nil && f.stored.ResourceVersion != c.ResourceVersion) {
 		return nil, apierrors.NewConflict(corev1.Resource("configmaps"), c.Name, errors.New("modified or deleted"))
 	}
 	f.writes++

@@ -52,7 +52,7 @@ func TestMap(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, ok := Map(netip.MustParseAddr(row.addr), prefix(row.from), prefix(row.to))
-			if want := row.want; ok != (want != "") || ok && got.String() != want {
+			if want := row.want; ok != (want != "") || (ok && got.String() != want) {
 				t.Errorf("%s maps to %s (%t), want %q", row.addr, got, ok, want)
 			}
 		})
@@ -105,7 +105,7 @@ func TestTable_Edges(t *testing.T) {
 	} {
 		t.Run(addr, func(t *testing.T) {
 			got, ok := table.Map(netip.MustParseAddr(addr))
-			if ok != (want != "") || ok && got.String() != want {
+			if ok != (want != "") || (ok && got.String() != want) {
 				t.Errorf("%s maps to %s (%t), want %q", addr, got, ok, want)
 			}
 		})
@@ -122,7 +122,7 @@ func TestIdentity(t *testing.T) {
 		t.Run(addr, func(t *testing.T) {
 			a := netip.MustParseAddr(addr)
 			got, ok := table.Map(a)
-			if back, okBack := table.MapBack(a); ok != want || okBack != want || ok && (got != a || back != a) {
+			if back, okBack := table.MapBack(a); ok != want || okBack != want || (ok && (got != a || back != a)) {
 				t.Errorf("%s maps to %s (%t), want %t", addr, got, ok, want)
 			}
 		})

@@ -161,7 +161,7 @@ func TestAllocate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			row.request.Peer = "id"
 			got, err := Allocate(row.request)
-			if !errors.Is(err, row.err) || row.err == nil && err != nil {
+			if !errors.Is(err, row.err) || (row.err == nil && err != nil) {
 				t.Errorf("error %v, want %v", err, row.err)
 			}
 			if diff := cmp.Diff(row.want, aliasStrings(got)); diff != "" {
@@ -233,7 +233,7 @@ func checkInvariants(t *testing.T, r Request, got []Alias) {
 		always := slices.ContainsFunc(r.Ranges, func(cidr PeerCIDR) bool { return cidr.Prefix == a.Range && cidr.AlwaysAlias })
 		unapproved := slices.ContainsFunc(r.Ranges, func(cidr PeerCIDR) bool { return cidr.Prefix == a.Range && cidr.Unapproved })
 		before := slices.Contains(r.Previous, Alias{a.Range, a.Range})
-		if a.As == a.Range && (always || unapproved && !before) {
+		if a.As == a.Range && (always || (unapproved && !before)) {
 			t.Fatalf("%s is not translated", a.Range)
 		}
 	}

@@ -99,7 +99,7 @@ func Condense(cidrs []netip.Prefix, bits4, bits6, limit int) []netip.Prefix {
 			}
 			wide = append(wide, Widen(r, max(bits, 0)))
 		}
-		if out := Merge(wide); len(out) <= limit || bits4 <= 0 && bits6 <= 0 {
+		if out := Merge(wide); len(out) <= limit || (bits4 <= 0 && bits6 <= 0) {
 			return out
 		}
 	}

@@ -99,7 +99,7 @@ func (t legacyTable) rules(start int) ruleList {
 		for offset := start; ; {
 			r, next, err := t.parseEntry(offset)
 			out, offset = append(out, r), next
-			if err != nil || r.in+r.out == "" && r.verdict != verdictContinue && r.verdict != verdictJump {
+			if err != nil || (r.in+r.out == "" && r.verdict != verdictContinue && r.verdict != verdictJump) {
 				return out, err
 			}
 		}

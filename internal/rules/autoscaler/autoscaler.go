@@ -71,6 +71,6 @@ func SafeToEvict(pod *corev1.Pod) string {
 func hasLocalStorage(pod *corev1.Pod) bool {
 	safe := strings.Split(pod.Annotations[annotationSafeVolumes], ",")
 	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
-		return (v.HostPath != nil || v.EmptyDir != nil && v.EmptyDir.Medium != corev1.StorageMediumMemory) && !slices.Contains(safe, v.Name)
+		return (v.HostPath != nil || (v.EmptyDir != nil && v.EmptyDir.Medium != corev1.StorageMediumMemory)) && !slices.Contains(safe, v.Name)
 	})
 }

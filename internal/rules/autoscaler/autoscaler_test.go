@@ -60,7 +60,7 @@ func TestDraining(t *testing.T) {
 			earlier.Time},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if IsDraining(&row.node) == row.want.IsZero() || !row.want.IsZero() && !DrainingSince(&row.node, now).Equal(row.want) {
+			if IsDraining(&row.node) == row.want.IsZero() || (!row.want.IsZero() && !DrainingSince(&row.node, now).Equal(row.want)) {
 				t.Errorf("%s: draining %t since %s, want since %s", name, IsDraining(&row.node), DrainingSince(&row.node, now), row.want)
 			}
 		})

@@ -156,7 +156,7 @@ func isDeclared(networks []v1alpha1.HomeNetwork, addr netip.Addr, port int) bool
 	return slices.ContainsFunc(networks, func(n v1alpha1.HomeNetwork) bool {
 		cidr, err := netip.ParsePrefix(n.CIDR)
 		return err == nil && cidr.Contains(addr) && slices.ContainsFunc(n.Ports, func(p v1alpha1.NetworkPort) bool {
-			return port == 0 || int(p.Port) <= port && port <= int(cmp.Or(p.EndPort, p.Port))
+			return port == 0 || (int(p.Port) <= port && port <= int(cmp.Or(p.EndPort, p.Port)))
 		})
 	})
 }

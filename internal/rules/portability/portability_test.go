@@ -24,7 +24,7 @@ func newInput() Input {
 
 func expect(t *testing.T, name string, in Input, want string) {
 	t.Helper()
-	if got := Check(in); want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !strings.Contains(fmt.Sprint(got), want)) {
+	if got := Check(in); (want == "" && len(got) > 0) || (want != "" && (len(got) != 1 || !strings.Contains(fmt.Sprint(got), want))) {
 		t.Errorf("%s: got %v, want %q", name, got, want)
 	}
 }

@@ -72,7 +72,7 @@ func (s *Snapshot) checkLoadBalancers(pod *corev1.Pod) []Finding {
 		name := string(gate.ConditionType)
 		// If a Service has GKE's annotation, its status and its Ingresses have already shown that no load balancer uses
 		// it.
-		if name == gkeReadinessGate && !ingressNEG || strings.HasPrefix(name, awsReadinessGatePrefix) ||
+		if (name == gkeReadinessGate && !ingressNEG) || strings.HasPrefix(name, awsReadinessGatePrefix) ||
 			strings.HasPrefix(name, awsLegacyGatePrefix) {
 			return []Finding{{Problem: fmt.Sprintf("readiness gate %s shows that a load balancer targets the pod IPs", name),
 				Remedy: loadBalancerRemedy + ", then restart the pods"}}

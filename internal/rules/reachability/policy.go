@@ -115,6 +115,6 @@ func endpointSelector(from *metav1.LabelSelector, namespace string) selector {
 	}
 	// Cilium's name for this cluster is not known, so any name matches.
 	return slices.DeleteFunc(s, func(r metav1.LabelSelectorRequirement) bool {
-		return r.Key == clusterLabel || r.Key == namespaceLabel && r.Operator == metav1.LabelSelectorOpExists
+		return r.Key == clusterLabel || (r.Key == namespaceLabel && r.Operator == metav1.LabelSelectorOpExists)
 	})
 }

@@ -184,7 +184,7 @@ func (r rule) finding(identities []map[string]string) (Finding, bool) {
 		allPods = true
 	}
 	onlyDNS := len(r.ports) > 0 && !slices.ContainsFunc(r.ports, func(p port) bool { return p.Port != "53" || p.EndPort != 0 })
-	if !allPods || onlyDNS && r.direction == egress {
+	if !allPods || (onlyDNS && r.direction == egress) {
 		return Finding{}, false
 	}
 	// Many add-ons open their metrics ports to all namespaces. That must not block every Migration of the cluster.
@@ -215,5 +215,5 @@ func (s *Snapshot) allowsCIDRs(r rule, cidrs []netip.Prefix) bool {
 }
 
 func (r rule) allowsPorts(ports []port) bool {
-	return len(r.ports) == 0 || len(ports) > 0 && !slices.ContainsFunc(ports, func(p port) bool { return !slices.Contains(r.ports, p) })
+	return len(r.ports) == 0 || (len(ports) > 0 && !slices.ContainsFunc(ports, func(p port) bool { return !slices.Contains(r.ports, p) }))
 }

@@ -41,7 +41,7 @@ type Grant struct {
 
 // WithActive resolves ServicesIfActive.
 func (g Grant) WithActive(active bool) Grant {
-	g.Services = g.Services || g.ServicesIfActive && active
+	g.Services = g.Services || (g.ServicesIfActive && active)
 	return g
 }
 
@@ -105,7 +105,7 @@ func (g Grant) covers(o Object) bool {
 	case Pod, Token:
 		return g.Pods && o.Wanted
 	case Secret, ConfigMap:
-		return g.Pods && (o.Wanted || g.All[string(o.Kind)] && !o.OnlyIfWanted)
+		return g.Pods && (o.Wanted || (g.All[string(o.Kind)] && !o.OnlyIfWanted))
 	case Service, EndpointSlice, Traffic, Namespace:
 		return g.Pods || g.Services
 	}

@@ -29,7 +29,7 @@ func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
 	labels, annotations := o.GetLabels(), o.GetAnnotations()
 	managed := func(key string) bool { return labels[key] != "" }
 	if slices.ContainsFunc([]string{v1alpha1.LabelTenant, v1alpha1.LabelOrigin, v1alpha1.LabelVolumeTransfer, v1alpha1.LabelExchange}, managed) ||
-		o.GetNamespace() == v1alpha1.SystemNamespace || kind == Namespace && o.GetName() == v1alpha1.AgentNamespace {
+		o.GetNamespace() == v1alpha1.SystemNamespace || (kind == Namespace && o.GetName() == v1alpha1.AgentNamespace) {
 		return nil
 	}
 	disable := v1alpha1.LabelOffload + "=" + v1alpha1.OffloadDisabled

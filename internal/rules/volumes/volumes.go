@@ -171,7 +171,7 @@ func Check(l Lister, pod *corev1.Pod) Verdict {
 func checkVolume(l Lister, pod *corev1.Pod, volume *corev1.Volume) (Verdict, *corev1.PersistentVolumeClaim) {
 	if source := volume.PersistentVolumeClaim; source != nil {
 		pvc, found := l.PVC(pod.Namespace, source.ClaimName)
-		if !found || pvc.DeletionTimestamp != nil && pod.Spec.NodeName == "" {
+		if !found || (pvc.DeletionTimestamp != nil && pod.Spec.NodeName == "") {
 			return Verdict{Constraint: Unknown, PVC: source.ClaimName, Advice: "create it",
 				Message: fmt.Sprintf("PVC %s does not exist or is being deleted", source.ClaimName)}, nil
 		}

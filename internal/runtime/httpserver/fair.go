@@ -169,7 +169,7 @@ func (l *fairListener) takeOver(c *fairConn) net.Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	own, largest := len(l.served.byClient[clientOf(c)]), l.served.largest()
-	if l.served.size < cap(l.slots) || own > 0 && len(largest) <= own+1 {
+	if l.served.size < cap(l.slots) || (own > 0 && len(largest) <= own+1) {
 		return nil
 	}
 	victim := slices.MinFunc(largest, func(a, b net.Conn) int {

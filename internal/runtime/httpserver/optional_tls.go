@@ -86,5 +86,5 @@ type connKey struct{}
 // IsTLS reports whether a request arrived over TLS.
 func IsTLS(r *http.Request) bool {
 	conn, ok := r.Context().Value(connKey{}).(*optionalTLSConn)
-	return r.TLS != nil || ok && conn.tlsConn.Load() != nil
+	return r.TLS != nil || (ok && conn.tlsConn.Load() != nil)
 }

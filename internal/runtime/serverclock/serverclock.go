@@ -32,7 +32,7 @@ func (s *Server) Now() time.Time { return time.Now().Add(s.Ahead()) }
 func (s *Server) Ahead() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.known || s.low <= 0 && s.high >= 0 {
+	if !s.known || (s.low <= 0 && s.high >= 0) {
 		return 0
 	}
 	return s.low + (s.high-s.low)/2

@@ -181,7 +181,7 @@ func (c *Controller) reconcile(ctx context.Context, name string) error {
 
 // take performs a step, unless it only reports progress and the status was written a moment ago.
 func (c *Controller) take(ctx context.Context, step transfer.Step, p *pace) error {
-	if step.Kind == transfer.Wait || step.Optional && time.Since(p.statusTime) < progressInterval {
+	if step.Kind == transfer.Wait || (step.Optional && time.Since(p.statusTime) < progressInterval) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, passTimeout)

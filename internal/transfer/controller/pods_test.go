@@ -73,7 +73,7 @@ func TestController_ReadsTheLastStateOfADeletedPod(t *testing.T) {
 				f.pass(2 * queryTimeout)
 				got, err = f.cfg.Transfers.Get(t.Context(), "data", metav1.GetOptions{})
 				f.must(err)
-				if pods := got.Status.Pods; (len(pods) > 0) != tc.wantForced || tc.wantForced && pods[0].GoneTime == nil {
+				if pods := got.Status.Pods; (len(pods) > 0) != tc.wantForced || (tc.wantForced && pods[0].GoneTime == nil) {
 					t.Errorf("status.pods is %+v, want a forced deletion: %t", pods, tc.wantForced)
 				}
 			})

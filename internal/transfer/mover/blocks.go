@@ -35,7 +35,7 @@ type position struct {
 }
 
 func (p position) before(q position) bool {
-	return p.file < q.file || p.file == q.file && p.block < q.block
+	return p.file < q.file || (p.file == q.file && p.block < q.block)
 }
 
 func (p position) appendTo(out []byte) []byte {
@@ -112,7 +112,7 @@ func eachExtent(fd int, offset, size int64, visit func(start, end int64) error) 
 		if err == nil {
 			offset, err = unix.Seek(fd, start, unix.SEEK_HOLE)
 		}
-		if errors.Is(err, unix.ENXIO) || err == nil && start >= size {
+		if errors.Is(err, unix.ENXIO) || (err == nil && start >= size) {
 			return nil
 		} else if err != nil {
 			return os.NewSyscallError("seek", err)

@@ -112,7 +112,7 @@ func (l *listing) checkRestricted(uid int, groups []int) error {
 		case int(e.UID) != uid || !slices.Contains(groups, int(e.GID)):
 			return fatalf("%s belongs to %d:%d, but the mover runs as user %d with groups %v; %s",
 				l.pathOf(int32(i)), e.UID, e.GID, uid, groups, advice)
-		case e.Mode&0o400 == 0 || e.kind() == unix.S_IFDIR && e.Mode&0o100 == 0:
+		case e.Mode&0o400 == 0 || (e.kind() == unix.S_IFDIR && e.Mode&0o100 == 0):
 			return fatalf("%s has mode %04o, so its owner cannot read it; %s", l.pathOf(int32(i)), e.Mode&0o7777, advice)
 		case slices.ContainsFunc(xattrs, func(x xattr) bool { return x.name == capabilityXattr }):
 			return fatalf("%s has file capabilities; %s", l.pathOf(int32(i)), advice)

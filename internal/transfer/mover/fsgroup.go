@@ -15,8 +15,8 @@ func (l *listing) checkFSGroup(fsGroup int64) error {
 			applied = unix.Fstat(l.volumeOf(int32(i)).fd, &top) == nil && int64(top.Gid) == fsGroup && top.Mode&unix.S_ISGID != 0
 			continue
 		}
-		changes := e.kind() == unix.S_IFREG && e.Mode&filePermissions != filePermissions ||
-			e.kind() == unix.S_IFDIR && e.Mode&dirPermissions != dirPermissions
+		changes := (e.kind() == unix.S_IFREG && e.Mode&filePermissions != filePermissions) ||
+			(e.kind() == unix.S_IFDIR && e.Mode&dirPermissions != dirPermissions)
 		// A file that only its owner can read, such as a key, is the most telling example.
 		isPrivate := func(e *entry) bool { return e.kind() == unix.S_IFREG && e.Mode&0o077 == 0 }
 		isBetterExample := found == noEntry || (isPrivate(e) && !isPrivate(l.entries[found]))

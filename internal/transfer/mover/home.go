@@ -234,7 +234,7 @@ func (h *home) refreshLocked() {
 	h.status.SentBytes += sent - round.SentBytes
 	h.status.Checked = h.status.Checked || p.Checked
 	round.CopiedBytes, round.SentBytes = copied, sent
-	if elapsed := now.Sub(h.sampled); elapsed >= rateInterval || h.sampledBytes == 0 && copied > 0 {
+	if elapsed := now.Sub(h.sampled); elapsed >= rateInterval || (h.sampledBytes == 0 && copied > 0) {
 		h.status.BytesPerSecond = int64(float64(copied-h.sampledBytes) / elapsed.Seconds())
 		h.sampled, h.sampledBytes = now, copied
 	}

@@ -178,7 +178,7 @@ func TestMovers_LimitTheBandwidthUntilItIsLifted(t *testing.T) {
 				x := newTransfer(t, role)
 				x.start(1)
 				s := x.await("the round has run for a while", func(s *Status) bool {
-					return s.Current.CopiedBytes > 0 && s.Current.Duration > 500*time.Millisecond || hasFinished(s)
+					return (s.Current.CopiedBytes > 0 && s.Current.Duration > 500*time.Millisecond) || hasFinished(s)
 				})
 				if s.SentBytes != 0 {
 					t.Errorf("sent %d bytes", s.SentBytes)

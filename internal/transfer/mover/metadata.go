@@ -134,7 +134,7 @@ func (n *node) setMetadata(have, want *entry) (entry, error) {
 			return entry{}, os.NewSyscallError(fmt.Sprintf("set owner %d:%d", want.UID, want.GID), err)
 		}
 	}
-	if have.xattrs() != want.xattrs() || chown && want.xattrs() != "" {
+	if have.xattrs() != want.xattrs() || (chown && want.xattrs() != "") {
 		if err := n.setXattrs(have.xattrs(), want.xattrs()); err != nil {
 			return entry{}, err
 		}

@@ -534,7 +534,7 @@ func FuzzRounds_EndWithEqualTrees(f *testing.F) {
 			if event == 0 {
 				p.at = func(net.Conn) { change(p.source) }
 			}
-			if _, err := p.try(event == 1); isFatal(err) || err != nil && event == 0 {
+			if _, err := p.try(event == 1); isFatal(err) || (err != nil && event == 0) {
 				t.Fatal(err)
 			}
 			if r.IntN(3) == 0 {

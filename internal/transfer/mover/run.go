@@ -96,7 +96,7 @@ func (m *mover) run(ctx context.Context, listener net.Listener) error {
 // copyRound runs copy, and says in an error of its own which end had it.
 func (m *mover) copyRound(s *session, round start) (string, error) {
 	digest, err := m.copy(s, round)
-	if err != nil && (s.err() == nil || isFatal(err) && err != s.err()) {
+	if err != nil && (s.err() == nil || (isFatal(err) && err != s.err())) {
 		return "", fmt.Errorf("%s: %w", m.config.Role, err)
 	}
 	return digest, err

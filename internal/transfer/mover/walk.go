@@ -152,7 +152,7 @@ func (w *walker) skips(n *node) bool {
 	}
 	err := n.eachChild(noEntry, func(*node) error { return unix.ENOTEMPTY })
 	// Of a closed directory, only the link count can be seen. It shows subdirectories.
-	return err == nil || errors.Is(err, unix.EACCES) && n.stat.Uid == 0 && n.stat.Nlink <= 2
+	return err == nil || (errors.Is(err, unix.EACCES) && n.stat.Uid == 0 && n.stat.Nlink <= 2)
 }
 
 // entry returns the entry of n, which is a hard link if noteLinks has seen its inode.

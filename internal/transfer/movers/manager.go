@@ -87,7 +87,7 @@ func (p *pass) audit(ctx context.Context) (digest string, _ error) {
 		}
 	}
 	job, err := p.reconcileJob(ctx, e, p.spec)
-	if pod := p.running(e); err != nil || pod != nil && containerStatus(pod).State.Running != nil {
+	if pod := p.running(e); err != nil || (pod != nil && containerStatus(pod).State.Running != nil) {
 		return "", err
 	}
 	return "", p.diagnose(ctx, e, job)

@@ -346,7 +346,7 @@ func TestForeignObjects(t *testing.T) {
 			kind := strings.ToLower(strings.Split(fmt.Sprintf("%T", object), ".")[1][:3])
 			for _, a := range f.client.Actions() {
 				if d, ok := a.(clienttesting.DeleteActionImpl); ok &&
-					(d.Name == "mine" || d.Name == meta.Name && strings.HasPrefix(d.Resource.Resource, kind)) {
+					(d.Name == "mine" || (d.Name == meta.Name && strings.HasPrefix(d.Resource.Resource, kind))) {
 					t.Errorf("deleted %s %s", d.Resource.Resource, d.Name)
 				}
 			}
@@ -468,7 +468,7 @@ func TestSync_Explains(t *testing.T) {
 			row.arrange(f)
 			got := f.sync()
 			if !strings.Contains(got.Waiting, row.waiting) || !strings.Contains(got.Refused, row.refused) ||
-				got.Waiting != "" && got.Refused != "" || len(got.Waiting) > maxMessageBytes {
+				(got.Waiting != "" && got.Refused != "") || len(got.Waiting) > maxMessageBytes {
 				t.Errorf("waiting %q, refused %q", got.Waiting, got.Refused)
 			}
 		})

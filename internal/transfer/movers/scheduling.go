@@ -24,7 +24,7 @@ const maxWeight = 100
 // not know the nodes of a peer, so each twin counts as another node. A new twin has a new start time.
 func hostOf(e end, pod *corev1.Pod) string {
 	switch {
-	case e.role != mover.Sender && e.role != mover.Holder || !isActive(pod) || pod.Spec.NodeName == "":
+	case (e.role != mover.Sender && e.role != mover.Holder) || !isActive(pod) || pod.Spec.NodeName == "":
 		return ""
 	case e.peer() == "":
 		return pod.Spec.NodeName
@@ -104,7 +104,7 @@ func identifyingLabels(spec Spec) map[string]string {
 	labels := maps.Clone(spec.Pod.Labels)
 	maps.DeleteFunc(labels, func(key, _ string) bool {
 		_, inTemplate := spec.Template.Labels[key]
-		return !inTemplate && key != appsv1.DefaultDeploymentUniqueLabelKey || strings.HasPrefix(key, v1alpha1.KeyPrefix)
+		return (!inTemplate && key != appsv1.DefaultDeploymentUniqueLabelKey) || strings.HasPrefix(key, v1alpha1.KeyPrefix)
 	})
 	return labels
 }

@@ -103,7 +103,7 @@ func (f *fixture) respond() {
 	for _, name := range []string{v1alpha1.InvitationConfigMap, v1alpha1.RotationConfigMap} {
 		data := f.data(name)
 		request, ok := credentialdelivery.ParseRequest(data)
-		if !ok || f.silent || name == v1alpha1.RotationConfigMap && !request.Proves(tenant.RenewalSecretName) {
+		if !ok || f.silent || (name == v1alpha1.RotationConfigMap && !request.Proves(tenant.RenewalSecretName)) {
 			continue
 		}
 		response, _ := credentialdelivery.ParseResponse(data)

@@ -67,7 +67,7 @@ func (m *Manager) rotate(ctx context.Context, in input, secrets *Secrets) error 
 	if err != nil {
 		return err
 	}
-	if next.rotationKey == "" || accepted != next.token && accepted != next.previous {
+	if next.rotationKey == "" || (accepted != next.token && accepted != next.previous) {
 		next.rotationKey, next.name, next.token, next.previous = string(credentialdelivery.NewKey()), "", "", accepted
 		next.localRequest, next.remoteRequest = in.localRequest, digest(in.remoteRequest)
 		if err := m.store(ctx, secrets, next); err != nil {

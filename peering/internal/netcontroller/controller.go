@@ -136,7 +136,7 @@ func (c *Controller) Reconcile(ctx context.Context, p *v1alpha1.Peering) (*v1alp
 		return p, Result{}, nil
 	}
 	c.ensureStarted()
-	if !c.discovery.hasSynced() || p.Spec.Share != nil && !c.cfg.Caches.Synced() {
+	if !c.discovery.hasSynced() || (p.Spec.Share != nil && !c.cfg.Caches.Synced()) {
 		return p, Result{Syncing: true}, nil
 	}
 	result := Result{Cluster: c.discovery.clusterInfo()}

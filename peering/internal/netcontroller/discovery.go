@@ -73,8 +73,8 @@ func newNetworkDiscovery(cfg *Config) *networkDiscovery {
 		Name: "gateway leases", ListWatch: informer.ListWatch(cfg.Client, cfg.Client.CoordinationV1().Leases(ns), nil),
 		Changed: func(before, current *coordinationv1.Lease) {
 			name := cmp.Or(current, before).Name
-			if _, ok := network.SlotOf(name); ok && holderOf(before) != holderOf(current) ||
-				name == v1alpha1.RoutesLease && !sameRoutes(before, current) {
+			if _, ok := network.SlotOf(name); (ok && holderOf(before) != holderOf(current)) ||
+				(name == v1alpha1.RoutesLease && !sameRoutes(before, current)) {
 				cfg.OnChange()
 			}
 		},

@@ -36,7 +36,7 @@ func (f PodVolumes) pinOf(pod *corev1.Pod) pin {
 }
 
 // keepsFrom reports whether a pod's replacement would not start at a place.
-func (p pin) keepsFrom(place string) bool { return p.waits || p.pinned && p.place != place }
+func (p pin) keepsFrom(place string) bool { return p.waits || (p.pinned && p.place != place) }
 
 // withoutPinnedPods restricts a desired placement to pods whose replacements can go there. Others would be evicted again
 // and again. Pods with PVCs never surge, because two of them would share the volume.

@@ -191,7 +191,7 @@ func nodesOf(all []*corev1.Node, place string) (peers map[string]string, nodes [
 		if virtual {
 			peers[n.Name] = peer
 		}
-		if virtual && place == peer || !virtual && place == placement.Home {
+		if (virtual && place == peer) || (!virtual && place == placement.Home) {
 			nodes = append(nodes, n)
 		}
 	}

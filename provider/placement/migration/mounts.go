@@ -121,7 +121,7 @@ func groupPVCs(w placement.Workload, m Mounts, existing []string) []pvcGroup {
 
 // sharedByReplicas explains that several pods of a workload mount one of a group's PVCs, or returns "".
 func sharedByReplicas(w placement.Workload, m Mounts) string {
-	if w.Replicas <= 1 || len(m.PVCs) == 0 && w.Kind == string(v1alpha1.WorkloadStatefulSet) {
+	if w.Replicas <= 1 || (len(m.PVCs) == 0 && w.Kind == string(v1alpha1.WorkloadStatefulSet)) {
 		return ""
 	}
 	return fmt.Sprintf("%s/%s has %d replicas that share a PVC, and only one writer can be stopped: scale it to 1",

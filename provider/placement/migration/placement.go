@@ -53,7 +53,7 @@ func (a *stateMachine) hasNoPods() bool {
 		if mw.Kind == v1alpha1.WorkloadCronJob {
 			continue
 		}
-		if w, ok := a.findWorkload(mw.WorkloadName); ok && w.Replicas > 0 || len(a.groupsOf(mw)) > 0 {
+		if w, ok := a.findWorkload(mw.WorkloadName); (ok && w.Replicas > 0) || len(a.groupsOf(mw)) > 0 {
 			return false
 		}
 		hasReplicated = true

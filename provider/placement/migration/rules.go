@@ -154,7 +154,7 @@ func (c *checker) checkVolumes(s *workloadInfo) {
 	}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.in.Namespace.Name}}
 	pod.Spec.Volumes = slices.DeleteFunc(slices.Clone(s.template.Spec.Volumes), func(v corev1.Volume) bool { return v.Ephemeral == nil })
-	if v := c.in.Volumes(pod); v.HomeOnly() || v.Peer != "" && v.Peer != c.to {
+	if v := c.in.Volumes(pod); v.HomeOnly() || (v.Peer != "" && v.Peer != c.to) {
 		c.refuse("%s cannot move to %s: %s", s, c.to, v)
 	}
 }

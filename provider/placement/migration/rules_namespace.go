@@ -23,7 +23,7 @@ func (c *checker) checkLeftBehind() {
 		for _, m := range s.members {
 			// A CronJob moves only its next runs. A Deployment's selector can match the pods of an Argo Rollout.
 			moves[m.Name] = moves[m.Name] || s.Kind == v1alpha1.WorkloadStatefulSet ||
-				s.Kind == v1alpha1.WorkloadDeployment && metav1.HasLabel(m.ObjectMeta, appsv1.DefaultDeploymentUniqueLabelKey)
+				(s.Kind == v1alpha1.WorkloadDeployment && metav1.HasLabel(m.ObjectMeta, appsv1.DefaultDeploymentUniqueLabelKey))
 		}
 	}
 	for _, m := range c.filterPods(func(pod *corev1.Pod) bool { return !moves[pod.Name] && pod.Spec.NodeName != "" }) {

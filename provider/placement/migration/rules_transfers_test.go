@@ -425,7 +425,7 @@ func TestPrepareTransfer(t *testing.T) {
 			row.change(planned, in.Storage)
 			got, why := PrepareTransfer(&v1alpha1.Migration{Spec: in.Spec}, planned, in.Storage)
 			if !strings.Contains(why, row.refusal) || (got == nil) != (row.refusal != "") ||
-				got != nil && got.Spec.PVCs[0].StorageClassName != row.class {
+				(got != nil && got.Spec.PVCs[0].StorageClassName != row.class) {
 				t.Errorf("got %+v, %q; want class %q, refusal %q", got, why, row.class, row.refusal)
 			}
 		})

@@ -233,7 +233,7 @@ func (g pvcGroup) isServing() bool { return g.pod != nil && placement.Ready(g.po
 // copy from a peer that is being removed.
 func (a *stateMachine) unavailablePeer(spec *v1alpha1.VolumeTransferSpec) string {
 	peer := cmp.Or(spec.From, spec.To)
-	if peer == placement.Home || spec.Method == v1alpha1.TransferDiscardWrites && spec.To == placement.Home {
+	if peer == placement.Home || (spec.Method == v1alpha1.TransferDiscardWrites && spec.To == placement.Home) {
 		return ""
 	}
 	ready, subject := slices.Contains(a.view.Volumes.ReadyPeers, peer), listPVCs(pvcNames(spec.PVCs))

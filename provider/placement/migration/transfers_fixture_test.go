@@ -77,7 +77,7 @@ func (x *statefulFixture) workload() placement.Workload {
 		place := x.pvcs[pvc].Place
 		pod := podAt("db", place)
 		pod.Name, pod.Spec.Volumes = fmt.Sprintf("db-%d", i), mounting(pvc)
-		if x.starting[pvc] > 0 || place != placement.Home && (x.away || place == x.broken) {
+		if x.starting[pvc] > 0 || (place != placement.Home && (x.away || place == x.broken)) {
 			pod.Status.Conditions = nil
 		}
 		if x.whileBroken != nil && place == x.broken {
@@ -170,7 +170,7 @@ func (x *statefulFixture) runTransfer(t *v1alpha1.VolumeTransfer) {
 		*phase = v1alpha1.TransferAborting
 	case *phase == "":
 		*phase = v1alpha1.TransferCopying
-	case t.Spec.Method == v1alpha1.TransferDiscardWrites || !x.away && !t.Spec.Paused && x.copying(t):
+	case t.Spec.Method == v1alpha1.TransferDiscardWrites || (!x.away && !t.Spec.Paused && x.copying(t)):
 		*phase, x.pvcs[pvc], x.starting[pvc] = v1alpha1.TransferSwitching, Volume{UID: x.pvcs[pvc].UID, Missing: true}, 3
 	}
 }

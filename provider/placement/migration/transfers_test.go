@@ -363,8 +363,8 @@ func (x *statefulFixture) checkInvariants(ended *bool) {
 	phase := x.m.Status.Phase
 	*ended = *ended || isFinal(phase)
 	for _, t := range x.transfers {
-		if t.Spec.Method != v1alpha1.TransferCopy || t.Spec.Release && (!*ended || t.Spec.To == placement.Home && phase != rolledBack) ||
-			isFinal(phase) && t.Status.Phase.IsInProgress() {
+		if t.Spec.Method != v1alpha1.TransferCopy || (t.Spec.Release && (!*ended || (t.Spec.To == placement.Home && phase != rolledBack))) ||
+			(isFinal(phase) && t.Status.Phase.IsInProgress()) {
 			x.t.Fatalf("%s with transfer %+v: %s", phase, t.Spec, x.history())
 		}
 	}
@@ -398,7 +398,7 @@ func TestTransfers_WithFaults(t *testing.T) {
 				x.runTransfers()
 			}
 			x.away, x.broken, x.copying, x.view.Gate.State = false, "", finishCopy, GateHolds
-			for i := 0; i < 3 || i < 500 && !isFinal(x.m.Status.Phase); i++ {
+			for i := 0; i < 3 || (i < 500 && !isFinal(x.m.Status.Phase)); i++ {
 				if i%50 == 0 {
 					x.edit(func(s *v1alpha1.MigrationSpec) { s.Paused = false })
 				}

@@ -33,7 +33,7 @@ func Transfers(m *v1alpha1.Migration, view View, now time.Time) (create []*v1alp
 			update = append(update, u)
 		}
 	}
-	if m.Status.Phase != v1alpha1.MigrationMoving && !a.isRollingBack() || !a.hasPropagated() {
+	if (m.Status.Phase != v1alpha1.MigrationMoving && !a.isRollingBack()) || !a.hasPropagated() {
 		return nil, update
 	}
 	for _, mw := range m.Status.Workloads {
@@ -58,7 +58,7 @@ func (a *stateMachine) desiredSpec(t *v1alpha1.VolumeTransfer) v1alpha1.VolumeTr
 	case a.isRollingBack(): // a release that is still waiting must not delete what the rollback may need
 		spec.Release = false
 	case phase == v1alpha1.MigrationCompleted || phase == v1alpha1.MigrationRolledBack:
-		spec.Release = spec.Release || a.spec.Volumes.Release && !a.status.ReleaseIgnored
+		spec.Release = spec.Release || (a.spec.Volumes.Release && !a.status.ReleaseIgnored)
 		if a.spec.Volumes.Release && !a.status.ReleaseIgnored && a.spec.Volumes.Skips(v1alpha1.TransferCheckAudit) {
 			spec.SkipChecks = a.spec.Volumes.SkipChecks
 		}

@@ -50,7 +50,7 @@ func planObject[T informer.Object](in Input[T]) core.StepKind {
 func Sync[T informer.Object](ctx context.Context, ns *core.RemoteNamespace, k core.Key, in Input[T]) (time.Duration, error) {
 	var none T
 	p, err := ns.Pair, in.Err
-	if in.Want != none && (in.Have != none && in.Have.GetName() != in.Want.GetName() || p.Expectations.UsesFallbackName(k)) {
+	if in.Want != none && ((in.Have != none && in.Have.GetName() != in.Want.GetName()) || p.Expectations.UsesFallbackName(k)) {
 		translate.SetFallbackName(in.Want)
 	}
 	if in.CarryOver != nil && in.Want != none && in.Have != none {

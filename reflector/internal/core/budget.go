@@ -97,8 +97,8 @@ func (b *ByteBudget) fitsLocked(k Key, size int) bool {
 		}
 		return used+delta <= limit
 	}
-	shared := used+delta <= b.guaranteed || (k.Node == "" || within(b.nodes[k.Node], b.perNode)) && within(b.used, b.Total)
-	return delta <= 0 || within(used, b.PerNamespace) && shared
+	shared := used+delta <= b.guaranteed || ((k.Node == "" || within(b.nodes[k.Node], b.perNode)) && within(b.used, b.Total))
+	return delta <= 0 || (within(used, b.PerNamespace) && shared)
 }
 
 // Reserve sets the size of an object. If that would exceed a limit, it changes nothing and returns false.

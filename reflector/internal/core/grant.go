@@ -135,7 +135,7 @@ func (p *Pair) Decide(namespace, name string, o residency.Object) residency.Acti
 	if residency.Decide(g, o) == residency.Sync {
 		return residency.Sync
 	}
-	o.InUse = o.InUse || (o.Present || k != KindToken) && p.Pods.Any(string(k), reference, p.IsRunning)
+	o.InUse = o.InUse || ((o.Present || k != KindToken) && p.Pods.Any(string(k), reference, p.IsRunning))
 	return residency.Decide(g, o)
 }
 
@@ -157,7 +157,7 @@ func (p *Pair) Grants() map[string]residency.Grant {
 	for _, ns := range p.Home.Namespaces.List() {
 		if ns.DeletionTimestamp == nil {
 			g := p.grantOverNodes(ns.Name)
-			grants[ns.Name], active = g, active || g.Pods && g.Rule.Verdict != residency.Excluded && !g.Rule.Mistyped
+			grants[ns.Name], active = g, active || (g.Pods && g.Rule.Verdict != residency.Excluded && !g.Rule.Mistyped)
 		}
 	}
 	for namespace, g := range grants {

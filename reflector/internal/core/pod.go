@@ -17,7 +17,7 @@ import (
 func IsIdle(pod *corev1.Pod) bool {
 	_, isGuard := pod.Labels[v1alpha1.LabelGuard]
 	owner := metav1.GetControllerOfNoCopy(pod)
-	return isGuard || owner != nil && owner.Kind == "DaemonSet"
+	return isGuard || (owner != nil && owner.Kind == "DaemonSet")
 }
 
 // HasStarted reports whether a twin of this pod has ever run. Only then can a missing twin mean that it was deleted.

@@ -156,7 +156,7 @@ func (b backoff) When(k Key) time.Duration {
 
 // Earliest returns the shorter of two requeue delays, where 0 means never.
 func Earliest(a, b time.Duration) time.Duration {
-	if a == 0 || b > 0 && b < a {
+	if a == 0 || (b > 0 && b < a) {
 		return b
 	}
 	return a

@@ -64,7 +64,7 @@ func (p *Pair) isListed(node string) bool {
 // Pool returns the pool behind one of the pair's virtual nodes.
 func (p *Pair) Pool(node string) Pool {
 	pool, listed := p.State().Pools[node]
-	pool.Removed = pool.Removed || !listed && node != p.Config.Node
+	pool.Removed = pool.Removed || (!listed && node != p.Config.Node)
 	return pool
 }
 

@@ -168,7 +168,7 @@ func (c *Controller) recordFindings(ns *core.RemoteNamespace, e *corev1.Event) {
 	}
 	_, at := translate.EventSeen(e)
 	changed := p.SandboxFailures.Set(twin, translate.SandboxFailure(e, twin), at.Time)
-	if twin.Spec.NodeName == "" && p.ScaleUps.Set(twin, string(autoscaler.ScaleUpOf(e)), at.Time) || changed {
+	if (twin.Spec.NodeName == "" && p.ScaleUps.Set(twin, string(autoscaler.ScaleUpOf(e)), at.Time)) || changed {
 		c.home.Queue.Add(p.PodKey(ns.Local, twin.Name))
 	}
 	if localPodOf(ns, e) == nil { // the pod was deleted meanwhile

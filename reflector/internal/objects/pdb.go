@@ -72,7 +72,7 @@ func (b *pdbTracker) desired(ns *core.RemoteNamespace,
 		want = translate.Budget(local, minAvailable(&local.Status, local.Generation, countHealthyPods(ns.Pair, local)), ns.Env())
 	}
 	k := ns.Pair.KeyFor(core.KindPDB, local.Namespace, local.Name)
-	if have == nil || want != nil && want.Spec.MinAvailable.IntValue() >= have.Spec.MinAvailable.IntValue() ||
+	if have == nil || (want != nil && want.Spec.MinAvailable.IntValue() >= have.Spec.MinAvailable.IntValue()) ||
 		b.decreasingFor(k, time.Now()) >= DecreaseDelay {
 		b.forget(k)
 		return want, false, nil

@@ -261,7 +261,7 @@ func (c *Controller) localExists(ctx context.Context, namespace, name string, ui
 // changeReadTime returns the fallback start time for the latency of a step, used if no handler has recorded the change
 // yet. It is zero for local writes that no remote change has caused, because there is no twin or the peer is lost.
 func (c *Controller) changeReadTime(next step, twin *corev1.Pod, now time.Time) time.Time {
-	if !next.needsPeer() && c.pair.IsLost() || next.kind == core.StepSetStatus && twin == nil {
+	if (!next.needsPeer() && c.pair.IsLost()) || (next.kind == core.StepSetStatus && twin == nil) {
 		return time.Time{}
 	}
 	return now

@@ -116,5 +116,5 @@ func (c *Controller) chargeTwin(k core.Key, local, twin *corev1.Pod) bool {
 		return true
 	}
 	c.home.Budget.Release(k)
-	return local == nil || !core.IsStub(local) && c.home.Budget.Fits(k, TwinCost(local))
+	return local == nil || (!core.IsStub(local) && c.home.Budget.Fits(k, TwinCost(local)))
 }

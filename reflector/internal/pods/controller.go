@@ -100,7 +100,7 @@ func (c *Controller) OnPodChange(before, after *corev1.Pod) {
 	k := c.pair.PodKey(pod.Namespace, pod.Name)
 	c.pair.Changes.RecordChange(k, core.SideHome)
 	c.home.Queue.Add(k)
-	if after == nil || core.IsReportedRunning(before) && !core.IsReportedRunning(after) {
+	if after == nil || (core.IsReportedRunning(before) && !core.IsReportedRunning(after)) {
 		c.pair.NotifyWantedChanged()
 	}
 }

@@ -68,7 +68,7 @@ func (d *disruptedOwners) isReplacement(pod *corev1.Pod) bool {
 // first, and deletes them afterwards.
 func isTerminating(twin *corev1.Pod) bool {
 	target := podstatus.Condition(twin, corev1.DisruptionTarget)
-	return twin.DeletionTimestamp != nil || twin.Status.Phase == corev1.PodFailed && target != nil && target.Reason == reasonPodGC
+	return twin.DeletionTimestamp != nil || (twin.Status.Phase == corev1.PodFailed && target != nil && target.Reason == reasonPodGC)
 }
 
 // planDisruption handles a local pod whose twin the provider deletes.

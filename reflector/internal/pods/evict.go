@@ -90,7 +90,7 @@ func isBurst(local *corev1.Pod) bool {
 // evicted. A negative value means now, and zero means never.
 func (c *Controller) evictIn(local, twin *corev1.Pod, env planEnv) time.Duration {
 	evictable := !env.peerLost && local.DeletionTimestamp == nil
-	displaced := evictable && (isDisplaced(local, twin, env.sawTwinDeleted || env.isReplacement) || twin == nil && env.poolRemoved) && isReplaceable(local)
+	displaced := evictable && (isDisplaced(local, twin, env.sawTwinDeleted || env.isReplacement) || (twin == nil && env.poolRemoved)) && isReplaceable(local)
 	since := c.displaced.observe(local.UID, displaced, env.now)
 	switch {
 	case evictable && twin == nil && c.isPermanentlyRejected(local):

@@ -38,7 +38,7 @@ const (
 // isPermanentRejection reports whether a rejection is caused by neither quota nor RBAC.
 func isPermanentRejection(err error) bool {
 	return apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || apierrors.IsRequestEntityTooLargeError(err) ||
-		apierrors.IsForbidden(err) && !core.IsRBACDenied(err) && !strings.Contains(core.StatusMessage(err), "exceeded quota")
+		(apierrors.IsForbidden(err) && !core.IsRBACDenied(err) && !strings.Contains(core.StatusMessage(err), "exceeded quota"))
 }
 
 // onRepeatedRejection keeps the pods of a permanently rejected template off the node, if they can run elsewhere.
@@ -94,7 +94,7 @@ func (c *Controller) fitsElsewhere(local *corev1.Pod) bool {
 		}
 		for _, node := range append(slices.Collect(maps.Keys(o.State().Pools)), o.Config.Node) {
 			fits, err := affinity.Match(assumedNode(o, node, local))
-			found = found || err == nil && fits && !o.Pool(node).Removed
+			found = found || (err == nil && fits && !o.Pool(node).Removed)
 		}
 	})
 	return found
@@ -161,7 +161,7 @@ func (c *Controller) handleCreateError(ctx context.Context, ns *core.RemoteNames
 	reason, rejected := core.RejectionReason(err)
 	k := c.pair.PodKey(local.Namespace, local.Name)
 	retries := c.home.Queue.NumRequeues(k)
-	if !rejected || core.IsRBACDenied(err) && retries < core.MaxQuickRetries {
+	if !rejected || (core.IsRBACDenied(err) && retries < core.MaxQuickRetries) {
 		if retries >= core.MaxQuickRetries {
 			c.reportCreateFailure(ctx, ns, local, err)
 		}

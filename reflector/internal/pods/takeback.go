@@ -42,7 +42,7 @@ func canTakeBack(local, twin *corev1.Pod, env translate.Env) bool {
 	switch {
 	case offloaded == nil || !hasReplacement(local):
 		return false
-	case twin == nil || twin.Spec.NodeName == "" && !podstatus.IsTerminal(twin):
+	case twin == nil || (twin.Spec.NodeName == "" && !podstatus.IsTerminal(twin)):
 		return true
 	}
 	// The kubelet fails a pending twin once it is deleted. That must not reach a Job.

@@ -162,7 +162,7 @@ func (c *Controller) onPVCChange(before, after *corev1.PersistentVolumeClaim) {
 			queue.Add(core.Key{Kind: core.KindProvision, Namespace: owner.Namespace, Name: owner.Name})
 		}
 	}
-	if after == nil || before != nil && before.UID != after.UID {
+	if after == nil || (before != nil && before.UID != after.UID) {
 		c.events.Forget(before.UID)
 	}
 	c.home.ForEachPair(func(p *core.Pair) {

@@ -22,7 +22,7 @@ func (c *Controller) TwinPVCName(ns *core.RemoteNamespace, name string) string {
 func (c *Controller) MissingEphemeralPVC(pod *corev1.Pod) string {
 	for _, name := range translate.EphemeralClaims(pod) {
 		pvc, ok := c.pvcs.Local.Get(pod.Namespace, name)
-		if !ok || usesOurProvisioner(pvc) && c.volumeOf(pvc) == nil {
+		if !ok || (usesOurProvisioner(pvc) && c.volumeOf(pvc) == nil) {
 			return fmt.Sprintf("%s %s", core.KindPVC, name)
 		}
 	}

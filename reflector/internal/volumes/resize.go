@@ -37,7 +37,7 @@ func planResize(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, 
 	switch {
 	case !atHome && pvc.Annotations[annotationResizer] != "":
 		return resizeTakeOver
-	case pvc.Status.Phase != corev1.ClaimBound || requested.Cmp(capacity) <= 0 && capacity.Cmp(volume) >= 0:
+	case pvc.Status.Phase != corev1.ClaimBound || (requested.Cmp(capacity) <= 0 && capacity.Cmp(volume) >= 0):
 		return resizeNone
 	case atHome && backing != nil && requested.Cmp(storage(backing.Spec.Resources.Requests)) > 0:
 		return resizeBacking

@@ -62,7 +62,7 @@ func markOf(pv *corev1.PersistentVolume) string {
 
 // isSecondary reports whether the PVC must leave the size, labels and annotations of its twin to another.
 func (in *twinInput) isSecondary() bool {
-	return isMoverPVC(in.local) || markOf(in.pv) == "" && in.transferMark() != ""
+	return isMoverPVC(in.local) || (markOf(in.pv) == "" && in.transferMark() != "")
 }
 
 // setTransferMark sets or removes AnnotationTransferredBy, and with it the request to retain the disk.
@@ -128,7 +128,7 @@ func (c *Controller) ConfirmMounts(ctx context.Context, p *core.Pair, local, twi
 			return nil, fmt.Errorf("get the volume of PVC %s/%s: %w", local.Namespace, name, err)
 		}
 		if !c.isInPeer(p, pv) || !isBoundTo(pv, pvc) ||
-			stateOf(pv) == twinCreated && pv.Annotations[v1alpha1.AnnotationTwinName] != mounted[i] {
+			(stateOf(pv) == twinCreated && pv.Annotations[v1alpha1.AnnotationTwinName] != mounted[i]) {
 			return nil, fmt.Errorf("PVC %s/%s is no longer bound to the data of PVC %s in peer %s", local.Namespace, name, mounted[i], p.Config.Peer)
 		}
 		if metav1.HasAnnotation(pv.ObjectMeta, v1alpha1.AnnotationUnused) && !slices.ContainsFunc(unused,

@@ -44,7 +44,7 @@ func (in *twinInput) isInPeer() bool {
 // isEphemeral reports whether the peer creates the PVC itself, for the twin of a pod.
 func (in *twinInput) isEphemeral() bool {
 	state := stateOf(in.pv)
-	return state == twinEphemeral || state == twinUnrecorded && in.twin == nil && ephemeralOwner(in.local) != nil
+	return state == twinEphemeral || (state == twinUnrecorded && in.twin == nil && ephemeralOwner(in.local) != nil)
 }
 
 // isMountable reports whether a pod in the peer that mounts the PVC gets the data of its volume. It does not depend on

@@ -144,7 +144,7 @@ func (t *target) poll(ctx context.Context, operation string, check func(context.
 // isEnding reports whether ctx is done or about to be. client-go rejects a request shortly before its deadline.
 func isEnding(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
-	return ctx.Err() != nil || ok && time.Until(deadline) < cluster.PollInterval
+	return ctx.Err() != nil || (ok && time.Until(deadline) < cluster.PollInterval)
 }
 
 // waitForPeering polls the Peering until check finds nothing pending.

@@ -213,7 +213,7 @@ func pendingAtConsumer(ref cluster.KubeconfigRef, before, p *v1alpha1.Peering, e
 	if c := peerings.Condition(p, v1alpha1.ConditionCredentialRotated); c != nil && c.Status == metav1.ConditionFalse {
 		isNew := meta.FindStatusCondition(before.Status.Conditions, c.Type) == nil
 		failure := notTrue(ref, p, c.Type)
-		failure.failed = elapsed >= retryPeriod || isNew && c.Reason == v1alpha1.ReasonRotationUnsupported
+		failure.failed = elapsed >= retryPeriod || (isNew && c.Reason == v1alpha1.ReasonRotationUnsupported)
 		return failure
 	}
 	if !peerings.IsConditionTrue(p, v1alpha1.ConditionAuthenticated) {

@@ -98,7 +98,7 @@ totals: {}
 			if diff := cmp.Diff(row.want, out); diff != "" {
 				t.Errorf("stdout (-want +got):\n%s", diff)
 			}
-			if !strings.Contains(errs, row.wantErr) || row.wantErr == "" && errs != "" {
+			if !strings.Contains(errs, row.wantErr) || (row.wantErr == "" && errs != "") {
 				t.Errorf("stderr is %q, want %q", errs, row.wantErr)
 			}
 		})

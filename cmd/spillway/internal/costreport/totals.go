@@ -49,7 +49,7 @@ func (p *prometheus) totals(ctx context.Context, in period, namespace string) (r
 		return report{}, err
 	}
 	maps.DeleteFunc(usage, func(id counterID, seconds float64) bool {
-		return seconds <= 0 || namespace != "" && id.Namespace != namespace
+		return seconds <= 0 || (namespace != "" && id.Namespace != namespace)
 	})
 	return newReport(&in, sumByKey(usage, costs), append(warnings, p.warnings...)), nil
 }

@@ -158,7 +158,7 @@ func buildPools(overview status.Overview, partial bool) (all []pool) {
 		borrowed, shared := r.Pools()
 		for i, row := range slices.Concat(borrowed, shared) {
 			p := pool{Peer: r.Name, Name: row.Name, Role: peerings.RoleBorrow, State: row.State, Cordoned: row.Cordoned, Pods: row.Pods,
-				FreeAtMost: partial || row.Capacity.CanGrow() && row.Nodes > 0}
+				FreeAtMost: partial || (row.Capacity.CanGrow() && row.Nodes > 0)}
 			if i >= len(borrowed) {
 				p.Role = peerings.RoleShare
 			}

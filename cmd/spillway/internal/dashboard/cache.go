@@ -74,7 +74,7 @@ func (c *cache) update(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change()
-	c.loaded = c.loaded || len(c.collections) > 0 && !slices.ContainsFunc(c.collections, (*collection).isLoading)
+	c.loaded = c.loaded || (len(c.collections) > 0 && !slices.ContainsFunc(c.collections, (*collection).isLoading))
 	select {
 	case c.changed <- struct{}{}:
 	default:
@@ -202,7 +202,7 @@ func (s *snapshot) add(object runtime.Object) {
 			s.transfers = append(s.transfers, *o)
 		}
 	case *corev1.PersistentVolume:
-		if claim := o.Spec.ClaimRef; s.scope.namespaces == nil || claim != nil && s.scope.includes(claim.Namespace) {
+		if claim := o.Spec.ClaimRef; s.scope.namespaces == nil || (claim != nil && s.scope.includes(claim.Namespace)) {
 			s.pvs = append(s.pvs, o)
 		}
 	case *mcs.ServiceExport:

@@ -335,7 +335,7 @@ func TestRun_ShowsPermittedNamespaces(t *testing.T) {
 						func(r string) bool { return slices.Contains(s.Forbidden, r) })) == 0
 			})
 			if len(s.Workloads) != len(tc.want) || len(s.Peers) != 1 || s.Peers[0].Pods != len(tc.want) || s.PeerCommand != "" ||
-				len(s.Cost) == 0 || len(s.Cost[0].Unpriced) == 0 || !hasProblem(tc.problem)(s) || tc.problem == "" && len(s.Problems) > 0 {
+				len(s.Cost) == 0 || len(s.Cost[0].Unpriced) == 0 || !hasProblem(tc.problem)(s) || (tc.problem == "" && len(s.Problems) > 0) {
 				t.Errorf("got %+v", s)
 			}
 		})

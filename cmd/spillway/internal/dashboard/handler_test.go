@@ -148,7 +148,7 @@ func FuzzHandler(f *testing.F) {
 		w := request(h, method, host, target)
 		allowed := (method == "GET" || method == "HEAD") && (host == testHost || host == "localhost:8080") &&
 			strings.HasPrefix(strings.TrimPrefix(target, "/"), h.token)
-		if w.Code >= 500 || !allowed && (w.Code < 400 || strings.Contains(fmt.Sprint(w.Header(), w.Body), h.token)) {
+		if w.Code >= 500 || (!allowed && (w.Code < 400 || strings.Contains(fmt.Sprint(w.Header(), w.Body), h.token))) {
 			t.Errorf("%s %s%s got %d %s", method, host, target, w.Code, w.Body)
 		}
 	})

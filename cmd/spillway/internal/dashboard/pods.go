@@ -35,7 +35,7 @@ func newInventory(s *snapshot) inventory {
 	for _, pod := range s.pods {
 		_, guard := pod.Labels[v1alpha1.LabelGuard]
 		offloaded := inv.peerOf[pod.Spec.NodeName] != ""
-		if guard || podstatus.IsTerminal(pod) || offloaded && cluster.IsDaemonSetPod(pod) {
+		if guard || podstatus.IsTerminal(pod) || (offloaded && cluster.IsDaemonSetPod(pod)) {
 			continue
 		}
 		if offloaded {

@@ -64,7 +64,7 @@ func planDrain(snap snapshot) drainPlan {
 		terminal := podstatus.IsTerminal(pod)
 		_, mirror := pod.Annotations[corev1.MirrorPodAnnotationKey]
 		name := pod.Namespace + "/" + pod.Name
-		if mirror || owner != nil && owner.Kind == "DaemonSet" && !terminal {
+		if mirror || (owner != nil && owner.Kind == "DaemonSet" && !terminal) {
 			p.ignored++
 			continue
 		}

@@ -22,7 +22,7 @@ func TestDrain_Residency(t *testing.T) {
 				t.Fatal(live.Err())
 			}
 			if plan := planDrain(d.snapshot); len(plan.stranded) != stranded ||
-				stranded > 0 && !strings.Contains(plan.stranded[0].Reason, "may not use peer edge") {
+				(stranded > 0 && !strings.Contains(plan.stranded[0].Reason, "may not use peer edge")) {
 				t.Errorf("%s: stranded pods are %+v, want %d", selector, plan.stranded, stranded)
 			}
 		})

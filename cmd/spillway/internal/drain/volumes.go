@@ -33,7 +33,7 @@ func (d *drainer) guardVolumes(ctx context.Context) error {
 // behind.
 func (snap snapshot) usesDiscardedVolume(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(snap.discarded, func(b transfers.Blocker) bool {
-		return b.State == transfers.InTransfer && pod.Labels[v1alpha1.LabelVolumeTransfer] != "" ||
+		return (b.State == transfers.InTransfer && pod.Labels[v1alpha1.LabelVolumeTransfer] != "") ||
 			slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
 				return v.PersistentVolumeClaim != nil && pod.Namespace+"/"+v.PersistentVolumeClaim.ClaimName == b.Name
 			})

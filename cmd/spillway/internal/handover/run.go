@@ -163,7 +163,7 @@ func (r *run) prepareEnd(ctx context.Context) error {
 	if step.Action == handover.Stop {
 		return r.problem(step, r.goal)
 	}
-	if r.record == nil || r.record.Phase != handover.Starting && r.record.Phase != handover.Started {
+	if r.record == nil || (r.record.Phase != handover.Starting && r.record.Phase != handover.Started) {
 		return nil // confirmed before
 	}
 	r.result.Differences = handover.Differences(r.facts, r.record)
@@ -176,7 +176,7 @@ func (r *run) prepareEnd(ctx context.Context) error {
 			console.Plural(len(r.record.Workloads), "workload"), console.Plural(len(r.record.Disks), "PVC"))
 		question = fmt.Sprintf("Finish the handover of namespace %s to %s?", r.namespace, r.record.Peering)
 	}
-	if r.yes || r.dryRun || r.goal == handover.Rollback && len(r.result.Differences) == 0 {
+	if r.yes || r.dryRun || (r.goal == handover.Rollback && len(r.result.Differences) == 0) {
 		return nil
 	}
 	return console.RequireConfirmation(ctx, r.term, r.steps, question)

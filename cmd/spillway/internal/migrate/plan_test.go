@@ -23,7 +23,7 @@ func TestAssignWaves(t *testing.T) {
 		for k := range n {
 			for i := range n {
 				for j := range n {
-					reaches[i][j] = reaches[i][j] || reaches[i][k] && reaches[k][j]
+					reaches[i][j] = reaches[i][j] || (reaches[i][k] && reaches[k][j])
 				}
 			}
 		}

@@ -123,8 +123,8 @@ func (r *releaser) run(ctx context.Context) error {
 // hasUnreleasedTransfers reports whether a transfer awaits its release. One that returned from a dead peer retains no
 // disk, but still keeps the PVC's volume at Retain.
 func (r *releaser) hasUnreleasedTransfers() bool {
-	return len(r.transfers) > 0 || r.migration != nil &&
-		slices.ContainsFunc(r.migration.Status.Transfers, func(t v1alpha1.MigratedVolumes) bool { return transfers.Retains(t.Phase) })
+	return len(r.transfers) > 0 || (r.migration != nil &&
+		slices.ContainsFunc(r.migration.Status.Transfers, func(t v1alpha1.MigratedVolumes) bool { return transfers.Retains(t.Phase) }))
 }
 
 // find resolves the argument to a Migration or to VolumeTransfers, checks that they have finished, and sets r.disks.

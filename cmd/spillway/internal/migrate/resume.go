@@ -44,7 +44,7 @@ again. It also retries a rollback whose volume transfer has failed. With an opti
 }
 
 func (f *resumeFlags) precondition(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
-	if err := f.transfer.checkApplies(m); err != nil || f.transfer.given != "" && !IsFinished(m) || isRollbackBlocked(m) {
+	if err := f.transfer.checkApplies(m); err != nil || (f.transfer.given != "" && !IsFinished(m)) || isRollbackBlocked(m) {
 		return err
 	}
 	if err := requireActive("resume")(ref, m); err != nil {

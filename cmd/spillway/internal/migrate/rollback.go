@@ -50,7 +50,7 @@ run spillway unpeer --discard-volumes first.`,
 	}, operation{
 		name: "rollback", precondition: checkCanRollBack, announce: flags.announceLoss, patches: flags.patches, goal: "been rolled back",
 		isDone: func(current *v1alpha1.Migration) bool {
-			return IsFinished(current) && current.Status.Phase != v1alpha1.MigrationCompleted || isRollbackBlocked(current)
+			return (IsFinished(current) && current.Status.Phase != v1alpha1.MigrationCompleted) || isRollbackBlocked(current)
 		},
 		postcondition: func(ref cluster.KubeconfigRef, m *v1alpha1.Migration) error {
 			if isRollbackBlocked(m) {

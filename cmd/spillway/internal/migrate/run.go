@@ -206,7 +206,7 @@ func (m *migrator) waitForStart(ctx context.Context, watcher *progressWatcher) e
 // newest Migration takes precedence. One with volumes must complete first: until then, an older one may be the only way
 // back to retained disks.
 func (m *migrator) deleteSuperseded(ctx context.Context, current *v1alpha1.Migration) {
-	if !hasStarted(current) || current.Spec.Volumes != nil && current.Status.Phase != v1alpha1.MigrationCompleted {
+	if !hasStarted(current) || (current.Spec.Volumes != nil && current.Status.Phase != v1alpha1.MigrationCompleted) {
 		return
 	}
 	names := m.superseded

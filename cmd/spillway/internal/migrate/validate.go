@@ -109,8 +109,8 @@ func (s snapshot) validateDestination(c *cluster.Cluster) error {
 // reconciled or a new pool is registered, which does not affect the nodes that are Ready.
 func acceptsPods(p *v1alpha1.Peering, nodes []*corev1.Node) bool {
 	return peerings.IsConditionTrue(p, v1alpha1.ConditionNodeReady) ||
-		!meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionNodeReady) &&
-			slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return placement.NodeReady(n) != nil })
+		(!meta.IsStatusConditionFalse(p.Status.Conditions, v1alpha1.ConditionNodeReady) &&
+			slices.ContainsFunc(nodes, func(n *corev1.Node) bool { return placement.NodeReady(n) != nil }))
 }
 
 // checkConflicts fails if an unfinished Migration covers one of the selected workloads. It returns the finished

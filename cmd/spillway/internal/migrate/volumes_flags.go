@@ -91,7 +91,7 @@ func parseStorageClasses(values []string) (mapping map[string]string, otherClass
 	for _, value := range values {
 		from, to, isPair := strings.Cut(value, "=")
 		switch {
-		case len(validation.IsDNS1123Subdomain(from)) > 0 || isPair && len(validation.IsDNS1123Subdomain(to)) > 0:
+		case len(validation.IsDNS1123Subdomain(from)) > 0 || (isPair && len(validation.IsDNS1123Subdomain(to)) > 0):
 			return nil, "", console.Usagef(storageClassUsage, "--storage-class %q has an invalid StorageClass name", value)
 		case !isPair && otherClasses != "":
 			return nil, "", console.Usagef(storageClassUsage, "--storage-class gives both %s and %s for all PVCs", otherClasses, value)

@@ -113,7 +113,7 @@ func (w *progressWatcher) printProgress(current *v1alpha1.Migration) {
 	}
 	newPhase := w.phase != current.Status.Phase
 	w.phase = current.Status.Phase
-	if copying := w.printTransfers(current); !copying || newPhase && !w.steps.Style.TTY {
+	if copying := w.printTransfers(current); !copying || (newPhase && !w.steps.Style.TTY) {
 		w.steps.PhaseProgress(newPhase, formatProgress(current, w.steps.Style.TTY))
 	}
 }

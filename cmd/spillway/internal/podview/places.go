@@ -85,7 +85,7 @@ func VirtualNodes(peersByNode map[string]string) (nodes []*corev1.Node) {
 
 // MayTolerateVirtualNode reports whether a toleration can let a pod onto a virtual node.
 func MayTolerateVirtualNode(t corev1.Toleration) bool {
-	return t.Key == v1alpha1.TaintVirtualNode || t.Key == "" && t.Effect != corev1.TaintEffectNoExecute
+	return t.Key == v1alpha1.TaintVirtualNode || (t.Key == "" && t.Effect != corev1.TaintEffectNoExecute)
 }
 
 // IsUnreachable reports whether the controller cannot see the pods in a peer, so that their status at home is stale.

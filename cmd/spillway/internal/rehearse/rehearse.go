@@ -88,7 +88,7 @@ func (o *options) complete() error {
 	switch {
 	case o.class == "" || o.peer == "":
 		return console.Usagef(usage, "--storage-class and --to are required")
-	case !isName(class) || mapped && !isName(remoteClass):
+	case !isName(class) || (mapped && !isName(remoteClass)):
 		return console.Usagef(usage, "--storage-class %q is neither CLASS nor CLASS=REMOTE", o.class)
 	case o.peer == peerings.Home:
 		return console.Usagef("Use peer/home for a peer of that name.", "--to must name a peer: a rehearsal goes there and back")

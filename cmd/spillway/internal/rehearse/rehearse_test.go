@@ -233,7 +233,7 @@ func TestRun(t *testing.T) {
 				}
 				s := newSimulation(row.faults, "")
 				err := s.r.run(ctx)
-				if (err == nil) != (row.want == "") || err != nil && !strings.Contains(err.Error(), row.want) {
+				if (err == nil) != (row.want == "") || (err != nil && !strings.Contains(err.Error(), row.want)) {
 					t.Errorf("got %v, want %q", err, row.want)
 				}
 				failed := slices.IndexFunc(s.r.steps.Done, func(step console.Step) bool { return !step.OK })

@@ -47,7 +47,7 @@ func (s consumerState) planDiscard(controllerAlive bool) discardPlan {
 	}
 	for _, pv := range cluster.Pointers(s.pvs) {
 		transferred := pv.Annotations[v1alpha1.AnnotationTransferredBy] != "" || volumes.IsNewOrdinal(pv) || s.isAuxiliary(pv.Name)
-		if transferred && len(plan.waiting) == 0 || slices.Contains(abortedTargets, pv.Name) {
+		if (transferred && len(plan.waiting) == 0) || slices.Contains(abortedTargets, pv.Name) {
 			plan.giveUp = append(plan.giveUp, pv)
 		}
 	}

@@ -82,7 +82,7 @@ func readConsumer(ctx context.Context, c *cluster.Cluster, peer string) (s consu
 	s.pvsKnown, s.pvs = true, slices.DeleteFunc(pvs.Items, func(pv corev1.PersistentVolume) bool {
 		at := pv.Labels[v1alpha1.LabelPeer]
 		givenUp := pv.DeletionTimestamp != nil && !slices.Contains(pv.Finalizers, v1alpha1.FinalizerVolume)
-		return at == "" || peer != "" && at != peer || givenUp
+		return at == "" || (peer != "" && at != peer) || givenUp
 	})
 	if len(s.transfers) == 0 {
 		return s, nil

@@ -52,7 +52,7 @@ func (c Cleaner) removeState() error {
 	}
 	dir := filepath.Dir(c.StateFile)
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) > 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(entries) > 0) {
 		return nil
 	}
 	if err == nil {
