@@ -18,7 +18,8 @@ func renderPods(t *testing.T, values, toleration map[string]any) map[string]*cor
 		}
 		component["tolerations"] = []any{toleration}
 		if name == "logs" {
-			component["enabled"], component["url"] = true, "http://logs.example/v1/logs"
+			component["enabled"] = true
+			component["url"] = "http://logs.example/v1/logs"
 		}
 		delete(component, "kubelet") // the log collector needs it enabled
 		values[name] = component

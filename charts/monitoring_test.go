@@ -88,7 +88,8 @@ func TestMonitoring_TokensComeFromSecrets(t *testing.T) {
 			if secret == nil || strings.Contains(monitor.Text, "File:") {
 				t.Fatalf("want a Secret and no file:\n%s", monitor.Text)
 			}
-			name, namespace := secret[1], monitor.Namespace
+			name := secret[1]
+			namespace := monitor.Namespace
 			for key, want := range map[string]string{
 				"Secret/" + namespace + "/" + name:         "kubernetes.io/service-account.name: " + name,
 				"ServiceAccount/" + namespace + "/" + name: name,

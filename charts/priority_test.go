@@ -150,7 +150,10 @@ func TestPriorityClasses_Tenant(t *testing.T) {
 // The cluster autoscaler is not run here. By its FAQ, it ignores pods whose priority is below
 // --expendable-pods-priority-cutoff: it adds no node for them, and they do not keep a node from being deleted.
 func TestPriorityClasses_ClusterAutoscaler(t *testing.T) {
-	const defaultCutoff, defaultPriority = -10, 0
+	const (
+		defaultCutoff   = -10
+		defaultPriority = 0
+	)
 	all, err := Render(nil, RenderOptions{})
 	if err != nil {
 		t.Fatal(err)

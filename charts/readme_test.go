@@ -23,7 +23,8 @@ func TestReadme_UpToDate(t *testing.T) {
 	}
 	want := string(have)
 	for name, table := range map[string]string{"values": valuesTable(t), "examples": examplesTable(t)} {
-		begin, end := "<!-- "+name+" -->\n", "<!-- end of "+name+" -->"
+		begin := "<!-- " + name + " -->\n"
+		end := "<!-- end of " + name + " -->"
 		before, rest, found := strings.Cut(want, begin)
 		_, after, closed := strings.Cut(rest, end)
 		if !found || !closed {
@@ -62,15 +63,18 @@ func valuesTable(t *testing.T) string {
 // tableRows returns a row for each commented key of a mapping. It recurses into mappings that have no comment.
 func tableRows(prefix string, mapping *yaml.Node) (rows string, undocumented []string) {
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
-		key, value := mapping.Content[i], mapping.Content[i+1]
-		name, comment := prefix+key.Value, key.HeadComment
+		key := mapping.Content[i]
+		value := mapping.Content[i+1]
+		name := prefix + key.Value
+		comment := key.HeadComment
 		if j := strings.LastIndex(comment, "\n\n"); j >= 0 { // skip the file's header comment
 			comment = comment[j:]
 		}
 		switch nested := value.Kind == yaml.MappingNode && len(value.Content) > 0; {
 		case comment == "" && nested:
 			more, missing := tableRows(name+".", value)
-			rows, undocumented = rows+more, append(undocumented, missing...)
+			rows = rows + more
+			undocumented = append(undocumented, missing...)
 		case comment == "":
 			undocumented = append(undocumented, name)
 		default:

@@ -72,7 +72,8 @@ func render(c *chart.Chart, values map[string]any, o RenderOptions) ([]Manifest,
 	if err != nil {
 		return nil, err
 	}
-	required, actual := c.Metadata.KubeVersion, capabilities.KubeVersion.Version
+	required := c.Metadata.KubeVersion
+	actual := capabilities.KubeVersion.Version
 	if !chartutil.IsCompatibleRange(required, actual) {
 		return nil, fmt.Errorf("render the chart: Spillway needs Kubernetes %s, the cluster has %s", required, actual)
 	}
@@ -138,6 +139,9 @@ func (m *Manifest) parseMetadata() error {
 	if err := yaml.Unmarshal([]byte(m.Text), &head); err != nil {
 		return fmt.Errorf("read %s: %w", m.Path, err)
 	}
-	m.APIVersion, m.Kind, m.Name, m.Namespace = head.APIVersion, head.Kind, head.Metadata.Name, head.Metadata.Namespace
+	m.APIVersion = head.APIVersion
+	m.Kind = head.Kind
+	m.Name = head.Metadata.Name
+	m.Namespace = head.Metadata.Namespace
 	return nil
 }

@@ -11,7 +11,8 @@ import (
 
 // RBAC and ports for exported Services are rendered only if enabled.
 func TestServices_Enabled(t *testing.T) {
-	rbac, health := "dnsendpoints", []string{"--services-address=:9642", "{name: services, containerPort: 9642}",
+	rbac := "dnsendpoints"
+	health := []string{"--services-address=:9642", "{name: services, containerPort: 9642}",
 		"{port: 9642, protocol: TCP}", "name: spillway-services\n"}
 	for name, row := range map[string]struct {
 		services     map[string]any

@@ -161,7 +161,8 @@ func (o observation) isRevoked() bool { return o.link.Remote != nil && o.link.Re
 // probe.
 func noAccessCondition(o observation, err error) conditionState {
 	const remedy = "run spillway join with a new invitation, or spillway peer again; pods and volumes are kept"
-	invitation, missing := v1alpha1.InvitationStatus{}, errors.Is(err, link.ErrCredentialMissing)
+	invitation := v1alpha1.InvitationStatus{}
+	missing := errors.Is(err, link.ErrCredentialMissing)
 	if o.credential.Invitation != nil {
 		invitation = *o.credential.Invitation
 	}

@@ -28,7 +28,8 @@ func networksOpenCondition(o observation) conditionState {
 	case o.announced == nil || o.spec.Tunnel.Remote == nil:
 		return failed(v1alpha1.ReasonNoTunnel, "the clusters have not exchanged their networks yet: see the condition TunnelUp")
 	}
-	remote, overlap := o.spec.Tunnel.Remote, ""
+	remote := o.spec.Tunnel.Remote
+	overlap := ""
 	for _, cidr := range o.announced.Networks {
 		switch i := slices.IndexFunc(remote.NetworkAliases, func(a v1alpha1.NetworkAlias) bool { return a.Range == cidr }); {
 		case i < 0:

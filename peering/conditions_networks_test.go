@@ -8,7 +8,8 @@ import (
 
 func TestNetworksOpenCondition(t *testing.T) {
 	const cidr = "10.0.0.0/8"
-	zones, accepted := []string{"corp.internal"}, []v1alpha1.NetworkAlias{{Range: cidr, As: "241.0.0.0/8"}}
+	zones := []string{"corp.internal"}
+	accepted := []v1alpha1.NetworkAlias{{Range: cidr, As: "241.0.0.0/8"}}
 	for name, row := range map[string]struct {
 		remote v1alpha1.ClusterNetwork
 		want   string

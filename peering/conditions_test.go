@@ -45,7 +45,8 @@ func TestConditions(t *testing.T) {
 	}
 	unknown := func(o *observation) {
 		o.link = link.State{}
-		o.hasNode, o.node = false, NodeState{}
+		o.hasNode = false
+		o.node = NodeState{}
 	}
 	for name, row := range map[string]struct {
 		obs         observation
@@ -77,7 +78,8 @@ func TestConditions(t *testing.T) {
 		},
 		"an invitation is being redeemed": {
 			obs: consumerObservation(unknown, func(o *observation) {
-				o.link.Err, o.credential.Invitation = link.ErrCredentialMissing, &v1alpha1.InvitationStatus{State: v1alpha1.InvitationOpen}
+				o.link.Err = link.ErrCredentialMissing
+				o.credential.Invitation = &v1alpha1.InvitationStatus{State: v1alpha1.InvitationOpen}
 			}),
 			want: map[string]string{"Authenticated": "Unknown Joining", "NodeReady": "Unknown Starting", "Ready": "Unknown Joining"},
 		},
@@ -89,7 +91,8 @@ func TestConditions(t *testing.T) {
 		},
 		"an expired invitation and a failing rotation do not affect a working credential": {
 			obs: consumerObservation(expired, func(o *observation) {
-				o.credential.RotationReason, o.credential.RotationMessage = v1alpha1.ReasonRotationFailed, "no response"
+				o.credential.RotationReason = v1alpha1.ReasonRotationFailed
+				o.credential.RotationMessage = "no response"
 			}),
 			want: map[string]string{"Authenticated": "True Authenticated", "NodeReady": "True NodeReady", "Ready": "True PeeringReady",
 				"CredentialRotated": "False RotationFailed"},
@@ -121,7 +124,10 @@ func TestConditions(t *testing.T) {
 			wantMessage: "connection refused",
 		},
 		"the peer no longer responds": {
-			obs: consumerObservation(func(o *observation) { o.link.Lost, o.link.Err = true, errors.New("connection refused") }),
+			obs: consumerObservation(func(o *observation) {
+				o.link.Lost = true
+				o.link.Err = errors.New("connection refused")
+			}),
 			want: map[string]string{"Authenticated": "True Authenticated", "NodeReady": "False Unreachable",
 				"Ready": "False Unreachable"},
 			wantMessage: "the state of the pods there is unknown",
@@ -141,7 +147,11 @@ func TestConditions(t *testing.T) {
 			want: map[string]string{"Authenticated": "False WrongCluster", "NodeReady": "True NodeReady", "Ready": "False WrongCluster"},
 		},
 		"the peer offers nothing yet": {
-			obs:         consumerObservation(func(o *observation) { o.hasNode, o.node, o.link.Remote.Status.Offer = false, NodeState{}, nil }),
+			obs: consumerObservation(func(o *observation) {
+				o.hasNode = false
+				o.node = NodeState{}
+				o.link.Remote.Status.Offer = nil
+			}),
 			want:        map[string]string{"Authenticated": "True Authenticated", "NodeReady": "False NoOffer", "Ready": "False NoOffer"},
 			wantMessage: "check Peering home in the provider",
 		},

@@ -27,7 +27,8 @@ func tunnelUpCondition(o observation) conditionState {
 	failed := func(reason, format string, args ...any) conditionState {
 		return conditionState{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
 	}
-	result, remote := o.tunnel, o.spec.Tunnel.Remote
+	result := o.tunnel
+	remote := o.spec.Tunnel.Remote
 	switch {
 	case o.spec.IsRevoked():
 		return failed(v1alpha1.ReasonRevoked, "the tunnel is closed, because the peer's access is revoked (share.revoked)")
@@ -93,13 +94,16 @@ func firstUnacknowledgedCIDR(local []netip.Prefix, remote *v1alpha1.ClusterNetwo
 // pathsCondition derives TunnelUp from the paths that the gateways have measured.
 func pathsCondition(o observation) conditionState {
 	usable := min(o.tunnel.Cluster.Slots(), len(o.spec.Tunnel.Remote.Gateways))
-	up, down, unreached := 0, []conditionState{}, []string(nil)
+	up := 0
+	down := []conditionState{}
+	unreached := []string(nil)
 	for _, path := range o.paths {
 		if int(path.Slot) >= usable {
 			continue // a slot that only one side has carries no traffic
 		}
 		if v := pathCondition(path, o.tunnel.Cluster); v.status == metav1.ConditionTrue {
-			up, unreached = up+1, append(unreached, path.Unreached...)
+			up = up + 1
+			unreached = append(unreached, path.Unreached...)
 		} else {
 			down = append(down, v)
 		}
@@ -144,12 +148,15 @@ func withWarning(o observation, message string) string {
 
 // unusedGateways returns a warning if fewer gateways can carry traffic than network.gateways asks for, or else "".
 func unusedGateways(cluster network.ClusterNetworkInfo, tunnel *v1alpha1.Tunnel) string {
-	wanted, usable, cause := cluster.Gateways, cluster.Slots(), "too few nodes are gateways"
+	wanted := cluster.Gateways
+	usable := cluster.Slots()
+	cause := "too few nodes are gateways"
 	if wanted == 0 {
 		wanted = usable
 	}
 	if remote := len(tunnel.Remote.Gateways); remote < usable {
-		usable, cause = remote, "the peer has no more active gateways: raise network.gateways there too"
+		usable = remote
+		cause = "the peer has no more active gateways: raise network.gateways there too"
 	}
 	if usable >= wanted {
 		return ""
@@ -163,7 +170,8 @@ func pathCondition(path v1alpha1.TunnelPath, cluster network.ClusterNetworkInfo)
 	failed := func(reason, format string, args ...any) conditionState {
 		return conditionState{metav1.ConditionFalse, reason, fmt.Sprintf(format, args...)}
 	}
-	node, holder := cluster.Node(path.Node), cluster.Holder[int(path.Slot)]
+	node := cluster.Node(path.Node)
+	holder := cluster.Holder[int(path.Slot)]
 	switch {
 	case node == nil:
 		return failed(v1alpha1.ReasonProbesLost, "gateway %s is gone, and no other gateway has taken over slot %d yet",

@@ -40,11 +40,16 @@ func tunnelObservation(change ...func(*observation)) observation {
 
 func TestTunnelUp(t *testing.T) {
 	down := func(reason string, rtt *metav1.Duration) func(*observation) {
-		return func(o *observation) { o.paths[0].Up, o.paths[0].Reason, o.paths[0].RTT = false, reason, rtt }
+		return func(o *observation) {
+			o.paths[0].Up = false
+			o.paths[0].Reason = reason
+			o.paths[0].RTT = rtt
+		}
 	}
 	secondPath := func(up bool) func(*observation) {
 		return func(o *observation) {
-			o.tunnel.Cluster.Gateways, o.tunnel.Cluster.Holder[1] = 2, "b"
+			o.tunnel.Cluster.Gateways = 2
+			o.tunnel.Cluster.Holder[1] = "b"
 			o.spec.Tunnel.Remote.Gateways = append(o.spec.Tunnel.Remote.Gateways, o.spec.Tunnel.Remote.Gateways[0])
 			o.paths = append(o.paths, v1alpha1.TunnelPath{Slot: 1, Node: "b", Up: up})
 		}
@@ -111,9 +116,11 @@ func TestTunnelUp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			list := computeConditions(nil, row.obs)
-			got, message := "", ""
+			got := ""
+			message := ""
 			if c := meta.FindStatusCondition(list, v1alpha1.ConditionTunnelUp); c != nil {
-				got, message = string(c.Status)+" "+c.Reason, c.Message
+				got = string(c.Status) + " " + c.Reason
+				message = c.Message
 			}
 			if got != row.want || !strings.Contains(message, row.wantMessage) {
 				t.Errorf("TunnelUp is %q (%s), want %q (%s)", got, message, row.want, row.wantMessage)
@@ -130,7 +137,8 @@ func TestTunnelUp(t *testing.T) {
 func TestIsUnchanged_Paths(t *testing.T) {
 	path := v1alpha1.TunnelPath{Slot: 0, Node: "a", Up: true, MTU: 1420, RTT: &metav1.Duration{Duration: time.Millisecond}}
 	with := func(change func(*v1alpha1.TunnelPath)) *v1alpha1.Peering {
-		p, changed := &v1alpha1.Peering{}, path
+		p := &v1alpha1.Peering{}
+		changed := path
 		change(&changed)
 		p.Status.Tunnel = &v1alpha1.TunnelStatus{Paths: []v1alpha1.TunnelPath{changed}}
 		return p
@@ -142,7 +150,9 @@ func TestIsUnchanged_Paths(t *testing.T) {
 	}{
 		"nothing": {with(func(*v1alpha1.TunnelPath) {}), true},
 		"measurements": {with(func(p *v1alpha1.TunnelPath) {
-			p.MTU, p.SentBytes, p.RTT = 1280, 9, &metav1.Duration{Duration: time.Second}
+			p.MTU = 1280
+			p.SentBytes = 9
+			p.RTT = &metav1.Duration{Duration: time.Second}
 		}), true},
 		"down":          {with(func(p *v1alpha1.TunnelPath) { p.Up = false }), false},
 		"another node":  {with(func(p *v1alpha1.TunnelPath) { p.Node = "b" }), false},
@@ -160,7 +170,8 @@ func TestIsUnchanged_Paths(t *testing.T) {
 // If the API server is reached through the tunnel, the message says that the tunnel is down.
 func TestConditions_APIViaTunnel(t *testing.T) {
 	obs := tunnelObservation(func(o *observation) {
-		o.spec.Share, o.spec.Borrow = nil, &v1alpha1.Borrow{}
+		o.spec.Share = nil
+		o.spec.Borrow = &v1alpha1.Borrow{}
 		o.spec.API = &v1alpha1.APIEndpoint{Server: "https://cloud:6443", Via: v1alpha1.APIViaTunnel}
 		o.spec.Tunnel.Aliases = []v1alpha1.Alias{{Range: "10.96.0.1/32", As: "100.71.0.1/32"}}
 		o.link = link.State{Err: errors.New("i/o timeout")}

@@ -223,7 +223,8 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 	if first := supersededBy(p, c.peerings.List()); first != nil && !deleting {
 		return c.markDuplicate(ctx, p, first)
 	}
-	borrows, shares := p.Spec.Borrow != nil && !deleting, p.Spec.Share != nil && !deleting
+	borrows := p.Spec.Borrow != nil && !deleting
+	shares := p.Spec.Share != nil && !deleting
 	if added, err := c.addFinalizers(ctx, p, borrows, shares); err != nil || added {
 		return 0, err // the update triggers another reconcile
 	}
@@ -261,13 +262,16 @@ func (c *Controller) reconcile(ctx context.Context, name string) (time.Duration,
 func (c *Controller) initialStatus(ctx context.Context, p *v1alpha1.Peering, tunnel netcontroller.Result,
 	deleting bool) (*v1alpha1.PeeringStatus, observation) {
 	status := p.Status.DeepCopy()
-	status.ObservedGeneration, status.ClusterID = p.Generation, c.cfg.ClusterID
+	status.ObservedGeneration = p.Generation
+	status.ClusterID = c.cfg.ClusterID
 	obs := observation{spec: p.Spec, generation: p.Generation, localClusterID: c.cfg.ClusterID, paths: network.Paths(status)}
 	if !deleting {
 		c.network.UpdateStatus(ctx, p, &tunnel, status)
 	}
 	if p.Spec.IsRevoked() && status.Tunnel != nil {
-		status.Tunnel.Local, status.Tunnel.Paths = nil, nil // agents keep a tunnel only while the local network is published
+		// agents keep a tunnel only while the local network is published
+		status.Tunnel.Local = nil
+		status.Tunnel.Paths = nil
 	}
 	obs.tunnel = tunnel
 	if status.Tunnel != nil {
@@ -316,7 +320,9 @@ func (c *Controller) reconcileProvider(ctx context.Context, p *v1alpha1.Peering,
 	if p.Spec.ClusterID == "" {
 		return state.RequeueAfter()
 	}
-	obs.retainedNamespaces, obs.excessNamespaces, obs.exchangeErr = state.Kept, state.Over, state.ExchangeErr
+	obs.retainedNamespaces = state.Kept
+	obs.excessNamespaces = state.Over
+	obs.exchangeErr = state.ExchangeErr
 	obs.spec.Share = p.Spec.Share.DeepCopy()
 	obs.spec.Share.MaxNamespaces = new(status.Tenant.MaxNamespaces) // the condition names the effective limit
 	if waiting {
@@ -355,7 +361,8 @@ func (c *Controller) reconcileConsumer(ctx context.Context, p *v1alpha1.Peering,
 	}
 	obs.node, obs.hasNode = c.cfg.Nodes.State(p.Name)
 	if obs.hasNode {
-		status.Nodes, status.PodRestrictions = statusNodes(c.lastNodes[p.Name].Pools), podRestrictions(c.lastNodes[p.Name])
+		status.Nodes = statusNodes(c.lastNodes[p.Name].Pools)
+		status.PodRestrictions = podRestrictions(c.lastNodes[p.Name])
 	}
 	if obs.node.Wanted != nil && obs.link.Answered && obs.link.Err == nil {
 		l.RequestAsync(c.cfg.Policies.NamespaceRequests(obs.node.Wanted), link.GrantedNamespaces(obs.link.Remote))
@@ -385,7 +392,8 @@ func (c *Controller) pollRoutes(ctx context.Context) {
 	ticker := time.NewTicker(routePollInterval)
 	defer ticker.Stop()
 	var lastEndpoints []netip.Addr
-	lastBusy, known := "", false
+	lastBusy := ""
+	known := false
 	for {
 		select {
 		case <-ctx.Done():
@@ -401,7 +409,9 @@ func (c *Controller) pollRoutes(ctx context.Context) {
 		}
 		busy := c.network.BusyPeers()
 		if !known || !slices.Equal(lastEndpoints, endpoints) || lastBusy != busy {
-			lastEndpoints, lastBusy, known = endpoints, busy, true
+			lastEndpoints = endpoints
+			lastBusy = busy
+			known = true
 			for _, p := range c.peerings.List() {
 				if p.Spec.Borrow != nil {
 					c.queue.Add(p.Name)

@@ -80,7 +80,8 @@ func (c *Controller) markDuplicate(ctx context.Context, p, oldest *v1alpha1.Peer
 		conflict = "has the same virtual node, " + commonNode(p, oldest) + ","
 	}
 	status := p.Status.DeepCopy()
-	status.ObservedGeneration, status.ClusterID = p.Generation, c.cfg.ClusterID
+	status.ObservedGeneration = p.Generation
+	status.ClusterID = c.cfg.ClusterID
 	setCondition(&status.Conditions, v1alpha1.ConditionReady, conditionState{metav1.ConditionFalse, v1alpha1.ReasonDuplicate, fmt.Sprintf(
 		"Peering %s %s and takes precedence, so this one is ignored. Delete it: kubectl delete peering %s", oldest.Name,
 		conflict, p.Name)}, p.Generation)

@@ -27,7 +27,8 @@ const inventoryRetryInterval = 10 * time.Second
 
 // reportAccess records in the status of a consumer's Peering what the peer may access, and stores the inventory.
 func (c *Controller) reportAccess(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, obs *observation) {
-	node, hasNode := obs.node, obs.hasNode
+	node := obs.node
+	hasNode := obs.hasNode
 	if !hasNode {
 		node, hasNode = c.cfg.Nodes.State(p.Name)
 	}
@@ -146,7 +147,8 @@ func (w *inventoryWriter) write(ctx context.Context, p *v1alpha1.Peering, invent
 	if inventory == nil || inventory == before {
 		return nil
 	}
-	configMaps, name := w.client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace), v1alpha1.InventoryPrefix+p.Name
+	configMaps := w.client.CoreV1().ConfigMaps(v1alpha1.SystemNamespace)
+	name := v1alpha1.InventoryPrefix + p.Name
 	if !known {
 		have, err := configMaps.Get(ctx, name, metav1.GetOptions{})
 		if err != nil && !apierrors.IsNotFound(err) {

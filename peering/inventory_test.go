@@ -59,12 +59,15 @@ func TestSetAccess(t *testing.T) {
 }
 
 func TestInventoryWriter_WritesChangesOnly(t *testing.T) {
-	client, p := fake.NewClientset(), &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud", UID: "uid"}}
+	client := fake.NewClientset()
+	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud", UID: "uid"}}
 	pods := func(n int) *residency.Inventory {
 		return &residency.Inventory{Namespaces: []residency.NamespaceInventory{{Namespace: "shop",
 			Objects: map[residency.Kind]int{residency.Pod: n}}}}
 	}
-	first, restarted, one := newInventoryWriter(client), newInventoryWriter(client), pods(1)
+	first := newInventoryWriter(client)
+	restarted := newInventoryWriter(client)
+	one := pods(1)
 	for _, step := range []struct {
 		name      string
 		writer    inventoryWriter

@@ -71,7 +71,8 @@ func (c *Controller) event(p *v1alpha1.Peering, eventType, reason, message strin
 
 // syncCredential passes both Peerings to the credential manager of a consumer's link, and reports its state.
 func (c *Controller) syncCredential(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus, obs *observation) {
-	remote, manager := obs.link.Remote, c.credentials[p.Name]
+	remote := obs.link.Remote
+	manager := c.credentials[p.Name]
 	if remote != nil && (obs.link.Err != nil || obs.link.Lost || isWrongCluster(*obs)) {
 		remote = nil
 	}
@@ -82,9 +83,11 @@ func (c *Controller) syncCredential(ctx context.Context, p *v1alpha1.Peering, st
 		reported = *status.Credential
 	}
 	if remote != nil && remote.Status.Tenant != nil {
-		reported.Name, reported.IssueTime = "", nil
+		reported.Name = ""
+		reported.IssueTime = nil
 		if t := remote.Status.Tenant; t.CredentialIssueTime != nil && len(validation.IsDNS1123Subdomain(t.RenewalSecretName)) == 0 {
-			reported.Name, reported.IssueTime = t.RenewalSecretName, t.CredentialIssueTime
+			reported.Name = t.RenewalSecretName
+			reported.IssueTime = t.CredentialIssueTime
 		}
 	}
 	// The status is not written during the warm-up, so it alone would cause repeated Events.
@@ -92,7 +95,8 @@ func (c *Controller) syncCredential(ctx context.Context, p *v1alpha1.Peering, st
 		c.received[p.Name] = reported.Name
 		c.event(p, corev1.EventTypeNormal, "CredentialReceived", "this cluster uses the provider's credential "+reported.Name)
 	}
-	reported.Invitation, status.Credential = obs.credential.Invitation, nil
+	reported.Invitation = obs.credential.Invitation
+	status.Credential = nil
 	if reported != (v1alpha1.CredentialStatus{}) {
 		status.Credential = &reported
 	}

@@ -156,22 +156,28 @@ func desiredNode(p *v1alpha1.Peering, l *link.Link, s link.State, namespaceExist
 		n.Nameservers, n.ClusterDomain = network.AnnouncedDNS(tenant.DNS)
 	}
 	if s.Lost {
-		n.Reason, n.Message = "PeerUnreachable", lostMessage(l.Server(), s.Err)
+		n.Reason = "PeerUnreachable"
+		n.Message = lostMessage(l.Server(), s.Err)
 	}
 	return n
 }
 
 // setTerms copies the provider's terms for twins to the node and its pools.
 func (n *Node) setTerms(terms *v1alpha1.PodTerms) {
-	n.TwinClass, n.TwinNodes, n.TwinGrace = terms.PriorityClassName, terms.NodeSelector, ptr.Deref(terms.MaxGracePeriodSeconds, 0)
-	n.TwinTaints, n.TwinBudgets = terms.TolerableTaints, terms.KeepsBudgets
-	n.TwinBudgetPools, n.TwinProtection = terms.BudgetPools, string(terms.DisruptionProtection)
+	n.TwinClass = terms.PriorityClassName
+	n.TwinNodes = terms.NodeSelector
+	n.TwinGrace = ptr.Deref(terms.MaxGracePeriodSeconds, 0)
+	n.TwinTaints = terms.TolerableTaints
+	n.TwinBudgets = terms.KeepsBudgets
+	n.TwinBudgetPools = terms.BudgetPools
+	n.TwinProtection = string(terms.DisruptionProtection)
 	for _, pool := range n.Pools {
 		if pool.Info != nil && pool.Info.Grows == nil {
 			pool.Info.Priority = terms.Priority
 		}
 	}
-	n.TwinReadiness, n.TwinSecurity = terms.HomeReadiness, string(terms.PodSecurity)
+	n.TwinReadiness = terms.HomeReadiness
+	n.TwinSecurity = string(terms.PodSecurity)
 	if terms.Enforced {
 		n.TwinVolumes = string(terms.Volumes)
 	}

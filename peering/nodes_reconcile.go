@@ -36,7 +36,8 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 		if err != nil {
 			return fmt.Errorf("list the virtual nodes of peer %s: %w", p.Name, err)
 		}
-		existing, last.Pools = list.Items, existingPoolNodes(p, list.Items)
+		existing = list.Items
+		last.Pools = existingPoolNodes(p, list.Items)
 	}
 	own := slices.IndexFunc(existing, func(n corev1.Node) bool { return n.Name == v1alpha1.VirtualNodeOf(p.Name, p.Spec.Borrow) })
 	switch {
@@ -48,20 +49,28 @@ func (c *Controller) ensureNode(ctx context.Context, p *v1alpha1.Peering, l *lin
 		if !last.Lost {
 			last.Since = time.Now()
 		}
-		last.Lost, last.Reason, last.Message = true, v1alpha1.ReasonNoOffer, "the provider no longer offers capacity: pods there may have terminated"
+		last.Lost = true
+		last.Reason = v1alpha1.ReasonNoOffer
+		last.Message = "the provider no longer offers capacity: pods there may have terminated"
 	case known && s.Lost && !s.Answered: // the link was recreated and has had no response yet
 		if !last.Lost {
 			last.Since = s.Last
 		}
-		last.Lost, last.Reason, last.Message = true, "PeerUnreachable", lostMessage(l.Server(), s.Err)
+		last.Lost = true
+		last.Reason = "PeerUnreachable"
+		last.Message = lostMessage(l.Server(), s.Err)
 	case own >= 0:
 		last = lastKnownNode(p, l, &existing[own], last.Pools, s)
 	case !known:
 		return nil
 	}
-	last.Addresses, last.OwnAddresses = network.PeerAddressTable(&p.Spec, c.network.KnownCIDRs()...), network.LocalAddressTable(&p.Spec)
-	last.OwnPods, last.HomeAPI = network.OwnPods(p), network.OwnAPI(p, last.OwnAddresses)
-	last.TunnelDown, last.Networks, last.HomeZones = tunnelDown, network.OwnNetworks(p), len(p.Spec.Borrow.DNSZones) > 0
+	last.Addresses = network.PeerAddressTable(&p.Spec, c.network.KnownCIDRs()...)
+	last.OwnAddresses = network.LocalAddressTable(&p.Spec)
+	last.OwnPods = network.OwnPods(p)
+	last.HomeAPI = network.OwnAPI(p, last.OwnAddresses)
+	last.TunnelDown = tunnelDown
+	last.Networks = network.OwnNetworks(p)
+	last.HomeZones = len(p.Spec.Borrow.DNSZones) > 0
 	for _, n := range last.Pools {
 		c.cfg.Policies.SetVirtualNode(p.Name, n.Name, n.Labels, n.LabelsKnown)
 	}

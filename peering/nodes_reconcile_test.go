@@ -32,7 +32,8 @@ func (f *fakeNodes) RemovePool(context.Context, string, string) (bool, error) { 
 // newIdleController returns a Controller that does not run, and so never uses its REST configuration.
 func newIdleController(t *testing.T, objects ...runtime.Object) (*Controller, *fakeNodes) {
 	t.Helper()
-	config, nodes := &rest.Config{Host: "https://home.invalid"}, &fakeNodes{}
+	config := &rest.Config{Host: "https://home.invalid"}
+	nodes := &fakeNodes{}
 	policies, err := offload.NewPolicies(config)
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +53,8 @@ func answeredWith(status *v1alpha1.PeeringStatus) link.State {
 func TestEnsureNode_RemovedPoolStaysUntilEmpty(t *testing.T) {
 	c, nodes := newIdleController(t)
 	const own = "far pool=a cpu=10 largest=4000 order=0 taint=a"
-	both, removed := []string{own, "far.b pool=b cpu=20 largest=4000 order=1 taint=b"}, []string{own, "far.b pool=b cpu=0 largest= taint=b removed"}
+	both := []string{own, "far.b pool=b cpu=20 largest=4000 order=1 taint=b"}
+	removed := []string{own, "far.b pool=b cpu=0 largest= taint=b removed"}
 	for _, step := range []struct {
 		name   string
 		remote *v1alpha1.PeeringStatus

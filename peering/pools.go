@@ -60,7 +60,8 @@ func poolNode(p *v1alpha1.Peering, b v1alpha1.BorrowedPool, offered *v1alpha1.Po
 	}
 	maps.Copy(n.Labels, n.OwnLabels)
 	if b.Name != "" {
-		n.Name, n.Labels[v1alpha1.LabelPool] = v1alpha1.PoolNodeOf(p.Name, p.Spec.Borrow, b.Name), b.Name
+		n.Name = v1alpha1.PoolNodeOf(p.Name, p.Spec.Borrow, b.Name)
+		n.Labels[v1alpha1.LabelPool] = b.Name
 		n.Taints = poolTaints(b, offered, len(p.Spec.Borrow.Pools) > 1)
 	}
 	return n
@@ -113,7 +114,8 @@ func hasExtendedResource(pool *v1alpha1.PoolStatus, name string) bool {
 func withCapacity(n nodepool.Node, capacity *v1alpha1.PoolCapacity, order int) nodepool.Node {
 	largest := n.Offer
 	if capacity != nil {
-		n.Info, largest = &nodepool.Info{PoolCapacity: *capacity, Order: order}, capacity.LargestNode
+		n.Info = &nodepool.Info{PoolCapacity: *capacity, Order: order}
+		largest = capacity.LargestNode
 	}
 	maps.Copy(n.Labels, nodepool.SizeLabels(largest))
 	return n

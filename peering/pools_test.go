@@ -85,13 +85,15 @@ func TestPoolNodes(t *testing.T) {
 }
 
 func TestPoolNodes_LabelsTaintsAndTerms(t *testing.T) {
-	p, remote := borrowing("gpu"), offering("gpu")
+	p := borrowing("gpu")
+	remote := offering("gpu")
 	p.Spec.Borrow.Labels = map[string]string{"team": "a", "spillway.dev/price": "1", v1alpha1.LabelMaxPodPrefix + "cpu": "99"}
 	p.Spec.Borrow.Pools[0].Labels = map[string]string{"spillway.dev/price": "3", v1alpha1.LabelPool: "other"}
 	p.Spec.Borrow.Pools[0].Taints = []string{"arch=arm64", "amd.com/gpu=ours"}
 	pool := &remote.Pools[0]
 	pool.NodeLabels = map[string]string{corev1.LabelTopologyZone: "z", "team": "of the provider"}
-	pool.PriorityClassName, pool.NodeSelector = "scale-up", map[string]string{"gpu": "a100"}
+	pool.PriorityClassName = "scale-up"
+	pool.NodeSelector = map[string]string{"gpu": "a100"}
 	pool.Taints = []string{"dedicated=ml", "nvidia.com/gpu", "amd.com/gpu=theirs"}
 	pool.Offer["amd.com/gpu"] = resource.MustParse("1")
 	pool.Capacity.Grows = &v1alpha1.PoolGrowth{UpTo: corev1.ResourceList{"nvidia.com/gpu": resource.MustParse("8")}}
@@ -125,7 +127,8 @@ func TestConditions_PoolsOffered(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			conditions := computeConditions(nil, consumerObservation(func(o *observation) {
-				o.spec.Borrow, o.link.Remote.Status = row.borrow.Spec.Borrow, *row.remote
+				o.spec.Borrow = row.borrow.Spec.Borrow
+				o.link.Remote.Status = *row.remote
 			}))
 			got := meta.FindStatusCondition(conditions, v1alpha1.ConditionPoolsOffered)
 			if (got == nil) != (row.want == "") || (got != nil && (got.Status != metav1.ConditionFalse || !strings.Contains(got.Message, row.want))) {
@@ -140,7 +143,8 @@ func TestConditions_PoolsOffered(t *testing.T) {
 
 func TestCommonNode_Pools(t *testing.T) {
 	other := borrowing()
-	other.UID, other.Spec.Borrow.NodeName = "other", "far.gpu"
+	other.UID = "other"
+	other.Spec.Borrow.NodeName = "far.gpu"
 	if got := commonNode(borrowing("cpu", "gpu"), other); got != "far.gpu" {
 		t.Errorf("the common node is %q, want far.gpu", got)
 	}

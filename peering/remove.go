@@ -29,8 +29,13 @@ func (c *Controller) finalize(ctx context.Context, p *v1alpha1.Peering, borrows,
 		if err != nil || !gone {
 			return after, err
 		}
-		status.Nodes, status.OpenNamespaces, status.OpenServices, status.Violations = nil, nil, "", nil
-		status.PodRestrictions, status.OpenPodNamespaces, status.NamespaceNames = nil, nil, ""
+		status.Nodes = nil
+		status.OpenNamespaces = nil
+		status.OpenServices = ""
+		status.Violations = nil
+		status.PodRestrictions = nil
+		status.OpenPodNamespaces = nil
+		status.NamespaceNames = ""
 		status.Credential = nil
 		return 0, c.dropFinalizer(ctx, p, v1alpha1.FinalizerConsumer)
 	}
@@ -58,8 +63,13 @@ func (c *Controller) removeTenant(ctx context.Context, p *v1alpha1.Peering, stat
 	if err := c.reportTransferredVolumes(ctx, p, c.tenants.Transferred); err != nil || !gone {
 		return false, err
 	}
-	status.Offer, status.Tenant, status.NodeLabels, status.NodeFeatures = nil, nil, nil, nil
-	status.Capacity, status.Pools, status.Invitation = nil, nil, nil
+	status.Offer = nil
+	status.Tenant = nil
+	status.NodeLabels = nil
+	status.NodeFeatures = nil
+	status.Capacity = nil
+	status.Pools = nil
+	status.Invitation = nil
 	return true, c.dropFinalizer(ctx, p, v1alpha1.FinalizerProvider)
 }
 
@@ -110,7 +120,8 @@ func (c *Controller) removeNode(ctx context.Context, p *v1alpha1.Peering) (gone 
 	if p.Spec.API != nil {
 		l, _ = c.ensureLink(ctx, p) // without a link, the removal proceeds without the peer
 	}
-	peer, s := peerUnusable, link.State{}
+	peer := peerUnusable
+	s := link.State{}
 	if l != nil && !l.Unusable(time.Now()) {
 		synced := l.Peering.HasSynced() // read before State, so that the state includes the Peering if it exists
 		s = l.State()

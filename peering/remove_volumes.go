@@ -48,7 +48,8 @@ func (c *Controller) awaitVolumes(ctx context.Context, p *v1alpha1.Peering, usab
 		c.cfg.Log.Info("abandoning volumes", zap.String("peer", p.Name), zap.Strings("volumes", names))
 		return pollInterval, volumes.AbandonVolumes(ctx, p.Name)
 	}
-	status, blocked := p.Status.DeepCopy(), volumesRemovedCondition(p, names, usable)
+	status := p.Status.DeepCopy()
+	blocked := volumesRemovedCondition(p, names, usable)
 	if p.Spec.Borrow != nil {
 		c.reportAccess(ctx, p, status, &observation{}) // the tunnel stays up for as long as this takes
 	}

@@ -18,7 +18,8 @@ const maxUnknownNamespaces = 64
 // a local namespace exists. The result shares memory with remote.
 func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace string) bool) *v1alpha1.PeeringStatus {
 	out := *remote
-	out.NodeLabels, out.Offer = sanitizeNodeLabels(remote.NodeLabels), sanitizeResources(remote.Offer, maxResources)
+	out.NodeLabels = sanitizeNodeLabels(remote.NodeLabels)
+	out.Offer = sanitizeResources(remote.Offer, maxResources)
 	out.Pools = sanitizePools(remote.Pools)
 	if remote.Capacity != nil {
 		out.Capacity = new(sanitizeCapacity(*remote.Capacity))
@@ -33,12 +34,15 @@ func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace 
 		return &out
 	}
 	sanitized := *remote.Tenant
-	out.Tenant, sanitized.Namespaces = &sanitized, nil
+	out.Tenant = &sanitized
+	sanitized.Namespaces = nil
 	if len(validation.IsDNS1123Subdomain(sanitized.IngressClassName)) > 0 {
 		sanitized.IngressClassName = ""
 	}
 	sanitized.Terms = sanitizeTerms(sanitized.Terms, out.Pools)
-	unknown, localNames, remoteNames := 0, map[string]bool{}, map[string]bool{}
+	unknown := 0
+	localNames := map[string]bool{}
+	remoteNames := map[string]bool{}
 	for _, ns := range remote.Tenant.Namespaces {
 		if localNames[ns.Name] || remoteNames[ns.RemoteName] || !isValidNamespaceName(ns.Name) || !isValidNamespaceName(ns.RemoteName) {
 			continue
@@ -49,7 +53,8 @@ func sanitizeRemoteStatus(remote *v1alpha1.PeeringStatus, exists func(namespace 
 				continue
 			}
 		}
-		localNames[ns.Name], remoteNames[ns.RemoteName] = true, true
+		localNames[ns.Name] = true
+		remoteNames[ns.RemoteName] = true
 		sanitized.Namespaces = append(sanitized.Namespaces, ns)
 	}
 	return &out

@@ -39,8 +39,10 @@ func sanitizePools(pools []v1alpha1.PoolStatus) (out []v1alpha1.PoolStatus) {
 		if len(validation.IsDNS1123Subdomain(pool.PriorityClassName)) > 0 {
 			pool.PriorityClassName = ""
 		}
-		pool.Offer, pool.NodeLabels = sanitizeResources(pool.Offer, maxResources), sanitizeNodeLabels(pool.NodeLabels)
-		pool.NodeSelector, pool.Taints = sanitizeSelector(pool.NodeSelector), sanitizeTaints(pool.Taints)
+		pool.Offer = sanitizeResources(pool.Offer, maxResources)
+		pool.NodeLabels = sanitizeNodeLabels(pool.NodeLabels)
+		pool.NodeSelector = sanitizeSelector(pool.NodeSelector)
+		pool.Taints = sanitizeTaints(pool.Taints)
 		pool.NodeLabelDigests = slices.DeleteFunc(slices.Clone(pool.NodeLabelDigests[:min(len(pool.NodeLabelDigests), nodepool.MaxLabelDigests)]),
 			func(digest string) bool { return len(digest) != nodepool.LabelDigestLength })
 		pool.Capacity = sanitizeCapacity(pool.Capacity)

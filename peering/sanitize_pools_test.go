@@ -33,13 +33,18 @@ func TestSanitizePools(t *testing.T) {
 	for name, mutate := range map[string]func(*v1alpha1.PoolStatus){
 		"a valid pool":             func(*v1alpha1.PoolStatus) {},
 		"labels that attract pods": func(p *v1alpha1.PoolStatus) { p.NodeLabels[corev1.LabelHostname] = "db-1" },
-		"invalid terms":            func(p *v1alpha1.PoolStatus) { p.PriorityClassName, p.NodeSelector["no key"] = "No Name", "x" },
+		"invalid terms": func(p *v1alpha1.PoolStatus) {
+			p.PriorityClassName = "No Name"
+			p.NodeSelector["no key"] = "x"
+		},
 		"invalid and reserved taints": func(p *v1alpha1.PoolStatus) {
 			p.Taints = append(p.Taints, "a,b", v1alpha1.TaintPool+"=cpu", corev1.TaintNodeUnschedulable)
 		},
 		"negative numbers": func(p *v1alpha1.PoolStatus) {
-			p.Offer["pods"], p.Capacity.LargestNode["pods"] = resource.MustParse("-1"), resource.MustParse("-1")
-			p.Capacity.Nodes, p.Capacity.ScheduledPods = -1, -1
+			p.Offer["pods"] = resource.MustParse("-1")
+			p.Capacity.LargestNode["pods"] = resource.MustParse("-1")
+			p.Capacity.Nodes = -1
+			p.Capacity.ScheduledPods = -1
 			p.Capacity.FreeNodes = append(p.Capacity.FreeNodes, v1alpha1.FreeNodes{Count: -1})
 		},
 		"a timeout that would keep pods waiting": func(p *v1alpha1.PoolStatus) { p.Capacity.Grows.StartsWithin.Duration *= 1000 },

@@ -38,7 +38,8 @@ func TestSanitizeRemoteStatus(t *testing.T) {
 			s.NodeFeatures = append(s.NodeFeatures, "ExtendWebSocketsToKubelet", "no name", s.NodeFeatures[0])
 		},
 		"negative quantity and invalid resource name": func(s *v1alpha1.PeeringStatus) {
-			s.Offer[corev1.ResourceMemory], s.Offer["no name"] = resource.MustParse("-1"), resource.MustParse("1")
+			s.Offer[corev1.ResourceMemory] = resource.MustParse("-1")
+			s.Offer["no name"] = resource.MustParse("1")
 		},
 		"duplicate and invalid namespaces": func(s *v1alpha1.PeeringStatus) {
 			s.Tenant.Namespaces = append(s.Tenant.Namespaces,

@@ -73,7 +73,9 @@ func TestExchangeServices_Withdraws(t *testing.T) {
 
 func TestLocateExchange(t *testing.T) {
 	tunnel := &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel}
-	share, borrow, services := &v1alpha1.Share{}, &v1alpha1.Borrow{}, &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
+	share := &v1alpha1.Share{}
+	borrow := &v1alpha1.Borrow{}
+	services := &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
 	ready := &v1alpha1.Tenant{Exchange: true}
 	remote := func(s *v1alpha1.ServiceExchange, tenant *v1alpha1.Tenant) *v1alpha1.Peering {
 		return &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}, Spec: v1alpha1.PeeringSpec{ClusterID: "id-peer", Services: s},

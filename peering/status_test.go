@@ -73,7 +73,8 @@ func (s *fakePeeringClient) isTunnelUp() bool {
 // reconcileTunnelUp is a minimal reconcile that derives TunnelUp from the path.
 func reconcileTunnelUp(ctx context.Context, w *statusWriter, cached *v1alpha1.Peering) error {
 	p := w.current(ctx, cached)
-	status, v := p.Status.DeepCopy(), conditionState{metav1.ConditionFalse, v1alpha1.ReasonProbesLost, ""}
+	status := p.Status.DeepCopy()
+	v := conditionState{metav1.ConditionFalse, v1alpha1.ReasonProbesLost, ""}
 	if status.Tunnel.Paths[0].Up {
 		v = conditionState{metav1.ConditionTrue, v1alpha1.ReasonTunnelUp, ""}
 	}
@@ -92,7 +93,8 @@ func TestStatusWriter_RevertsWithStaleCache(t *testing.T) {
 			if err := reconcileTunnelUp(t.Context(), w, server.reportPath(true)); err != nil {
 				t.Fatal(err)
 			}
-			down, up := server.reportPath(false), server.reportPath(true)
+			down := server.reportPath(false)
+			up := server.reportPath(true)
 			server.loseResponse = loseResponse
 			if err := reconcileTunnelUp(t.Context(), w, down); (err != nil) != loseResponse || server.isTunnelUp() {
 				t.Fatalf("reconcile with the path down: %v, %+v", err, server.stored.Status)
@@ -131,7 +133,8 @@ func TestStatusWriter_RewritesAfterEtcdRestore(t *testing.T) {
 	if err := reconcileTunnelUp(t.Context(), w, backup); err != nil {
 		t.Fatal(err)
 	}
-	server.stored, server.version = backup.DeepCopy(), 1
+	server.stored = backup.DeepCopy()
+	server.version = 1
 	if err := reconcileTunnelUp(t.Context(), w, backup); err != nil || !server.isTunnelUp() {
 		t.Errorf("the status is %+v: %v", server.stored.Status, err)
 	}

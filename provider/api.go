@@ -101,9 +101,12 @@ func (a *nodeAPI) setBackend(peer Peer, pair *reflector.Pair) {
 // runAPI serves the kubelet API of a node, if it has one, until ctx is done.
 func (n *Nodes) runAPI(ctx context.Context, node *virtualNode) {
 	for a := node.api; a != nil && ctx.Err() == nil; {
-		err, retryAfter := n.reservePorts(ctx), registerRetryInterval // node registration waits for this to succeed
+		// node registration waits for this to succeed
+		err := n.reservePorts(ctx)
+		retryAfter := registerRetryInterval
 		if err == nil {
-			err, retryAfter = n.cfg.Kubelet.Serve(ctx, a, func(port uint16) { n.onServing(node, port) }), serveRetryInterval
+			err = n.cfg.Kubelet.Serve(ctx, a, func(port uint16) { n.onServing(node, port) })
+			retryAfter = serveRetryInterval
 			a.markAttempted()
 		}
 		if ctx.Err() != nil {

@@ -75,7 +75,8 @@ func runNodes(t *testing.T, client kubernetes.Interface, s *kubelet.Server) (n *
 		Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 	})
 	ctx, cancel := context.WithCancel(t.Context())
-	ready, done := make(chan struct{}), make(chan struct{})
+	ready := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		n.Run(ctx, ready)
@@ -89,8 +90,11 @@ func runNodes(t *testing.T, client kubernetes.Interface, s *kubelet.Server) (n *
 
 func peerNamed(name string) Peer {
 	p := peerWithOffer()
-	p.Peer, p.NodeName, p.Remote = name, "spillway-"+name, informertest.NewClientset()
-	p.RemoteConfig, p.Namespaces = &rest.Config{Host: "https://" + name}, map[string]string{"shop": "shop-1f2e"}
+	p.Peer = name
+	p.NodeName = "spillway-" + name
+	p.Remote = informertest.NewClientset()
+	p.RemoteConfig = &rest.Config{Host: "https://" + name}
+	p.Namespaces = map[string]string{"shop": "shop-1f2e"}
 	return p
 }
 
@@ -154,12 +158,15 @@ func TestNodes_KubeletAPI(t *testing.T) {
 	}
 	expectBody(t, port, `spillway-east of east at https://east: 1 pods, web true, shop is "shop-1f2e", lost: <nil>`)
 
-	east.Lost, east.Reason, east.Message = true, "PeerUnreachable", "https://east has not answered for 10s"
+	east.Lost = true
+	east.Reason = "PeerUnreachable"
+	east.Message = "https://east has not answered for 10s"
 	n.Ensure(east)
 	expectBody(t, port, `spillway-east of east at https://east: 1 pods, web true, shop is "shop-1f2e", lost: peer east is lost: https://east has not answered for 10s`)
 
 	moved := peerNamed("east")
-	moved.RemoteConfig, moved.Namespaces = &rest.Config{Host: "https://moved"}, nil
+	moved.RemoteConfig = &rest.Config{Host: "https://moved"}
+	moved.Namespaces = nil
 	conn, err := tls.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port), &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		t.Fatal(err)

@@ -183,7 +183,8 @@ func toleratingPodTerms(in guardInput) []corev1.PodAffinityTerm {
 		allowed.Insert(ns.Name)
 	}
 	allowed.Delete(in.excluded...)
-	templates, namespaces := sets.New[reflector.Template](), sets.New[string]()
+	templates := sets.New[reflector.Template]()
+	namespaces := sets.New[string]()
 	for _, pod := range in.tolerating {
 		switch t, ok := revisionOf(pod); {
 		case allowed.Has(pod.Namespace):

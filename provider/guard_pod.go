@@ -38,9 +38,11 @@ func (g *guardReconciler) desiredPods(in guardInput) []*corev1.Pod {
 	if in.topologyKey == "" {
 		return nil
 	}
-	selector, terms := nonDaemonSetPods(), templateTerms(in.rejected)
+	selector := nonDaemonSetPods()
+	terms := templateTerms(in.rejected)
 	if in.topologyKey != v1alpha1.LabelPeer {
-		selector, terms = pendingPods(), append(terms, toleratingPodTerms(in)...)
+		selector = pendingPods()
+		terms = append(terms, toleratingPodTerms(in)...)
 	} else if in.hasNodeLabel {
 		for i := range terms {
 			terms[i].TopologyKey = v1alpha1.LabelNode // the template may still use the peer's other pools
@@ -61,7 +63,8 @@ func (g *guardReconciler) desiredPods(in guardInput) []*corev1.Pod {
 
 // templateTerms selects the pods of the templates, with one term for each label. It does not depend on their order.
 func templateTerms(templates []reflector.Template) (terms []corev1.PodAffinityTerm) {
-	namespaces, values := map[string][]string{}, map[string][]string{}
+	namespaces := map[string][]string{}
+	values := map[string][]string{}
 	for _, t := range templates {
 		namespaces[t.Label] = append(namespaces[t.Label], t.Namespace)
 		values[t.Label] = append(values[t.Label], t.Value)
@@ -94,7 +97,9 @@ func antiAffinityTerms(pod *corev1.Pod) []corev1.PodAffinityTerm {
 // name contains a hash of its spec, which includes the revision.
 func (g *guardReconciler) newPod(topologyKey string, term corev1.PodAffinityTerm, revision int32) *corev1.Pod {
 	pod := g.manager.template.DeepCopy()
-	pod.Namespace, pod.Labels[v1alpha1.LabelGuard], pod.Spec.NodeName = g.manager.cfg.VolumeNamespace, g.peer, g.node
+	pod.Namespace = g.manager.cfg.VolumeNamespace
+	pod.Labels[v1alpha1.LabelGuard] = g.peer
+	pod.Spec.NodeName = g.node
 	term.TopologyKey = cmp.Or(term.TopologyKey, topologyKey)
 	pod.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{term},

@@ -179,9 +179,11 @@ func (g *guardReconciler) apply(ctx context.Context, want, have []*corev1.Pod) (
 		case stepErr != nil || !replaces:
 			return int32(len(want)), err
 		case step.action == guardCreate:
-			have, wrote = append(have, step.pod), true
+			have = append(have, step.pod)
+			wrote = true
 		default:
-			g.deleted, wrote = append(g.deleted, step.pod), true
+			g.deleted = append(g.deleted, step.pod)
+			wrote = true
 		}
 	}
 }

@@ -37,7 +37,8 @@ func runWithGuards(t *testing.T, client *fake.Clientset) *Nodes {
 		Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 	})
 	ctx, cancel := context.WithCancel(t.Context())
-	ready, done := make(chan struct{}), make(chan struct{})
+	ready := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		n.Run(ctx, ready)
@@ -84,7 +85,8 @@ func TestGuard_TopologyKeyChanges(t *testing.T) {
 		noNodeWrites := failWhile(client, "patch", "nodes", apierrors.NewServiceUnavailable("down"))
 		noPodCreates := failWhile(client, "create", "pods", apierrors.NewServiceUnavailable("down"))
 		noKarpenter.Store(true)
-		n, peer := runWithGuards(t, client), peerNamed("cloud")
+		n := runWithGuards(t, client)
+		peer := peerNamed("cloud")
 		expect := func(when, wantInstanceType string, want ...string) {
 			t.Helper()
 			if got, node := guardedDomains(t, client); !slices.Equal(got, want) || node.Labels[instanceType] != wantInstanceType {
@@ -92,7 +94,8 @@ func TestGuard_TopologyKeyChanges(t *testing.T) {
 			}
 		}
 		setLabels := func(labels map[string]string) {
-			peer.Labels, peer.OwnLabels = labels, labels
+			peer.Labels = labels
+			peer.OwnLabels = labels
 			n.Ensure(peer)
 		}
 		expect("without Karpenter", "", v1alpha1.LabelPeer+"=cloud")

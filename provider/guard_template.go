@@ -72,7 +72,8 @@ func guardTemplate(controller *corev1.Pod) *corev1.Pod {
 		copyPolicyFields(pod, controller)
 	}
 	// The controller's Services, ReplicaSet and PodDisruptionBudget must not select a guard.
-	pod.Labels["app.kubernetes.io/name"], pod.Labels["app.kubernetes.io/component"] = "spillway-guard", "guard"
+	pod.Labels["app.kubernetes.io/name"] = "spillway-guard"
+	pod.Labels["app.kubernetes.io/component"] = "guard"
 	return pod
 }
 
@@ -87,10 +88,14 @@ func copyPolicyFields(guard, controller *corev1.Pod) {
 	if i < 0 {
 		return
 	}
-	from, to := &controller.Spec.Containers[i], &guard.Spec.Containers[0]
-	guard.Spec.SecurityContext, to.SecurityContext = controller.Spec.SecurityContext, from.SecurityContext
-	to.Image, to.ImagePullPolicy = from.Image, from.ImagePullPolicy
-	to.LivenessProbe, to.ReadinessProbe = from.LivenessProbe, from.ReadinessProbe
+	from := &controller.Spec.Containers[i]
+	to := &guard.Spec.Containers[0]
+	guard.Spec.SecurityContext = controller.Spec.SecurityContext
+	to.SecurityContext = from.SecurityContext
+	to.Image = from.Image
+	to.ImagePullPolicy = from.ImagePullPolicy
+	to.LivenessProbe = from.LivenessProbe
+	to.ReadinessProbe = from.ReadinessProbe
 	if _, limited := from.Resources.Limits[corev1.ResourceCPU]; limited {
 		to.Resources.Limits[corev1.ResourceCPU] = resource.MustParse("10m")
 	}

@@ -141,7 +141,8 @@ func TestGuard_Lifecycle(t *testing.T) {
 			Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 		})
 		ctx, cancel := context.WithCancel(t.Context())
-		ready, done := make(chan struct{}), make(chan struct{})
+		ready := make(chan struct{})
+		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			n.Run(ctx, ready)
@@ -211,7 +212,8 @@ func TestGuard_RenewedForRejectedPods(t *testing.T) {
 					Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 				})
 				ctx, cancel := context.WithCancel(t.Context())
-				ready, done := make(chan struct{}), make(chan struct{})
+				ready := make(chan struct{})
+				done := make(chan struct{})
 				go func() {
 					defer close(done)
 					n.Run(ctx, ready)
@@ -258,7 +260,8 @@ func TestGuard_Restart(t *testing.T) {
 				Changed:         func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 			})
 			ctx, cancel := context.WithCancel(t.Context())
-			ready, done := make(chan struct{}), make(chan struct{})
+			ready := make(chan struct{})
+			done := make(chan struct{})
 			go func() {
 				defer close(done)
 				n.Run(ctx, ready)
@@ -359,7 +362,8 @@ func TestGuard_Residency(t *testing.T) {
 			Changed: func(string) {}, Events: record.NewFakeRecorder(100), Log: zaptest.NewLogger(t),
 		})
 		ctx, cancel := context.WithCancel(t.Context())
-		ready, done := make(chan struct{}), make(chan struct{})
+		ready := make(chan struct{})
+		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			n.Run(ctx, ready)

@@ -81,7 +81,8 @@ func (c nodeSnapshot) collect(s *metrics.Sink) {
 	s.Set(peerLost, metrics.FromBool(c.lost), c.peer)
 	s.Set(twins, float64(c.pair.Twins()), c.peer)
 	phases := map[corev1.PodPhase]int{corev1.PodPending: 0, corev1.PodRunning: 0, corev1.PodSucceeded: 0, corev1.PodFailed: 0}
-	requested, ready := corev1.ResourceList{}, 0
+	requested := corev1.ResourceList{}
+	ready := 0
 	list, _ := c.pair.Pods()
 	for _, pod := range list {
 		phases[pod.Status.Phase]++

@@ -279,7 +279,8 @@ func (n *nodeController) guardError() error {
 func (n *nodeController) setRegistered(registered bool, err error) {
 	n.mu.Lock()
 	same := n.registered == registered && n.err == err
-	n.registered, n.err = registered, err
+	n.registered = registered
+	n.err = err
 	n.mu.Unlock()
 	if !same {
 		n.guard.enqueue()

@@ -25,7 +25,8 @@ func (n *nodeController) adopt(ctx context.Context) (exists bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("get node %s: %w", n.name, err)
 	}
-	desired, annotations := n.desiredNode(), map[string]any{}
+	desired := n.desiredNode()
+	annotations := map[string]any{}
 	if applied, changed := withoutTopologyLabels(existing.Annotations[nodepool.AnnotationLastAppliedMeta], desired.Labels); changed {
 		annotations[nodepool.AnnotationLastAppliedMeta] = applied
 	}

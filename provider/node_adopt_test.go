@@ -114,7 +114,8 @@ func TestNode_KeepsProviderID(t *testing.T) {
 		n := newNodeController(peer.NodeName, client, ownNodeState(peer), func() {})
 		go n.run(t.Context())
 		<-time.After(time.Minute)
-		peer.Lost, peer.Reason = true, "PeerUnreachable"
+		peer.Lost = true
+		peer.Reason = "PeerUnreachable"
 		n.setState(ownNodeState(peer))
 		<-time.After(time.Hour)
 		synctest.Wait()

@@ -43,7 +43,9 @@ func ownNodeState(peer Peer) nodeState { return desiredNodeState(peer, peer.node
 
 func TestDesiredNodeState(t *testing.T) {
 	lost := peerWithOffer()
-	lost.Lost, lost.Reason, lost.Message = true, "PeerUnreachable", "no answer"
+	lost.Lost = true
+	lost.Reason = "PeerUnreachable"
+	lost.Message = "no answer"
 	rows := map[string]struct {
 		peer   Peer
 		ready  bool
@@ -163,7 +165,8 @@ func TestNode_ResourcePath(t *testing.T) {
 // TestDesiredNode_Golden shows a node with a kubelet API as users see it.
 func TestDesiredNode_Golden(t *testing.T) {
 	n := newNodeController("spillway-cloud", nil, ownNodeState(peerWithOffer()), func() {})
-	n.readyTransition, n.cluster.version = metav1.Unix(1_800_000_000, 0), "v1.37.1"
+	n.readyTransition = metav1.Unix(1_800_000_000, 0)
+	n.cluster.version = "v1.37.1"
 	n.setEndpoint(netip.MustParseAddrPort("192.0.2.7:10351"))
 	got, err := yaml.Marshal(n.desiredNode())
 	if err != nil {
@@ -223,7 +226,8 @@ func TestNode_WritesOnlyDifferences(t *testing.T) {
 		if got := statusWrites(); got != 0 {
 			t.Errorf("%d statuses were written for an equal state, want none", got)
 		}
-		peer.Lost, peer.Reason = true, "PeerUnreachable"
+		peer.Lost = true
+		peer.Reason = "PeerUnreachable"
 		n.setState(ownNodeState(peer))
 		advance(time.Minute)
 		if got := statusWrites(); got != 1 {
@@ -248,7 +252,8 @@ func TestNode_RecreatedAfterDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := informertest.NewClientset()
 		peer := peerWithOffer()
-		peer.Lost, peer.Reason = true, "PeerUnreachable"
+		peer.Lost = true
+		peer.Reason = "PeerUnreachable"
 		n := newNodeController(peer.NodeName, client, ownNodeState(peer), func() {})
 		go n.run(t.Context())
 		<-time.After(time.Second)
@@ -274,7 +279,8 @@ func TestNode_RecreatedAfterDeletion(t *testing.T) {
 func TestNode_StopsWithoutAPIServer(t *testing.T) {
 	for outage := 10 * time.Second; outage < 40*time.Second; outage += 3 * time.Second {
 		synctest.Test(t, func(t *testing.T) {
-			client, down := informertest.NewClientset(), atomic.Bool{}
+			client := informertest.NewClientset()
+			down := atomic.Bool{}
 			client.PrependReactor("*", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 				return down.Load(), nil, errors.New("connection refused")
 			})

@@ -124,7 +124,8 @@ func (c nodeClient) Create(ctx context.Context, node *corev1.Node, o metav1.Crea
 	meta, _ := json.Marshal(node.ObjectMeta) // no field can fail
 	status, _ := json.Marshal(node.Status)
 	node = node.DeepCopy()
-	node.Annotations[nodepool.AnnotationLastAppliedMeta], node.Annotations[annotationLastAppliedStatus] = string(meta), string(status)
+	node.Annotations[nodepool.AnnotationLastAppliedMeta] = string(meta)
+	node.Annotations[annotationLastAppliedStatus] = string(status)
 	if _, owned := nodepool.MergeTaints(nil, nil, node.Spec.Taints[1:]); owned != "" {
 		node.Annotations[v1alpha1.AnnotationOwnedTaints] = owned
 	}

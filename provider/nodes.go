@@ -242,7 +242,8 @@ func (n *Nodes) Pods() (pods []*corev1.Pod, complete bool) {
 	complete = true
 	for _, v := range n.peers {
 		list, synced := v.pair.Pods()
-		pods, complete = append(pods, list...), complete && synced
+		pods = append(pods, list...)
+		complete = complete && synced
 	}
 	return pods, complete
 }
@@ -268,7 +269,8 @@ func (n *Nodes) Ensure(peer Peer) {
 		node := v.node(pool.Name)
 		if node == nil {
 			node = n.newVirtualNode(peer, pool)
-			v.nodes, added = append(v.nodes, node), append(added, node)
+			v.nodes = append(v.nodes, node)
+			added = append(added, node)
 		}
 		node.pool = pool
 	}
@@ -297,11 +299,15 @@ func (n *Nodes) State(name string) (State, bool) {
 		if err != nil && len(v.nodes) > 1 {
 			err = fmt.Errorf("node %s: %w", node.controller.name, err)
 		}
-		s.Registered, s.Err, s.GuardErr = s.Registered && registered, cmp.Or(s.Err, err), cmp.Or(s.GuardErr, node.controller.guardError())
+		s.Registered = s.Registered && registered
+		s.Err = cmp.Or(s.Err, err)
+		s.GuardErr = cmp.Or(s.GuardErr, node.controller.guardError())
 	}
 	s.Err = cmp.Or(s.Err, v.pair.Err())
 	access, _ := v.pair.Access()
-	s.Wanted, s.Reachable, s.Inventory = access.Tenant, access.Reachable, v.pair.Inventory()
+	s.Wanted = access.Tenant
+	s.Reachable = access.Reachable
+	s.Inventory = v.pair.Inventory()
 	return s, true
 }
 

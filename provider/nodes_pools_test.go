@@ -27,7 +27,10 @@ import (
 	"github.com/spillway-dev/spillway/reflector"
 )
 
-const ownNode, gpuNode = "spillway-cloud", "spillway-cloud.gpu"
+const (
+	ownNode = "spillway-cloud"
+	gpuNode = "spillway-cloud.gpu"
+)
 
 // newPoolClient returns a fake clientset that applies the selectors of pods and nodes to lists and watches.
 func newPoolClient(objects ...runtime.Object) *fake.Clientset {
@@ -136,8 +139,12 @@ func podNames(t *testing.T, client *fake.Clientset) string {
 
 func TestNodes_AddAndRemovePools(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const own, gpu = ownNode + " pool=cpu cpu=8 taint=cpu nodes=2", gpuNode + " pool=gpu cpu=8 taint=gpu nodes=2"
-		client, peer := newPoolClient(podOn(ownNode, "web")), peerNamed("cloud")
+		const (
+			own = ownNode + " pool=cpu cpu=8 taint=cpu nodes=2"
+			gpu = gpuNode + " pool=gpu cpu=8 taint=gpu nodes=2"
+		)
+		client := newPoolClient(podOn(ownNode, "web"))
+		peer := peerNamed("cloud")
 		n, stop := runNodes(t, client, nil)
 		defer stop()
 		n.Ensure(peer)
@@ -301,7 +308,8 @@ func TestGuard_TemplateDomainIsOneNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				client, peer := newPoolClient(), peerNamed("cloud")
+				client := newPoolClient()
+				peer := peerNamed("cloud")
 				client.Resources = row.served
 				if row.pools {
 					peer = withPools(peer)
@@ -332,7 +340,8 @@ func TestGuard_TemplateDomainIsOneNode(t *testing.T) {
 func TestReflectorState_Pools(t *testing.T) {
 	exhausted := poolNode(gpuNode, "gpu")
 	exhausted.Terms.PriorityClass = v1alpha1.ScaleUpPriorityClass
-	exhausted.Info.Grows, exhausted.Info.ExhaustedUntil = &v1alpha1.PoolGrowth{}, new(metav1.Now())
+	exhausted.Info.Grows = &v1alpha1.PoolGrowth{}
+	exhausted.Info.ExhaustedUntil = new(metav1.Now())
 	removed := poolNode(ownNode+".old", "old").AsRemoved()
 	got := (&Nodes{}).reflectorStateLocked(&runningPeer{nodes: []*virtualNode{{pool: poolNode(ownNode, "cpu")}, {pool: exhausted}, {pool: removed}}})
 	want := map[string]reflector.Pool{

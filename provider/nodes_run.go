@@ -54,7 +54,8 @@ func (n *Nodes) attachPair(v *runningPeer) {
 }
 
 func (n *Nodes) startPairLocked(v *runningPeer) {
-	pair, nodeName := v.pair, v.peer.NodeName
+	pair := v.pair
+	nodeName := v.peer.NodeName
 	stop := n.startLocked(func(ctx context.Context) {
 		n.waitForCiliumDiscovery(ctx)
 		pair.Run(ctx)
@@ -72,7 +73,8 @@ func (n *Nodes) newVirtualNode(peer Peer, pool nodepool.Node) *virtualNode {
 	controller.guard = n.guards.add(name, strings.TrimPrefix(pool.Name, peer.NodeName), controller)
 	node := &virtualNode{controller: controller}
 	if n.cfg.Kubelet != nil {
-		node.api, controller.resourcePath = newNodeAPI(pool.Name, name), n.cfg.Kubelet.ResourcePath(pool.Name)
+		node.api = newNodeAPI(pool.Name, name)
+		controller.resourcePath = n.cfg.Kubelet.ResourcePath(pool.Name)
 	}
 	return node
 }
@@ -111,7 +113,8 @@ func desiredNodeState(peer Peer, pool nodepool.Node) nodeState {
 			delete(labels, key)
 		}
 	}
-	labels[v1alpha1.LabelPeer], labels[v1alpha1.LabelPeerPrefix+peer.Peer] = peer.Peer, ""
+	labels[v1alpha1.LabelPeer] = peer.Peer
+	labels[v1alpha1.LabelPeerPrefix+peer.Peer] = ""
 	if pool.Pool != "" {
 		labels[v1alpha1.LabelNode] = pool.Name // the topology key of template guards
 	}
@@ -126,7 +129,9 @@ func desiredNodeState(peer Peer, pool nodepool.Node) nodeState {
 	}
 	switch {
 	case peer.Lost:
-		s.ready, s.reason, s.message = false, peer.Reason, peer.Message
+		s.ready = false
+		s.reason = peer.Reason
+		s.message = peer.Message
 	case pool.Removed: // it stays Ready, or its pods would be evicted
 		s.message = "pool " + pool.Pool + " of peer " + peer.Peer + " is not borrowed or not offered: the node accepts no new pods"
 	}
@@ -135,9 +140,11 @@ func desiredNodeState(peer Peer, pool nodepool.Node) nodeState {
 
 // reflectorStateLocked returns the state for a peer's reflector.Pair.
 func (n *Nodes) reflectorStateLocked(v *runningPeer) reflector.State {
-	pools, offers := map[string]reflector.Pool{}, map[string]corev1.ResourceList{}
+	pools := map[string]reflector.Pool{}
+	offers := map[string]corev1.ResourceList{}
 	for _, node := range v.nodes {
-		pools[node.pool.Name], offers[node.pool.Name] = reflectorPool(v.peer, node.pool), node.pool.Offer
+		pools[node.pool.Name] = reflectorPool(v.peer, node.pool)
+		offers[node.pool.Name] = node.pool.Offer
 	}
 	peer := &v.peer
 	return reflector.State{

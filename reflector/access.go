@@ -21,7 +21,8 @@ func (p *Pair) Access() (Access, bool) {
 	if !p.core.Home.HasSynced() || !p.core.Pods.HasSynced() {
 		return Access{}, false
 	}
-	grants, held := p.core.Grants(), p.heldNamespaces()
+	grants := p.core.Grants()
+	held := p.heldNamespaces()
 	access := Access{Tenant: []string{}, Reachable: map[string]bool{}}
 	for namespace := range held {
 		if _, known := grants[namespace]; !known {

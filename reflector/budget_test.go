@@ -52,7 +52,8 @@ func TestPair_CachesHoldOnlyWhatIsOffloaded(t *testing.T) {
 		}
 		env.remove(env.home, "pods", "shop", "web")
 		env.settle()
-		n, used := largeObjects(), env.pair.home.core.Budget.Used()+env.pair.core.Budget.Used()
+		n := largeObjects()
+		used := env.pair.home.core.Budget.Used() + env.pair.core.Budget.Used()
 		if n != 0 || used != 0 {
 			t.Errorf("without the pod, %d large objects are cached and %d bytes reserved", n, used)
 		}
@@ -82,8 +83,14 @@ func TestHome_WithoutPeersWatchesNoObjects(t *testing.T) {
 }
 
 func TestPair_NamespaceBudget(t *testing.T) {
-	second := LocalPod(withSecrets("second"), func(pod *corev1.Pod) { pod.Name, pod.UID = "second", "local-2" })
-	elsewhere := LocalPod(withSecrets("key"), func(pod *corev1.Pod) { pod.Namespace, pod.UID = "blog", "local-3" })
+	second := LocalPod(withSecrets("second"), func(pod *corev1.Pod) {
+		pod.Name = "second"
+		pod.UID = "local-2"
+	})
+	elsewhere := LocalPod(withSecrets("key"), func(pod *corev1.Pod) {
+		pod.Namespace = "blog"
+		pod.UID = "local-3"
+	})
 	blog := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog", Labels: map[string]string{"leave": "yes"}}}
 	prepare := func(env *testEnv) {
 		env.pair.home.core.Budget.PerNamespace = 3 * Large // one Secret and its copy
@@ -154,7 +161,8 @@ func (env *testEnv) waitingReasons(namespace string) map[string]int {
 func TestPair_LargePods(t *testing.T) {
 	atHome := objs(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "closed"}}, LargePodNamed("shop", "first"))
 	prepare := func(env *testEnv) {
-		env.pair.home.core.Budget.PerNamespace, env.pair.core.Budget.Total = 4*Large, 5*Large
+		env.pair.home.core.Budget.PerNamespace = 4 * Large
+		env.pair.core.Budget.Total = 5 * Large
 	}
 	runPair(t, atHome, nil, prepare, func(env *testEnv) {
 		env.expectPeerWrites("start", "create pods shop-1f2e/first")
@@ -194,8 +202,11 @@ func TestPair_LargePods(t *testing.T) {
 // After a restart, a large pod of a closed namespace is listed as a stub. Its twin keeps its Secret while it is loaded.
 func TestPair_StubWithTwinKeepsItsSecret(t *testing.T) {
 	pod := Modify(LargePodNamed("closed", "web"), []func(*corev1.Pod){withSecrets("key")})
-	secret, copied := secretNamed("key"), secretNamed("key")
-	secret.Namespace, copied.Namespace, copied.Labels = "closed", "shop-1f2e", map[string]string{v1alpha1.LabelOrigin: "consumer-1"}
+	secret := secretNamed("key")
+	copied := secretNamed("key")
+	secret.Namespace = "closed"
+	copied.Namespace = "shop-1f2e"
+	copied.Labels = map[string]string{v1alpha1.LabelOrigin: "consumer-1"}
 	var unavailable atomic.Bool
 	unavailable.Store(true)
 	prepare := func(env *testEnv) {
@@ -223,7 +234,10 @@ func TestPair_TwinsCountAgainstTheirNamespace(t *testing.T) {
 	prepare := func(env *testEnv) { env.pair.home.core.Budget.PerNamespace = pods.TwinCost(LocalPod()) * 3 / 2 }
 	runPair(t, objs(LocalPod()), nil, prepare, func(env *testEnv) {
 		env.expectPeerWrites("start", "create pods shop-1f2e/web")
-		if err := env.home.Tracker().Add(LocalPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "second", "local-2" })); err != nil {
+		if err := env.home.Tracker().Add(LocalPod(func(pod *corev1.Pod) {
+			pod.Name = "second"
+			pod.UID = "local-2"
+		})); err != nil {
 			t.Fatal(err)
 		}
 		env.settle()

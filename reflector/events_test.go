@@ -124,7 +124,8 @@ func TestPair_UnrelatedEventsAreDropped(t *testing.T) {
 // A pod that opts in gets Normal Events too, including earlier ones.
 func TestPair_NormalEvents(t *testing.T) {
 	pulled := remoteWarning("web.1", "pulled image web:1", 1)
-	pulled.Type, pulled.Reason = corev1.EventTypeNormal, "Pulled"
+	pulled.Type = corev1.EventTypeNormal
+	pulled.Reason = "Pulled"
 	withTwin(t, func(env *testEnv) { env.emit(pulled) }, func(env *testEnv) {
 		env.advance(events.TwinWaitTimeout)
 		if got := env.forwardedEvents(); len(got) > 0 {

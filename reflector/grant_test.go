@@ -61,7 +61,10 @@ func TestPair_RefusedPodTakesNothingAlong(t *testing.T) {
 				enableTokens(env)
 				env.setState(func(s *State) { s.Namespaces = map[string]string{"closed": "shop-1f2e"} })
 			}
-			forged := TwinOf(LocalPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "forged", "forged" }), Running)
+			forged := TwinOf(LocalPod(func(pod *corev1.Pod) {
+				pod.Name = "forged"
+				pod.UID = "forged"
+			}), Running)
 			runPair(t, atHome, objs(forged), prepare, func(env *testEnv) {
 				env.advance(time.Minute)
 				env.expectPeerWrites("start", "delete pods shop-1f2e/forged")
@@ -119,12 +122,17 @@ func TestPair_TightenedRule(t *testing.T) {
 				if verdict == residency.Excluded {
 					env.expectPeerWrites("tightened", "delete secrets shop-1f2e/unused")
 				}
-				rotated, service := secretNamed("key"), webService()
-				rotated.Data["key"], service.Spec.Ports[0].Port = []byte("2"), 81
+				rotated := secretNamed("key")
+				service := webService()
+				rotated.Data["key"] = []byte("2")
+				service.Spec.Ports[0].Port = 81
 				env.update(env.home, "secrets", rotated)
 				env.update(env.home, "services", service)
 				for _, o := range objs(secretNamed("new"),
-					LocalPod(withSecrets("new"), func(pod *corev1.Pod) { pod.Name, pod.UID = "new", "local-2" })) {
+					LocalPod(withSecrets("new"), func(pod *corev1.Pod) {
+						pod.Name = "new"
+						pod.UID = "local-2"
+					})) {
 					if err := env.home.Tracker().Add(o); err != nil {
 						t.Fatal(err)
 					}
@@ -183,7 +191,8 @@ func TestPair_NamespaceWithPVCIsKept(t *testing.T) {
 
 func TestPair_PodWithoutTenantNamespaceCanBeDeleted(t *testing.T) {
 	deleted := func(pod *corev1.Pod) {
-		pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = new(metav1.NewTime(time.Now().Add(30*time.Second))), new(int64(30))
+		pod.DeletionTimestamp = new(metav1.NewTime(time.Now().Add(30 * time.Second)))
+		pod.DeletionGracePeriodSeconds = new(int64(30))
 	}
 	failed := func(pod *corev1.Pod) { pod.Status.Phase = corev1.PodFailed }
 	gone := []string{"delete pods shop/web"}
@@ -199,7 +208,10 @@ func TestPair_PodWithoutTenantNamespaceCanBeDeleted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			prepare := func(env *testEnv) {
-				env.setState(func(s *State) { s.Namespaces, s.Lost = map[string]string{}, row.lost })
+				env.setState(func(s *State) {
+					s.Namespaces = map[string]string{}
+					s.Lost = row.lost
+				})
 			}
 			runPair(t, objs(row.pod), nil, prepare, func(env *testEnv) {
 				env.writes(env.home)

@@ -37,7 +37,8 @@ func certificate(name string) *corev1.Secret {
 
 // An Ingress of an offloaded namespace is copied with its TLS Secret while the peer serves Ingresses.
 func TestPair_Ingress(t *testing.T) {
-	elsewhere, unused := webIngress("web-tls"), certificate("unused")
+	elsewhere := webIngress("web-tls")
+	unused := certificate("unused")
 	elsewhere.Namespace = "private"
 	atHome := objs(webIngress("web-tls"), certificate("web-tls"), certificate("next-tls"), elsewhere, unused)
 	runPair(t, atHome, nil, nil, func(env *testEnv) {
@@ -71,7 +72,10 @@ func TestPair_Ingress(t *testing.T) {
 // An Ingress with an ExternalName backend stays at home if the provider forbids such backends.
 func TestPair_IngressToExternalName(t *testing.T) {
 	prepare := func(env *testEnv) {
-		env.setState(func(s *State) { s.IngressClass, s.NoIngressToNames = "tenants", true })
+		env.setState(func(s *State) {
+			s.IngressClass = "tenants"
+			s.NoIngressToNames = true
+		})
 	}
 	name := webService()
 	name.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "db.example.com"}
@@ -128,11 +132,16 @@ func TestPair_IngressRefused(t *testing.T) {
 // A peer that advertises a tenant namespace for a closed namespace gets none of its objects.
 func TestPair_ClosedNamespace(t *testing.T) {
 	closed := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "vault"}}
-	ingress, secret, service := webIngress("web-tls"), certificate("web-tls"), webService()
-	ingress.Namespace, secret.Namespace, service.Namespace = closed.Name, closed.Name, closed.Name
+	ingress := webIngress("web-tls")
+	secret := certificate("web-tls")
+	service := webService()
+	ingress.Namespace = closed.Name
+	secret.Namespace = closed.Name
+	service.Namespace = closed.Name
 	prepare := func(env *testEnv) {
 		env.setState(func(s *State) {
-			s.Namespaces, s.IngressClass = map[string]string{"shop": "shop-1f2e", "vault": "vault-1f2e"}, "tenants"
+			s.Namespaces = map[string]string{"shop": "shop-1f2e", "vault": "vault-1f2e"}
+			s.IngressClass = "tenants"
 		})
 	}
 	runPair(t, objs(closed, ingress, secret, service), nil, prepare, func(env *testEnv) {

@@ -18,7 +18,8 @@ func TestMetrics_OnePod(t *testing.T) {
 	DeletePeerMetrics("west") // reset what other tests have counted
 	runPair(t, objs(LocalPod()), nil, nil, func(env *testEnv) {
 		twin := env.twin()
-		twin.Spec.NodeName, twin.Status = "remote-1", ReadyStatus()
+		twin.Spec.NodeName = "remote-1"
+		twin.Status = ReadyStatus()
 		env.update(env.peer, "pods", twin)
 		env.settle()
 		m := env.pair.core.Metrics

@@ -128,7 +128,8 @@ func TestPair_ExistingCopiesLoseToolAnnotations(t *testing.T) {
 		"kubectl-annotate": nil,
 	} {
 		t.Run(manager, func(t *testing.T) {
-			pod, twin := LocalPod(Running), TwinOf(LocalPod(), Running)
+			pod := LocalPod(Running)
+			twin := TwinOf(LocalPod(), Running)
 			service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "service-1"}}
 			copied := translate.Service(service, translate.Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e"})
 			for _, meta := range []*metav1.ObjectMeta{&pod.ObjectMeta, &twin.ObjectMeta, &service.ObjectMeta, &copied.ObjectMeta} {

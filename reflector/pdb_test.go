@@ -23,7 +23,10 @@ func TestPair_PodDisruptionBudget(t *testing.T) {
 			Status:     policyv1.PodDisruptionBudgetStatus{DesiredHealthy: desired, CurrentHealthy: current, ExpectedPods: desired + 1},
 		}
 	}
-	second := func(pod *corev1.Pod) { pod.Name, pod.UID = "web-2", "local-2" }
+	second := func(pod *corev1.Pod) {
+		pod.Name = "web-2"
+		pod.UID = "local-2"
+	}
 	atHome := objs(budget(1, 2), LocalPod(Running), LocalPod(Running, second))
 	runPair(t, atHome, objs(TwinOf(LocalPod(), Running), TwinOf(LocalPod(second), Running)), nil, func(env *testEnv) {
 		put := func(b *policyv1.PodDisruptionBudget) {

@@ -116,7 +116,10 @@ func TestPeerWatches_FollowTheObjects(t *testing.T) {
 }
 
 func TestPeerWatches_EmptyNamespacesCostOneListPerKind(t *testing.T) {
-	const namespaces, kinds = 100, 9
+	const (
+		namespaces = 100
+		kinds      = 9
+	)
 	var watches peerWatches
 	prepare := func(env *testEnv) {
 		watches.install(env)
@@ -234,7 +237,8 @@ func TestPeerWatches_FailedListIsNotEmpty(t *testing.T) {
 			}
 			runPair(t, nil, nil, prepare, func(env *testEnv) {
 				env.advance(10 * time.Second)
-				synced, counted := env.pair.core.Namespace("shop").HasSynced(), env.pair.Inventory() != nil
+				synced := env.pair.core.Namespace("shop").HasSynced()
+				counted := env.pair.Inventory() != nil
 				if synced != row.synced || counted != row.synced {
 					t.Errorf("synced %t, has an inventory %t, want %t", synced, counted, row.synced)
 				}

@@ -36,7 +36,8 @@ func TestPair_PodLifecycle(t *testing.T) {
 		deadline := metav1.NewTime(time.Now().Add(30 * time.Second))
 		grace := int64(30)
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
-			pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &deadline, &grace
+			pod.DeletionTimestamp = &deadline
+			pod.DeletionGracePeriodSeconds = &grace
 		}}))
 		env.settle()
 		env.expectWrites("the pod is deleted", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
@@ -85,8 +86,14 @@ func TestPair_WaitsForCacheSync(t *testing.T) {
 			unavailable := true
 			// One pod ran and has lost its twin, one is new, and one twin has lost its pod.
 			ran := LocalPod(Running, RestartNever)
-			fresh := LocalPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "fresh", "local-2" })
-			orphan := TwinOf(LocalPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "orphan", "local-3" }), Running)
+			fresh := LocalPod(func(pod *corev1.Pod) {
+				pod.Name = "fresh"
+				pod.UID = "local-2"
+			})
+			orphan := TwinOf(LocalPod(func(pod *corev1.Pod) {
+				pod.Name = "orphan"
+				pod.UID = "local-3"
+			}), Running)
 			var mu sync.Mutex
 			prepare := func(env *testEnv) {
 				row.server(env).PrependReactor("list", row.resource, func(clienttesting.Action) (bool, runtime.Object, error) {
@@ -102,7 +109,8 @@ func TestPair_WaitsForCacheSync(t *testing.T) {
 				unavailable = false
 				mu.Unlock()
 				env.advance(time.Minute)
-				home, peer := env.writes(env.home), strings.Join(env.writes(env.peer), ", ")
+				home := env.writes(env.home)
+				peer := strings.Join(env.writes(env.peer), ", ")
 				if diff := cmp.Diff([]string{"patch pods/status shop/web"}, home); diff != "" {
 					env.Errorf("afterwards, at home (-want +got):\n%s", diff)
 				}
@@ -237,19 +245,27 @@ func TestPair_ForeignPod(t *testing.T) {
 // Writes wait while the peer is lost, and happen when it is back.
 func TestPair_LostPeer(t *testing.T) {
 	runPair(t, objs(LocalPod(Running, RestartNever)), objs(TwinOf(LocalPod(RestartNever), Running)), nil, func(env *testEnv) {
-		env.setState(func(s *State) { s.Lost, s.Since = true, time.Now() })
+		env.setState(func(s *State) {
+			s.Lost = true
+			s.Since = time.Now()
+		})
 		env.advance(time.Hour)
 		env.expectWrites("the pod is held", []string{"patch pods shop/web"}, nil)
 		if has := env.localPod().Spec.Tolerations; has[0].TolerationSeconds != nil || *has[1].TolerationSeconds != v1alpha1.HeldSeconds {
 			env.Errorf("the pod tolerates %v, want the outage indefinitely and then for %d s", has, v1alpha1.HeldSeconds)
 		}
-		now, grace := metav1.NewTime(time.Now()), int64(30)
+		now := metav1.NewTime(time.Now())
+		grace := int64(30)
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
-			pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &now, &grace
+			pod.DeletionTimestamp = &now
+			pod.DeletionGracePeriodSeconds = &grace
 		}}))
 		env.advance(10 * time.Minute)
 		env.expectWrites("the pod is deleted meanwhile", nil, nil)
-		env.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+		env.setState(func(s *State) {
+			s.Lost = false
+			s.Since = time.Time{}
+		})
 		env.settle()
 		env.expectWrites("the peer is back", []string{"delete pods shop/web"}, []string{"delete pods shop-1f2e/web"})
 	})
@@ -259,8 +275,10 @@ func TestPair_LostPeer(t *testing.T) {
 func TestPair_InterruptedPodRemoval(t *testing.T) {
 	halfDeleted := func(pod *corev1.Pod) {
 		// the start time of a synctest bubble
-		begin, grace := metav1.NewTime(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)), int64(0)
-		pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &begin, &grace
+		begin := metav1.NewTime(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC))
+		grace := int64(0)
+		pod.DeletionTimestamp = &begin
+		pod.DeletionGracePeriodSeconds = &grace
 	}
 	runPair(t, objs(LocalPod(Running, halfDeleted)), nil, nil, func(env *testEnv) {
 		env.expectWrites("the removal may be in progress", nil, nil)
@@ -352,7 +370,10 @@ func TestPair_RejectedPatchBlocksNoOtherPatch(t *testing.T) {
 
 // A pod that waits for quota starts soon after another has terminated.
 func TestPair_QuotaReleased(t *testing.T) {
-	other := LocalPod(func(pod *corev1.Pod) { pod.Name, pod.UID = "other", "local-2" })
+	other := LocalPod(func(pod *corev1.Pod) {
+		pod.Name = "other"
+		pod.UID = "local-2"
+	})
 	prepare := func(env *testEnv) {
 		env.peer.PrependReactor("create", "pods", func(clienttesting.Action) (bool, runtime.Object, error) {
 			existing, err := env.peer.Tracker().List(corev1.SchemeGroupVersion.WithResource("pods"),
@@ -398,8 +419,9 @@ func TestPair_PodsOfDaemonSets(t *testing.T) {
 			if err != nil {
 				env.Fatal(err)
 			}
-			ready, offloaded := translate.Condition(pod.Status.Conditions,
-				corev1.PodReady), translate.Condition(pod.Status.Conditions, "spillway.dev/Offloaded")
+			ready := translate.Condition(pod.Status.Conditions,
+				corev1.PodReady)
+			offloaded := translate.Condition(pod.Status.Conditions, "spillway.dev/Offloaded")
 			if pod.Status.Phase != corev1.PodRunning || ready == nil || ready.Status != corev1.ConditionTrue {
 				env.Errorf("%s: the pod is %s, Ready %v", namespace, pod.Status.Phase, ready)
 			}
@@ -411,8 +433,14 @@ func TestPair_PodsOfDaemonSets(t *testing.T) {
 			}
 		}
 		env.writes(env.home)
-		env.setState(func(s *State) { s.Lost, s.Since = true, time.Now() })
-		env.setState(func(s *State) { s.Lost, s.Since = false, time.Now() })
+		env.setState(func(s *State) {
+			s.Lost = true
+			s.Since = time.Now()
+		})
+		env.setState(func(s *State) {
+			s.Lost = false
+			s.Since = time.Now()
+		})
 		env.advance(time.Hour)
 		env.expectWrites("an hour later", nil, nil)
 		if left, err := env.pair.Drain(env.Context(), false); left > 0 || err != nil {
@@ -426,9 +454,11 @@ func TestPair_PodsOfDaemonSets(t *testing.T) {
 		if len(env.events.Events) > 0 {
 			env.Errorf("unexpected Event: %s", <-env.events.Events)
 		}
-		deadline, grace := metav1.NewTime(time.Now().Add(30*time.Second)), int64(30)
+		deadline := metav1.NewTime(time.Now().Add(30 * time.Second))
+		grace := int64(30)
 		env.update(env.home, "pods", Modify(env.localPod(), []func(*corev1.Pod){func(pod *corev1.Pod) {
-			pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &deadline, &grace
+			pod.DeletionTimestamp = &deadline
+			pod.DeletionGracePeriodSeconds = &grace
 		}}))
 		env.settle()
 		env.expectWrites("it is deleted", []string{"delete pods shop/web"}, nil)

@@ -42,7 +42,8 @@ func webPolicy(from ...networkingv1.NetworkPolicyPeer) *networkingv1.NetworkPoli
 func homePod(namespace, name, ip string, set map[string]string) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: "pod-1", Labels: set},
 		Spec: corev1.PodSpec{NodeName: "home-1"}}
-	pod.Status.Phase, pod.Status.PodIPs = corev1.PodRunning, []corev1.PodIP{{IP: ip}}
+	pod.Status.Phase = corev1.PodRunning
+	pod.Status.PodIPs = []corev1.PodIP{{IP: ip}}
 	return pod
 }
 
@@ -158,7 +159,8 @@ func TestPair_NetworkPolicyPodSelector(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	elsewhere, here := homePod("private", "db", "10.1.9.9", db), homePod("shop", "db", "10.1.2.3", db)
+	elsewhere := homePod("private", "db", "10.1.9.9", db)
+	here := homePod("shop", "db", "10.1.2.3", db)
 	local := homePod("shop", "far", "10.1.7.7", db) // runs at the peer
 	local.Spec.NodeName = "far"
 	prepare := func(env *testEnv) {

@@ -67,7 +67,10 @@ func onGPUNode(pod *corev1.Pod) { pod.Spec.NodeName = gpuNode }
 func twinOnGPUNode(twin *corev1.Pod) { twin.Labels[v1alpha1.LabelNode] = gpuNode }
 
 func podNamed(name string) func(*corev1.Pod) {
-	return func(pod *corev1.Pod) { pod.Name, pod.UID = name, types.UID(name) }
+	return func(pod *corev1.Pod) {
+		pod.Name = name
+		pod.UID = types.UID(name)
+	}
 }
 
 func usesSettings(pod *corev1.Pod) {

@@ -20,7 +20,10 @@ func TestPair_NamespaceRules(t *testing.T) {
 		env.expectWrites("all ConfigMaps", nil, []string{"create configmaps shop-1f2e/unused"})
 		env.advance(time.Hour)
 		env.expectWrites("an hour later", nil, nil)
-		env.rules.change(env, func(r *testRules) { r.all, r.none = nil, map[string]bool{"service": true} })
+		env.rules.change(env, func(r *testRules) {
+			r.all = nil
+			r.none = map[string]bool{"service": true}
+		})
 		if got := env.writes(env.peer); len(got) != 2 {
 			t.Errorf("used ConfigMaps and no Services: %v", got)
 		}
@@ -61,14 +64,20 @@ func TestPair_RecreateAfter(t *testing.T) {
 	prepare := func(env *testEnv) { env.rules.pod.RecreateAfter = 10 * time.Minute }
 	runPair(t, objs(LocalPod(Running, owned)), objs(TwinOf(LocalPod(), Running)), prepare, func(env *testEnv) {
 		env.writes(env.home)
-		env.setState(func(s *State) { s.Lost, s.Since = true, time.Now().Add(-time.Minute) })
+		env.setState(func(s *State) {
+			s.Lost = true
+			s.Since = time.Now().Add(-time.Minute)
+		})
 		env.advance(9*time.Minute - 10*time.Second)
 		env.expectWrites("held until then", []string{"patch pods shop/web"}, nil)
 		env.advance(15 * time.Second)
 		env.expectWrites("the time is up", []string{"delete pods shop/web"}, nil)
 		env.advance(time.Hour)
 		env.expectWrites("the outage goes on", nil, nil)
-		env.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+		env.setState(func(s *State) {
+			s.Lost = false
+			s.Since = time.Time{}
+		})
 		env.settle()
 		env.expectWrites("the peer is back", nil, []string{"delete pods shop-1f2e/web"})
 	})
@@ -79,10 +88,16 @@ func TestPair_RecreateNeedsAController(t *testing.T) {
 	prepare := func(env *testEnv) { env.rules.pod.RecreateAfter = time.Minute }
 	runPair(t, objs(LocalPod(Running)), objs(TwinOf(LocalPod(), Running)), prepare, func(env *testEnv) {
 		env.writes(env.home)
-		env.setState(func(s *State) { s.Lost, s.Since = true, time.Now() })
+		env.setState(func(s *State) {
+			s.Lost = true
+			s.Since = time.Now()
+		})
 		env.advance(time.Hour)
 		env.expectWrites("an hour of outage", []string{"patch pods shop/web"}, nil)
-		env.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+		env.setState(func(s *State) {
+			s.Lost = false
+			s.Since = time.Time{}
+		})
 		env.settle()
 		env.expectWrites("the peer is back", nil, nil)
 	})

@@ -118,7 +118,9 @@ func TestPair_ServiceAddress(t *testing.T) {
 					t.Errorf("got an Event: %v", reported)
 				}
 				next := local.DeepCopy()
-				next.Name, next.UID, next.Spec.ClusterIP = "next", "svc-2", "10.96.3.9"
+				next.Name = "next"
+				next.UID = "svc-2"
+				next.Spec.ClusterIP = "10.96.3.9"
 				next.Spec.ClusterIPs = []string{next.Spec.ClusterIP}
 				if _, err := env.home.CoreV1().Services("shop").Create(t.Context(), next, metav1.CreateOptions{}); err != nil {
 					t.Fatal(err)
@@ -183,7 +185,8 @@ func TestPair_ServiceHints(t *testing.T) {
 		env.expectWrites("nothing changes", nil, nil)
 
 		change(func(s *corev1.ServiceSpec) {
-			s.TrafficDistribution, s.Ports[0].Port = new(corev1.ServiceTrafficDistributionPreferSameNode), 81
+			s.TrafficDistribution = new(corev1.ServiceTrafficDistributionPreferSameNode)
+			s.Ports[0].Port = 81
 		})
 		if got := twin().Spec; got.TrafficDistribution != nil || got.Ports[0].Port != 81 {
 			t.Errorf("the twin of a Service that changes: %+v", got)
@@ -197,7 +200,10 @@ func TestPair_ServiceHints(t *testing.T) {
 		if got := twin().Spec.TrafficDistribution; got == nil {
 			t.Error("a value that the peer knows does not arrive")
 		}
-		change(func(s *corev1.ServiceSpec) { s.SessionAffinity, s.Ports[0].Port = "Cookie", 82 })
+		change(func(s *corev1.ServiceSpec) {
+			s.SessionAffinity = "Cookie"
+			s.Ports[0].Port = 82
+		})
 		if got := twin().Spec; got.Ports[0].Port != 81 {
 			t.Errorf("a Service that means something else without its value was written: %+v", got)
 		}
@@ -240,7 +246,9 @@ func TestKeepMarks(t *testing.T) {
 func TestExternalEndpoints_OffloadedCustomEndpoints(t *testing.T) {
 	custom := func(name, namespace, node, address string) *discoveryv1.EndpointSlice {
 		slice := webSlice(node, address)
-		slice.Name, slice.Namespace, slice.Labels[discoveryv1.LabelManagedBy] = name, namespace, "operator.example.org"
+		slice.Name = name
+		slice.Namespace = namespace
+		slice.Labels[discoveryv1.LabelManagedBy] = "operator.example.org"
 		return slice
 	}
 	runPair(t, objs(

@@ -123,7 +123,8 @@ func TestPair_UnschedulableSince(t *testing.T) {
 	runPair(t, objs(LocalPod()), objs(twin), func(*testEnv) { start = time.Now() }, func(env *testEnv) {
 		env.advance(time.Minute)
 		changed := env.twin()
-		changed.Status.Conditions[0].Message, changed.Status.Conditions[0].LastTransitionTime = "0/7 nodes", metav1.Now()
+		changed.Status.Conditions[0].Message = "0/7 nodes"
+		changed.Status.Conditions[0].LastTransitionTime = metav1.Now()
 		env.update(env.peer, "pods", changed)
 		env.settle()
 		c := translate.Condition(env.localPod().Status.Conditions, v1alpha1.PodConditionOffloaded)

@@ -141,7 +141,8 @@ func TestPair_TokenCleanup(t *testing.T) {
 			}
 			runPair(t, atHome, atPeer, prepare, func(env *testEnv) {
 				env.advance(time.Minute)
-				batches, deleted := 0, sets.New[string]()
+				batches := 0
+				deleted := sets.New[string]()
 				for _, w := range env.writes(env.peer) {
 					if strings.HasPrefix(w, "delete-collection secrets") {
 						batches++

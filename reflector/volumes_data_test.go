@@ -74,7 +74,9 @@ func (env *testEnv) bindPVC(pvc *corev1.PersistentVolumeClaim, volume string) {
 func (env *testEnv) provisionTwin(name, provisioner string) {
 	env.Helper()
 	twin := env.twinPVC(name)
-	twin.Annotations[volumes.AnnotationProvisioner], twin.Spec.VolumeName, twin.Spec.StorageClassName = provisioner, "disk-"+name, new("disk")
+	twin.Annotations[volumes.AnnotationProvisioner] = provisioner
+	twin.Spec.VolumeName = "disk-" + name
+	twin.Spec.StorageClassName = new("disk")
 	twin.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: twin.Spec.Resources.Requests}
 	env.update(env.peer, pvcResource, twin)
 	env.settle()
@@ -119,14 +121,16 @@ func podWithPVC(name string) *corev1.Pod {
 
 func namedPVC(name string, uid types.UID, node string) *corev1.PersistentVolumeClaim {
 	pvc := PendingPVC(node)
-	pvc.Name, pvc.UID = name, uid
+	pvc.Name = name
+	pvc.UID = uid
 	return pvc
 }
 
 // staticPVC names a volume, so that no provisioner is asked.
 func staticPVC(name string, uid types.UID, volume string) *corev1.PersistentVolumeClaim {
 	pvc := namedPVC(name, uid, "")
-	pvc.Annotations, pvc.Spec.VolumeName = nil, volume
+	pvc.Annotations = nil
+	pvc.Spec.VolumeName = volume
 	return pvc
 }
 
@@ -147,7 +151,8 @@ func (env *testEnv) makeAvailable() {
 	env.Helper()
 	env.release(corev1.PersistentVolumeReclaimRetain)
 	pv := env.pv("pvc-c1")
-	pv.Spec.ClaimRef, pv.Status.Phase = nil, corev1.VolumeAvailable
+	pv.Spec.ClaimRef = nil
+	pv.Status.Phase = corev1.VolumeAvailable
 	env.update(env.home, pvResource, pv)
 	env.settle()
 }
@@ -170,7 +175,8 @@ func TestPair_RetainedVolumeKeepsItsData(t *testing.T) {
 
 				env.remove(env.home, pvcResource, "shop", name)
 				pv := env.pv("pvc-c1")
-				pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete
+				pv.Status.Phase = corev1.VolumeReleased
+				pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 				env.update(env.home, pvResource, pv)
 				env.settle()
 				if !slices.Contains(env.writes(env.peer), deleteTwinPVC) || !slices.Contains(env.writes(env.home), deleteVolume) {
@@ -184,8 +190,10 @@ func TestPair_RetainedVolumeKeepsItsData(t *testing.T) {
 func TestPair_RetainedVolumeInAnotherNamespace(t *testing.T) {
 	withRemoteVolume(t, func(env *testEnv) {
 		env.makeAvailable()
-		pvc, pod := staticPVC("data", "c2", "pvc-c1"), podWithPVC("data")
-		pvc.Namespace, pod.Namespace = "blog", "blog"
+		pvc := staticPVC("data", "c2", "pvc-c1")
+		pod := podWithPVC("data")
+		pvc.Namespace = "blog"
+		pod.Namespace = "blog"
 		env.add(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog", Labels: map[string]string{"leave": "yes"}}}, pvc)
 		env.setState(func(s *State) { s.Namespaces = map[string]string{"shop": tenantNamespace, "blog": "blog-1f2e"} })
 		env.bindPVC(pvc, "pvc-c1")
@@ -267,10 +275,13 @@ func TestPair_PodWaitsForTheRecord(t *testing.T) {
 func unrecordedVolume() (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, *corev1.PersistentVolumeClaim) {
 	pvc := PendingPVC("far")
 	pv := provisionedVolume(pvc, "west")
-	pv.Annotations, pv.Status.Phase = map[string]string{"pv.kubernetes.io/provisioned-by": v1alpha1.VolumeProvisioner}, corev1.VolumeBound
-	pvc.Spec.VolumeName, pvc.Status = pv.Name, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: Gigabytes(1)}
+	pv.Annotations = map[string]string{"pv.kubernetes.io/provisioned-by": v1alpha1.VolumeProvisioner}
+	pv.Status.Phase = corev1.VolumeBound
+	pvc.Spec.VolumeName = pv.Name
+	pvc.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: Gigabytes(1)}
 	twin := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: tenantNamespace})
-	twin.UID, twin.Spec.VolumeName = "t1", "disk-1"
+	twin.UID = "t1"
+	twin.Spec.VolumeName = "disk-1"
 	return pvc, pv, twin
 }
 
@@ -292,7 +303,8 @@ func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 	})
 	t.Run("retained, without a claimRef", func(t *testing.T) {
 		_, pv, twin := unrecordedVolume()
-		pv.Spec.ClaimRef, pv.Status.Phase = nil, corev1.VolumeAvailable
+		pv.Spec.ClaimRef = nil
+		pv.Status.Phase = corev1.VolumeAvailable
 		pvc := staticPVC("other", "c2", pv.Name)
 		runPair(t, objs(pv, pvc), objs(twin), nil, func(env *testEnv) {
 			env.bindPVC(pvc, pv.Name)
@@ -302,7 +314,10 @@ func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 	})
 	t.Run("given a second twin, which pods have used since", func(t *testing.T) {
 		pvc, pv, first := unrecordedVolume()
-		pvc.Name, pvc.UID, pv.Spec.ClaimRef.Name, pv.Spec.ClaimRef.UID = "other", "c2", "other", "c2"
+		pvc.Name = "other"
+		pvc.UID = "c2"
+		pv.Spec.ClaimRef.Name = "other"
+		pv.Spec.ClaimRef.UID = "c2"
 		second := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: tenantNamespace})
 		second.Spec.VolumeName = "disk-2"
 		runPair(t, objs(pv, pvc), objs(first, second), nil, func(env *testEnv) {
@@ -312,7 +327,10 @@ func TestPair_VolumesOfEarlierReleases(t *testing.T) {
 	})
 	t.Run("given a second twin in a namespace that syncs late", func(t *testing.T) {
 		pvc, pv, first := unrecordedVolume()
-		pvc.Namespace, pvc.UID, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.UID = "blog", "c2", "blog", "c2"
+		pvc.Namespace = "blog"
+		pvc.UID = "c2"
+		pv.Spec.ClaimRef.Namespace = "blog"
+		pv.Spec.ClaimRef.UID = "c2"
 		second := translate.PersistentVolumeClaim(pvc, "", translate.Env{Origin: "consumer-1", RemoteNamespace: "blog-1f2e"})
 		second.Spec.VolumeName = "disk-2"
 		blog := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "blog", Labels: map[string]string{"leave": "yes"}}}
@@ -367,11 +385,13 @@ func TestPair_NoEmptyVolumeInPlaceOfData(t *testing.T) {
 				Kind: "VolumeSnapshot", Name: "daily"}
 		}, "VolumeSnapshot daily"},
 		"a populator": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
-			pvc.Spec.DataSource, pvc.Spec.DataSourceRef = nil, &corev1.TypedObjectReference{APIGroup: new("example.com"),
+			pvc.Spec.DataSource = nil
+			pvc.Spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: new("example.com"),
 				Kind: "Import", Name: "dump"}
 		}, "Import dump"},
 		"another namespace": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
-			pvc.Spec.DataSource, pvc.Spec.DataSourceRef = nil, &corev1.TypedObjectReference{Kind: core.PVCKind,
+			pvc.Spec.DataSource = nil
+			pvc.Spec.DataSourceRef = &corev1.TypedObjectReference{Kind: core.PVCKind,
 				Name: "data", Namespace: new("blog")}
 		}, "another namespace"},
 		"a missing source": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) { pvc.Spec.DataSource.Name = "typo" },
@@ -384,7 +404,8 @@ func TestPair_NoEmptyVolumeInPlaceOfData(t *testing.T) {
 			env.provisionTwin("data", "rancher.io/local-path")
 		}, "no CSI driver"},
 		"a selector": {func(_ *testEnv, pvc *corev1.PersistentVolumeClaim) {
-			pvc.Spec.DataSource, pvc.Spec.Selector = nil, &metav1.LabelSelector{MatchLabels: map[string]string{"data": "orders"}}
+			pvc.Spec.DataSource = nil
+			pvc.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"data": "orders"}}
 		}, "selector"},
 	} {
 		for _, node := range []string{"far", "n1"} {
@@ -433,7 +454,8 @@ func TestPair_PVCOwnedByPod(t *testing.T) {
 	}
 	driver := func() *corev1.Pod {
 		return LocalPod(func(pod *corev1.Pod) {
-			pod.Name, pod.UID = "driver", "d1"
+			pod.Name = "driver"
+			pod.UID = "d1"
 			pod.Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{
 				VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{},
 			}}}}
@@ -486,7 +508,8 @@ func TestPair_RemoteClassCanBeCorrected(t *testing.T) {
 				if row.bound {
 					env.provisionTwin("data", "disks.example.com")
 				}
-				before, pvc := env.twinPVC("data").UID, env.pvc("data")
+				before := env.twinPVC("data").UID
+				pvc := env.pvc("data")
 				pvc.Annotations[v1alpha1.KeyRemoteClass] = row.class
 				env.update(env.home, pvcResource, pvc)
 				env.advance(time.Minute)
@@ -503,7 +526,8 @@ func TestPair_RemoteClassCanBeCorrected(t *testing.T) {
 
 func TestPair_RestoredTwinIsNotReplaced(t *testing.T) {
 	withRemoteVolume(t, func(env *testEnv) {
-		pvc, restored := env.pvc("data"), env.twinPVC("data")
+		pvc := env.pvc("data")
+		restored := env.twinPVC("data")
 		pvc.Annotations[v1alpha1.KeyRemoteClass] = "fast"
 		env.update(env.home, pvcResource, pvc)
 		if err := env.peer.CoreV1().PersistentVolumeClaims(tenantNamespace).Delete(env.Context(), "data",
@@ -511,7 +535,9 @@ func TestPair_RestoredTwinIsNotReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		env.settle()
-		restored.UID, restored.Spec.VolumeName, restored.Status = "restored", "", corev1.PersistentVolumeClaimStatus{}
+		restored.UID = "restored"
+		restored.Spec.VolumeName = ""
+		restored.Status = corev1.PersistentVolumeClaimStatus{}
 		if err := env.peer.Tracker().Add(restored); err != nil {
 			t.Fatal(err)
 		}
@@ -562,7 +588,10 @@ func TestPair_PVCEventsAndConditionsAreForwarded(t *testing.T) {
 }
 
 func TestPair_UnboundBackingPVC(t *testing.T) {
-	const create, discard = "create persistentvolumeclaims spillway-system/pvc-c1", "delete persistentvolumeclaims spillway-system/pvc-c1"
+	const (
+		create  = "create persistentvolumeclaims spillway-system/pvc-c1"
+		discard = "delete persistentvolumeclaims spillway-system/pvc-c1"
+	)
 	for name, row := range map[string]struct {
 		change func(env *testEnv, backing *corev1.PersistentVolumeClaim)
 		want   []string
@@ -576,7 +605,8 @@ func TestPair_UnboundBackingPVC(t *testing.T) {
 		}, []string{"patch persistentvolumeclaims shop/data", discard}},
 		"the default class is corrected": {func(env *testEnv, _ *corev1.PersistentVolumeClaim) {
 			newer := defaultDiskClass()
-			newer.Name, newer.CreationTimestamp = "working", metav1.Now()
+			newer.Name = "working"
+			newer.CreationTimestamp = metav1.Now()
 			env.add(newer)
 		}, []string{discard, create}},
 	} {

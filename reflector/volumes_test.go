@@ -62,7 +62,8 @@ func (env *testEnv) release(policy corev1.PersistentVolumeReclaimPolicy) {
 	if err != nil {
 		env.Fatal(err)
 	}
-	pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeReleased, policy
+	pv.Status.Phase = corev1.VolumeReleased
+	pv.Spec.PersistentVolumeReclaimPolicy = policy
 	env.update(env.home, "persistentvolumes", pv)
 	env.settle()
 }
@@ -124,11 +125,17 @@ func TestPair_VolumesAreDeleted(t *testing.T) {
 			runPair(t, objs(PendingPVC("far"), VolumeClass(nil), NewNode("far", "west")), nil, nil, func(env *testEnv) {
 				env.bind()
 				env.expectDistinctWrites("provisioned", []string{createVolume, recordVolume}, []string{createTwinPVC})
-				env.setState(func(s *State) { s.Lost, s.Since = row.lost, time.Now() })
+				env.setState(func(s *State) {
+					s.Lost = row.lost
+					s.Since = time.Now()
+				})
 				env.release(row.policy)
 				if row.lost {
 					env.expectWrites("nothing is known of the twin", nil, nil)
-					env.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+					env.setState(func(s *State) {
+						s.Lost = false
+						s.Since = time.Time{}
+					})
 					env.settle()
 				}
 				env.expectDistinctWrites("deleted at home", row.home, row.peer)
@@ -147,7 +154,10 @@ func TestPair_VolumesAreDeleted(t *testing.T) {
 func TestPair_PeerGone(t *testing.T) {
 	runPair(t, objs(PendingPVC("far"), VolumeClass(nil), NewNode("far", "west")), nil, nil, func(env *testEnv) {
 		env.bind()
-		env.setState(func(s *State) { s.Lost, s.Since = true, time.Now() })
+		env.setState(func(s *State) {
+			s.Lost = true
+			s.Since = time.Now()
+		})
 		env.expectDistinctWrites("provisioned", []string{createVolume, recordVolume}, []string{createTwinPVC})
 		if names, known := env.pair.home.Volumes("west"); !known || len(names) != 1 || names[0] != "shop/data" {
 			t.Errorf("volumes at the peer: %v %v", names, known)
@@ -185,15 +195,24 @@ func TestPair_VolumesAfterRestart(t *testing.T) {
 	released := pv.DeepCopy()
 	released.Status.Phase = corev1.VolumeReleased
 	// the fake servers lose changes between a list and its watch
-	lost := func(env *testEnv) { env.setState(func(s *State) { s.Lost, s.Since = true, time.Now() }) }
+	lost := func(env *testEnv) {
+		env.setState(func(s *State) {
+			s.Lost = true
+			s.Since = time.Now()
+		})
+	}
 	runPair(t, objs(released), objs(twin.DeepCopy()), lost, func(env *testEnv) {
-		env.setState(func(s *State) { s.Lost, s.Since = false, time.Time{} })
+		env.setState(func(s *State) {
+			s.Lost = false
+			s.Since = time.Time{}
+		})
 		env.advance(time.Hour)
 		env.expectDistinctWrites("released meanwhile", []string{removeFinalizer, deleteVolume}, []string{deleteTwinPVC})
 	})
 	deleted := released.DeepCopy()
 	now := metav1.Now()
-	deleted.DeletionTimestamp, deleted.Spec.PersistentVolumeReclaimPolicy = &now, corev1.PersistentVolumeReclaimRetain
+	deleted.DeletionTimestamp = &now
+	deleted.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	runPair(t, objs(pv.DeepCopy()), objs(twin.DeepCopy()), nil, func(env *testEnv) {
 		env.update(env.home, "persistentvolumes", deleted)
 		env.advance(time.Hour)
@@ -237,7 +256,8 @@ func TestPair_VolumeAtHome(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		backing.Spec.VolumeName, backing.Status = source.Name, corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound,
+		backing.Spec.VolumeName = source.Name
+		backing.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound,
 			Capacity: Gigabytes(1)}
 		env.update(env.home, "persistentvolumeclaims", backing)
 		env.settle()

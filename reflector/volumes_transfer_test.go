@@ -29,8 +29,11 @@ func moverPVC(name string, uid types.UID, node string) *corev1.PersistentVolumeC
 func (env *testEnv) addAlias(of, name string, pvc *corev1.PersistentVolumeClaim) {
 	env.Helper()
 	pv := env.pv(of)
-	pv.Name, pv.Spec.ClaimRef, pv.Status.Phase = name, nil, corev1.VolumeAvailable
-	pv.Spec.StorageClassName, pv.Spec.PersistentVolumeReclaimPolicy = "ssd", corev1.PersistentVolumeReclaimRetain
+	pv.Name = name
+	pv.Spec.ClaimRef = nil
+	pv.Status.Phase = corev1.VolumeAvailable
+	pv.Spec.StorageClassName = "ssd"
+	pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	if transfer := pvc.Labels[v1alpha1.LabelVolumeTransfer]; transfer != "" {
 		pv.Labels[v1alpha1.LabelVolumeTransfer] = transfer
 		delete(pv.Annotations, v1alpha1.AnnotationTransferredBy)
@@ -46,7 +49,8 @@ func (env *testEnv) releaseVolume(name string, policy corev1.PersistentVolumeRec
 	env.Helper()
 	pv := env.pv(name)
 	env.remove(env.home, pvcResource, "shop", pv.Spec.ClaimRef.Name)
-	pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeReleased, policy
+	pv.Status.Phase = corev1.VolumeReleased
+	pv.Spec.PersistentVolumeReclaimPolicy = policy
 	env.update(env.home, pvResource, pv)
 	env.settle()
 }
@@ -54,7 +58,8 @@ func (env *testEnv) releaseVolume(name string, policy corev1.PersistentVolumeRec
 // usersPVC returns the PVC data, of an ordinary class.
 func usersPVC() *corev1.PersistentVolumeClaim {
 	pvc := staticPVC("data", "u1", "disk")
-	pvc.Labels, pvc.Spec.StorageClassName = map[string]string{"app": "db"}, new("ssd")
+	pvc.Labels = map[string]string{"app": "db"}
+	pvc.Spec.StorageClassName = new("ssd")
 	return pvc
 }
 
@@ -85,13 +90,15 @@ func (env *testEnv) expectMark(want string) {
 func (env *testEnv) retain() {
 	env.Helper()
 	source := moverPVC("source", "s1", "")
-	source.Annotations, source.Spec.Resources.Requests[corev1.ResourceStorage] = nil, resource.MustParse("1")
+	source.Annotations = nil
+	source.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("1")
 	env.addAlias("disk", "retained", source)
 }
 
 func TestPair_MarksTheTwinOfANewOrdinal(t *testing.T) {
 	pvc := moverPVC("target", "t1", "far")
-	pvc.Labels, pvc.Annotations[v1alpha1.AnnotationOriginalClass] = nil, "ssd"
+	pvc.Labels = nil
+	pvc.Annotations[v1alpha1.AnnotationOriginalClass] = "ssd"
 	runPair(t, objs(pvc, VolumeClass(nil), NewNode("far", "west")), nil, nil, func(env *testEnv) {
 		env.bindPVC(pvc, "pvc-t1")
 		env.provisionTwin("target", "disks.example.com")
@@ -186,8 +193,10 @@ func TestPair_ThereBackThere(t *testing.T) {
 		env.releaseVolume("pvc-t1", corev1.PersistentVolumeReclaimRetain)
 		env.remove(env.home, pvResource, "", "pvc-t1")
 		env.retain()
-		first, pv := env.twinPVC("target"), env.pv("disk")
-		pv.Spec.ClaimRef, pv.Status.Phase = &corev1.ObjectReference{Namespace: "spillway-system", Name: "fence"}, corev1.VolumeAvailable
+		first := env.twinPVC("target")
+		pv := env.pv("disk")
+		pv.Spec.ClaimRef = &corev1.ObjectReference{Namespace: "spillway-system", Name: "fence"}
+		pv.Status.Phase = corev1.VolumeAvailable
 		env.update(env.home, pvResource, pv)
 		env.settle()
 		env.expectPeerWrites("fenced")
@@ -228,7 +237,8 @@ func TestPair_NoTwinBehindTheFence(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTransferredVolume(t, func(env *testEnv) {
-				live, until := env.pv("disk"), time.Now().Add(time.Minute)
+				live := env.pv("disk")
+				until := time.Now().Add(time.Minute)
 				change(live)
 				env.home.PrependReactor("get", pvResource, func(clienttesting.Action) (bool, runtime.Object, error) {
 					return time.Now().Before(until), live, nil
@@ -249,7 +259,8 @@ func TestPair_MarksAVolumeAsUsedBeforeItsTwin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTransferredVolume(t, func(env *testEnv) {
-				pv, until := env.pv("disk"), time.Now().Add(time.Minute)
+				pv := env.pv("disk")
+				until := time.Now().Add(time.Minute)
 				pv.Annotations[v1alpha1.AnnotationUnused] = "true"
 				env.update(env.home, pvResource, pv)
 				env.peer.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
@@ -280,13 +291,15 @@ func TestPair_MarksAVolumeAsUsedBeforeItsTwin(t *testing.T) {
 // A PVC of Spillway's class comes home to a volume with a backing PVC that was created for the target PVC.
 func TestPair_TransferredVolumeWithBackingPVC(t *testing.T) {
 	const deleteBacking = "delete persistentvolumeclaims spillway-system/pvc-t1"
-	target, disk := moverPVC("target", "t1", "n1"), &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "disk-7"}}
+	target := moverPVC("target", "t1", "n1")
+	disk := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "disk-7"}}
 	runPair(t, objs(target, VolumeClass(nil), NewNode("n1", ""), defaultDiskClass(), disk), nil, nil, func(env *testEnv) {
 		backing, err := env.home.CoreV1().PersistentVolumeClaims("spillway-system").Get(t.Context(), "pvc-t1", metav1.GetOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		backing.Spec.VolumeName, backing.Status.Phase = disk.Name, corev1.ClaimBound
+		backing.Spec.VolumeName = disk.Name
+		backing.Status.Phase = corev1.ClaimBound
 		env.update(env.home, pvcResource, backing)
 		env.settle()
 		env.bindPVC(target, "pvc-t1")

@@ -18,7 +18,10 @@ import (
 
 // With 100 open namespaces and 3 peers, home has one watch per kind and one per peer, and none per namespace.
 func TestWatchesAtHome(t *testing.T) {
-	const namespaces, peers = 100, 3
+	const (
+		namespaces = 100
+		peers      = 3
+	)
 	synctest.Test(t, func(t *testing.T) {
 		var objects []runtime.Object
 		mapping := map[string]string{}

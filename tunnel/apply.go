@@ -212,10 +212,13 @@ func applyRule(r Rule, add bool) error {
 	if r.IPv6 {
 		rule.Family = netlink.FAMILY_V6
 	}
-	rule.Priority, rule.Table, rule.IifName = r.Priority, r.Table, r.From
+	rule.Priority = r.Priority
+	rule.Table = r.Table
+	rule.IifName = r.From
 	if r.Mark != 0 {
 		mask := uint32(markMask)
-		rule.Mark, rule.Mask = r.Mark, &mask
+		rule.Mark = r.Mark
+		rule.Mask = &mask
 	}
 	if add {
 		return netlink.RuleAdd(rule)

@@ -87,7 +87,8 @@ func nodeMain() int {
 		case "report":
 			writeReply(engine.Report())
 		case "cost": // CPU time of an idle reconcile
-			before, done := cpuTime(), reconcileCount(engine)
+			before := cpuTime()
+			done := reconcileCount(engine)
 			for range 5 { // a large cluster rarely resyncs by itself
 				<-time.After(time.Second)
 				engine.Check()
@@ -174,7 +175,8 @@ func waitForApplied(engine *Engine) string {
 	start := time.Now()
 	for {
 		engine.mu.Lock()
-		applied, err := engine.topo == engine.status.applied, engine.status.err
+		applied := engine.topo == engine.status.applied
+		err := engine.status.err
 		engine.mu.Unlock()
 		if applied {
 			return ""
@@ -220,7 +222,8 @@ func podMain() int {
 		return fail(err)
 	}
 	fmt.Println("ready")
-	in, streams := json.NewDecoder(os.Stdin), echoStreams{}
+	in := json.NewDecoder(os.Stdin)
+	streams := echoStreams{}
 	for {
 		var c probeRequest
 		if err := in.Decode(&c); err != nil {
@@ -291,7 +294,8 @@ func (c probeRequest) do() (string, error) {
 	if c.Proto == "icmp" {
 		return c.ping()
 	}
-	timeout, tries := callTimeout, 1
+	timeout := callTimeout
+	tries := 1
 	switch {
 	case c.NoRetry:
 		timeout = 200 * time.Millisecond
@@ -324,9 +328,13 @@ func (c probeRequest) do() (string, error) {
 
 // ping returns "echo" instead of a source address. An echo reply shows that both directions work.
 func (c probeRequest) ping() (string, error) {
-	network, proto, kind := "ip4:icmp", 1, icmp.Type(ipv4.ICMPTypeEcho)
+	network := "ip4:icmp"
+	proto := 1
+	kind := icmp.Type(ipv4.ICMPTypeEcho)
 	if c.To.Addr().Is6() {
-		network, proto, kind = "ip6:ipv6-icmp", 58, ipv6.ICMPTypeEchoRequest
+		network = "ip6:ipv6-icmp"
+		proto = 58
+		kind = ipv6.ICMPTypeEchoRequest
 	}
 	conn, err := icmp.ListenPacket(network, "")
 	if err != nil {

@@ -58,15 +58,18 @@ type natChange struct {
 func (s staleFlows) isEmpty() bool { return len(s.cidrs)+len(s.changes)+len(s.rerouted) == 0 }
 
 func (s *staleFlows) add(other staleFlows) {
-	s.cidrs, s.changes, s.rerouted = append(s.cidrs, other.cidrs...), append(s.changes,
-		other.changes...), append(s.rerouted, other.rerouted...)
+	s.cidrs = append(s.cidrs, other.cidrs...)
+	s.changes = append(s.changes,
+		other.changes...)
+	s.rerouted = append(s.rerouted, other.rerouted...)
 }
 
 // staleFlowsBetween selects the connections with peers whose NAT differs between two configurations. A node that gains
 // a device takes over connections that another gateway translated, and for which its own entries have no NAT. All other
 // entries are kept: deleting one costs a system call, and a gateway has thousands.
 func staleFlowsBetween(before, after Packets) staleFlows {
-	old, rules := natRulesOf(before.Peers), natRulesOf(after.Peers)
+	old := natRulesOf(before.Peers)
+	rules := natRulesOf(after.Peers)
 	gained := slices.ContainsFunc(after.Devices, func(d string) bool { return !slices.Contains(before.Devices, d) })
 	lost := len(after.Devices) < len(before.Devices)
 	slots := map[string]int{}
@@ -101,7 +104,10 @@ func staleFlowsBetween(before, after Packets) staleFlows {
 // matches reports whether a flow has a translation that the change has made obsolete.
 func (c natChange) matches(flow *netlink.ConntrackFlow) bool {
 	ends := flowAddrs(flow)
-	client, dialed, server, seenAs := ends[0], ends[1], ends[2], ends[3]
+	client := ends[0]
+	dialed := ends[1]
+	server := ends[2]
+	seenAs := ends[3]
 	if c.untranslatedOnly && (client != seenAs || dialed != server) {
 		return false
 	}
@@ -221,7 +227,8 @@ func flowAddrs(flow *netlink.ConntrackFlow) (ends [4]netip.Addr) {
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
 func (s staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
-	original, reply := flow.Forward, flow.Reverse
+	original := flow.Forward
+	reply := flow.Reverse
 	untranslated := original.SrcIP.Equal(reply.DstIP) && original.DstIP.Equal(reply.SrcIP)
 	tcp, isTCP := flow.ProtoInfo.(*netlink.ProtoInfoTCP)
 	if isTCP && tcp.State == nl.TCP_CONNTRACK_SYN_SENT && untranslated && s.isRerouted(flow) {

@@ -29,7 +29,8 @@ func TestPendingFilter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			flow := &netlink.ConntrackFlow{ProtoInfo: &netlink.ProtoInfoTCP{State: row.state}}
-			flow.Forward.DstIP, flow.Reverse.SrcIP = net.ParseIP(row.dst), net.ParseIP(row.endpoint)
+			flow.Forward.DstIP = net.ParseIP(row.dst)
+			flow.Reverse.SrcIP = net.ParseIP(row.endpoint)
 			if got := filter.MatchConntrackFlow(flow); got != row.want {
 				t.Errorf("got %v, want %v", got, row.want)
 			}

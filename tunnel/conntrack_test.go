@@ -94,7 +94,8 @@ func TestRerouted(t *testing.T) {
 	}
 	tcp := func(dst, endpoint string, state uint8) *netlink.ConntrackFlow {
 		f := newFlow("10.1.0.5", dst, endpoint, "10.1.0.5")
-		f.Forward.Protocol, f.ProtoInfo = unix.IPPROTO_TCP, &netlink.ProtoInfoTCP{State: state}
+		f.Forward.Protocol = unix.IPPROTO_TCP
+		f.ProtoInfo = &netlink.ProtoInfoTCP{State: state}
 		return f
 	}
 	established := tcp("10.2.0.7", "10.2.0.7", nl.TCP_CONNTRACK_ESTABLISHED)
@@ -115,7 +116,8 @@ func TestRerouted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := staleFlowsBetween(*row.before, *row.after)
-			rerouted, deleted := s.isRerouted(row.flow), s.MatchConntrackFlow(row.flow)
+			rerouted := s.isRerouted(row.flow)
+			deleted := s.MatchConntrackFlow(row.flow)
 			if rerouted != row.rerouted || deleted != row.deleted {
 				t.Errorf("%s: rerouted %t and deleted %t, want %t and %t", name, rerouted, deleted, row.rerouted, row.deleted)
 			}
@@ -131,10 +133,12 @@ func TestNATGracePeriod(t *testing.T) {
 			Translate: []address.Alias{{Range: p("10.1.0.0/16"), As: p(podsAs)}},
 		}}}
 	}
-	direct, viaHome := route("10.71.0.0/16", Shortcut{As: p("10.2.0.0/16")}), route("10.72.0.0/16")
+	direct := route("10.71.0.0/16", Shortcut{As: p("10.2.0.0/16")})
+	viaHome := route("10.72.0.0/16")
 	established := func(seenAs string) *netlink.ConntrackFlow {
 		f := newFlow("10.1.0.5", "10.2.0.7", "10.2.0.7", seenAs)
-		f.Forward.Protocol, f.ProtoInfo = unix.IPPROTO_TCP, &netlink.ProtoInfoTCP{State: nl.TCP_CONNTRACK_ESTABLISHED}
+		f.Forward.Protocol = unix.IPPROTO_TCP
+		f.ProtoInfo = &netlink.ProtoInfoTCP{State: nl.TCP_CONNTRACK_ESTABLISHED}
 		return f
 	}
 	if !staleFlowsBetween(viaHome, direct).MatchConntrackFlow(established("10.72.0.5")) {

@@ -18,7 +18,8 @@ import (
 func TestReroutedFlowStaysValid(t *testing.T) {
 	for _, cidr := range []string{"127.0.0.1/32", "::1/128"} {
 		t.Run(cidr, func(t *testing.T) {
-			node, remote := startProcess(t, "node"), netip.MustParsePrefix(cidr)
+			node := startProcess(t, "node")
+			remote := netip.MustParsePrefix(cidr)
 			nft := func(script string) {
 				if out := node.command("nft", script); out != "" {
 					t.Fatal(out)

@@ -16,12 +16,18 @@ import (
 // TestLargeDatagrams checks the limits and the workaround in docs/reference/networking.md, "Large UDP datagrams".
 func TestLargeDatagrams(t *testing.T) {
 	t.Parallel()
-	const mtu, statsD = 1400, 1432 // testNetwork.topology sets this MTU
+	// testNetwork.topology sets this MTU
+	const (
+		mtu    = 1400
+		statsD = 1432
+	)
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	w.dialIdle(a, b, aliasAll) // waits for the tunnel
-	v4, v6 := podEndpoints(b, a, 1)[0], podEndpoints(b, a, 1)[1]
+	v4 := podEndpoints(b, a, 1)[0]
+	v6 := podEndpoints(b, a, 1)[1]
 	for _, row := range []struct {
 		name      string
 		to        netip.AddrPort
@@ -36,7 +42,8 @@ func TestLargeDatagrams(t *testing.T) {
 		{"larger, IPv6", v6, statsD, unix.IP_PMTUDISC_WANT, true},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			server, client := listenUDPInside(t, b.pods[1], unix.IP_PMTUDISC_WANT), listenUDPInside(t, a.pods[1], row.discovery)
+			server := listenUDPInside(t, b.pods[1], unix.IP_PMTUDISC_WANT)
+			client := listenUDPInside(t, a.pods[1], row.discovery)
 			to := netip.AddrPortFrom(row.to.Addr(), uint16(server.LocalAddr().(*net.UDPAddr).Port))
 			if got := firstReceived(t, client, server, to, row.size); (got > 0) != row.firstLost {
 				t.Errorf("datagram %d arrived first, want the first one lost: %t", got, row.firstLost)
@@ -51,7 +58,8 @@ func TestMSSClamping(t *testing.T) {
 	const mtu = 1400 // testNetwork.topology sets this MTU
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	w.dialIdle(a, b, aliasAll) // waits for the tunnel
 	enterNetNS(t, a.pods[1])
 	for i, headers := range []int{40, 60} { // IPv4, IPv6

@@ -52,7 +52,8 @@ func diffItems[T interface {
 	comparable
 	fmt.Stringer
 }](have, want []T, key func(T) any) (add, del []Change) {
-	existing, wanted := make(map[any]T, len(have)), make(map[any]bool, len(want))
+	existing := make(map[any]T, len(have))
+	wanted := make(map[any]bool, len(want))
 	for _, item := range have {
 		existing[key(item)] = item
 	}

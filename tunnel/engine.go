@@ -182,7 +182,10 @@ func (e *Engine) Run(ctx context.Context) error {
 // resyncInterval stretches the base interval in large clusters, because each resync lists every neighbor entry. Deleted
 // links, addresses, routes and rules do not wait for it: netlink reports them.
 func resyncInterval(base time.Duration, neighbors int) time.Duration {
-	const neighborsPerInterval, maxInterval = 100, time.Minute
+	const (
+		neighborsPerInterval = 100
+		maxInterval          = time.Minute
+	)
 	return max(base, min(base*time.Duration(neighbors)/neighborsPerInterval, maxInterval))
 }
 
@@ -198,7 +201,8 @@ func (e *Engine) closeDevices() {
 // reconcile applies the desired state to the kernel. A step that fails does not block the others.
 func (e *Engine) reconcile() {
 	e.mu.Lock()
-	topo, alreadyApplied := e.topo, e.topo == e.status.applied
+	topo := e.topo
+	alreadyApplied := e.topo == e.status.applied
 	renewals := e.renewals
 	e.renewals = map[[2]any]time.Time{}
 	e.mu.Unlock()
@@ -260,9 +264,12 @@ func (e *Engine) recordStatus(s reconcileStatus, want Config, repairs int) (chan
 	if s.err != nil && (e.status.err == nil || e.status.err.Error() != s.err.Error()) {
 		e.opts.Log.Warn("failed to reconcile kernel state", zap.Error(s.err))
 	}
-	s.repairs, s.reconciles = e.status.repairs+uint64(repairs), e.status.reconciles+1
+	s.repairs = e.status.repairs + uint64(repairs)
+	s.reconciles = e.status.reconciles + 1
 	s.mtu = cmp.Or(s.mtu, e.status.mtu)
-	e.status, e.planned, e.stats = s, want, cachedStats{}
+	e.status = s
+	e.planned = want
+	e.stats = cachedStats{}
 	e.devices = map[string]*device.Device{}
 	for name, d := range e.opened {
 		e.devices[name] = d

@@ -17,7 +17,8 @@ import (
 func TestConflictingCIDRKeepsNodesReachable(t *testing.T) {
 	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
 	w.join(aliasNodesOnly, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	nodes := netip.PrefixFrom(a.nodeAddr(0), 24).Masked()
 	for j, n := range a.nodes {
 		topo := a.nodeTopology(j)

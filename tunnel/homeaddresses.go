@@ -77,7 +77,8 @@ func (f family) serviceElements(services []ServiceAddress) (toLocal, toHome []nf
 	}
 	for _, s := range services {
 		if f.has(s.Home) {
-			toLocal, toHome = append(toLocal, element(s.Home, s.Here)), append(toHome, element(s.Here, s.Home))
+			toLocal = append(toLocal, element(s.Home, s.Here))
+			toHome = append(toHome, element(s.Here, s.Home))
 		}
 	}
 	return uniqueElements(toLocal), uniqueElements(toHome)
@@ -91,7 +92,8 @@ func (f family) storeAddress(offset uint32) expr.Any {
 		Len: f.size, CsumFlags: pseudoHeader,
 	}
 	if f.size == 4 {
-		out.CsumType, out.CsumOffset = expr.CsumTypeInet, 10
+		out.CsumType = expr.CsumTypeInet
+		out.CsumOffset = 10
 	}
 	return out
 }

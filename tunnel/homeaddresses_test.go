@@ -16,12 +16,14 @@ func TestHomeAddresses(t *testing.T) {
 	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
 	w.join(aliasNodesOnly, 1)
 	b := w.clusters[1]
-	home, here := netip.MustParseAddr("10.96.0.7"), netip.MustParseAddr("10.97.0.9")
+	home := netip.MustParseAddr("10.96.0.7")
+	here := netip.MustParseAddr("10.97.0.9")
 	for j, n := range b.nodes {
 		n.command("nft", fmt.Sprintf("add table ip services; add chain ip services pre { type nat hook prerouting priority dstnat; }; "+
 			"add rule ip services pre ip daddr %s dnat to %s", here, b.podAddr(1)))
 		topo := b.nodeTopology(j)
-		topo.Peers[0].Services, topo.Peers[0].Twins = []ServiceAddress{{home, here}}, []netip.Addr{b.podAddr(0)}
+		topo.Peers[0].Services = []ServiceAddress{{home, here}}
+		topo.Peers[0].Twins = []netip.Addr{b.podAddr(0)}
 		n.setTopology(topo)
 	}
 	probe := func(pod *process, proto string, addr netip.Addr, noRetry bool) string {
@@ -38,7 +40,8 @@ func TestHomeAddresses(t *testing.T) {
 		}
 	}
 	topo := b.nodeTopology(1) // a twin starts on the other node
-	topo.Peers[0].Services, topo.Peers[0].Twins = []ServiceAddress{{home, here}}, []netip.Addr{b.podAddr(1)}
+	topo.Peers[0].Services = []ServiceAddress{{home, here}}
+	topo.Peers[0].Twins = []netip.Addr{b.podAddr(1)}
 	b.nodes[1].setTopology(topo)
 	b.nodes[1].command("nft", fmt.Sprintf("flush chain ip services pre; add rule ip services pre ip daddr %s dnat to %s",
 		here, b.podAddr(0)))

@@ -113,9 +113,11 @@ func recreateFlow(conn *mdnetlink.Conn, f *netlink.ConntrackFlow) error {
 }
 
 func tupleAttr(kind int, src, dst net.IP, srcPort, dstPort uint16) *nl.RtAttr {
-	srcKind, dstKind := nl.CTA_IP_V4_SRC, nl.CTA_IP_V4_DST
+	srcKind := nl.CTA_IP_V4_SRC
+	dstKind := nl.CTA_IP_V4_DST
 	if len(src) == net.IPv6len {
-		srcKind, dstKind = nl.CTA_IP_V6_SRC, nl.CTA_IP_V6_DST
+		srcKind = nl.CTA_IP_V6_SRC
+		dstKind = nl.CTA_IP_V6_DST
 	}
 	return nestedAttr(kind,
 		nestedAttr(nl.CTA_TUPLE_IP, nl.NewRtAttr(srcKind, src), nl.NewRtAttr(dstKind, dst)),

@@ -17,7 +17,8 @@ import (
 func aliasAll(a, b *cluster, cidr netip.Prefix) netip.Prefix {
 	if cidr.Addr().Is6() {
 		bytes := cidr.Addr().As16()
-		bytes[2], bytes[3] = 0xa0+byte(b.index), byte(a.index)
+		bytes[2] = 0xa0 + byte(b.index)
+		bytes[3] = byte(a.index)
 		return netip.PrefixFrom(netip.AddrFrom16(bytes), cidr.Bits())
 	}
 	if cidr.Bits() == 24 {
@@ -43,7 +44,8 @@ func aliasFirstCluster(a, b *cluster, r netip.Prefix) netip.Prefix {
 }
 
 func mapAddr(a netip.Addr, from, to netip.Prefix) netip.Addr {
-	bytes, start := a.AsSlice(), to.Addr().AsSlice()
+	bytes := a.AsSlice()
+	start := to.Addr().AsSlice()
 	for i := range to.Bits() {
 		mask := byte(0x80 >> (i % 8))
 		bytes[i/8] = bytes[i/8]&^mask | start[i/8]&mask
@@ -89,9 +91,13 @@ func (w *testNetwork) checkConnectivity(from, to *cluster, as aliasFunc) {
 	for i, client := range from.pods {
 		for j := range to.pods {
 			for _, v6 := range []bool{false, true} {
-				server, self, k := to.podAddr(j), from.podAddr(i), 0
+				server := to.podAddr(j)
+				self := from.podAddr(i)
+				k := 0
 				if v6 {
-					server, self, k = to.podAddr6(j), from.podAddr6(i), 1
+					server = to.podAddr6(j)
+					self = from.podAddr6(i)
+					k = 1
 				}
 				target := mapAddr(server, to.cidrs()[k], as(to, from, to.cidrs()[k]))
 				want := mapAddr(self, from.cidrs()[k], as(from, to, from.cidrs()[k])).String()
@@ -130,7 +136,8 @@ func TestFilter(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
 	w.join(aliasNodesOnly, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	for j, n := range b.nodes {
 		topo := b.nodeTopology(j)
 		topo.Peers[0].Reachable = nil
@@ -178,7 +185,8 @@ func TestPodProbes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newTestNetwork(t, "10.1.0.0/16", map[string]string{"disjoint": "10.2.0.0/16", "equal": "10.1.0.0/16"}[name])
 			w.join(as, 1)
-			a, b := w.clusters[0], w.clusters[1]
+			a := w.clusters[0]
+			b := w.clusters[1]
 			for j, n := range b.nodes {
 				topo := b.nodeTopology(j)
 				topo.Peers[0].Reachable = nil
@@ -204,7 +212,8 @@ func TestDrift(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	target := netip.AddrPortFrom(mapAddr(b.podAddr(1), b.podCIDR, aliasAll(b, a, b.podCIDR)), podPort)
 	// Each attempt is a new connection: conntrack keeps the translation of one that began while the rules were missing.
 	recovers := func() bool {
@@ -296,7 +305,8 @@ func TestAPI(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)

@@ -250,7 +250,8 @@ func (w *testNetwork) addNode(c *cluster, bridge string, j int) {
 	pod := startProcess(w.t, "pod")
 	c.pods = append(c.pods, pod)
 	connectVeth(w.t, n, "pod0", pod, "eth0")
-	addr, addr6 := c.podAddr(j), c.podAddr6(j)
+	addr := c.podAddr(j)
+	addr6 := c.podAddr6(j)
 	gateway := addr.Prev().String()
 	n.addAddr("pod0", gateway+"/24")
 	pod.addAddr("eth0", addr.String()+"/24")
@@ -292,7 +293,8 @@ func (c *cluster) nodeTopology(j int) Topology {
 	for _, p := range c.topo.Peers {
 		p.Reachable = []netip.Addr{c.podAddr(j), c.podAddr6(j)}
 		if c.onlyPort != 0 {
-			p.Reachable, p.Ports = nil, []AllowedPort{{c.podAddr(j), unix.IPPROTO_TCP, c.onlyPort},
+			p.Reachable = nil
+			p.Ports = []AllowedPort{{c.podAddr(j), unix.IPPROTO_TCP, c.onlyPort},
 				{c.podAddr6(j), unix.IPPROTO_TCP, c.onlyPort}}
 		}
 		t.Peers = append(t.Peers, p)

@@ -13,8 +13,12 @@ import (
 )
 
 func TestExpandNextKeys(t *testing.T) {
-	current, next, cidr := wgtypes.Key{1}, wgtypes.Key{2}, netip.MustParsePrefix("10.1.0.0/16")
-	endpoint, allowed, routed := netip.MustParseAddrPort("192.0.2.1:51820"), []netip.Prefix{cidr}, []net.IPNet{*toIPNet(cidr)}
+	current := wgtypes.Key{1}
+	next := wgtypes.Key{2}
+	cidr := netip.MustParsePrefix("10.1.0.0/16")
+	endpoint := netip.MustParseAddrPort("192.0.2.1:51820")
+	allowed := []netip.Prefix{cidr}
+	routed := []net.IPNet{*toIPNet(cidr)}
 	both := []DevicePeer{{Key: current, Endpoint: endpoint, Allowed: allowed}, {Key: next, Endpoint: endpoint}}
 	switched := []DevicePeer{{Key: next, Endpoint: endpoint, Allowed: allowed}}
 	old := wgtypes.Peer{PublicKey: current, AllowedIPs: routed, LastHandshakeTime: time.Now()}

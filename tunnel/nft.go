@@ -93,7 +93,9 @@ func (b *tableBuilder) addTable() error {
 func (b *tableBuilder) addChain(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority int32) *nftables.Chain {
 	c := &nftables.Chain{Name: name, Table: b.table}
 	if hook != nil {
-		c.Type, c.Hooknum, c.Priority = kind, hook, nftables.ChainPriorityRef(nftables.ChainPriority(priority))
+		c.Type = kind
+		c.Hooknum = hook
+		c.Priority = nftables.ChainPriorityRef(nftables.ChainPriority(priority))
 		c.Policy = new(nftables.ChainPolicyAccept)
 	}
 	delete(b.stale, name)

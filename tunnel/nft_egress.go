@@ -50,7 +50,8 @@ func (b *tableBuilder) addEgressFilter() {
 	for i, p := range b.packets.Peers {
 		for _, r := range p.Remote {
 			if policyPeer := egressPolicyPeer(b.packets.Peers, i, r); policyPeer >= 0 && isGuarded(b.packets.Peers[policyPeer]) {
-				cidrs, owner[r] = append(cidrs, r), policyPeer
+				cidrs = append(cidrs, r)
+				owner[r] = policyPeer
 			}
 		}
 	}

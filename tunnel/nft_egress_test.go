@@ -16,7 +16,8 @@ func TestEgressFilter(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
 	w.join(aliasNodesOnly, 1)
-	home, provider := w.clusters[0], w.clusters[1]
+	home := w.clusters[0]
+	provider := w.clusters[1]
 	setNonTenantPods := func(pods ...int) {
 		for j, n := range provider.nodes {
 			topo := provider.nodeTopology(j)
@@ -63,7 +64,8 @@ func TestEgressFilter(t *testing.T) {
 	}
 	setNonTenantPods(0)
 	const all = 9
-	own, other := countReplies(1, false), countReplies(0, true)
+	own := countReplies(1, false)
+	other := countReplies(0, true)
 	if own != all || other != 0 {
 		t.Errorf("the tenant's pod got %d of %d replies; the non-tenant pod got %d, want 0", own, all, other)
 	}
@@ -88,7 +90,8 @@ func TestPodsCannotSendVXLAN(t *testing.T) {
 	for _, flat := range []bool{false, true} {
 		if flat { // pods and nodes share a subnet
 			topo := c.nodeTopology(0)
-			topo.Pods, topo.Told = nil, true
+			topo.Pods = nil
+			topo.Told = true
 			c.nodes[0].setTopology(topo)
 		}
 		before := count(0)

@@ -152,11 +152,14 @@ func clampMSS() []expr.Any {
 // flowHash loads the slot of a flow into register 1. It hashes the low bits of both addresses, which aliases preserve,
 // in an order that both clusters agree on. Both directions of a flow therefore select the same slot in both clusters.
 func (f family) flowHash(ports, first bool, slots int) []expr.Any {
-	low, mask := f.size-4, []byte{0, 0, 0, 0xff} // the host bits of a /24, the smallest IPv4 CIDR that gets an alias
+	// the host bits of a /24, the smallest IPv4 CIDR that gets an alias
+	low := f.size - 4
+	mask := []byte{0, 0, 0, 0xff}
 	if f.size == 16 {
 		mask = []byte{0, 0, 0xff, 0xff}
 	}
-	local, remote := uint32(word0), uint32(word0+1)
+	local := uint32(word0)
+	remote := uint32(word0 + 1)
 	if !first {
 		local, remote = remote, local
 	}

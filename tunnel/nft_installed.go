@@ -82,7 +82,8 @@ func parseIntervals(elements []nftables.SetElement) []netip.Prefix {
 
 // parseTranslations is the inverse of the first result of family.natElements.
 func (f family) parseTranslations(elements []nftables.SetElement) natRules {
-	rules, n := natRules{}, int(f.size)
+	rules := natRules{}
+	n := int(f.size)
 	for _, e := range elements {
 		if len(e.Key) != 2*n || len(e.KeyEnd) != 2*n || len(e.Val) != 2*n {
 			continue

@@ -27,7 +27,8 @@ func TestNetworks(t *testing.T) {
 
 func testNetworks(t *testing.T, slots int) {
 	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16", "10.3.0.0/16")
-	provider, homes := w.clusters[0], w.clusters[1:]
+	provider := w.clusters[0]
+	homes := w.clusters[1:]
 	aliases := func(i int) []address.Alias {
 		return []address.Alias{alias("10.0.0.0/8", fmt.Sprintf("%d.0.0.0/8", 241+i)), alias("192.168.0.0/16", fmt.Sprintf("240.%d.0.0/16", i))}
 	}

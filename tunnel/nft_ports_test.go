@@ -15,9 +15,12 @@ func TestExternalEndpoints(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	w.wan.addAddr("lo", "10.77.7.7/32")
-	far, near := alias("10.77.7.7/32", "100.101.2.2/32"), b.nodeAddr(0).Prev() // near is in the nodes' subnet
+	// near is in the nodes' subnet
+	far := alias("10.77.7.7/32", "100.101.2.2/32")
+	near := b.nodeAddr(0).Prev()
 	for near.As4()[3] != 1 {
 		near = near.Prev()
 	}
@@ -54,7 +57,8 @@ func TestPorts(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.2.0.0/16")
 	w.join(aliasNodesOnly, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	for _, row := range []struct {
 		name     string
 		protocol uint8

@@ -66,7 +66,8 @@ func updateAllowedCIDRSets(conn *nftables.Conn, peer int, p PacketPeer) error {
 func allowedCIDRsWithoutPods(list []PacketAllowedCIDR) []PacketAllowedCIDR {
 	list = slices.Clone(list)
 	for i := range list {
-		list[i].Reachable, list[i].Ports = nil, nil
+		list[i].Reachable = nil
+		list[i].Ports = nil
 	}
 	return list
 }

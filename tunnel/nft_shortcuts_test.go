@@ -20,7 +20,9 @@ func TestShortcuts(t *testing.T) {
 		t.Run(fmt.Sprintf("%d gateways", slots), func(t *testing.T) {
 			w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16", "10.1.0.0/16")
 			w.join(aliasAll, slots)
-			a, home, c := w.clusters[0], w.clusters[1], w.clusters[2]
+			a := w.clusters[0]
+			home := w.clusters[1]
+			c := w.clusters[2]
 			peer := func(of, with *cluster) *Peer {
 				return &of.topo.Peers[slices.IndexFunc(of.topo.Peers, func(p Peer) bool { return p.Name == with.id })]
 			}
@@ -29,7 +31,8 @@ func TestShortcuts(t *testing.T) {
 			to.Remote = append(to.Remote, shortcut)
 			to.Shortcuts = []Shortcut{{As: shortcut.As, Tenant: home.id}}
 			nonTenant := a.podAddr(0)
-			peer(a, home).Guarded, peer(a, home).Strangers = true, []netip.Addr{nonTenant}
+			peer(a, home).Guarded = true
+			peer(a, home).Strangers = []netip.Addr{nonTenant}
 			from := peer(c, a)
 			from.Opened = []AllowedCIDR{{Alias: shortcut}}
 			for _, when := range []string{"no Service", "a Service"} {

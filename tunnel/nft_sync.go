@@ -139,7 +139,8 @@ func (s *tableSyncer) recordWrite(conn *nftables.Conn, want Packets) error {
 	if err != nil {
 		return err
 	}
-	s.written, s.fingerprint = &want, current
+	s.written = &want
+	s.fingerprint = current
 	s.generation, err = rulesetGeneration()
 	return err
 }
@@ -175,9 +176,14 @@ func differsOnlyInPods(a, b Packets) bool {
 	withoutPods := func(p Packets) Packets {
 		p.Peers = slices.Clone(p.Peers)
 		for i := range p.Peers {
-			p.Peers[i].Reachable, p.Peers[i].Ports, p.Peers[i].Twins, p.Peers[i].Strangers = nil, nil, nil, nil
+			p.Peers[i].Reachable = nil
+			p.Peers[i].Ports = nil
+			p.Peers[i].Twins = nil
+			p.Peers[i].Strangers = nil
 			p.Peers[i].OpenTwins = nil
-			p.Peers[i].Offered, p.Peers[i].Offers, p.Peers[i].Opened = nil, nil, allowedCIDRsWithoutPods(p.Peers[i].Opened)
+			p.Peers[i].Offered = nil
+			p.Peers[i].Offers = nil
+			p.Peers[i].Opened = allowedCIDRsWithoutPods(p.Peers[i].Opened)
 		}
 		return p
 	}
@@ -275,7 +281,8 @@ func (s *tableSyncer) saveCounts(conn *nftables.Conn, want Packets) {
 	counts := s.dropCounts(conn)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.savedCounts, s.peers = counts, nil
+	s.savedCounts = counts
+	s.peers = nil
 	for _, p := range want.Peers {
 		s.peers = append(s.peers, p.Name)
 	}

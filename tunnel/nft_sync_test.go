@@ -28,10 +28,14 @@ func TestTableIsRefilled(t *testing.T) {
 		}
 		return slices.Sorted(slices.Values(found))
 	}
-	const names, hooks = `(chain|set|map) \S+ \{`, `chain \S+ \{ # handle \d+\s+type .*`
+	const (
+		names = `(chain|set|map) \S+ \{`
+		hooks = `chain \S+ \{ # handle \d+\s+type .*`
+	)
 
 	w.join(aliasAll, 1)
-	wantNames, wantHooks := list(names), list(hooks)
+	wantNames := list(names)
+	wantHooks := list(hooks)
 	w.join(aliasAll, 2)
 	if got := list(names); slices.Equal(got, wantNames) {
 		t.Fatalf("a second slot has not changed the table: %q", got)

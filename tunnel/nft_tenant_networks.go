@@ -69,7 +69,8 @@ func (b *tableBuilder) addTenantNetworkChains() {
 
 // storePrefix writes the address in register 1 to the given header offset, with its prefix replaced.
 func (f family) storePrefix(offset uint32, prefix netip.Prefix) []expr.Any {
-	first, hostBits := prefix.Addr().AsSlice(), lastAddr(prefix).AsSlice()
+	first := prefix.Addr().AsSlice()
+	hostBits := lastAddr(prefix).AsSlice()
 	for i := range hostBits {
 		hostBits[i] ^= first[i]
 	}

@@ -116,7 +116,9 @@ func (c *Config) observeRoutes(names map[int]string) error {
 			}
 			out := Route{Table: r.Table, Dst: dst, Link: names[r.LinkIndex], MTU: r.MTU, Metric: r.Priority}
 			if r.Type == unix.RTN_BLACKHOLE {
-				out.Blackhole, out.Link = true, "" // IPv6 reports the loopback link
+				// IPv6 reports the loopback link
+				out.Blackhole = true
+				out.Link = ""
 			}
 			if a, ok := netip.AddrFromSlice(r.Gw); ok {
 				out.Via = a.Unmap()
@@ -141,8 +143,9 @@ func (c *Config) observeRules() error {
 			return fmt.Errorf("list rules: %w", err)
 		}
 		for _, r := range rules {
-			isCurrent, isLegacy := r.Priority >= priorityInbound &&
-				r.Priority <= priorityMain, r.Priority >= legacyPriorityMin && r.Priority <= legacyPriorityMax
+			isCurrent := r.Priority >= priorityInbound &&
+				r.Priority <= priorityMain
+			isLegacy := r.Priority >= legacyPriorityMin && r.Priority <= legacyPriorityMax
 			if r.Table >= tableInbound && r.Table <= tableSlot+MaxSlots && (isCurrent || isLegacy) {
 				c.Rules = append(c.Rules, Rule{Priority: r.Priority, IPv6: v6, Mark: r.Mark, From: r.IifName, Table: r.Table})
 			}

@@ -32,7 +32,9 @@ const (
 	prioritySlot    = 970 // + slot
 	priorityMain    = 980
 
-	legacyPriorityMin, legacyPriorityMax = 5360, 5380 // rule priorities of earlier releases
+	// rule priorities of earlier releases
+	legacyPriorityMin = 5360
+	legacyPriorityMax = 5380
 
 	// Talos' KubeSpan uses the marks 0x20 and 0x40, which are inside this mask.
 	markMask  = 0x70
@@ -40,9 +42,10 @@ const (
 	// MaxSlots is the number of slots that the packet mark can encode.
 	MaxSlots = 7
 
-	vxlanOverhead4, vxlanOverhead6 = 50, 70
-	wireguardOverhead4             = 60
-	wireguardOverhead6             = 80
+	vxlanOverhead4     = 50
+	vxlanOverhead6     = 70
+	wireguardOverhead4 = 60
+	wireguardOverhead6 = 80
 )
 
 // placeholderAddr is assigned to the WireGuard and VXLAN links, with link scope so that it is never used as a source. A
@@ -241,7 +244,8 @@ func (p *planner) planRouteViaSlot(peer Peer, dst netip.Prefix, table, slot int)
 		if _, reachable := p.vxlanEndpoint(holder); !ok || !reachable {
 			return
 		}
-		r.Link, r.Via = underlayLink, nextHop(holder, dst.Addr().Is6())
+		r.Link = underlayLink
+		r.Via = nextHop(holder, dst.Addr().Is6())
 		r.MTU = min(r.MTU, p.vxlanMTU())
 	}
 	p.config.Routes = append(p.config.Routes, r)
@@ -254,7 +258,9 @@ func (p *planner) planFallbackRoute(r Route) {
 	for _, wantGateway := range []bool{true, false} {
 		for _, n := range p.topo.Nodes {
 			if _, ok := p.vxlanEndpoint(n); ok && n.Name != p.topo.Self && n.Gateway == wantGateway {
-				r.Link, r.Via, r.Metric = underlayLink, nextHop(n, r.Dst.Addr().Is6()), metricFallback
+				r.Link = underlayLink
+				r.Via = nextHop(n, r.Dst.Addr().Is6())
+				r.Metric = metricFallback
 				r.MTU = min(r.MTU, p.vxlanMTU())
 				p.config.Routes = append(p.config.Routes, r)
 				return
@@ -331,7 +337,8 @@ func aliasOf(local []address.Alias, subnet netip.Prefix) (netip.Prefix, bool) {
 		if m.Range == m.As || !m.Range.Contains(subnet.Addr()) || m.Range.Bits() > subnet.Bits() {
 			continue
 		}
-		bytes, as := subnet.Addr().AsSlice(), m.As.Addr().AsSlice()
+		bytes := subnet.Addr().AsSlice()
+		as := m.As.Addr().AsSlice()
 		for bit := range m.As.Bits() {
 			mask := byte(0x80 >> (bit % 8))
 			bytes[bit/8] = bytes[bit/8]&^mask | as[bit/8]&mask
@@ -426,7 +433,8 @@ func (p *planner) nodeAliases(m address.Alias, external []AllowedPort) []address
 		return []address.Alias{m}
 	}
 	own := p.nodePrefixes(p.self)
-	subnets, last := slices.Clone(own), netip.Addr{}
+	subnets := slices.Clone(own)
+	last := netip.Addr{}
 	for _, d := range external { // sorted by address
 		host := netip.PrefixFrom(d.Addr, d.Addr.BitLen())
 		if d.Addr != last && m.Range.Contains(d.Addr) && !slices.Contains(own, host) {

@@ -86,7 +86,8 @@ func baseTopology(self string) Topology {
 
 func equalCIDRs(self string) Topology {
 	t := baseTopology(self)
-	t.Peers[0].Remote[0], t.Peers[0].Local[0] = alias("10.1.0.0/16", "10.72.0.0/16"), alias("10.1.0.0/16", "10.71.0.0/16")
+	t.Peers[0].Remote[0] = alias("10.1.0.0/16", "10.72.0.0/16")
+	t.Peers[0].Local[0] = alias("10.1.0.0/16", "10.71.0.0/16")
 	return t
 }
 
@@ -112,9 +113,12 @@ func dualStack(self string) Topology {
 func onlyIPv6(self string) Topology {
 	t := dualStack(self)
 	for i := range t.Nodes {
-		t.Nodes[i].Addrs, t.Nodes[i].PodCIDRs = t.Nodes[i].Addrs[1:], t.Nodes[i].PodCIDRs[1:]
+		t.Nodes[i].Addrs = t.Nodes[i].Addrs[1:]
+		t.Nodes[i].PodCIDRs = t.Nodes[i].PodCIDRs[1:]
 	}
-	t.Pods, t.Peers[0].Remote, t.Peers[0].Local = t.Pods[1:], t.Peers[0].Remote[2:], t.Peers[0].Local[3:]
+	t.Pods = t.Pods[1:]
+	t.Peers[0].Remote = t.Peers[0].Remote[2:]
+	t.Peers[0].Local = t.Peers[0].Local[3:]
 	t.Peers[0].Reachable = addresses("fd00:1:3::7")
 	return t
 }
@@ -141,7 +145,8 @@ func TestPlan(t *testing.T) {
 }
 
 func TestPlan_NothingToDo(t *testing.T) {
-	noPeers, unknownNode := baseTopology("gw-1"), baseTopology("unknown")
+	noPeers := baseTopology("gw-1")
+	unknownNode := baseTopology("unknown")
 	noPeers.Peers = nil
 	for name, topology := range map[string]Topology{"no peers": noPeers, "not among the nodes": unknownNode} {
 		t.Run(name, func(t *testing.T) {

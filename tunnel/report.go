@@ -27,7 +27,9 @@ const statsTTL = 500 * time.Millisecond
 // Report returns the kernel state as of the last reconcile, with the WireGuard and nftables counters.
 func (e *Engine) Report() report.Tunnel {
 	e.mu.Lock()
-	status, planned, devices := e.status, e.planned, e.devices
+	status := e.status
+	planned := e.planned
+	devices := e.devices
 	e.mu.Unlock()
 	r := report.Tunnel{Repairs: status.repairs, LastRoundUnix: status.startTime.Unix(),
 		TookMicros: status.duration.Microseconds(), Peers: e.Peers()}

@@ -57,11 +57,16 @@ func TestRestartKeepsIdleShortcuts(t *testing.T) {
 	t.Parallel()
 	w := newIdleNetwork(t, "10.1.0.0/16", "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 1)
-	west, home, far := w.clusters[0], w.clusters[1], w.clusters[2]
-	toHome, toFar := &west.topo.Peers[0], &west.topo.Peers[1]
+	west := w.clusters[0]
+	home := w.clusters[1]
+	far := w.clusters[2]
+	toHome := &west.topo.Peers[0]
+	toFar := &west.topo.Peers[1]
 	shortcut := alias(far.podCIDR.String(), "100.120.0.0/16")
 	route := func(via *Peer) {
-		toHome.Remote, toFar.Remote, toFar.Shortcuts = toHome.Remote[:3], toFar.Remote[:3], nil
+		toHome.Remote = toHome.Remote[:3]
+		toFar.Remote = toFar.Remote[:3]
+		toFar.Shortcuts = nil
 		via.Remote = append(via.Remote, shortcut)
 		if via == toFar {
 			via.Shortcuts = []Shortcut{{As: shortcut.As, Tenant: home.id}}
@@ -92,7 +97,8 @@ func newIdleNetwork(t *testing.T, podCIDRs ...string) *testNetwork {
 
 // restartAgent replaces the Engine of node j. A new agent does not know at first which nodes hold the slots.
 func (c *cluster) restartAgent(j int) {
-	n, starting := c.nodes[j], c.nodeTopology(j)
+	n := c.nodes[j]
+	starting := c.nodeTopology(j)
 	n.t.Helper()
 	var failure string
 	n.request("restart", &failure)
@@ -148,9 +154,11 @@ func (p *process) idle(step string, to netip.Addr) {
 // addHairpin lets the pods of the second cluster reach each other through the first, as for an exported Service, and
 // connects two of them.
 func addHairpin(w *testNetwork) {
-	home, peer := w.clusters[0], w.clusters[1]
+	home := w.clusters[0]
+	peer := w.clusters[1]
 	atHome := home.topo.Peers[0].Remote[0].As
-	hairpin, server := alias(atHome.String(), "100.120.0.0/16"), mapAddr(peer.podAddr(1), peer.podCIDR, atHome)
+	hairpin := alias(atHome.String(), "100.120.0.0/16")
+	server := mapAddr(peer.podAddr(1), peer.podCIDR, atHome)
 	home.topo.Peers[0].Local = append(home.topo.Peers[0].Local, hairpin)
 	home.topo.Peers[0].Doors = []AllowedPort{{server, unix.IPPROTO_TCP, idlePort}}
 	peer.topo.Peers[0].Remote = append(peer.topo.Peers[0].Remote, hairpin)
@@ -162,8 +170,10 @@ func addHairpin(w *testNetwork) {
 
 // addExternalEndpoint opens a server outside the first cluster to the second, and connects a pod to it.
 func addExternalEndpoint(w *testNetwork) {
-	home, peer := w.clusters[0], w.clusters[1]
-	server, external := startProcess(w.t, "pod"), alias("10.77.7.7/32", "100.101.2.2/32")
+	home := w.clusters[0]
+	peer := w.clusters[1]
+	server := startProcess(w.t, "pod")
+	external := alias("10.77.7.7/32", "100.101.2.2/32")
 	connectVeth(w.t, w.wan, "external", server, "eth0")
 	w.wan.addAddr("external", "10.77.7.1/24")
 	server.addAddr("eth0", "10.77.7.7/24")

@@ -21,7 +21,8 @@ func manyPeersTopology(peers, slots, reachable int) Topology {
 	t.Peers = nil
 	for i := range peers {
 		p := twoSlots("gw-1").Peers[0]
-		p.Name, p.ClusterID = fmt.Sprintf("peer-%d", i), fmt.Sprintf("id-%d", i)
+		p.Name = fmt.Sprintf("peer-%d", i)
+		p.ClusterID = fmt.Sprintf("id-%d", i)
 		p.Slots = nil
 		for k := range slots {
 			key := sha256.Sum256(fmt.Append(nil, i, k))

@@ -45,7 +45,8 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 2)
 	for from, to := range map[int]int{0: 1, 1: 0} {
-		a, b := w.clusters[from], w.clusters[to]
+		a := w.clusters[from]
+		b := w.clusters[to]
 		for k, n := range a.nodes {
 			n.command("nft", fmt.Sprintf(`
 				add table inet capture; delete table inet capture; add table inet capture
@@ -60,7 +61,8 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 		}
 		const calls = 60
 		for i := range calls {
-			family, j := i/2%2, i%2
+			family := i / 2 % 2
+			j := i % 2
 			target := mapAddr(b.podAddr(j), b.cidrs()[0], aliasAll(b, a, b.cidrs()[0]))
 			if family == 1 {
 				target = mapAddr(b.podAddr6(j), b.cidrs()[1], aliasAll(b, a, b.cidrs()[1]))
@@ -72,7 +74,8 @@ func TestSlots_SymmetricFlows(t *testing.T) {
 		}
 		total := 0
 		for k, n := range a.nodes {
-			sent, received := n.captured("sent"), n.captured("received")
+			sent := n.captured("sent")
+			received := n.captured("received")
 			if !slices.Equal(sent, received) {
 				t.Errorf("slot %d of %s: requests left from ports %v, replies arrived for ports %v", k, a.id, sent, received)
 			}
@@ -94,7 +97,8 @@ func TestSlots_Move(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 2)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	w.checkConnectivity(a, b, aliasAll)
 	for _, holders := range [][2]int{{0, 0}, {1, 1}, {1, 0}} {
 		for k, node := range holders {
@@ -114,7 +118,8 @@ func TestSlots_MoveKeepsClosingConnections(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 1)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	for _, n := range a.nodes {
 		n.command("nft", `add table inet proxy; add chain inet proxy forward { type filter hook forward priority 0; }
 			add rule inet proxy forward ct state invalid drop`)
@@ -134,7 +139,8 @@ func TestAPI_TwoGateways(t *testing.T) {
 	t.Parallel()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
 	w.join(aliasAll, 2)
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)

@@ -18,7 +18,9 @@ func TestTransit(t *testing.T) {
 		t.Run(fmt.Sprintf("%d gateways", slots), func(t *testing.T) {
 			w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16", "10.1.0.0/16")
 			w.join(aliasAll, slots)
-			a, home, c := w.clusters[0], w.clusters[1], w.clusters[2]
+			a := w.clusters[0]
+			home := w.clusters[1]
+			c := w.clusters[2]
 			keepOnlyPeer := func(of, with *cluster) {
 				of.topo.Peers = slices.DeleteFunc(of.topo.Peers, func(p Peer) bool { return p.Name != with.id })
 			}

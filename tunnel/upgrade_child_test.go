@@ -99,7 +99,8 @@ func (s echoStreams) check(to netip.AddrPort) error {
 
 // runEchoStream runs until the process exits. After an error, it keeps reporting that error.
 func runEchoStream(conn net.Conn, results chan<- error) {
-	reader, payload := bufio.NewReader(conn), make([]byte, 3000)
+	reader := bufio.NewReader(conn)
+	payload := make([]byte, 3000)
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	_, err := reader.ReadString('\n')
 	for range time.Tick(10 * time.Millisecond) {

@@ -95,8 +95,10 @@ func (p *process) leakedPackets() uint64 {
 func newLegacyNetwork(t *testing.T, slots int) *testNetwork {
 	t.Helper()
 	w := newTestNetwork(t, "10.1.0.0/16", "10.1.0.0/16")
-	a, b := w.clusters[0], w.clusters[1]
-	a.topo, b.topo = w.topology(a, aliasAll, slots), w.topology(b, aliasAll, slots)
+	a := w.clusters[0]
+	b := w.clusters[1]
+	a.topo = w.topology(a, aliasAll, slots)
+	b.topo = w.topology(b, aliasAll, slots)
 	service := alias("10.96.0.1/32", "100.101.1.1/32")
 	a.topo.Peers[0].Remote = append(a.topo.Peers[0].Remote, service)
 	b.topo.Peers[0].Local = append(b.topo.Peers[0].Local, service)
@@ -157,7 +159,8 @@ func podEndpoints(c, peer *cluster, j int) (endpoints []netip.AddrPort) {
 
 func (w *testNetwork) checkStreams(when string) {
 	w.t.Helper()
-	a, b := w.clusters[0], w.clusters[1]
+	a := w.clusters[0]
+	b := w.clusters[1]
 	targets := append(podEndpoints(b, a, 0), podEndpoints(b, a, 1)...)
 	targets = append(targets, netip.MustParseAddrPort("100.101.1.1:443"))
 	for i, pod := range a.pods {

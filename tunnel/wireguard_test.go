@@ -14,7 +14,9 @@ import (
 // TestPeerChanges_Endpoint checks that a peer keeps the endpoint that it roamed to, unless that is a relay no longer in
 // use.
 func TestPeerChanges_Endpoint(t *testing.T) {
-	peer, relay, other := netip.MustParseAddrPort("192.0.2.1:51820"), netip.MustParseAddrPort("127.0.0.1:4001"), netip.MustParseAddrPort("127.0.0.1:4002")
+	peer := netip.MustParseAddrPort("192.0.2.1:51820")
+	relay := netip.MustParseAddrPort("127.0.0.1:4001")
+	other := netip.MustParseAddrPort("127.0.0.1:4002")
 	for name, row := range map[string]struct {
 		configured []netip.AddrPort // in order; the last is the desired endpoint
 		current    string
@@ -30,7 +32,8 @@ func TestPeerChanges_Endpoint(t *testing.T) {
 		"roamed from the relay to a direct path": {configured: []netip.AddrPort{relay}, current: "192.0.2.1:51820"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			key, endpoints := wgtypes.Key{1}, map[wgtypes.Key]configuredEndpoint{}
+			key := wgtypes.Key{1}
+			endpoints := map[wgtypes.Key]configuredEndpoint{}
 			for _, endpoint := range row.configured {
 				endpoints[key] = endpoints[key].update(endpoint)
 			}
@@ -70,7 +73,11 @@ func TestHasHandshakeSince(t *testing.T) {
 
 // TestRenewalEndpoint checks that a renewal prefers the peer's last seen endpoint to the configured one.
 func TestRenewalEndpoint(t *testing.T) {
-	const configured, other, relay = "192.0.2.1:51820", "192.0.2.2:51820", "127.0.0.1:4711"
+	const (
+		configured = "192.0.2.1:51820"
+		other      = "192.0.2.2:51820"
+		relay      = "127.0.0.1:4711"
+	)
 	for name, row := range map[string]struct{ configured, seen, want string }{
 		"never seen":                      {configured, "", configured},
 		"seen at the configured endpoint": {configured, configured, configured},

@@ -77,9 +77,11 @@ func run(ctx context.Context, check bool) error {
 
 // firstDifference describes the first line in which two texts differ.
 func firstDifference(old, text string) string {
-	oldLines, newLines := strings.Split(old, "\n"), strings.Split(text, "\n")
+	oldLines := strings.Split(old, "\n")
+	newLines := strings.Split(text, "\n")
 	for i := 0; i < max(len(oldLines), len(newLines)); i++ {
-		a, b := lineAt(oldLines, i), lineAt(newLines, i)
+		a := lineAt(oldLines, i)
+		b := lineAt(newLines, i)
 		if a != b {
 			return fmt.Sprintf("line %d is %q, want %q", i+1, a, b)
 		}
@@ -96,7 +98,8 @@ func lineAt(lines []string, i int) string {
 
 // replaceSection replaces the text between the lines <!-- name: begin --> and <!-- name: end --> of a page.
 func replaceSection(page, name, text string) (string, error) {
-	begin, end := "<!-- "+name+": begin -->\n", "<!-- "+name+": end -->"
+	begin := "<!-- " + name + ": begin -->\n"
+	end := "<!-- " + name + ": end -->"
 	head, rest, found := strings.Cut(page, begin)
 	_, tail, closed := strings.Cut(rest, end)
 	if !found || !closed {

@@ -161,7 +161,8 @@ func bindingGrants(objects []object, binding object) ([]grant, error) {
 	if binding.kind == "RoleBinding" {
 		scope = "`" + binding.namespace + "`"
 	}
-	kind, name := stringAt(binding.node, "roleRef", "kind"), stringAt(binding.node, "roleRef", "name")
+	kind := stringAt(binding.node, "roleRef", "kind")
+	name := stringAt(binding.node, "roleRef", "name")
 	i := slices.IndexFunc(objects, func(o object) bool {
 		return o.kind == kind && o.name == name && (kind == "ClusterRole" || o.namespace == binding.namespace)
 	})

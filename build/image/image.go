@@ -71,7 +71,9 @@ func (s Spec) Build() (v1.Image, error) {
 		return nil, fmt.Errorf("build image for %s: %w", s.Program, err)
 	}
 	config = config.DeepCopy()
-	config.OS, config.Architecture, config.Created = "linux", s.Arch, s.created()
+	config.OS = "linux"
+	config.Architecture = s.Arch
+	config.Created = s.created()
 	config.Config = v1.Config{
 		Entrypoint: []string{"/" + s.entrypoint()}, Cmd: s.Args, WorkingDir: "/", User: s.User, Labels: s.Labels,
 		Env: []string{strings.Join(append([]string{"PATH=/"}, s.Path...), ":")},

@@ -145,7 +145,8 @@ func TestBuild_Files(t *testing.T) {
 
 func TestBuild_HostFiles(t *testing.T) {
 	dir := t.TempDir()
-	bin, lib := filepath.Join(dir, "bin"), filepath.Join(dir, "lib.so")
+	bin := filepath.Join(dir, "bin")
+	lib := filepath.Join(dir, "lib.so")
 	if err := errors.Join(
 		os.Mkdir(bin, 0o700), os.WriteFile(filepath.Join(bin, "tool"), []byte("tool"), 0o700),
 		os.WriteFile(lib+".1", []byte("library"), 0o600), os.Symlink("lib.so.1", lib),
@@ -153,7 +154,9 @@ func TestBuild_HostFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := testSpec(t)
-	s.Files, s.Path, s.Uncompressed = []string{lib, bin, lib}, []string{bin}, true
+	s.Files = []string{lib, bin, lib}
+	s.Path = []string{bin}
+	s.Uncompressed = true
 	img := mustBuild(t, s)
 	layers, err := img.Layers()
 	if err != nil || len(layers) != 2 {
@@ -206,7 +209,8 @@ func TestWriteDocker_NamesTheImage(t *testing.T) {
 
 // TestWriteLayout_HasAllPlatforms unpacks the archive and reads it as an OCI image layout.
 func TestWriteLayout_HasAllPlatforms(t *testing.T) {
-	amd64, arm64 := testSpec(t), testSpec(t)
+	amd64 := testSpec(t)
+	arm64 := testSpec(t)
 	amd64.Arch = "amd64"
 	index, err := Index([]v1.Image{mustBuild(t, amd64), mustBuild(t, arm64)},
 		map[string]string{"org.opencontainers.image.version": "1.2.3"})

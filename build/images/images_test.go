@@ -89,7 +89,8 @@ func buildImage(t *testing.T, arch string) []byte {
 
 // The binary, the images and the SBOM must not depend on the build directory or the time.
 func TestImages_DigestsAreReproducible(t *testing.T) {
-	first, second := buildImage(t, runtime.GOARCH), buildImage(t, runtime.GOARCH)
+	first := buildImage(t, runtime.GOARCH)
+	second := buildImage(t, runtime.GOARCH)
 	if diff := cmp.Diff(string(first), string(second)); diff != "" {
 		t.Errorf("digests differ: -first +second:\n%s", diff)
 	}

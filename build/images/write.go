@@ -100,7 +100,8 @@ func (p *builder) buildPlatform(ctx context.Context, arch string) error {
 	if err != nil {
 		return err
 	}
-	p.images, p.programs = append(p.images, img), append(p.programs, info)
+	p.images = append(p.images, img)
+	p.programs = append(p.programs, info)
 	if err := p.recordDigests(arch, program, img); err != nil {
 		return err
 	}
@@ -112,7 +113,8 @@ func (p *builder) buildPlatform(ctx context.Context, arch string) error {
 // imageSpec returns the spec of the spillwayd image, with release metadata.
 func imageSpec(program, arch, version string, src binary.Source) image.Spec {
 	s := image.Spillwayd(program, arch)
-	s.Created, s.Labels = src.Created, labels(version, src)
+	s.Created = src.Created
+	s.Labels = labels(version, src)
 	return s
 }
 

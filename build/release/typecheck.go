@@ -20,12 +20,14 @@ import (
 func typeCheckAll(ctx context.Context, platforms []string, out io.Writer) error {
 	c := &typeChecker{fset: token.NewFileSet()}
 	for _, platform := range platforms {
-		tests, patterns := false, []string{"./cmd/spillway"}
+		tests := false
+		patterns := []string{"./cmd/spillway"}
 		switch {
 		case strings.HasPrefix(platform, "linux/"):
 			patterns = append(patterns, "./cmd/spillwayd")
 		case platform == "darwin/arm64":
-			tests, patterns = true, []string{"./..."}
+			tests = true
+			patterns = []string{"./..."}
 		}
 		fmt.Fprintf(out, "type-checking %s for %s\n", strings.Join(patterns, " "), platform)
 		if err := c.check(ctx, platform, tests, patterns); err != nil {

@@ -93,7 +93,8 @@ func (r *release) writeCLIArchive(ctx context.Context, goos, arch string) error 
 	pack := writeTar
 	a.name = r.baseName(a) + ".tar.gz"
 	if goos == "windows" {
-		a.name, pack = r.baseName(a)+".zip", writeZip
+		a.name = r.baseName(a) + ".zip"
+		pack = writeZip
 	}
 	if err := r.writeCLISBOM(a, path); err != nil {
 		return err

@@ -41,9 +41,12 @@ func (p *pair) runPods(t *testing.T, failures map[string]string) {
 
 func runPod(pod *corev1.Pod, failures string) map[string]any {
 	pod = pod.DeepCopy()
-	pod.Spec.NodeName, pod.Status.PodIP, pod.Status.Phase = "near-1", "10.244.1.7", corev1.PodRunning
+	pod.Spec.NodeName = "near-1"
+	pod.Status.PodIP = "10.244.1.7"
+	pod.Status.Phase = corev1.PodRunning
 	if pod.Spec.NodeSelector[v1alpha1.LabelPeer] != "" {
-		pod.Spec.NodeName, pod.Status.PodIP = "spillway-cloud", "100.64.1.9"
+		pod.Spec.NodeName = "spillway-cloud"
+		pod.Status.PodIP = "100.64.1.9"
 	}
 	if args := strings.Join(pod.Spec.Containers[0].Args, " "); strings.HasPrefix(args, "netbench run ") {
 		pod.Status.Phase = corev1.PodSucceeded
@@ -52,7 +55,8 @@ func runPod(pod *corev1.Pod, failures string) map[string]any {
 			message = `{"upBitsPerSecond":2e9,"downBitsPerSecond":4.5e8,"tcp":{"count":9,"medianMicros":12000,"p99Micros":20000},"udp":{"count":200,"lost":1,"medianMicros":11900,"p99Micros":16000}}`
 		}
 		if failures != "" {
-			pod.Status.Phase, message = corev1.PodFailed, failures
+			pod.Status.Phase = corev1.PodFailed
+			message = failures
 		}
 		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "netbench",
 			State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: message}}}}

@@ -27,7 +27,11 @@ func typeAtTerminal(t *testing.T, input string) {
 	must(err)
 	stdin := os.Stdin
 	os.Stdin, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	t.Cleanup(func() { _, _, os.Stdin = os.Stdin.Close(), master.Close(), stdin })
+	t.Cleanup(func() {
+		_ = os.Stdin.Close()
+		_ = master.Close()
+		os.Stdin = stdin
+	})
 	must(err)
 	_, err = master.WriteString(input)
 	must(err)

@@ -17,7 +17,8 @@ import (
 // TestDocs_CommandsExist checks the subcommands and flags of every command line in the manual, including those that no
 // scenario runs.
 func TestDocs_CommandsExist(t *testing.T) {
-	root, count := rootCommand("spillway", console.Terminal{}), 0
+	root := rootCommand("spillway", console.Terminal{})
+	count := 0
 	for _, pattern := range []string{"../../*.md", "../../docs/*/*.md"} {
 		pages, err := filepath.Glob(pattern)
 		if err != nil {

@@ -52,7 +52,8 @@ func TestPeer_FirstTime(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
-	home, cloud := p.Open(t, "home"), p.Open(t, "cloud")
+	home := p.Open(t, "home")
+	cloud := p.Open(t, "cloud")
 	atCloud, err := cloud.Peerings.Get(t.Context(), "home", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -267,7 +268,8 @@ func TestPeer_WarnsBeforeFirstWrite(t *testing.T) {
 	p.Home.Put("/api/v1/namespaces/shop/services/cart", map[string]any{"metadata": map[string]any{
 		"name": "cart", "namespace": "shop", "annotations": map[string]any{corev1.AnnotationTopologyMode: "Auto"}}})
 	out := p.mustRun(t, "peer", "--remote-context", "cloud")
-	warned, written := strings.Index(out, "shop/cart"), strings.Index(out, "provider: Peering")
+	warned := strings.Index(out, "shop/cart")
+	written := strings.Index(out, "provider: Peering")
 	if warned < 0 || warned > written {
 		t.Errorf("the Service with topology hints is not named before the first write:\n%s", out)
 	}

@@ -118,24 +118,30 @@ func TestJoin_Refusals(t *testing.T) {
 	p.Home.PutYAML(t, peeringsPath+"invited", "{apiVersion: spillway.dev/v1alpha1, kind: Peering, "+
 		"metadata: {name: invited, finalizers: [spillway.dev/provider]}, spec: {share: {}}}")
 	for name, row := range map[string]struct{ stdin, args, want string }{
-		"as the argument":          {"", token, "not accepted as an argument"},
-		"as the value of a flag":   {"", "--timeout " + token, "not accepted as an argument"},
-		"its end as the argument":  {"", token[30:], "cannot read the invitation"},
-		"in several arguments":     {"", token[:10] + " " + token[10:], "at most one argument"},
-		"empty":                    {"", "", "the invitation is empty"},
-		"truncated":                {token[:200], "", "is truncated"},
-		"expired":                  {with(expire), "", "the invitation expired"},
-		"for another cluster":      {with(func(i *invitation.Invitation) { i.ConsumerID = "id-other" }), "", "meant for another cluster"},
-		"in the provider":          {token, "--context cloud --name self", "issued by this cluster"},
-		"a line break in a field":  {with(func(i *invitation.Invitation) { i.Pools = []string{"a\n✓ done"} }), "", "invalid fields"},
-		"a server without TLS":     {with(func(i *invitation.Invitation) { i.Server = "http://cloud" }), "", "invalid fields"},
-		"name of another peer":     {token, "--name lent", "with another cluster"},
-		"name of an invited peer":  {token, "--name invited", "waits for a cluster that you have invited"},
-		"claims to be a tenant":    {with(func(i *invitation.Invitation) { i.ProviderID, i.ProviderName = "id-lent", "lent" }), "", "confirm with --name lent"},
-		"unknown pool":             {token, "--pool web", `offers no pool "web"`},
-		"selector of a pool":       {token, "--pool gpu:a=b", "only the provider can select"},
-		"tunnel is not offered":    {token, "--tunnel Tunnel", "the provider offers no tunnel"},
-		"API needs missing tunnel": {with(func(i *invitation.Invitation) { i.Via, i.TunnelMode = "Tunnel", "Tunnel" }), "", "Make a node a gateway"},
+		"as the argument":         {"", token, "not accepted as an argument"},
+		"as the value of a flag":  {"", "--timeout " + token, "not accepted as an argument"},
+		"its end as the argument": {"", token[30:], "cannot read the invitation"},
+		"in several arguments":    {"", token[:10] + " " + token[10:], "at most one argument"},
+		"empty":                   {"", "", "the invitation is empty"},
+		"truncated":               {token[:200], "", "is truncated"},
+		"expired":                 {with(expire), "", "the invitation expired"},
+		"for another cluster":     {with(func(i *invitation.Invitation) { i.ConsumerID = "id-other" }), "", "meant for another cluster"},
+		"in the provider":         {token, "--context cloud --name self", "issued by this cluster"},
+		"a line break in a field": {with(func(i *invitation.Invitation) { i.Pools = []string{"a\n✓ done"} }), "", "invalid fields"},
+		"a server without TLS":    {with(func(i *invitation.Invitation) { i.Server = "http://cloud" }), "", "invalid fields"},
+		"name of another peer":    {token, "--name lent", "with another cluster"},
+		"name of an invited peer": {token, "--name invited", "waits for a cluster that you have invited"},
+		"claims to be a tenant": {with(func(i *invitation.Invitation) {
+			i.ProviderID = "id-lent"
+			i.ProviderName = "lent"
+		}), "", "confirm with --name lent"},
+		"unknown pool":          {token, "--pool web", `offers no pool "web"`},
+		"selector of a pool":    {token, "--pool gpu:a=b", "only the provider can select"},
+		"tunnel is not offered": {token, "--tunnel Tunnel", "the provider offers no tunnel"},
+		"API needs missing tunnel": {with(func(i *invitation.Invitation) {
+			i.Via = "Tunnel"
+			i.TunnelMode = "Tunnel"
+		}), "", "Make a node a gateway"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			code, out, errs := p.runWithInput(t, row.stdin, strings.Fields("join -o json "+row.args)...)
@@ -150,7 +156,8 @@ func TestJoin_Refusals(t *testing.T) {
 
 func TestJoin_RefusedRemovesWhatItCreated(t *testing.T) {
 	p := newInvitationPair(t)
-	replaced, token := p.invite(t, ""), p.invite(t, "")
+	replaced := p.invite(t, "")
+	token := p.invite(t, "")
 	code, _, errs := p.runWithInput(t, replaced, "join")
 	expectOutput(t, errs, "withdrawn or replaced", "Nothing was changed.")
 	if paths := p.Home.Paths(); code != exitFailed || slices.Contains(paths, peeringsPath+"cloud") || slices.Contains(paths, joinSecretPath) {
@@ -167,7 +174,8 @@ func TestJoin_RefusedKeepsWorkingPeering(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := newInvitationPair(t)
 			setUp(t, p)
-			before, secret := p.Peering(t, "home", "cloud"), p.joinSecret(t)
+			before := p.Peering(t, "home", "cloud")
+			secret := p.joinSecret(t)
 			stale := p.invite(t, "")
 			p.invite(t, "")
 			for want, token := range map[string]string{
@@ -227,7 +235,8 @@ func TestJoin_APIViaTunnel(t *testing.T) {
 	p.AddGateways()
 	token := p.invite(t, "--api-via tunnel")
 	p.interruptJoin(t, token, func(got *v1alpha1.Peering) bool { return peerings.RemoteNetwork(got) != nil })
-	answers, codes := make(chan string, 1), make(chan int, 1)
+	answers := make(chan string, 1)
+	codes := make(chan int, 1)
 	var errs bytes.Buffer
 	go func() {
 		codes <- run(t.Context(), []string{"spillway", "join", "--kubeconfig", p.Kubeconfig, "--timeout", "1m"},

@@ -65,7 +65,8 @@ func TestUnpeer_FindsProviderByCAFile(t *testing.T) {
 				config.Clusters["dead"].Server = stopped.URL
 				config.Contexts["A-stopped"] = config.Contexts["dead"] // sorts first, so it is tried first
 				for _, cluster := range config.Clusters {
-					cluster.CertificateAuthority, cluster.CertificateAuthorityData = path(dir), nil
+					cluster.CertificateAuthority = path(dir)
+					cluster.CertificateAuthorityData = nil
 				}
 			})
 			p.mustRun(t, "peer", "--remote-context", "cloud", "--remote-server", "https://api.cloud.invalid")

@@ -26,7 +26,8 @@ func (p *pair) setUsers(t *testing.T, user func(name string) *clientcmdapi.AuthI
 		t.Fatal(err)
 	}
 	for name, context := range config.Contexts {
-		context.AuthInfo, config.AuthInfos[name] = name, user(name)
+		context.AuthInfo = name
+		config.AuthInfos[name] = user(name)
 	}
 	if err := clientcmd.WriteToFile(*config, p.Kubeconfig); err != nil {
 		t.Fatal(err)
@@ -37,7 +38,8 @@ func TestLogin_SlowerThanARequestMayBe(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the plugin is a shell script")
 	}
-	p, calls := newPair(t), filepath.Join(t.TempDir(), "calls")
+	p := newPair(t)
+	calls := filepath.Join(t.TempDir(), "calls")
 	p.setUsers(t, func(name string) *clientcmdapi.AuthInfo {
 		script := fmt.Sprintf(`echo %s >> %s; sleep %d; echo '{"apiVersion":"client.authentication.k8s.io/v1","kind":"ExecCredential","status":{"token":"%s"}}'`,
 			name, calls, cluster.RequestTimeout/time.Second+1, clustertest.Token)

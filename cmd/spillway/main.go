@@ -68,7 +68,8 @@ func main() {
 // run executes the command line args (program name first) and returns the exit code.
 func run(ctx context.Context, args []string, term console.Terminal) int {
 	out := &console.Output{Writer: term.Out}
-	term.Out, term.Err = out, &console.Output{Writer: term.Err}
+	term.Out = out
+	term.Err = &console.Output{Writer: term.Err}
 	root := rootCommand(args[0], term)
 	verbose := root.PersistentFlags().Bool("verbose", false, "log each API request to stderr")
 	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {

@@ -211,7 +211,8 @@ func TestMigrate_ContinuesAfterInterrupt(t *testing.T) {
 	p := withShop(t)
 	p.runMigrations(t, ref(v1alpha1.MigrationMoving, 1, 3, ""))
 	ctx, interrupt := context.WithCancel(t.Context())
-	out, errs := &interrupter{trigger: "✓ Migration web-to-cloud", interrupt: interrupt}, &bytes.Buffer{}
+	out := &interrupter{trigger: "✓ Migration web-to-cloud", interrupt: interrupt}
+	errs := &bytes.Buffer{}
 	t.Setenv("KUBECONFIG", p.Kubeconfig)
 	code := run(ctx, []string{"spillway", "migrate", "deployment/web", "-n", "shop", "--to", "cloud"},
 		console.Terminal{Out: out, Err: errs})

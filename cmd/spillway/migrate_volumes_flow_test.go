@@ -197,7 +197,8 @@ func TestMigrateRollback_DiscardsWritesOrFails(t *testing.T) {
 	p = withShop(t)
 	p.putVolumeMigration(t, v1alpha1.MigrationRollingBack, clustertest.Transferred())
 	p.Home.PutTransfer(t, clustertest.Transferred(clustertest.Homeward, func(t *v1alpha1.VolumeTransfer) {
-		t.Name, t.Status.CommitTime = "back", new(clustertest.Ago(time.Minute))
+		t.Name = "back"
+		t.Status.CommitTime = new(clustertest.Ago(time.Minute))
 	}))
 	p.expectRefusal(t, command, "no write was discarded: data-db-0 was already copied back")
 }
@@ -243,9 +244,13 @@ func TestMigrateRelease_WithoutMigration(t *testing.T) {
 			p := withShop(t)
 			p.Home.Drop("/api/v1/namespaces/shop")
 			p.Home.PutTransfer(t, clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) {
-				t.Status.Reason, t.Status.Message = "NotReady", "pod db-0 is not Ready"
+				t.Status.Reason = "NotReady"
+				t.Status.Message = "pod db-0 is not Ready"
 			}))
-			p.Home.PutTransfer(t, clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Name, t.Spec.Namespace = "elsewhere", "store" }))
+			p.Home.PutTransfer(t, clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) {
+				t.Name = "elsewhere"
+				t.Spec.Namespace = "store"
+			}))
 			code, out, errs := p.run(t, strings.Fields("migrate release --yes --timeout 2s "+name)...)
 			if code != exitFailed || !strings.Contains(errs, "data-db-0 is held back: pod db-0 is not Ready") {
 				t.Errorf("%s: exit %d\n%s%s", name, code, out, errs)
@@ -279,7 +284,8 @@ func TestMigrateRollback_StopsWhenTransferFails(t *testing.T) {
 func TestMigrateRelease_RepeatsIgnoredRelease(t *testing.T) {
 	p := withShop(t)
 	ignored := transferStage(v1alpha1.MigrationRolledBack, clustertest.Transferred())
-	ignored.status.ObservedGeneration, ignored.status.ReleaseIgnored = 1, true
+	ignored.status.ObservedGeneration = 1
+	ignored.status.ReleaseIgnored = true
 	p.Home.Put(migrationsPath+"db-to-cloud", clustertest.Stored("shop", "db-to-cloud", nil, map[string]any{
 		"spec": v1alpha1.MigrationSpec{To: v1alpha1.Destination{Peer: "cloud"}, Rollback: true,
 			Volumes: &v1alpha1.MigrationVolumes{Release: true}},
@@ -297,7 +303,9 @@ func TestMigrateRelease_RepeatsIgnoredRelease(t *testing.T) {
 // After a return from a dead peer no disk is retained, but the PVC's volume has the policy Retain until the release.
 func TestMigrateRelease_WithoutRetainedDisk(t *testing.T) {
 	returned := clustertest.Transferred(clustertest.Homeward, func(t *v1alpha1.VolumeTransfer) {
-		t.Status.Volumes[0].RetainedVolume, t.Status.Reason, t.Status.Message = "", "PodNotReady", "no pod is Ready"
+		t.Status.Volumes[0].RetainedVolume = ""
+		t.Status.Reason = "PodNotReady"
+		t.Status.Message = "no pod is Ready"
 	})
 	p := withShop(t)
 	p.putVolumeMigration(t, v1alpha1.MigrationRolledBack, returned)

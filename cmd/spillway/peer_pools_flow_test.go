@@ -53,7 +53,10 @@ func newKarpenterPair(t *testing.T) *pair {
 func peerArgs(flags string) []string { return strings.Fields("peer --remote-context cloud " + flags) }
 
 func TestPeer_ProposesPools(t *testing.T) {
-	const gpu, arch = "nvidia.com/gpu: 4", "kubernetes.io/arch: "
+	const (
+		gpu  = "nvidia.com/gpu: 4"
+		arch = "kubernetes.io/arch: "
+	)
 	const gpuTaint = "{key: nvidia.com/gpu, value: present, effect: NoSchedule}"
 	provider := func(status string, nodes ...[3]string) *pair {
 		p := newPair(t)
@@ -68,7 +71,10 @@ func TestPeer_ProposesPools(t *testing.T) {
 		}
 		return p
 	}
-	const gke, aks = arch + "amd64, cloud.google.com/gke-nodepool: ", arch + "amd64, kubernetes.azure.com/agentpool: "
+	const (
+		gke = arch + "amd64, cloud.google.com/gke-nodepool: "
+		aks = arch + "amd64, kubernetes.azure.com/agentpool: "
+	)
 	gkePair := provider("nodeGroups:\n- name: https://g/gke-c-web-1a-grp\n  health:\n    maxSize: 3\n"+
 		"- name: https://g/gke-c-web-2b-grp\n  health:\n    maxSize: 3\n- name: https://g/gke-c-web-spot-3c-grp\n  health:\n    maxSize: 20\n",
 		[3]string{gke + "web"}, [3]string{gke + `web-spot, cloud.google.com/gke-spot: "true"`},
@@ -150,7 +156,8 @@ func TestPeer_ProposedCommandSharesTheProposal(t *testing.T) {
 	var shared []v1alpha1.SharedPool
 	var borrowed []v1alpha1.BorrowedPool
 	for _, g := range result.Proposal.Pools {
-		shared, borrowed = append(shared, g.SharedPool), append(borrowed, v1alpha1.BorrowedPool{Name: g.Name, Labels: g.Labels})
+		shared = append(shared, g.SharedPool)
+		borrowed = append(borrowed, v1alpha1.BorrowedPool{Name: g.Name, Labels: g.Labels})
 		if g.Name == "graviton" {
 			borrowed[len(borrowed)-1].Taints = []string{"kubernetes.io/arch=arm64"}
 		}
@@ -210,7 +217,8 @@ func TestPeer_AddsPoolsAndKeepsTheRest(t *testing.T) {
 			t.Fatalf("after %q: shared %v, borrowed %v", run.flags, shared, borrowed)
 		}
 	}
-	shared, borrowed := p.Peering(t, "cloud", "home").Spec.Share.Pools, p.Peering(t, "home", "cloud").Spec.Borrow.Pools
+	shared := p.Peering(t, "cloud", "home").Spec.Share.Pools
+	borrowed := p.Peering(t, "home", "cloud").Spec.Borrow.Pools
 	got, _ := json.Marshal([]any{shared[2].Grows, shared[4].Grows, borrowed[1].Labels["gpu"],
 		borrowed[1].Labels["spillway.dev/price"], borrowed[2].Taints})
 	const want = `[{"upTo":{"cpu":"96","memory":"1Ti","nvidia.com/gpu":"32"},` +

@@ -147,7 +147,8 @@ func (w *world) await(what string, done func() bool) {
 }
 
 func (w *world) addPeer(name string) {
-	level, volumes := w.pick("baseline", "privileged", "restricted", ""), w.pick("Portable", "")
+	level := w.pick("baseline", "privileged", "restricted", "")
+	volumes := w.pick("Portable", "")
 	w.put("/apis/spillway.dev/v1alpha1/peerings/"+name, `{metadata: {name: %s, labels: {region: %s}}, spec: {borrow: {}},
 		status: {observedGeneration: 1, podRestrictions: {podSecurity: %q, volumes: %q}, conditions: [{type: %s, status: "True"}]}}`,
 		name, w.pick("eu", "us"), level, volumes, v1alpha1.ConditionNodeReady)
@@ -202,13 +203,19 @@ func (w *world) addPods(c *worldCase) {
 	w.must(yaml.Unmarshal(fmt.Appendf(nil, `{apiVersion: v1, kind: Pod, metadata: {namespace: %s, ownerReferences: [{kind: ReplicaSet, name: web, controller: true}]},
 		spec: %s, status: {phase: Pending}}`, c.namespace, c.spec), pod))
 	steered, _ := w.policies.Set(c.namespace).Steer(pod)
-	pod.Spec.Tolerations, pod.Spec.Affinity, pod.Labels = steered.Tolerations, steered.Affinity, steered.Labels
+	pod.Spec.Tolerations = steered.Tolerations
+	pod.Spec.Affinity = steered.Affinity
+	pod.Labels = steered.Labels
 	pod.Annotations = map[string]string{v1alpha1.AnnotationPolicy: steered.Policy}
 	maps.Copy(pod.Annotations, steered.Annotations)
 	running := pod.DeepCopy()
-	running.Name, running.UID, running.Spec.NodeName, running.Status.Phase = "running", types.UID(c.namespace+"-running"), "spillway-old", corev1.PodRunning
+	running.Name = "running"
+	running.UID = types.UID(c.namespace + "-running")
+	running.Spec.NodeName = "spillway-old"
+	running.Status.Phase = corev1.PodRunning
 	w.putObject("/api/v1/namespaces/"+c.namespace+"/pods/running", running)
-	pod.Name, pod.UID = "new", types.UID(c.namespace)
+	pod.Name = "new"
+	pod.UID = types.UID(c.namespace)
 	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
 		LastTransitionTime: metav1.NewTime(time.Now().Add(-time.Hour))}}
 	w.putObject("/api/v1/namespaces/"+c.namespace+"/pods/new", pod)
@@ -316,7 +323,8 @@ func (w *world) compare(c worldCase, p prediction) {
 				peers = append(peers, node.Labels[v1alpha1.LabelPeer])
 			}
 		}
-		did, agrees = fmt.Sprint("allows ", peers), slices.Equal(peers, p.peers) && p.stranded == (len(peers) == 0)
+		did = fmt.Sprint("allows ", peers)
+		agrees = slices.Equal(peers, p.peers) && p.stranded == (len(peers) == 0)
 	case "Burst":
 		did, _ = w.eventsUntil(c.namespace)
 		sent := strings.Contains(did, "Sent to")
@@ -324,7 +332,8 @@ func (w *world) compare(c worldCase, p prediction) {
 	default:
 		decision, warnings := w.eventsUntil(c.namespace)
 		refused := strings.HasPrefix(decision, "Refused")
-		did, agrees = fmt.Sprint(decision, warnings), refused == (len(p.peers) == 0) && (refused || slices.Equal(warnings, p.messages))
+		did = fmt.Sprint(decision, warnings)
+		agrees = refused == (len(p.peers) == 0) && (refused || slices.Equal(warnings, p.messages))
 	}
 	if !agrees {
 		w.t.Errorf("%s, %s: the commands predict %+v\nthe controller: %s\npod: %s", c.namespace, c.kind, p, did, c.spec)

@@ -54,6 +54,7 @@ func TestUnreachable(t *testing.T) {
 		"explain service":  explain("service/web"),
 	}
 	p.Home.Deny("get networkpolicies")
-	cases["migrate, forbidden"], cases["explain pod, forbidden"] = migrate("deployment/web --to cloud"), explain("pod/web-0")
+	cases["migrate, forbidden"] = migrate("deployment/web --to cloud")
+	cases["explain pod, forbidden"] = explain("pod/web-0")
 	golden.Compare(t, "unreachable", cases)
 }

@@ -121,7 +121,8 @@ spec:
 func TestStatus_ListsTransfersAndRetainedDisks(t *testing.T) {
 	p := withMovedVolume(t)
 	p.Home.PutTransfer(t, clustertest.Transferred(clustertest.Copying, func(t *v1alpha1.VolumeTransfer) {
-		t.Name, t.Spec.PVCs[0].Name = "db-1", "data-db-1"
+		t.Name = "db-1"
+		t.Spec.PVCs[0].Name = "data-db-1"
 	}))
 	expectOutput(t, p.mustRun(t, "status"),
 		"VolumeTransfer db-1 in namespace shop: data-db-1 to cloud: Copying, 3.0GiB of 8.0GiB in round 2",

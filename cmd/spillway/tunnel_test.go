@@ -26,7 +26,8 @@ func TestPeer_JoinsNetworks(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, out)
 		}
 	}
-	atHome, atCloud := p.Peering(t, "home", "cloud"), p.Peering(t, "cloud", "home")
+	atHome := p.Peering(t, "home", "cloud")
+	atCloud := p.Peering(t, "cloud", "home")
 	for _, side := range []struct {
 		local, there *v1alpha1.Peering
 		endpoints    []string

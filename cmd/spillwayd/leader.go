@@ -41,7 +41,9 @@ func (o *controllerOptions) runControllers(ctx context.Context, webhook *admissi
 		VolumeNamespace: v1alpha1.SystemNamespace, PodName: os.Getenv("POD_NAME"), Kubelet: kubelets.newServer(),
 		Changed: func(peer string) { peerings.Wake(peer) }, WatchPods: costs.WatchPods, Events: recorder,
 	})
-	cfg.Nodes, cfg.OnPeeringChange, cfg.Events = virtualNodes{nodes, costs}, costs.OnPeeringChange, recorder
+	cfg.Nodes = virtualNodes{nodes, costs}
+	cfg.OnPeeringChange = costs.OnPeeringChange
+	cfg.Events = recorder
 	peerings, err := peering.New(cfg)
 	if err != nil {
 		return err

@@ -145,11 +145,14 @@ func sampleFamily(f metrics.Family) *dto.MetricFamily {
 	out := &dto.MetricFamily{Name: &f.Name, Help: &f.Help, Metric: []*dto.Metric{m}}
 	switch f.Type {
 	case metrics.Counter:
-		out.Type, m.Counter = dto.MetricType_COUNTER.Enum(), &dto.Counter{Value: proto.Float64(0)}
+		out.Type = dto.MetricType_COUNTER.Enum()
+		m.Counter = &dto.Counter{Value: proto.Float64(0)}
 	case metrics.Gauge:
-		out.Type, m.Gauge = dto.MetricType_GAUGE.Enum(), &dto.Gauge{Value: proto.Float64(0)}
+		out.Type = dto.MetricType_GAUGE.Enum()
+		m.Gauge = &dto.Gauge{Value: proto.Float64(0)}
 	case metrics.Histogram:
-		out.Type, m.Histogram = dto.MetricType_HISTOGRAM.Enum(), &dto.Histogram{}
+		out.Type = dto.MetricType_HISTOGRAM.Enum()
+		m.Histogram = &dto.Histogram{}
 	}
 	return out
 }
@@ -226,11 +229,13 @@ var notOnDashboard = []string{
 // checkQueries reports queries that use unknown metrics or labels, and returns the metrics that are used.
 func checkQueries(t *testing.T, queries map[string]string) map[string]bool {
 	t.Helper()
-	used, families := map[string]bool{}, map[string]metrics.Family{}
+	used := map[string]bool{}
+	families := map[string]metrics.Family{}
 	for _, f := range metrics.Families() {
 		families[f.Name] = f
 	}
-	name, group := regexp.MustCompile(`spillway_[a-z_]+`), regexp.MustCompile(`(?:by|on|without|group_left|ignoring) ?\(([^)]*)\)|\{([^}]*)\}`)
+	name := regexp.MustCompile(`spillway_[a-z_]+`)
+	group := regexp.MustCompile(`(?:by|on|without|group_left|ignoring) ?\(([^)]*)\)|\{([^}]*)\}`)
 	for _, where := range slices.Sorted(maps.Keys(queries)) {
 		expr := queries[where]
 		known := map[string]bool{"le": true, "instance": true, "namespace": true, "pod": true, "job": true, "container": true, "node": true}

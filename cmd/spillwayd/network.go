@@ -125,7 +125,8 @@ func parseUpstream(values []string) ([]netip.AddrPort, error) {
 	for _, value := range values {
 		server, err := netip.ParseAddrPort(value)
 		if a, parseErr := netip.ParseAddr(value); parseErr == nil {
-			server, err = netip.AddrPortFrom(a, names.Port), nil
+			server = netip.AddrPortFrom(a, names.Port)
+			err = nil
 		}
 		if err != nil {
 			return nil, fmt.Errorf("--dns-upstream %q: use an address such as 10.96.0.10 or 10.96.0.10:53", value)

@@ -40,7 +40,9 @@ func (o *controllerOptions) listenOnePort() (*oneport.Server, error) {
 // shareListener configures the webhook, the kubelet API and the usage server to use one listener.
 func (o *controllerOptions) shareListener(listener net.Listener) *oneport.Server {
 	server := oneport.New(listener)
-	o.webhook.listener, o.kubelet.sharedPort, o.usage.onePort = server.Webhook, server.Port, server
+	o.webhook.listener = server.Webhook
+	o.kubelet.sharedPort = server.Port
+	o.usage.onePort = server
 	return server
 }
 

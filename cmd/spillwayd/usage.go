@@ -50,7 +50,8 @@ func (o *usageOptions) parse() (addr netip.AddrPort, err error) {
 	}
 	addr, err = netip.ParseAddrPort(o.address)
 	if ip, parseErr := netip.ParseAddr(o.address); parseErr == nil {
-		addr, err = netip.AddrPortFrom(ip, defaultUsagePort), nil
+		addr = netip.AddrPortFrom(ip, defaultUsagePort)
+		err = nil
 	}
 	if err != nil {
 		return addr, fmt.Errorf("--usage-address %q: use an address and a port such as 192.0.2.7:9444", o.address)
@@ -79,7 +80,8 @@ func (o *usageOptions) newServer(cfg peering.Config, controller *peering.Control
 		Interval: o.interval, InsecureKubelets: o.insecure, Log: cfg.Log,
 	}
 	if o.onePort != nil {
-		config.Address, config.Mount = netip.AddrPortFrom(addr.Addr(), o.onePort.Port), o.onePort.MountUsage
+		config.Address = netip.AddrPortFrom(addr.Addr(), o.onePort.Port)
+		config.Mount = o.onePort.MountUsage
 	}
 	server, err := usage.New(config)
 	if err != nil {

@@ -38,7 +38,8 @@ func TestPeerFromFiles(t *testing.T) {
 	t.Cleanup(func() { removePeerings(s, other) })
 	providerFile := s.providerFile()
 	text := s.inviteFromFile(providerFile)
-	files, otherFiles := s.consumerFiles(text), other.consumerFiles(other.inviteFromFile(other.providerFile()))
+	files := s.consumerFiles(text)
+	otherFiles := other.consumerFiles(other.inviteFromFile(other.providerFile()))
 	s.must(s.checkConsumerClean(s.ctx)) // --dry-run has written nothing
 
 	s.apply(s.consumer, files[0])
@@ -136,7 +137,8 @@ func (s *scenario) inviteFromFile(file *unstructured.Unstructured) string {
 
 func withoutStatus(p *v1alpha1.Peering) string {
 	p = p.DeepCopy()
-	p.Status, p.ResourceVersion = v1alpha1.PeeringStatus{}, ""
+	p.Status = v1alpha1.PeeringStatus{}
+	p.ResourceVersion = ""
 	p.ManagedFields = slices.DeleteFunc(p.ManagedFields, func(e metav1.ManagedFieldsEntry) bool { return e.Subresource != "" })
 	return toYAML(p)
 }
@@ -217,7 +219,8 @@ func leafPaths(prefix string, fields map[string]any) (paths []string) {
 
 // state describes a peering without what differs between two peerings: IDs, names, times and secrets.
 func (s *scenario) state(ctx context.Context) (inventory, error) {
-	local, remote := s.consumerPeering(), s.providerPeering()
+	local := s.consumerPeering()
+	remote := s.providerPeering()
 	if local.Status.Credential == nil || local.Status.Credential.Invitation == nil ||
 		remote.Status.Tenant == nil || remote.Status.Invitation == nil {
 		return nil, fmt.Errorf("the handover is incomplete:\n%s\n%s", toYAML(local.Status), toYAML(remote.Status))
@@ -263,7 +266,8 @@ func (s *scenario) awaitSettled() (state inventory) {
 	framework.Eventually(s, timeout, "the state settles", func(ctx context.Context) error {
 		current, err := s.state(ctx)
 		if err != nil || !maps.Equal(current, state) {
-			state, since = current, time.Now()
+			state = current
+			since = time.Now()
 		}
 		if err == nil && (time.Since(since) < quietPeriod || state["secrets"] != "1" || state["same credential"] != "true true") {
 			err = fmt.Errorf("it is %s", toYAML(state))

@@ -27,7 +27,8 @@ import (
 const (
 	// timeout stops a test that is stuck. restartsTimeout is for waits that include dozens of restarts. Both are below
 	// the five minutes after which Spillway and Kubernetes resync.
-	timeout, restartsTimeout = time.Minute, 4 * time.Minute
+	timeout         = time.Minute
+	restartsTimeout = 4 * time.Minute
 	// quietPeriod is how long a test watches for something that must not happen.
 	quietPeriod = 3 * time.Second
 
@@ -162,7 +163,8 @@ func (c *cluster) connect(ctx context.Context, base *lab.Cluster, dir string) (e
 	if c.ClusterClients, err = framework.NewClusterClients(ctx, base, "access"); err != nil {
 		return err
 	}
-	admin, name := base.Config(), base.Name()
+	admin := base.Config()
+	name := base.Name()
 	if c.dynamic, err = dynamic.NewForConfig(admin); err != nil {
 		return err
 	}

@@ -30,7 +30,8 @@ func TestInvitation(t *testing.T) {
 	s.step("invite and join", func(s *scenario) { used = s.testInviteAndJoin() })
 	namespace := s.startWorkloads()
 	s.awaitAccess()
-	workloads, objects := s.workloads(namespace), s.accessObjects()
+	workloads := s.workloads(namespace)
+	objects := s.accessObjects()
 
 	s.run("a repeated join changes nothing", func(s *scenario) {
 		s.join(used)
@@ -215,7 +216,8 @@ func TestInvitationRace(t *testing.T) {
 }
 
 func testRace(s, other *scenario) {
-	s.tenant, other.tenant = "contested", "contested"
+	s.tenant = "contested"
+	other.tenant = "contested"
 	s.Cleanup(func() { removePeerings(s, other) })
 	text := s.invite()
 	// The requests wait in the proxy until both are there, so that each consumer has found the invitation unused.
@@ -227,9 +229,13 @@ func testRace(s, other *scenario) {
 		joins.Go(func() { results[i] = consumer.tryJoin(text) })
 	}
 	joins.Wait()
-	winner, loser, refusal := s, other, results[1]
+	winner := s
+	loser := other
+	refusal := results[1]
 	if results[0].err != nil {
-		winner, loser, refusal = other, s, results[0]
+		winner = other
+		loser = s
+		refusal = results[0]
 	}
 	if (results[0].err == nil) == (results[1].err == nil) {
 		s.Fatalf("want exactly one success:\n%s\n%s", results[0], results[1])

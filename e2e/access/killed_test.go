@@ -30,7 +30,8 @@ func TestKilledDuringHandover(t *testing.T) {
 
 	handover := func(name string, plan killPlan) (kills int) {
 		s.step(name, func(s *scenario) {
-			s.timeout, plan.seen = restartsTimeout, &sync.Map{}
+			s.timeout = restartsTimeout
+			plan.seen = &sync.Map{}
 			files := s.consumerFiles(s.inviteFromFile(s.providerFile()))
 			kills = s.withKills(plan, func() {
 				s.apply(s.consumer, files...)

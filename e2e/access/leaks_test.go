@@ -26,8 +26,10 @@ import (
 
 const (
 	// Keys of the Secret in which a consumer's controller keeps what it has received.
-	tokenKey, previousTokenKey       = "token", "previous-token"
-	invitationKeyKey, rotationKeyKey = "invitation-key", "rotation-key"
+	tokenKey         = "token"
+	previousTokenKey = "previous-token"
+	invitationKeyKey = "invitation-key"
+	rotationKeyKey   = "rotation-key"
 
 	// suffixLength is how much of a secret the detector searches for. The end of a token is its signature, and that of
 	// an invitation its checksum.
@@ -108,7 +110,8 @@ func (d *leakDetector) check(clusters []*cluster) error {
 	var errs []error
 	for _, c := range clusters {
 		text, err := os.ReadFile(c.spillwayd.Log())
-		d.texts["the log of spillwayd in "+c.Name()], errs = text, append(errs, err)
+		d.texts["the log of spillwayd in "+c.Name()] = text
+		errs = append(errs, err)
 	}
 	for origin, text := range d.texts {
 		for suffix, description := range d.secrets {

@@ -28,7 +28,9 @@ func TestMistypedLabels(t *testing.T) {
 	s.join(s.invite())
 	namespace := s.startWorkloads()
 	remote := s.startPodWithSecret(namespace)
-	workloads, home, provider := s.workloads(namespace), s.consumer.Kube.CoreV1(), s.provider.Kube.CoreV1()
+	workloads := s.workloads(namespace)
+	home := s.consumer.Kube.CoreV1()
+	provider := s.provider.Kube.CoreV1()
 
 	s.run("a tenant namespace keeps its label", func(s *scenario) {
 		_, err := provider.Namespaces().Patch(s.ctx, remote, types.MergePatchType,

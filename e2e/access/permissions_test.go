@@ -27,7 +27,8 @@ import (
 const (
 	rootCAConfigMap = "kube-root-ca.crt"
 	// Keys of the ConfigMaps invitation and rotation.
-	requestKey, responseKey = "request", "response"
+	requestKey  = "request"
+	responseKey = "response"
 )
 
 // request is a consumer's request for a credential, in the format that both clusters of a Peering rely on.
@@ -113,7 +114,10 @@ func isDenied(err error) bool {
 // testInvitationPermissions uses the token of an invitation for everything but its one request. tenant has joined.
 func (s *scenario) testInvitationPermissions(tenant *scenario) {
 	token := s.decode(s.invite()).Token
-	core, namespace, get, list := s.as(token).CoreV1(), s.identityNamespace(), metav1.GetOptions{}, metav1.ListOptions{}
+	core := s.as(token).CoreV1()
+	namespace := s.identityNamespace()
+	get := metav1.GetOptions{}
+	list := metav1.ListOptions{}
 	configMaps := core.ConfigMaps(namespace)
 	patch := func(key string, value any) error { return s.patchData(token, v1alpha1.InvitationConfigMap, key, value) }
 	s.must(errorOf(configMaps.Get(s.ctx, v1alpha1.InvitationConfigMap, get)))

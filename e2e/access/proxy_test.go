@@ -66,7 +66,8 @@ func newProxy(target *lab.Cluster, leaks *leakDetector) (*proxy, error) {
 			}
 		},
 	})
-	p.server.EnableHTTP2, p.server.Config.ErrorLog = true, quiet
+	p.server.EnableHTTP2 = true
+	p.server.Config.ErrorLog = quiet
 	p.server.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		return &tls.Config{Certificates: []tls.Certificate{*p.certificate.Load()}, NextProtos: []string{"h2", "http/1.1"}}, nil
 	}}
@@ -110,7 +111,8 @@ func (p *proxy) observe(response *http.Response) error {
 	if response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden {
 		p.denied.Add(1)
 	}
-	request, afterWrite := response.Request, p.afterWrite.Load()
+	request := response.Request
+	afterWrite := p.afterWrite.Load()
 	if afterWrite == nil || request.Method == http.MethodGet || response.StatusCode/100 != 2 || request.URL.Query().Has("dryRun") {
 		return nil
 	}

@@ -80,7 +80,8 @@ func TestStolenCredential(t *testing.T) {
 	s.join(s.invite())
 	namespace := s.startWorkloads()
 	remote := s.startPodWithSecret(namespace)
-	storage, thief := s.storage(namespace), s.as(s.hourToken()).CoreV1()
+	storage := s.storage(namespace)
+	thief := s.as(s.hourToken()).CoreV1()
 	watch, err := thief.Secrets(remote).Watch(t.Context(), metav1.ListOptions{FieldSelector: "metadata.name=db", TimeoutSeconds: new(int64(2592000))})
 	s.must(err)
 	s.patchPeering(s.provider, s.tenant, `{"spec":{"tunnel":{"mode":"Tunnel"}}}`)
@@ -203,7 +204,8 @@ func TestRecovery(t *testing.T) {
 	})
 	s.step("the credential is restored from a backup", func(s *scenario) {
 		s.awaitAccess()
-		peering, secret := s.consumerPeering(), s.credentialSecret()
+		peering := s.consumerPeering()
+		secret := s.credentialSecret()
 		s.must(s.consumer.Peerings.Delete(s.ctx, cloud, metav1.DeleteOptions{}))
 		s.eventually("the Peering and its Secrets are gone", s.checkConsumerClean)
 		secret.ResourceVersion = ""

@@ -19,8 +19,10 @@ func TestRevoke(t *testing.T) {
 	t.Cleanup(func() { removePeerings(s) })
 	s.join(s.invite())
 	namespace := s.startWorkloads()
-	name, credential := s.awaitAccess(), s.credential()
-	workloads, storage := s.workloads(namespace), s.storage(namespace)
+	name := s.awaitAccess()
+	credential := s.credential()
+	workloads := s.workloads(namespace)
+	storage := s.storage(namespace)
 
 	s.step("new requests get 401 and pods keep running", func(s *scenario) {
 		s.testRevoke(credential)

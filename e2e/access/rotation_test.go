@@ -35,7 +35,8 @@ func TestCredentialRotation(t *testing.T) {
 	s.join(s.invite())
 	namespace := s.startWorkloads()
 	s.awaitAccess()
-	workloads, backup := s.workloads(namespace), s.backUpSecrets()
+	workloads := s.workloads(namespace)
+	backup := s.backUpSecrets()
 	for _, step := range []struct {
 		name string
 		test func(*scenario)
@@ -55,7 +56,8 @@ func TestCredentialRotation(t *testing.T) {
 // awaitRotation calls trigger, and waits until both clusters have a new credential.
 func (s *scenario) awaitRotation(trigger func()) {
 	s.Helper()
-	name, credential := s.awaitAccess(), s.credential()
+	name := s.awaitAccess()
+	credential := s.credential()
 	trigger()
 	s.awaitPeering(s.consumer, cloud, "it has a new credential", func(p *v1alpha1.Peering) bool {
 		return p.Status.Credential != nil && p.Status.Credential.Name != "" && p.Status.Credential.Name != name
@@ -111,7 +113,9 @@ func (s *scenario) expectNoRotationAt(days int) {
 }
 
 func (s *scenario) testRotationUnderLoad(namespace string) {
-	failed, denied, token := s.failedRequests(), s.consumer.remote.denied.Load(), s.hourToken()
+	failed := s.failedRequests()
+	denied := s.consumer.remote.denied.Load()
+	token := s.hourToken()
 	stopLoad := s.startLoad(namespace)
 	setRotateAfterDays := func(days string) {
 		s.patchPeering(s.consumer, cloud, `{"spec":{"api":{"rotateAfterDays":`+days+`}}}`)
@@ -228,7 +232,8 @@ func (s *scenario) failedRequests() (failed []string) {
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	s.must(err)
-	normal, series := regexp.MustCompile(`code="(2..|404|409)"`), 0
+	normal := regexp.MustCompile(`code="(2..|404|409)"`)
+	series := 0
 	for line := range strings.Lines(string(body)) {
 		if !strings.HasPrefix(line, "spillway_api_requests_total{") || !strings.Contains(line, `peer="`+cloud+`"`) {
 			continue

@@ -104,7 +104,9 @@ func (s *scenario) spillway(c *cluster, stdin string, args ...string) cliResult 
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(s.ctx, filepath.Join(s.binDir, "spillway"), args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+c.kubeconfig)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
+	cmd.Stdin = strings.NewReader(stdin)
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	err := cmd.Run()
 	command := "spillway " + args[0]
 	s.leaks.addText("the arguments of "+command, []byte(strings.Join(args, " ")))
@@ -322,7 +324,8 @@ func ignoreNotFound(err error) error {
 
 // checkConsumerClean returns an error if the consumer has a Peering, or one of its Secrets.
 func (s *scenario) checkConsumerClean(ctx context.Context) error {
-	secrets, get := s.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace), metav1.GetOptions{}
+	secrets := s.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace)
+	get := metav1.GetOptions{}
 	return errors.Join(checkGone(s.consumer.Peerings.Get(ctx, cloud, get)), checkGone(secrets.Get(ctx, "peering-"+cloud, get)),
 		checkGone(secrets.Get(ctx, v1alpha1.CredentialSecretPrefix+cloud, get)))
 }

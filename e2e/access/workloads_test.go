@@ -24,7 +24,8 @@ const labelKept = "kept"
 // deletes the pods and PVCs itself, because the namespace controller starts only after five seconds.
 func (s *scenario) createNamespace() string {
 	s.Helper()
-	core, name := s.consumer.Kube.CoreV1(), "t-"+rand.String(6)
+	core := s.consumer.Kube.CoreV1()
+	name := "t-" + rand.String(6)
 	_, err := core.Namespaces().Create(s.ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 		Name: name, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled},
 	}}, metav1.CreateOptions{})
@@ -117,7 +118,8 @@ func (s *scenario) startWorkloads() (namespace string) {
 		},
 	}, metav1.CreateOptions{})
 	s.must(err)
-	plain, withVolume := remotePod(namespace), remotePod(namespace)
+	plain := remotePod(namespace)
+	withVolume := remotePod(namespace)
 	withVolume.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
 	}}}

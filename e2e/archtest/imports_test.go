@@ -139,7 +139,8 @@ func internalImportViolations(from string, p pkg) []string {
 
 // sameProgram reports whether both packages belong to one program of cmd.
 func sameProgram(a, b string) bool {
-	x, y := strings.Split(a, "/"), strings.Split(b, "/")
+	x := strings.Split(a, "/")
+	y := strings.Split(b, "/")
 	return len(x) > 1 && len(y) > 1 && x[0] == "cmd" && slices.Equal(x[:2], y[:2])
 }
 
@@ -175,7 +176,9 @@ func listPackages(t *testing.T) []pkg {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-tags=privileged",
 		"-json=ImportPath,Name,Imports,TestImports,XTestImports,Deps", "./...")
-	cmd.Dir, cmd.Env = root, append(os.Environ(), "GOOS=linux") // all packages, also on macOS
+	// all packages, also on macOS
+	cmd.Dir = root
+	cmd.Env = append(os.Environ(), "GOOS=linux")
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

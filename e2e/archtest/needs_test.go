@@ -34,7 +34,8 @@ func TestScenarios_ViolationsGiveTheReason(t *testing.T) {
 }
 
 func needsViolations(sources []source) []string {
-	starts, declares := map[string]bool{}, map[string]bool{}
+	starts := map[string]bool{}
+	declares := map[string]bool{}
 	for _, s := range sources {
 		dir := path.Dir(s.path)
 		declares[dir] = declares[dir] || strings.Contains(string(s.text), "\n//suite:needs ")

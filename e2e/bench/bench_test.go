@@ -95,7 +95,8 @@ func testPod(uid types.UID, load, node string, ready bool) *corev1.Pod {
 
 func TestPodTracker_WaitsForOneTokenPerBoundPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tracker, results := newTestTracker(), make(chan error)
+		tracker := newTestTracker()
+		results := make(chan error)
 		var requests atomic.Int32
 		tracker.fetchToken = func(context.Context, *corev1.Pod) error {
 			requests.Add(1)
@@ -189,7 +190,10 @@ func TestCountWrites(t *testing.T) {
 }
 
 func TestReplaceBlock(t *testing.T) {
-	const docsBegin, docsEnd = "<!-- bench: begin -->", "<!-- bench: end -->"
+	const (
+		docsBegin = "<!-- bench: begin -->"
+		docsEnd   = "<!-- bench: end -->"
+	)
 	page := "# A\n" + docsBegin + "\nold\n" + docsEnd + "\nafter\n"
 	got, err := replaceBlock([]byte(page), blockOffloading, "new\n")
 	want := "# A\n" + docsBegin + "\n```\nnew\n```\n" + docsEnd + "\nafter\n"

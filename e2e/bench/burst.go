@@ -30,9 +30,11 @@ const (
 const (
 	firstWavePods = 60
 	// The Job runs jobPods pods for jobPodDuration each, jobParallelism at a time. Home has capacity for jobPodsAtHome.
-	jobPods, jobParallelism, jobPodsAtHome = 200, 50, 10
-	jobPodDuration                         = "3s"
-	burstPollInterval                      = 200 * time.Millisecond
+	jobPods           = 200
+	jobParallelism    = 50
+	jobPodsAtHome     = 10
+	jobPodDuration    = "3s"
+	burstPollInterval = 200 * time.Millisecond
 )
 
 // runBursts measures pods that the placer sends to the peer. It has clusters of its own, because the informers that a
@@ -55,7 +57,8 @@ func (s *runner) runBursts(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			out.ReadySeconds[load][round], out.OtherCores = sample.ReadySeconds, max(out.OtherCores, sample.OtherCores)
+			out.ReadySeconds[load][round] = sample.ReadySeconds
+			out.OtherCores = max(out.OtherCores, sample.OtherCores)
 			s.logger.printf("round %d of %d: %4d pods, %-8s  Ready after %6.2f s%s", round, s.options.rounds, out.Pods, load,
 				sample.ReadySeconds, noiseSuffix(sample.OtherCores))
 		}
@@ -80,7 +83,8 @@ func (b *testbed) createPolicies(ctx context.Context) error {
 			When: v1alpha1.OffloadAlways, PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{labelLoad: load}},
 		}
 		if load != loadAlways {
-			spec.When, spec.Burst = v1alpha1.OffloadBurst, &v1alpha1.Burst{After: &metav1.Duration{}}
+			spec.When = v1alpha1.OffloadBurst
+			spec.Burst = &v1alpha1.Burst{After: &metav1.Duration{}}
 		}
 		policy := &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: load}, Spec: spec}
 		if _, err := policies(offloadedNamespace).Create(ctx, policy, metav1.CreateOptions{}); err != nil {
@@ -90,7 +94,8 @@ func (b *testbed) createPolicies(ctx context.Context) error {
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: loadAlways, Labels: map[string]string{labelLoad: loadAlways}}, Spec: b.podSpec(placement{}),
 	}
-	pods, dryRun := b.consumer.client.CoreV1().Pods(offloadedNamespace), metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
+	pods := b.consumer.client.CoreV1().Pods(offloadedNamespace)
+	dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
 	err = wait.PollUntilContextTimeout(ctx, burstPollInterval, loadTimeout, true, func(ctx context.Context) (bool, error) {
 		steered, err := pods.Create(ctx, pod, dryRun)
 		// A new namespace has no ServiceAccount yet.
@@ -118,7 +123,8 @@ func (b *testbed) measureSecondWave(ctx context.Context, out *burstResult) error
 	if late, err = b.startLoad(ctx, loadLate, 1); err != nil {
 		return err
 	}
-	out.PlainPodSeconds, out.SecondWaveSeconds = plain.Seconds(), late.Seconds()
+	out.PlainPodSeconds = plain.Seconds()
+	out.SecondWaveSeconds = late.Seconds()
 	for _, load := range []string{loadPlain, loadLate} {
 		if err := b.deleteDeployments(ctx, load); err != nil {
 			return err
@@ -171,7 +177,8 @@ func (b *testbed) runJobToCompletion(ctx context.Context, p placement, spec core
 	if err := b.settle(ctx); err != nil {
 		return 0, err
 	}
-	jobs, start := p.cluster.client.BatchV1().Jobs(p.namespace), time.Now()
+	jobs := p.cluster.client.BatchV1().Jobs(p.namespace)
+	start := time.Now()
 	_, err := jobs.Create(ctx, &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: loadJob}, Spec: batchv1.JobSpec{
 		Completions: new(int32(jobPods)), Parallelism: new(int32(jobParallelism)),
 		Template: corev1.PodTemplateSpec{Spec: spec, ObjectMeta: metav1.ObjectMeta{

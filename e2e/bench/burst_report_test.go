@@ -17,7 +17,8 @@ func exampleBurst() *burstResult {
 }
 
 func TestRender_Burst(t *testing.T) {
-	full, only := exampleResult(), &result{Rounds: 2, Pods: []int{targetPods}, RoundTrips: []float64{0, 50}}
+	full := exampleResult()
+	only := &result{Rounds: 2, Pods: []int{targetPods}, RoundTrips: []float64{0, 50}}
 	for name, r := range map[string]*result{"all loads": full, "only bursts": only} {
 		t.Run(name, func(t *testing.T) {
 			r.Burst = exampleBurst()

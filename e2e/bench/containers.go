@@ -46,7 +46,8 @@ func (s *benchCluster) findContainers(ctx context.Context) error {
 		case pod.Namespace == lab.AgentNamespace:
 			role = roleGateway
 		case pod.Name == ptr.Deref(lease.Spec.HolderIdentity, ""):
-			role, s.leaderPod = roleLeader, pod.Name
+			role = roleLeader
+			s.leaderPod = pod.Name
 		}
 		if s.containers[role], err = s.labCluster.ContainerCgroup(ctx, pod.Namespace, pod.Name); err != nil {
 			return err

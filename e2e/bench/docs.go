@@ -32,7 +32,8 @@ func updateDocs(path, block, report string) error {
 
 // replaceBlock replaces the text between the two markers of a block with report.
 func replaceBlock(page []byte, block, report string) ([]byte, error) {
-	docsBegin, docsEnd := "<!-- "+block+": begin -->", "<!-- "+block+": end -->"
+	docsBegin := "<!-- " + block + ": begin -->"
+	docsEnd := "<!-- " + block + ": end -->"
 	before, rest, ok := strings.Cut(string(page), docsBegin)
 	_, after, ok2 := strings.Cut(rest, docsEnd)
 	if !ok || !ok2 {

@@ -30,7 +30,8 @@ func (b *testbed) startClusters(ctx context.Context, o options, logger *progress
 	if err != nil {
 		return nil, nil, err
 	}
-	b.cli, b.node = filepath.Join(dir, "spillway"), virtualNode(providerName)
+	b.cli = filepath.Join(dir, "spillway")
+	b.node = virtualNode(providerName)
 	simulated := []lab.NodeGroup{{Count: max(minNodes, o.maxPods()/podsPerNode+1)}}
 	var clusters []lab.ClusterOptions
 	for i, name := range append([]string{consumerName, providerName}, o.controls()...) {

@@ -25,7 +25,10 @@ const (
 )
 
 // The wait for a load's pods to become Ready or be deleted is limited to loadTimeout, plus timeoutPerPod for each pod.
-const loadTimeout, timeoutPerPod = 5 * time.Minute, 75 * time.Millisecond
+const (
+	loadTimeout   = 5 * time.Minute
+	timeoutPerPod = 75 * time.Millisecond
+)
 
 // maxConcurrentRequests limits the requests that create or delete the objects of a load.
 const maxConcurrentRequests = 16
@@ -51,9 +54,11 @@ type placement struct {
 func (b *testbed) placements(load string) []placement {
 	var all []placement
 	for i, s := range b.shards {
-		consumer, provider := b.consumer, s.provider
+		consumer := b.consumer
+		provider := s.provider
 		if len(b.controls) > 0 {
-			consumer, provider = b.controls[0], b.controls[len(b.controls)-1]
+			consumer = b.controls[0]
+			provider = b.controls[len(b.controls)-1]
 		}
 		switch load {
 		case loadPlain:
@@ -176,7 +181,8 @@ func (b *testbed) waitForAll(load string, wait func(*benchCluster) (time.Time, e
 }
 
 func (b *testbed) deployment(load string, p placement, n int) *appsv1.Deployment {
-	replicas, spec := int32(n), b.podSpec(p)
+	replicas := int32(n)
+	spec := b.podSpec(p)
 	if load != loadSpillway {
 		spec.Tolerations = nil // left to the load's policy, if it has one
 	}

@@ -199,7 +199,8 @@ const (
 	settleInterval = 250 * time.Millisecond
 	settleTimeout  = 15 * time.Second
 	// idleCores is the CPU usage below which a cluster with a real node counts as idle, and idleLightCores a light one.
-	idleCores, idleLightCores = 0.15, 0.03
+	idleCores      = 0.15
+	idleLightCores = 0.03
 )
 
 // settle waits up to settleTimeout for the clusters to be idle, so that a load is not charged for work left by the
@@ -232,9 +233,14 @@ func (b *testbed) settle(ctx context.Context) error {
 
 // waitForIdleMachine waits up to three minutes for other programs to be idle.
 func (b *testbed) waitForIdleMachine(ctx context.Context) error {
-	const interval, timeout, requiredSamples = time.Second, 3 * time.Minute, 3
+	const (
+		interval        = time.Second
+		timeout         = 3 * time.Minute
+		requiredSamples = 3
+	)
 	for start, idleSamples := time.Now(), 0; idleSamples < requiredSamples && time.Since(start) < timeout; {
-		before, at := b.snapshotCPU(), time.Now()
+		before := b.snapshotCPU()
+		at := time.Now()
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

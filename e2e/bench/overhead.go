@@ -72,7 +72,8 @@ func measureOverhead(ctx context.Context, o options, result *result, logger *pro
 		return err
 	}
 	s := &runner{options: o, testbed: b, result: result, logger: logger}
-	pods, peerings := min(overheadObjects, o.maxPods()), 0
+	pods := min(overheadObjects, o.maxPods())
+	peerings := 0
 	for _, kind := range overheadKinds() { // a warm-up
 		if err := s.runOverhead(ctx, &overheadSample{Kind: kind, Objects: objectsOf(kind, pods/5)}); err != nil {
 			return err
@@ -182,7 +183,8 @@ func (b *testbed) runPlainObjects(ctx context.Context, kind string, n int) error
 }
 
 func cyclePlainObject(ctx context.Context, p placement, kind, name string) error {
-	meta, client := metav1.ObjectMeta{Name: name}, p.cluster.client
+	meta := metav1.ObjectMeta{Name: name}
+	client := p.cluster.client
 	switch kind {
 	case kindSecrets:
 		return cycle(ctx, client.CoreV1().Secrets(p.namespace), &corev1.Secret{ObjectMeta: meta, Data: map[string][]byte{"key": make([]byte, 1024)}})

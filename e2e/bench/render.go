@@ -97,7 +97,8 @@ func roundTripTable(b *strings.Builder, r *result) {
 }
 
 func onePodLine(b *strings.Builder, r *result) {
-	offloaded, local := summarize(r.OnePodSeconds[loadSpillway]), summarize(r.OnePodSeconds[loadPlain])
+	offloaded := summarize(r.OnePodSeconds[loadSpillway])
+	local := summarize(r.OnePodSeconds[loadPlain])
 	if offloaded.n == 0 || local.n == 0 {
 		return
 	}
@@ -170,7 +171,8 @@ func cpuTable(b *strings.Builder, r *result) {
 
 // memoryTable prints the median working set at the largest pod count, and the peak.
 func memoryTable(b *strings.Builder, r *result) {
-	n, peak := r.Pods[len(r.Pods)-1], r.PeakWorkingSetMiB
+	n := r.Pods[len(r.Pods)-1]
+	peak := r.PeakWorkingSetMiB
 	rows := []string{fmt.Sprintf("\tconsumer: %d pods Ready\tpeak\tprovider: %d pods Ready\tpeak", n, n)}
 	for _, role := range roles() {
 		consumer := r.summarizeRounds(loadSpillway, n, 0, func(s sample) float64 { return s.WorkingSetMiB.Consumer[role] })

@@ -150,7 +150,8 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 	stopProfile := s.profiler.startCPU(ctx, "start")
 	before := s.testbed.snapshotCPU()
 	ready, err := s.testbed.startLoad(ctx, j.load, j.pods)
-	out.ReadySeconds, out.OtherCores = ready.Seconds(), s.testbed.otherCoresSince(before, ready)
+	out.ReadySeconds = ready.Seconds()
+	out.OtherCores = s.testbed.otherCoresSince(before, ready)
 	if err := errors.Join(err, stopProfile()); err != nil {
 		return out, err
 	}
@@ -180,7 +181,8 @@ func (s *runner) runJob(ctx context.Context, j job) (sample, error) {
 		return out, err
 	}
 	out.Whole, err = meter.read(ctx)
-	out.GoneSeconds, out.SecretsGoneSeconds = gone.pods.Seconds(), gone.secrets.Seconds()
+	out.GoneSeconds = gone.pods.Seconds()
+	out.SecretsGoneSeconds = gone.secrets.Seconds()
 	return out, err
 }
 

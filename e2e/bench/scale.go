@@ -93,7 +93,8 @@ func loadResults(paths []string) (*result, error) {
 // mergeResults combines runs of one commit. A later point replaces an earlier one of the same dimension and size.
 func mergeResults(results []*result) (*result, error) {
 	merged := *results[0]
-	merged.Points, merged.TookSeconds = nil, 0
+	merged.Points = nil
+	merged.TookSeconds = 0
 	for _, r := range results {
 		if r.Spillway != merged.Spillway {
 			return nil, fmt.Errorf("the results are of the commits %s and %s: specify runs of one commit", merged.Spillway, r.Spillway)
@@ -138,7 +139,8 @@ func measureScale(ctx context.Context, o scaleOptions, logger *progressLogger) (
 				p.Error = err.Error()
 				logger.printf("%s: failed: %v", p, err)
 			}
-			r.Points, r.TookSeconds = append(r.Points, p), time.Since(logger.start).Seconds()
+			r.Points = append(r.Points, p)
+			r.TookSeconds = time.Since(logger.start).Seconds()
 			if err := benchutil.Write(o.jsonPath, r); err != nil {
 				return nil, err
 			}
@@ -268,7 +270,9 @@ func (s *scaleRunner) measureStage(p *point, stage string, measure func(load str
 		if err != nil {
 			return fmt.Errorf("%s, %s: %w", stage, load, err)
 		}
-		out.Stage, out.Round, out.PeakMiB = stage, 1, s.testbed.peaks.get()
+		out.Stage = stage
+		out.Round = 1
+		out.PeakMiB = s.testbed.peaks.get()
 		p.Samples = append(p.Samples, out)
 		times := fmt.Sprintf("Ready after %.2f s", out.ReadySeconds)
 		if stage == stagePods {

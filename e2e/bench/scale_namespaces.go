@@ -58,7 +58,8 @@ func (b *testbed) raiseNamespaceLimit(ctx context.Context) error {
 
 // runObjects measures one load of a stage. The objects stay.
 func (s *scaleRunner) runObjects(ctx context.Context, stage objectStage, load string) (sample, error) {
-	b, out := s.testbed, sample{Load: load}
+	b := s.testbed
+	out := sample{Load: load}
 	if err := b.settle(ctx); err != nil {
 		return out, err
 	}
@@ -69,7 +70,8 @@ func (s *scaleRunner) runObjects(ctx context.Context, stage objectStage, load st
 	stopProfile := s.profiler.startCPU(ctx, "start")
 	before := b.snapshotCPU()
 	took, err := b.createObjects(ctx, stage, load)
-	out.ReadySeconds, out.OtherCores = took.Seconds(), b.otherCoresSince(before, took)
+	out.ReadySeconds = took.Seconds()
+	out.OtherCores = b.otherCoresSince(before, took)
 	if err := errors.Join(err, stopProfile()); err != nil {
 		return out, err
 	}

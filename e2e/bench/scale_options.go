@@ -12,7 +12,10 @@ import (
 )
 
 // The largest points: the hard limit of a tenant's namespaces, and the clusters of a lab without the consumer.
-const maxNamespaces, maxPeers = 4000, 49
+const (
+	maxNamespaces = 4000
+	maxPeers      = 49
+)
 
 // scaleOptions holds the command-line flags that follow -scale.
 type scaleOptions struct {

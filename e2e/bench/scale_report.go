@@ -12,7 +12,10 @@ import (
 )
 
 // The targets of -scale apply to largePods pods, and to targetPods.
-const largePods, maxLargeMiB = 10000, 300
+const (
+	largePods   = 10000
+	maxLargeMiB = 300
+)
 
 // renderScale returns the report as plain text, at most 120 columns wide.
 func renderScale(r *result) string {
@@ -91,7 +94,8 @@ func scaleCostTable(b *strings.Builder, dimension string, points []point) {
 	}
 	for _, p := range points {
 		for _, s := range p.Samples {
-			consumer, provider := s.Whole.Consumer, s.Whole.Provider
+			consumer := s.Whole.Consumer
+			provider := s.Whole.Provider
 			rows = append(rows, fmt.Sprintf("%s\t%s\t%.1f / %.1f\t%.0f / %.0f\t%.0f / %.0f\t%.0f / %.0f\t%d / %d\t%d\t%d / %d", p.rowName(s), s.Load,
 				consumer.CPUSeconds[roleLeader], provider.CPUSeconds[roleLeader], consumer.CPUSeconds[lab.APIServer], provider.CPUSeconds[lab.APIServer],
 				s.PeakMiB.Consumer[roleLeader], s.PeakMiB.Provider[roleLeader], s.PeakMiB.Consumer[roleGateway], s.PeakMiB.Provider[roleGateway],

@@ -39,7 +39,9 @@ func TestParseScaleFlags(t *testing.T) {
 }
 
 func TestPodsByCluster_SpreadsOverShards(t *testing.T) {
-	home, first, second := &benchCluster{}, &benchCluster{}, &benchCluster{}
+	home := &benchCluster{}
+	first := &benchCluster{}
+	second := &benchCluster{}
 	b := &testbed{consumer: home, lab: &lab.Lab{}, shards: []shard{{provider: first, node: "a"}, {provider: second, node: "b"}}}
 	for _, load := range []string{loadFloor, loadSpillway} {
 		if got := b.podsByCluster(load, 5); got[home] != 5 || got[first] != 3 || got[second] != 2 {
@@ -49,7 +51,8 @@ func TestPodsByCluster_SpreadsOverShards(t *testing.T) {
 }
 
 func TestMergeResults(t *testing.T) {
-	small, large := point{Dimension: dimensionPods, Size: 10}, point{Dimension: dimensionPods, Size: 100}
+	small := point{Dimension: dimensionPods, Size: 10}
+	large := point{Dimension: dimensionPods, Size: 100}
 	failed := point{Dimension: dimensionPods, Size: 10, Error: "timeout"}
 	got, err := mergeResults([]*result{{Spillway: "a", Points: []point{failed, large}}, {Spillway: "a", Points: []point{small}}})
 	if err != nil {
@@ -69,10 +72,15 @@ func TestRenderScale_Golden(t *testing.T) {
 		c := cost{writes, map[string]float64{roleLeader: seconds / 4, lab.APIServer: seconds}}
 		floor := sample{Stage: name, Load: loadFloor, Pods: pods, ReadySeconds: seconds, Whole: &costs{}, PeakMiB: exampleMemory(30), Watches: &watchCounts{}}
 		spillway := floor
-		spillway.Load, spillway.ReadySeconds, spillway.Whole = loadSpillway, 1.05*seconds, &costs{c, c}
-		spillway.PeakMiB, spillway.Watches = exampleMemory(seconds), &watchCounts{Provider: watches}
+		spillway.Load = loadSpillway
+		spillway.ReadySeconds = 1.05 * seconds
+		spillway.Whole = &costs{c, c}
+		spillway.PeakMiB = exampleMemory(seconds)
+		spillway.Watches = &watchCounts{Provider: watches}
 		if name == stagePods {
-			floor.GoneSeconds, spillway.GoneSeconds, spillway.SecretsGoneSeconds = seconds, 1.2*seconds, 1.3*seconds
+			floor.GoneSeconds = seconds
+			spillway.GoneSeconds = 1.2 * seconds
+			spillway.SecretsGoneSeconds = 1.3 * seconds
 		}
 		return []sample{floor, spillway}
 	}

@@ -28,14 +28,17 @@ const (
 	plainNamespace     = "bench-plain"
 	offloadedNamespace = "bench-away"
 
-	labelOffload, offloadEnabled = "spillway.dev/offload", "enabled"
+	labelOffload   = "spillway.dev/offload"
+	offloadEnabled = "enabled"
 
-	consumerName, providerName = "east", "west"
+	consumerName = "east"
+	providerName = "west"
 	// controlPrefix and the name of a cluster make the name of its control.
 	controlPrefix = "control-"
 
 	// A cluster has minNodes simulated nodes, or more to keep them at podsPerNode. Each fits 250 pods.
-	minNodes, podsPerNode = 10, 220
+	minNodes    = 10
+	podsPerNode = 220
 )
 
 // benchCluster is one cluster under test. Its client connects directly, not through the link that adds latency.

@@ -16,7 +16,10 @@ import (
 // describeUnreadyPods returns the conditions and Events of a load's first pods that are not Ready. The clusters are gone
 // by the time that the error is printed.
 func describeUnreadyPods(ctx context.Context, client kubernetes.Interface, load string) string {
-	const maxPods, timeout = 3, 30 * time.Second
+	const (
+		maxPods = 3
+		timeout = 30 * time.Second
+	)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	pods, err := client.CoreV1().Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{LabelSelector: labelLoad + "=" + load})

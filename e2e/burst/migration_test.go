@@ -170,7 +170,8 @@ func (s *scenario) startControl() string {
 // alone, a stalled request has failed too.
 func (s *scenario) startLoad(url string) (tally *load.Collector, stop func(start time.Time)) {
 	s.Helper()
-	tally, control := &load.Collector{}, s.startControl()
+	tally = &load.Collector{}
+	control := s.startControl()
 	spec := corev1.PodSpec{TerminationGracePeriodSeconds: ptr.To(int64(2 * load.Timeout.Seconds())), Containers: []corev1.Container{{
 		Name: "app", Image: realnode.AppImage, ImagePullPolicy: corev1.PullNever,
 		Args: []string{"load", url, fmt.Sprint(framework.RequestRate()), load.Timeout.String(), control},

@@ -63,7 +63,8 @@ func newScenario(t testing.TB) *scenario {
 	s.check(err)
 	migrations, err := peeringclient.NewMigrations(config)
 	s.check(err)
-	s.policies, s.migrations = policies(s.ns), migrations(s.ns)
+	s.policies = policies(s.ns)
+	s.migrations = migrations(s.ns)
 	s.createNamespace()
 	s.recordHistory()
 	t.Cleanup(func() { // runs first, while all objects still exist

@@ -26,7 +26,8 @@ func TestCannotStart(t *testing.T) {
 	_, err := s.policies.Create(s.Context(), &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "all"},
 		Spec: v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAllowed}}, metav1.CreateOptions{})
 	s.check(err)
-	pull, mount := sleeper(resource.MustParse("1m")), sleeper(resource.MustParse("1m"))
+	pull := sleeper(resource.MustParse("1m"))
+	mount := sleeper(resource.MustParse("1m"))
 	pull.Containers[0].Image = "spillway.dev/lab/none:v1"
 	mount.Volumes = []corev1.Volume{{Name: "store", VolumeSource: corev1.VolumeSource{CSI: &corev1.CSIVolumeSource{Driver: "store.example"}}}}
 	mount.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "store", MountPath: "/store"}}

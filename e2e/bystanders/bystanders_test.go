@@ -55,7 +55,8 @@ type fixture struct {
 // TestBystanders runs the same operations in all clusters and compares the results with those of the cluster without
 // peers.
 func TestBystanders(t *testing.T) {
-	ctx, f := t.Context(), newZonedFixture(t)
+	ctx := t.Context()
+	f := newZonedFixture(t)
 	f.forEachCluster(t, func(c *cluster) error {
 		if err := c.Apply(ctx, bystanderWorkloads); err != nil {
 			return err
@@ -160,7 +161,8 @@ func newZonedFixture(t *testing.T) *fixture {
 // newFixture starts clusters with Spillway. Only the first three are observed.
 func newFixture(t testing.TB, clusters ...lab.ClusterOptions) *fixture {
 	t.Helper()
-	ctx, f := t.Context(), &fixture{}
+	ctx := t.Context()
+	f := &fixture{}
 	var err error
 	if f.bin, err = lab.BuildSpillway(ctx, os.Stderr); err != nil {
 		t.Fatal(err)

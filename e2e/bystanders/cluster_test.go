@@ -88,7 +88,8 @@ func replicaState(want, updated, ready, all int32, observed bool) string {
 // daemonSetState describes a DaemonSet. Its desired count depends on the nodes, so only the shortfall is reported.
 func (c *cluster) daemonSetState(d *appsv1.DaemonSet) string {
 	s := d.Status
-	missing, old := s.DesiredNumberScheduled-s.NumberReady, s.DesiredNumberScheduled-s.UpdatedNumberScheduled
+	missing := s.DesiredNumberScheduled - s.NumberReady
+	old := s.DesiredNumberScheduled - s.UpdatedNumberScheduled
 	if missing+
 		old != 0 || s.ObservedGeneration != d.Generation {
 		return fmt.Sprintf("%d not ready, %d not updated", missing, old)
@@ -110,7 +111,8 @@ func (c *cluster) settle(ctx context.Context, step string, stallAfter time.Durat
 			return err
 		}
 		if !maps.Equal(current, states) {
-			states, changed = current, time.Now()
+			states = current
+			changed = time.Now()
 		}
 		for _, outcome := range states {
 			if outcome != "ready" && time.Since(changed) < stallAfter {
@@ -130,7 +132,8 @@ func (c *cluster) settle(ctx context.Context, step string, stallAfter time.Durat
 
 // recordDisruptions records which workloads have pods that restarted, or that were preempted or evicted.
 func (c *cluster) recordDisruptions(ctx context.Context, step string) error {
-	restarted, evicted := map[string]bool{}, map[string]bool{}
+	restarted := map[string]bool{}
+	evicted := map[string]bool{}
 	for _, ns := range namespaces() {
 		pods, err := c.Kube.CoreV1().Pods(ns).List(ctx, metav1.ListOptions{})
 		if err != nil {
@@ -170,7 +173,8 @@ func (c *cluster) recordHints(ctx context.Context, step string) error {
 		if err != nil {
 			return err
 		}
-		with, without := 0, 0
+		with := 0
+		without := 0
 		for _, s := range slices.Items {
 			for _, e := range s.Endpoints {
 				if e.Hints != nil && len(e.Hints.ForZones) > 0 {
@@ -228,7 +232,9 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 	if err := c.cordon(ctx, node, true); err != nil {
 		return err
 	}
-	outcome, before, changed := "drained", 0, time.Now()
+	outcome := "drained"
+	before := 0
+	changed := time.Now()
 	err := framework.PollUntil(ctx, maxStallFactor*stallTimeout, func(ctx context.Context) error {
 		pods, err := c.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
 		if err != nil {
@@ -252,7 +258,8 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 			}
 		}
 		if len(remaining) != before {
-			before, changed = len(remaining), time.Now()
+			before = len(remaining)
+			changed = time.Now()
 		}
 		if len(remaining) > 0 && time.Since(changed) < stallTimeout {
 			return fmt.Errorf("%w: still on the node: %s", errNotSettled, strings.Join(remaining, ", "))
@@ -263,7 +270,8 @@ func (c *cluster) drain(ctx context.Context, step, node string) error {
 		return nil
 	})
 	if errors.Is(err, errNotSettled) {
-		outcome, err = "never drained", nil
+		outcome = "never drained"
+		err = nil
 	}
 	c.observed[step+": a node"] = outcome
 	return errors.Join(err, c.cordon(ctx, node, false))
@@ -299,7 +307,8 @@ func (c *cluster) killNode(ctx context.Context, step, node string) error {
 		return nil
 	})
 	if errors.Is(err, errNotSettled) {
-		outcome, err = "not replaced", nil
+		outcome = "not replaced"
+		err = nil
 	}
 	c.observed[step+": the pods of a dead node"] = outcome
 	return errors.Join(err, c.Restart(ctx, node))

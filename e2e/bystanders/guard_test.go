@@ -61,7 +61,8 @@ func (f *fixture) peerWithDeniedGuard(t *testing.T) {
 // upgradeGuards runs the controller of version 0.2 at home until its guard is in place, and then the current
 // one.
 func (f *fixture) upgradeGuards(t *testing.T) {
-	ctx, home := t.Context(), f.clusters[1]
+	ctx := t.Context()
+	home := f.clusters[1]
 	folder, err := lab.SecondRelease().Build(ctx)
 	if errors.Is(err, lab.ErrNoHistory) {
 		t.Skip(err)

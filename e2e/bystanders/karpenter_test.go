@@ -32,7 +32,8 @@ var karpenterWorkloads []byte
 // TestKarpenter expects the same provisioning and consolidation in a cluster with a peering as in one without.
 func TestKarpenter(t *testing.T) {
 	static := []lab.NodeGroup{{Count: 1, Capacity: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("2")}}}
-	ctx, f := t.Context(), newFixture(t,
+	ctx := t.Context()
+	f := newFixture(t,
 		lab.ClusterOptions{Name: controlName, Simulated: static, Karpenter: true},
 		lab.ClusterOptions{Name: consumerName, Simulated: static, Karpenter: true},
 		lab.ClusterOptions{Name: providerName, Simulated: []lab.NodeGroup{{Count: 1}}},
@@ -123,13 +124,15 @@ func (c *cluster) placement(ctx context.Context) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	apps, out := map[string][]string{}, map[string]string{}
+	apps := map[string][]string{}
+	out := map[string]string{}
 	for _, pod := range pods.Items {
 		apps[pod.Spec.NodeName] = append(apps[pod.Spec.NodeName], pod.Labels["app"])
 	}
 	for _, node := range nodes.Items {
 		kind := "static"
-		managed, peer := node.Labels["karpenter.sh/nodepool"] != "", node.Labels[v1alpha1.LabelPeer] != ""
+		managed := node.Labels["karpenter.sh/nodepool"] != ""
+		peer := node.Labels[v1alpha1.LabelPeer] != ""
 		switch {
 		case managed && peer:
 			kind = "karpenter, labeled as virtual"

@@ -53,8 +53,10 @@ func TestOwnerComesFirst(t *testing.T) {
 // preempt fills a provider with tenant pods that ignore SIGTERM, and then starts the provider's own pods. It returns
 // the consumer, and how long the provider's pods took to become Ready.
 func preempt(t testing.TB) (home *cluster, took time.Duration) {
-	ctx, f := t.Context(), newFixture(t, smallCluster(consumerName), smallCluster(providerName))
-	home, cloud := f.clusters[0], f.clusters[1]
+	ctx := t.Context()
+	f := newFixture(t, smallCluster(consumerName), smallCluster(providerName))
+	home = f.clusters[0]
+	cloud := f.clusters[1]
 	f.spillway(t, "peer", "--context", consumerName, "--remote-context", providerName, "--share-max-grace",
 		maxGrace.String(), "--timeout", timeout.String())
 	homeNode := consumerName + "-node-1"

@@ -167,7 +167,8 @@ func startPrometheus(t *testing.T) string {
 	server := "http://" + address + "/prometheus"
 	cmd := exec.CommandContext(t.Context(), program, "--config.file", os.DevNull, "--storage.tsdb.path", t.TempDir(), "--log.level", "warn",
 		"--web.listen-address", address, "--web.external-url", server, "--web.enable-remote-write-receiver")
-	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

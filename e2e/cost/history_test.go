@@ -58,7 +58,9 @@ func (h *history) lead(instance string) {
 	ctx, cancel := context.WithCancel(h.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { m.Run(ctx) })
-	h.instance, h.podChanged, h.stop = instance, changed, func() {
+	h.instance = instance
+	h.podChanged = changed
+	h.stop = func() {
 		cancel()
 		wg.Wait()
 	}
@@ -111,7 +113,8 @@ func (h *history) scrape() {
 			if h.nextScrape >= time.Hour && h.nextScrape <= 2*time.Hour {
 				h.record("late", labels, value)
 			}
-			labels["namespace"], labels["exported_namespace"] = v1alpha1.SystemNamespace, labels["namespace"]
+			labels["exported_namespace"] = labels["namespace"]
+			labels["namespace"] = v1alpha1.SystemNamespace
 			h.record("renamed", labels, value)
 		}
 	}

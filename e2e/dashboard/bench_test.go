@@ -99,9 +99,11 @@ func benchNamespace(i int) string { return fmt.Sprintf("team-%02d", i%benchNames
 
 // createPod creates the pod with number i on a node.
 func (s *scenario) createPod(i int) error {
-	namespace, owner := benchNamespace(0), largeWorkload
+	namespace := benchNamespace(0)
+	owner := largeWorkload
 	if i < benchPods/2 {
-		namespace, owner = benchNamespace(i/10), fmt.Sprint("small-", i/10)
+		namespace = benchNamespace(i / 10)
+		owner = fmt.Sprint("small-", i/10)
 	}
 	home := s.Clusters[Home]
 	_, err := home.Kube.CoreV1().Pods(namespace).Create(s.ctx, &corev1.Pod{

@@ -158,7 +158,10 @@ func (s *scenario) testPeer() {
 
 // testBurst scales to 17 pods, of which 4 fit at home.
 func (s *scenario) testBurst() {
-	const pool, cost = `#pools [data-pool="cloud/"]`, `#cost tr[data-cost="shop/cloud"]`
+	const (
+		pool = `#pools [data-pool="cloud/"]`
+		cost = `#cost tr[data-cost="shop/cloud"]`
+	)
 	row := WorkloadRow("shop/Deployment/web")
 	s.must(s.Apply(s.ctx, Home, Namespace("shop"), BurstPolicy("shop", "web", time.Second), Deployment("shop", "web", 4, "cpu: 1")))
 	s.expect(Legend("home") + `[data-pods="4"]`)
@@ -302,7 +305,9 @@ func (s *scenario) testLostPeer() {
 		if len(status.Peerings) != 1 || len(status.Peerings[0].Troubles) == 0 || status.Peerings[0].Troubles[0].Action == "" {
 			return fmt.Errorf("spillway status has no advice: %s", out)
 		}
-		trouble, plain := status.Peerings[0].Troubles[0], strings.NewReplacer("`", "") // the page shows `x` as code
+		// the page shows `x` as code
+		trouble := status.Peerings[0].Troubles[0]
+		plain := strings.NewReplacer("`", "")
 		return s.browser.Check(ctx, errorProblem, plain.Replace(trouble.Message), plain.Replace(trouble.Action))
 	})
 	s.expect(cloudPeer, "2 pods of ours, status unknown")

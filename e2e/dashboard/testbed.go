@@ -26,7 +26,8 @@ import (
 
 const (
 	// Home is the cluster that the dashboard shows, and Cloud its first peer.
-	Home, Cloud = "home", "cloud"
+	Home  = "home"
+	Cloud = "cloud"
 	// Timeout ends a wait that is stuck.
 	Timeout = 2 * time.Minute
 )
@@ -62,7 +63,8 @@ func (b *Testbed) CLI() string { return filepath.Join(b.programs, "spillway") }
 
 // StartSpillway runs Spillway in all clusters, and waits for their leaders.
 func (b *Testbed) StartSpillway(ctx context.Context, o lab.SpillwayOptions) error {
-	o.Binary, o.CLI = filepath.Join(b.programs, lab.Spillwayd), b.CLI()
+	o.Binary = filepath.Join(b.programs, lab.Spillwayd)
+	o.CLI = b.CLI()
 	if err := b.Lab.StartSpillway(ctx, o); err != nil {
 		return err
 	}
@@ -78,7 +80,8 @@ func (b *Testbed) StartSpillway(ctx context.Context, o lab.SpillwayOptions) erro
 func (b *Testbed) Spillway(ctx context.Context, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, b.CLI(), append(args, "--context", Home)...)
 	var stderr strings.Builder
-	cmd.Env, cmd.Stderr = append(os.Environ(), "KUBECONFIG="+b.Lab.Kubeconfig()), &stderr
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+b.Lab.Kubeconfig())
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("spillway %s: %w\n%s%s", strings.Join(args, " "), err, out, &stderr)
@@ -159,7 +162,8 @@ func (b *Testbed) CrashPod(ctx context.Context, app, statusMessage, eventMessage
 		}
 		twin = &list.Items[0]
 		status := &twin.Status.ContainerStatuses[0]
-		status.Ready, status.RestartCount = false, 5
+		status.Ready = false
+		status.RestartCount = 5
 		status.State = corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: statusMessage}}
 		for i, c := range twin.Status.Conditions {
 			if c.Type == corev1.PodReady || c.Type == corev1.ContainersReady {

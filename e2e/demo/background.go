@@ -30,7 +30,8 @@ func (d *demo) startBackgroundBuild(ctx context.Context, names []string) *backgr
 	ctx, stop := context.WithCancel(ctx)
 	b := &backgroundBuild{stop: stop, done: make(chan struct{})}
 	build := d.labBuild(ctx, names, b.handleLine)
-	build.LowPriority, b.raisePriority = true, build.RestorePriority
+	build.LowPriority = true
+	b.raisePriority = build.RestorePriority
 	go func() {
 		defer close(b.done)
 		b.err = build.Run()

@@ -82,7 +82,8 @@ func (d *demo) precompile(ctx context.Context, names []string, report func(strin
 	}
 	module := filepath.Join(d.root, "e2e", "lab", "binaries")
 	list := exec.CommandContext(ctx, "go", "list", "-e", "-f", "{{.ImportPath}}", "tool")
-	list.Dir, list.Env = module, compile.Environment()
+	list.Dir = module
+	list.Env = compile.Environment()
 	tools, err := list.Output()
 	if err != nil {
 		return fmt.Errorf("list the programs of the lab: %w", err)
@@ -114,14 +115,16 @@ func selectPackages(packages, names []string) []string {
 // labBuild returns the command that builds the named binaries into the lab's cache.
 func (d *demo) labBuild(ctx context.Context, names []string, report func(string)) *compile.Program {
 	build := compile.Command(ctx, d.binPath("lab"), append([]string{"build"}, names...)...)
-	build.Env, build.Stderr = compile.Environment(), &lineWriter{onLine: report}
+	build.Env = compile.Environment()
+	build.Stderr = &lineWriter{onLine: report}
 	return build
 }
 
 // buildBinary builds a package of this checkout into bin/.
 func (d *demo) buildBinary(ctx context.Context, program, dir string) error {
 	build := compile.Command(ctx, "go", "build", gobuild.StripFlag, "-o", d.binPath(program), dir)
-	build.Dir, build.Env = d.root, compile.Environment()
+	build.Dir = d.root
+	build.Env = compile.Environment()
 	build.Stderr = os.Stderr
 	if err := build.Run(); err != nil {
 		return fmt.Errorf("build %s: %w", program, err)

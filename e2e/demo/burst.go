@@ -194,7 +194,8 @@ func (d *demo) expectPlacement(ctx context.Context, name string, inHome, inCloud
 		if err != nil {
 			return false, err
 		}
-		all, mismatch = found, checkPods(found, countOffloaded(found), inHome+inCloud)
+		all = found
+		mismatch = checkPods(found, countOffloaded(found), inHome+inCloud)
 		if mismatch == nil && countOffloaded(found) != inCloud {
 			mismatch = fmt.Errorf("%d are in the cloud", countOffloaded(found))
 		}

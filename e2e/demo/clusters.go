@@ -103,7 +103,8 @@ func (d *demo) inspectHost(ctx context.Context) hostInfo {
 
 // startClusters starts the clusters in a separate process, so that they can outlive the demo.
 func (d *demo) startClusters(ctx context.Context) error {
-	progress, last := d.out.output(), ""
+	progress := d.out.output()
+	last := ""
 	show := progress.onLine
 	progress.onLine = func(line string) {
 		last = line
@@ -208,7 +209,9 @@ func (d *demo) runCommandWithInput(ctx context.Context, input string, argv ...st
 	defer out.Close()
 	cmd := exec.CommandContext(ctx, program, argv[1:]...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+d.kubeconfig)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), out, out
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stdout = out
+	cmd.Stderr = out
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%s failed: %w", strings.Join(argv[:2], " "), err)
 	}

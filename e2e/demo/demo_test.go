@@ -79,7 +79,8 @@ func TestTwinOf_MatchesByUID(t *testing.T) {
 }
 
 func TestDiffInventories(t *testing.T) {
-	before, now := inventory{objects: map[string]string{}}, inventory{objects: map[string]string{}}
+	before := inventory{objects: map[string]string{}}
+	now := inventory{objects: map[string]string{}}
 	item := func(ns, name, uid string) metav1.PartialObjectMetadata {
 		return metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: name, UID: types.UID(uid)}}
 	}
@@ -110,7 +111,8 @@ func TestHasStartupObjects(t *testing.T) {
 		for _, name := range own[:n] {
 			now.objects[name] = "uid"
 		}
-		real, simulated := hasStartupObjects(now, true), hasStartupObjects(now, false)
+		real := hasStartupObjects(now, true)
+		simulated := hasStartupObjects(now, false)
 		if real != (n == 4) || simulated != (n >= 3) {
 			t.Errorf("%d objects exist: started %t with real nodes, %t with simulated ones", n, real, simulated)
 		}

@@ -11,7 +11,10 @@ import (
 )
 
 // prices is the application that cloud exports, and customer is the pod in home that calls it.
-const prices, customer = "prices", "customer"
+const (
+	prices   = "prices"
+	customer = "customer"
+)
 
 // pricesManifest is a format string for the application and its Service. Arguments: image, pull policy.
 const pricesManifest = `apiVersion: apps/v1

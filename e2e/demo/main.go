@@ -48,7 +48,8 @@ func run(ctx context.Context, args []string) int {
 	show := newPrinter(os.Stdout)
 	d := &demo{out: show, keep: os.Getenv("KEEP") != "" && os.Getenv("KEEP") != "0", simulated: *simulated}
 	if start, err := time.Parse(time.RFC3339, os.Getenv("SPILLWAY_DEMO_BEGAN")); err == nil {
-		show.start, d.prebuilt = start, true
+		show.start = start
+		d.prebuilt = true
 	}
 	err := d.run(ctx)
 	d.background.close()

@@ -22,7 +22,8 @@ import (
 const (
 	// client is the pod that sends requests to the cart Service during the migration. It also calls control, a pod at
 	// home that it reaches without Spillway.
-	client, control = "client", "control"
+	client  = "client"
+	control = "control"
 	// requestRate is per second. At 200, the requests alone take most of a slow core, and queue up while pods start.
 	requestRate = 50
 	// secondsPerReport is the number of seconds of requests that one output line summarizes.
@@ -104,9 +105,11 @@ func (d *demo) migrateTo(ctx context.Context, stats *requestStats, to string, fl
 	if err != nil {
 		return err
 	}
-	inHome, inCloud := cartPods, 0
+	inHome := cartPods
+	inCloud := 0
 	if to == cloud {
-		inHome, inCloud = 0, cartPods
+		inHome = 0
+		inCloud = cartPods
 	}
 	if err := d.expectPlacement(ctx, cart, inHome, inCloud); err != nil {
 		return err
@@ -176,7 +179,8 @@ func (r *requestStats) setReporting(on bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.reporting, r.pending = on, nil
+	r.reporting = on
+	r.pending = nil
 }
 
 // add records one second of results. While reporting is on, it returns a summary line every secondsPerReport calls.
@@ -198,10 +202,16 @@ func (r *requestStats) add(s load.Sample) string {
 
 // rateLine summarizes several seconds of requests.
 func rateLine(seconds []load.Sample) string {
-	ok, failed, inHome, inCloud := 0, 0, 0, 0
+	ok := 0
+	failed := 0
+	inHome := 0
+	inCloud := 0
 	for _, s := range seconds {
 		h, t := countByCluster(s.Nodes)
-		ok, failed, inHome, inCloud = ok+s.OK, failed+s.Failed, inHome+h, inCloud+t
+		ok = ok + s.OK
+		failed = failed + s.Failed
+		inHome = inHome + h
+		inCloud = inCloud + t
 	}
 	return fmt.Sprintf("%3d requests/s, %d errors; answered at home %3d %%, in the cloud %3d %%",
 		(ok+failed)/len(seconds), failed, percent(inHome, ok), percent(inCloud, ok))

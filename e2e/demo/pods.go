@@ -96,7 +96,8 @@ func (d *demo) printPods(all []podPair) {
 	}
 	rows := []string{title}
 	for _, w := range all {
-		twin, node := "–", ""
+		twin := "–"
+		node := ""
 		if w.isOffloaded() && w.twin != nil {
 			twin = w.twin.Namespace + "/" + w.twin.Name
 		}

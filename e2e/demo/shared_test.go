@@ -59,7 +59,8 @@ func listDeps(t *testing.T, dir string, packages ...string) map[string]packageIn
 	t.Helper()
 	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-deps",
 		"-f", `{{if not .Standard}}{{.ImportPath}} {{.Module.Dir}} {{join .Imports " "}}{{end}}`}, packages...)...)
-	list.Dir, list.Env = filepath.FromSlash(dir), compile.Environment()
+	list.Dir = filepath.FromSlash(dir)
+	list.Env = compile.Environment()
 	out, err := list.Output()
 	if err != nil {
 		t.Fatalf("list packages in %s: %v", dir, err)

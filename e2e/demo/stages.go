@@ -93,7 +93,8 @@ func (d *demo) run(ctx context.Context) error {
 				return err
 			}
 		}
-		d.realNodes, d.name = a.realNodes, d.labName(i == len(stages)-1)
+		d.realNodes = a.realNodes
+		d.name = d.labName(i == len(stages)-1)
 		for _, p := range a.steps {
 			if err := p.run(d, ctx); err != nil {
 				return err

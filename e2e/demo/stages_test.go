@@ -62,7 +62,8 @@ func TestStages(t *testing.T) {
 }
 
 func TestLabName_KeepsOnlyLastLab(t *testing.T) {
-	keeps, passes := &demo{keep: true}, &demo{}
+	keeps := &demo{keep: true}
+	passes := &demo{}
 	if got := keeps.labName(true); got != keptLabName {
 		t.Errorf("the last clusters, with KEEP=1: %s", got)
 	}

@@ -54,13 +54,13 @@ spec:
 `
 
 func (d *demo) createClusters(ctx context.Context) error {
-	title, why := "Two clusters, home and cloud",
-		"Home stands for your own machines, cloud for those that you can borrow. They share nothing: each has its own API server,\n"+
-			"etcd, scheduler, certificates and nodes."
+	title := "Two clusters, home and cloud"
+	why := "Home stands for your own machines, cloud for those that you can borrow. They share nothing: each has its own API server,\n" +
+		"etcd, scheduler, certificates and nodes."
 	switch {
 	case d.basicsShown:
-		title, why = "The same two clusters, with real nodes",
-			"Each node has its own kubelet, containerd and network. Pods are processes of this machine, and can talk to each other."
+		title = "The same two clusters, with real nodes"
+		why = "Each node has its own kubelet, containerd and network. Pods are processes of this machine, and can talk to each other."
 	case !d.realNodes:
 		why += " One spillwayd runs for each."
 	}
@@ -230,7 +230,8 @@ func (d *demo) expectReady(ctx context.Context, n int) error {
 		if err != nil {
 			return false, err
 		}
-		all, mismatch = found, checkPods(found, len(twins), n)
+		all = found
+		mismatch = checkPods(found, len(twins), n)
 		return mismatch == nil, nil
 	})
 	if err != nil {

@@ -289,7 +289,8 @@ func (p *podPair) compare(byName, twins map[string]*corev1.Pod, events []corev1.
 		p.settledAt = time.Now()
 	}
 	if p.rejected {
-		seen[diffPodSecurity], p.done = true, true
+		seen[diffPodSecurity] = true
+		p.done = true
 		return
 	}
 	p.failure = compareViews(p.views[0], p.views[1], p.differs, seen)

@@ -31,7 +31,10 @@ const mountedNamespace = "mounted"
 const kubeletDelay = realnode.SyncFrequency*3/2 + time.Second
 
 // podsPerSide pods run in each cluster, and the objects that they mount are updated numUpdates times.
-const podsPerSide, numUpdates = 4, 2
+const (
+	podsPerSide = 4
+	numUpdates  = 2
+)
 
 // mountedCase returns a pod that mounts a ConfigMap and a Secret, both directly and in a projected volume.
 func mountedCase(number int) testCase {

@@ -69,9 +69,13 @@ func (f *fixture) tenantNamespace(t *testing.T, ns string) (remote string) {
 func TestReadinessGates(t *testing.T) {
 	t.Parallel()
 	f := getFixture(t)
-	const ns, gate = "gates", "example.com/in-service"
+	const (
+		ns   = "gates"
+		gate = "example.com/in-service"
+	)
 	f.createNamespace(t, ns)
-	remote, core := f.tenantNamespace(t, ns), f.kube.CoreV1()
+	remote := f.tenantNamespace(t, ns)
+	core := f.kube.CoreV1()
 	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "gated"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"tier": "front"}, Ports: []corev1.ServicePort{{Port: 8080}}}}
 	if _, err := core.Services(ns).Create(t.Context(), svc, metav1.CreateOptions{}); err != nil {

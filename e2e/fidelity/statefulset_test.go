@@ -164,7 +164,8 @@ func (f *fixture) expectedLookups(t *testing.T, side string) map[string]string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want["finds:"+name+".heads"], want["resolve:"+name+".heads"] = "yes", pod.Status.PodIP
+		want["finds:"+name+".heads"] = "yes"
+		want["resolve:"+name+".heads"] = pod.Status.PodIP
 	}
 	return want
 }

@@ -33,7 +33,8 @@ func viewOf(pod, twin *corev1.Pod) view {
 	v["pod IPs"] = fmt.Sprint(len(s.PodIPs))
 	v["host IP"] = known(s.HostIP != "")
 	if pod.Spec.Resources != nil && s.Phase == corev1.PodRunning {
-		v["pod: resources"], v["pod: allocated"] = toJSON(s.Resources), toJSON(s.AllocatedResources)
+		v["pod: resources"] = toJSON(s.Resources)
+		v["pod: allocated"] = toJSON(s.AllocatedResources)
 	}
 	for _, c := range s.Conditions {
 		v["condition "+string(c.Type)] = strings.TrimSpace(fmt.Sprintf("%s %s %s", c.Status, c.Reason, c.Message))
@@ -61,7 +62,8 @@ func viewOf(pod, twin *corev1.Pod) view {
 // addWarnings adds the pod's Warning Events, ignoring their counts. It replaces pod UIDs (see diffKubeletMessage) and
 // sandbox IDs by a placeholder.
 func (v view) addWarnings(pod *corev1.Pod, events []corev1.Event) {
-	replacer, uid := placeholders(pod), regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[0-9a-f]{64}`)
+	replacer := placeholders(pod)
+	uid := regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[0-9a-f]{64}`)
 	for i := range events {
 		if e := &events[i]; e.Type == corev1.EventTypeWarning && e.InvolvedObject.UID == pod.UID && !isTransient(e.Message) {
 			v["warning "+e.Reason+": "+uid.ReplaceAllString(replacer.Replace(e.Message), "UID")] = "told"
@@ -157,7 +159,8 @@ func (v view) addTerminationMessage(name, message string) {
 	for i, line := range strings.Split(strings.TrimSpace(message), "\n") {
 		key, value, ok := strings.Cut(line, ` "`)
 		if !ok {
-			key, value = fmt.Sprintf("line %d", i+1), line
+			key = fmt.Sprintf("line %d", i+1)
+			value = line
 		}
 		v[name+" sees "+key] = strings.TrimSuffix(value, `"`)
 	}

@@ -185,7 +185,8 @@ func (f *fixture) testForeignVolume(t *testing.T, peer kubernetes.Interface) {
 	var tenantNamespace, user string
 	for _, b := range bindings.Items {
 		if b.RoleRef.Name == "spillway-tenant" {
-			tenantNamespace, user = b.Namespace, "system:serviceaccount:"+b.Subjects[0].Namespace+":"+b.Subjects[0].Name
+			tenantNamespace = b.Namespace
+			user = "system:serviceaccount:" + b.Subjects[0].Namespace + ":" + b.Subjects[0].Name
 		}
 	}
 	for _, c := range f.lab.Clusters() {
@@ -230,7 +231,8 @@ func createStorage(t *testing.T, kube kubernetes.Interface, immediate bool) {
 			_ = kube.CoreV1().PersistentVolumes().Delete(context.Background(), fmt.Sprintf("disk-%d", i), metav1.DeleteOptions{})
 		}
 	})
-	dir, pathType := t.TempDir(), corev1.HostPathDirectoryOrCreate
+	dir := t.TempDir()
+	pathType := corev1.HostPathDirectoryOrCreate
 	for i := range 4 {
 		name := fmt.Sprintf("disk-%d", i)
 		_, err := kube.CoreV1().PersistentVolumes().Create(t.Context(), &corev1.PersistentVolume{

@@ -21,7 +21,9 @@ const pageSize = 500
 func SnapshotCluster(ctx context.Context, config *rest.Config) (Footprint, error) {
 	config = rest.CopyConfig(config)
 	config.WarningHandler = rest.NoWarnings{} // suppress deprecation warnings
-	config.QPS, config.Burst = 200, 200       // one list per resource
+	// one list per resource
+	config.QPS = 200
+	config.Burst = 200
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)

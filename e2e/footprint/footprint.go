@@ -40,7 +40,8 @@ func Diff(before, now Footprint) []string {
 			out = append(out, "+ "+name)
 			continue
 		}
-		removed, added := subtract(oldLines, now[name]), subtract(now[name], oldLines)
+		removed := subtract(oldLines, now[name])
+		added := subtract(now[name], oldLines)
 		for _, line := range removed {
 			out = append(out, fmt.Sprintf("~ %s: was %s", name, line))
 		}

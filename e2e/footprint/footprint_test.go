@@ -64,7 +64,8 @@ func TestObjects_DetectsChanges(t *testing.T) {
 			[]string{`~ namespaces a: now metadata.deletionTimestamp = "t"`}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			before, now := Footprint{}, Footprint{}
+			before := Footprint{}
+			now := Footprint{}
 			before.addObject(row.kind, parse(t, row.before))
 			now.addObject(row.kind, parse(t, row.now))
 			if d := cmp.Diff(row.want, Diff(before, now)); d != "" {
@@ -75,7 +76,8 @@ func TestObjects_DetectsChanges(t *testing.T) {
 }
 
 func TestObjects_SecretsAreNotShown(t *testing.T) {
-	before, now := Footprint{}, Footprint{}
+	before := Footprint{}
+	now := Footprint{}
 	before.addObject("secrets", parse(t, "metadata: {name: a, namespace: n}\ndata: {key: c2VjcmV0}"))
 	now.addObject("secrets", parse(t, "metadata: {name: a, namespace: n}\ndata: {key: b3RoZXI=}"))
 	got := Diff(before, now)

@@ -93,7 +93,8 @@ func isLinkLocalOrMulticast(field string) bool {
 
 // addRuleset parses `nft -s list ruleset` into one item per table, chain, set or map. The order of elements is ignored.
 func (f Footprint) addRuleset(text string) error {
-	table, block := "", ""
+	table := ""
+	block := ""
 	elements := ""
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)

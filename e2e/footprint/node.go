@@ -109,7 +109,8 @@ func (f Footprint) addSysctl(line string) {
 // addMount parses a line of mountinfo. It ignores mount IDs and device numbers, which are arbitrary.
 func (f Footprint) addMount(line string) {
 	first, last, _ := strings.Cut(line, " - ")
-	fields, rest := strings.Fields(first), strings.Fields(last)
+	fields := strings.Fields(first)
+	rest := strings.Fields(last)
 	if len(fields) < 5 || len(rest) < 2 {
 		return
 	}

@@ -45,7 +45,8 @@ func TestPollUntil_ReturnsLastNonTimeoutError(t *testing.T) {
 func TestPollUntil_BacksOff(t *testing.T) {
 	t.Setenv(LongEnv, "")
 	synctest.Test(t, func(t *testing.T) {
-		polls, start := 0, time.Now()
+		polls := 0
+		start := time.Now()
 		err := PollUntil(t.Context(), 10*time.Second, func(context.Context) error {
 			polls++
 			if time.Since(start) < 9900*time.Millisecond {
@@ -62,7 +63,8 @@ func TestPollUntil_BacksOff(t *testing.T) {
 // TestPollUntil_RetriesAfterHungPoll checks that two polls that time out do not use up the overall timeout.
 func TestPollUntil_RetriesAfterHungPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		polls, start := 0, time.Now()
+		polls := 0
+		start := time.Now()
 		err := PollUntil(t.Context(), 30*time.Second, func(context.Context) error {
 			polls++
 			if polls > 2 {
@@ -78,7 +80,10 @@ func TestPollUntil_RetriesAfterHungPoll(t *testing.T) {
 }
 
 func TestHolds(t *testing.T) {
-	const window, never = 3 * time.Second, time.Hour
+	const (
+		window = 3 * time.Second
+		never  = time.Hour
+	)
 	type poll struct {
 		takes time.Duration
 		err   error
@@ -97,7 +102,8 @@ func TestHolds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				next, start := tc.first, time.Now()
+				next := tc.first
+				start := time.Now()
 				err := holds(t.Context(), window, func(ctx context.Context) error {
 					p := next
 					next = tc.later

@@ -149,7 +149,8 @@ func Start(ctx context.Context, o Options) (*ClusterPair, error) {
 		})
 		c := &clusters[len(clusters)-1]
 		if o.Overlapping {
-			c.PodCIDR, c.ServiceCIDR = "10.100.0.0/16", "10.200.0.0/16"
+			c.PodCIDR = "10.100.0.0/16"
+			c.ServiceCIDR = "10.200.0.0/16"
 		}
 	}
 	d.Lab, err = lab.Up(ctx, lab.Options{Progress: o.Progress, InCluster: o.InCluster, Serve: o.Serve, Clusters: clusters})
@@ -265,7 +266,9 @@ func (d *ClusterPair) start(ctx context.Context, o Options) error {
 func (d *ClusterPair) connect(ctx context.Context) (err error) {
 	for cluster, client := range map[string]*kubernetes.Interface{East: &d.Home, West: &d.Provider} {
 		config := rest.CopyConfig(d.Lab.Cluster(cluster).Config())
-		config.QPS, config.Burst, config.ContentType = 500, 500, runtime.ContentTypeProtobuf
+		config.QPS = 500
+		config.Burst = 500
+		config.ContentType = runtime.ContentTypeProtobuf
 		if *client, err = kubernetes.NewForConfig(config); err != nil {
 			return err
 		}

@@ -24,7 +24,8 @@ const (
 	// maxPollCostDelay caps that delay: a slow poll has mostly waited for a response, not used CPU.
 	maxPollCostDelay = time.Second
 	// maxPollInterval caps the backoff of PollUntil, and maxConsistentlyInterval that of Consistently.
-	maxPollInterval, maxConsistentlyInterval = 500 * time.Millisecond, 200 * time.Millisecond
+	maxPollInterval         = 500 * time.Millisecond
+	maxConsistentlyInterval = 200 * time.Millisecond
 )
 
 // backoffDivisor returns the divisor that turns the time waited so far into the poll interval, which limits the load on

@@ -53,8 +53,11 @@ func registerHangingWebhook(ctx context.Context, kube kubernetes.Interface, reso
 		return err
 	}
 	caBundle := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	hook.Name, hook.AdmissionReviewVersions, hook.SideEffects = "silent.example.com", []string{"v1"}, ptr.To(admissionv1.SideEffectClassNone)
-	hook.TimeoutSeconds, hook.FailurePolicy = ptr.To[int32](30), ptr.To(admissionv1.Fail)
+	hook.Name = "silent.example.com"
+	hook.AdmissionReviewVersions = []string{"v1"}
+	hook.SideEffects = ptr.To(admissionv1.SideEffectClassNone)
+	hook.TimeoutSeconds = ptr.To[int32](30)
+	hook.FailurePolicy = ptr.To(admissionv1.Fail)
 	hook.ClientConfig = admissionv1.WebhookClientConfig{URL: ptr.To(server.URL + "/"), CABundle: caBundle}
 	hook.Rules = []admissionv1.RuleWithOperations{{
 		Operations: []admissionv1.OperationType{admissionv1.Create},

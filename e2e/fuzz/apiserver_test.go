@@ -72,7 +72,8 @@ func startCluster(t *testing.T) kubernetes.Interface {
 		}
 	})
 	config := l.Cluster("fuzz").Config()
-	config.ContentType, config.WarningHandler = runtime.ContentTypeProtobuf, rest.NoWarnings{}
+	config.ContentType = runtime.ContentTypeProtobuf
+	config.WarningHandler = rest.NoWarnings{}
 	kube, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		t.Fatal(err)

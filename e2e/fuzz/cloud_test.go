@@ -38,7 +38,8 @@ func (g *generator) networkVolume() corev1.VolumeSource {
 			lun := g.Int32N(256)
 			s.FC = &corev1.FCVolumeSource{TargetWWNs: []string{"500a0982991b8dc5"}, Lun: &lun, FSType: g.fsType(), ReadOnly: g.bool()}
 			if g.bool() {
-				s.FC.TargetWWNs, s.FC.WWIDs = nil, []string{"3600508b400105e210000900000490000"}
+				s.FC.TargetWWNs = nil
+				s.FC.WWIDs = []string{"3600508b400105e210000900000490000"}
 			}
 		},
 		func(s *corev1.VolumeSource) {
@@ -62,7 +63,8 @@ func (g *generator) iscsi() *corev1.ISCSIVolumeSource {
 		FSType: g.fsType(), ReadOnly: g.bool(), Portals: []string{"192.0.2.2:3260"}, SecretRef: g.secretPointer(),
 		InitiatorName: maybe(g, 50, func() string { return "iqn.1994-05.com.redhat:a1b2" })}
 	if v.SecretRef != nil {
-		v.DiscoveryCHAPAuth, v.SessionCHAPAuth = g.bool(), g.bool()
+		v.DiscoveryCHAPAuth = g.bool()
+		v.SessionCHAPAuth = g.bool()
 	}
 	return v
 }
@@ -115,7 +117,8 @@ func (g *generator) azureDisk() *corev1.AzureDiskVolumeSource {
 		})}
 	if g.bool() {
 		kind := corev1.AzureManagedDisk
-		v.Kind, v.DataDiskURI = &kind, "/subscriptions/s/resourcegroups/g/providers/microsoft.compute/disks/d"
+		v.Kind = &kind
+		v.DataDiskURI = "/subscriptions/s/resourcegroups/g/providers/microsoft.compute/disks/d"
 	}
 	return v
 }

@@ -66,7 +66,8 @@ func (b *podBuilder) initContainer(name string) corev1.Container {
 // addProbesAndHooks adds probes and lifecycle hooks to c.
 func (b *podBuilder) addProbesAndHooks(c *corev1.Container) {
 	g := b.generator
-	c.LivenessProbe, c.StartupProbe = maybe(g, 30, b.probe), maybe(g, 20, b.probe)
+	c.LivenessProbe = maybe(g, 30, b.probe)
+	c.StartupProbe = maybe(g, 20, b.probe)
 	c.ReadinessProbe = maybe(g, 40, b.probe)
 	if c.ReadinessProbe != nil {
 		c.ReadinessProbe.TerminationGracePeriodSeconds = nil
@@ -110,17 +111,20 @@ func (b *podBuilder) resources() corev1.ResourceRequirements {
 	g := b.generator
 	r := corev1.ResourceRequirements{Requests: corev1.ResourceList{}, Limits: corev1.ResourceList{}}
 	if g.chance(50) {
-		r.Requests[corev1.ResourceCPU], r.Requests[corev1.ResourceMemory] = g.quantity(1, 500, "m"), g.quantity(0, 500, "Mi")
+		r.Requests[corev1.ResourceCPU] = g.quantity(1, 500, "m")
+		r.Requests[corev1.ResourceMemory] = g.quantity(0, 500, "Mi")
 	}
 	if g.chance(50) {
-		r.Limits[corev1.ResourceCPU], r.Limits[corev1.ResourceMemory] = g.quantity(500, 1500, "m"), g.quantity(500, 1000, "Mi")
+		r.Limits[corev1.ResourceCPU] = g.quantity(500, 1500, "m")
+		r.Limits[corev1.ResourceMemory] = g.quantity(500, 1000, "Mi")
 		if g.chance(30) {
 			r.Limits["hugepages-2Mi"] = g.quantity(2, 2, "Mi")
 		}
 	}
 	if g.chance(20) {
-		r.Requests[corev1.ResourceEphemeralStorage], r.Limits[corev1.ResourceEphemeralStorage] = g.quantity(1, 9,
-			"Mi"), g.quantity(9, 20, "Mi")
+		r.Requests[corev1.ResourceEphemeralStorage] = g.quantity(1, 9,
+			"Mi")
+		r.Limits[corev1.ResourceEphemeralStorage] = g.quantity(9, 20, "Mi")
 	}
 	if g.chance(10) {
 		r.Limits["example.com/gpu"] = g.quantity(1, 3, "")

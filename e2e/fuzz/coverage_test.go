@@ -74,7 +74,8 @@ func TestCoverage(t *testing.T) {
 
 func TestNewPod_SameSeedSamePod(t *testing.T) {
 	for i := range uint64(200) {
-		a, b := newPod(7, i), newPod(7, i)
+		a := newPod(7, i)
+		b := newPod(7, i)
 		if !reflect.DeepEqual(a, b) {
 			t.Fatalf("pod %d differs between two calls with the same seed", i)
 		}

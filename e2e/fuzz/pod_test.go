@@ -85,7 +85,8 @@ func (b *podBuilder) meta() metav1.ObjectMeta {
 	g := b.generator
 	m := metav1.ObjectMeta{Namespace: homeNamespace, Name: g.name("pod.x") + strings.Repeat("y", pick(g, 0, 0, 50, 220))}
 	if g.chance(20) {
-		m.Name, m.GenerateName = "", "pod-"
+		m.Name = ""
+		m.GenerateName = "pod-"
 	}
 	if g.chance(80) {
 		m.Labels = g.labels()
@@ -124,7 +125,8 @@ func (b *podBuilder) meta() metav1.ObjectMeta {
 // setLifecycle sets the restart policy, deadlines, readiness gates, resource claims, priority and runtime class.
 func (b *podBuilder) setLifecycle(spec *corev1.PodSpec) {
 	g := b.generator
-	spec.RestartPolicy, spec.OS = b.restart, b.os
+	spec.RestartPolicy = b.restart
+	spec.OS = b.os
 	if b.grace != 30 || g.bool() {
 		spec.TerminationGracePeriodSeconds = &b.grace
 	}
@@ -143,8 +145,11 @@ func (b *podBuilder) setLifecycle(spec *corev1.PodSpec) {
 		spec.ResourceClaims = append(spec.ResourceClaims, c)
 	}
 	if g.chance(20) {
-		high, policy := int32(priorityValue), corev1.PreemptLowerPriority
-		spec.PriorityClassName, spec.Priority, spec.PreemptionPolicy = priorityClass, &high, &policy
+		high := int32(priorityValue)
+		policy := corev1.PreemptLowerPriority
+		spec.PriorityClassName = priorityClass
+		spec.Priority = &high
+		spec.PreemptionPolicy = &policy
 	}
 	if g.chance(20) {
 		name := runtimeClass
@@ -182,7 +187,8 @@ func (b *podBuilder) setHostNamespaces(spec *corev1.PodSpec) {
 		no := false
 		spec.HostUsers = &no
 	} else {
-		spec.HostPID, spec.HostIPC = g.chance(20), g.chance(20)
+		spec.HostPID = g.chance(20)
+		spec.HostIPC = g.chance(20)
 		spec.HostUsers = maybe(g, 20, func() bool { return true })
 	}
 	if !spec.HostPID {
@@ -193,7 +199,8 @@ func (b *podBuilder) setHostNamespaces(spec *corev1.PodSpec) {
 // setNetwork sets host names and DNS.
 func (b *podBuilder) setNetwork(spec *corev1.PodSpec) {
 	g := b.generator
-	spec.Hostname, spec.Subdomain = pick(g, "", "host-1"), pick(g, "", "sub")
+	spec.Hostname = pick(g, "", "host-1")
+	spec.Subdomain = pick(g, "", "sub")
 	spec.SetHostnameAsFQDN = maybe(g, 30, g.bool)
 	if !b.hostNetwork && (spec.SetHostnameAsFQDN == nil || !*spec.SetHostnameAsFQDN) {
 		spec.HostnameOverride = maybe(g, 30, func() string { return "other.example.com" })

@@ -40,7 +40,8 @@ func (b *podBuilder) hook() corev1.LifecycleHandler {
 		func(h *corev1.LifecycleHandler) {
 			h.Exec = g.exec()
 			if b.grace >= 0 {
-				h.Exec, h.Sleep = nil, &corev1.SleepAction{Seconds: g.Int64N(b.grace + 1)}
+				h.Exec = nil
+				h.Sleep = &corev1.SleepAction{Seconds: g.Int64N(b.grace + 1)}
 			}
 		},
 	)

@@ -139,7 +139,9 @@ func (g *generator) projection() corev1.VolumeProjection {
 				UserAnnotations:      map[string]string{"example.com/purpose": "test"}}
 			p.PodCertificate.CredentialBundlePath = g.path()
 			if g.bool() {
-				p.PodCertificate.CredentialBundlePath, p.PodCertificate.KeyPath, p.PodCertificate.CertificateChainPath = "", g.path(), g.path()
+				p.PodCertificate.CredentialBundlePath = ""
+				p.PodCertificate.KeyPath = g.path()
+				p.PodCertificate.CertificateChainPath = g.path()
 			}
 		},
 	)

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	home, cloud = testbed.Home, testbed.Peer
+	home  = testbed.Home
+	cloud = testbed.Peer
 	// timeout ends a step that is stuck. It is not a latency assertion.
 	timeout = 8 * time.Minute
 )

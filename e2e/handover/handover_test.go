@@ -25,7 +25,8 @@ const shopManifests = "../../docs/examples/shop.yaml"
 func TestHandover(t *testing.T) {
 	f := newFixture(t, framework.Options{Nodes: 2, Overlapping: true})
 	f.deploy()
-	checkHome, checkRows := f.startLoad(home, "legacy", "http://erp"), f.startWriter()
+	checkHome := f.startLoad(home, "legacy", "http://erp")
+	checkRows := f.startWriter()
 
 	f.spillway("migrate plan --to "+cloud, "shop", "4/4", "and not traffic")
 	f.expectRefusal(handover("start", "shop"), "the data of persistentvolumeclaim/data-db-0 is not in", "Nothing was changed")
@@ -56,7 +57,8 @@ func TestHandover(t *testing.T) {
 	f.spillway(handover("start", "shop"))
 	f.expectNative()
 	f.startPod(cloud, "default", "control", "--expose", "--port", "8080", "--", "serve")
-	checkNative, pods := f.startLoad(cloud, "default", "http://control:8080"), f.pods(cloud, "shop")
+	checkNative := f.startLoad(cloud, "default", "http://control:8080")
+	pods := f.pods(cloud, "shop")
 	f.spillway(handover("finish", "shop"), "legacy/erp")
 	f.expectRefusal(handover("rollback", "shop"), "cannot be undone")
 	f.kubectl(cloud, "apply --server-side -f "+shopManifests) // the migration guide applies them client-side

@@ -21,7 +21,8 @@ import (
 // metricsRequireAuth checks that reading /metrics and /report from another node needs an authorized token. Requests
 // from the node itself, health checks and the CLI must still work.
 func (env *testEnv) metricsRequireAuth(t *testing.T) {
-	clientNode, agentNode := env.home.Nodes[0], env.home.Nodes[1]
+	clientNode := env.home.Nodes[0]
+	agentNode := env.home.Nodes[1]
 	node, err := env.home.Kube.CoreV1().Nodes().Get(t.Context(), agentNode, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +40,8 @@ func (env *testEnv) metricsRequireAuth(t *testing.T) {
 		t.Fatalf("no controller pod: %v", err)
 	}
 	controller := net.JoinHostPort(pods.Items[0].Status.PodIP, "9641")
-	reader, unauthorized := env.serviceAccountToken(t, lab.AgentNamespace, "spillway-report"), env.serviceAccountToken(t,
+	reader := env.serviceAccountToken(t, lab.AgentNamespace, "spillway-report")
+	unauthorized := env.serviceAccountToken(t,
 		metav1.NamespaceDefault, "default")
 	for name, row := range map[string]struct {
 		from, url, token string

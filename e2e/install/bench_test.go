@@ -32,7 +32,8 @@ func BenchmarkManyPods(b *testing.B) {
 // reportUsage reports the mean CPU usage of each of Spillway's containers at home over an interval, and its working set
 // at the end.
 func (env *testEnv) reportUsage(b *testing.B) {
-	leader, pods := env.leader(b).Name, map[string]corev1.Pod{}
+	leader := env.leader(b).Name
+	pods := map[string]corev1.Pod{}
 	for _, pod := range env.home.realPods(b) {
 		switch {
 		case pod.Name == leader:

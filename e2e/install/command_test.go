@@ -75,7 +75,8 @@ func (b *cliFixture) run(args ...string) (result commandResult, stderr string) {
 	var out, errs bytes.Buffer
 	args = append(args, "-o", "json", "--kubeconfig", b.config, "--context", b.cluster.Name())
 	cmd := exec.CommandContext(b.t.Context(), b.program, args...)
-	cmd.Stdout, cmd.Stderr = &out, &errs
+	cmd.Stdout = &out
+	cmd.Stderr = &errs
 	err := cmd.Run()
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &result); err != nil {
@@ -112,7 +113,8 @@ func (b *cliFixture) resourceVersions() map[string]string {
 	b.t.Helper()
 	versions := map[string]string{}
 	record := func(kind string, object metav1.ObjectMeta) { versions[kind+" "+object.Name] = object.ResourceVersion }
-	ctx, all := b.t.Context(), metav1.ListOptions{}
+	ctx := b.t.Context()
+	all := metav1.ListOptions{}
 	secrets, err := b.kube.CoreV1().Secrets("spillway-system").List(ctx, all)
 	if err != nil {
 		b.t.Fatal(err)

@@ -19,14 +19,16 @@ func (b *cliFixture) coreDNSKeepsRBACWhileNeeded(t *testing.T) {
 		want   = ".:53 {\n  kubernetes cluster.local {\n  }\n}\n"
 		role   = "spillway-services-dns"
 	)
-	configMaps, bindings := b.kube.CoreV1().ConfigMaps(metav1.NamespaceSystem), b.kube.RbacV1().ClusterRoleBindings()
+	configMaps := b.kube.CoreV1().ConfigMaps(metav1.NamespaceSystem)
+	bindings := b.kube.RbacV1().ClusterRoleBindings()
 	config := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "coredns"}, Data: map[string]string{"Corefile": edited}}
 	if _, err := configMaps.Create(t.Context(), config, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	b.mustRun("install", "--no-wait", "--no-tunnel", "--set", "services.enabled=true")
 	// Earlier versions did not ask Helm to keep the RBAC.
-	roles, patch := b.kube.RbacV1().ClusterRoles(), []byte(`{"metadata":{"annotations":{"helm.sh/resource-policy":null}}}`)
+	roles := b.kube.RbacV1().ClusterRoles()
+	patch := []byte(`{"metadata":{"annotations":{"helm.sh/resource-policy":null}}}`)
 	_, roleErr := roles.Patch(t.Context(), role, types.MergePatchType, patch, metav1.PatchOptions{})
 	if _, err := bindings.Patch(t.Context(), role, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil || roleErr != nil {
 		t.Fatal(roleErr, err)

@@ -27,7 +27,8 @@ import (
 
 const (
 	// homeName is the consumer and awayName the provider. Both are also kubeconfig context names.
-	homeName, awayName = "home", "away"
+	homeName = "home"
+	awayName = "away"
 	// virtualNode is the node that represents away at home.
 	virtualNode = "spillway-" + awayName
 	// nodesPerCluster counts real nodes.

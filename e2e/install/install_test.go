@@ -57,7 +57,8 @@ func TestOnePort(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		gotPort, path := node.Status.DaemonEndpoints.KubeletEndpoint.Port, node.Annotations["metrics.k8s.io/resource-metrics-path"]
+		gotPort := node.Status.DaemonEndpoints.KubeletEndpoint.Port
+		path := node.Annotations["metrics.k8s.io/resource-metrics-path"]
 		if gotPort != port || path != "/nodes/"+virtualNode+"/metrics/resource" {
 			return fmt.Errorf("got port %d and metrics path %q", gotPort, path)
 		}
@@ -91,7 +92,8 @@ func (env *testEnv) tunnelIsUpWithLegacy(t *testing.T, legacy ...*testCluster) {
 			if err != nil {
 				return err
 			}
-			c, paths := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp), network.Paths(&p.Status)
+			c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp)
+			paths := network.Paths(&p.Status)
 			switch {
 			case c == nil:
 			case c.Status == metav1.ConditionTrue:

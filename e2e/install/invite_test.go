@@ -33,7 +33,8 @@ import (
 func TestInviteAndJoin(t *testing.T) {
 	env := sharedEnv(t)
 	env.ensurePeered(t)
-	home, away := env.newAdmin(t, homeName), env.newAdmin(t, awayName)
+	home := env.newAdmin(t, homeName)
+	away := env.newAdmin(t, awayName)
 
 	t.Run("ViaTunnel", func(t *testing.T) {
 		env.unpeerBoth(t)
@@ -82,8 +83,11 @@ func (env *testEnv) newAdmin(t *testing.T, cluster string) admin {
 }
 
 func (a admin) command(ctx context.Context, stdin string, args ...string) (cmd *exec.Cmd, stderr *bytes.Buffer) {
-	cmd, stderr = exec.CommandContext(ctx, a.program, append(args, "--timeout", waitTimeout.String())...), &bytes.Buffer{}
-	cmd.Env, cmd.Stdin, cmd.Stderr = append(os.Environ(), "KUBECONFIG="+a.kubeconfig), strings.NewReader(stdin), stderr
+	cmd = exec.CommandContext(ctx, a.program, append(args, "--timeout", waitTimeout.String())...)
+	stderr = &bytes.Buffer{}
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+a.kubeconfig)
+	cmd.Stdin = strings.NewReader(stdin)
+	cmd.Stderr = stderr
 	return cmd, stderr
 }
 

@@ -26,7 +26,8 @@ import (
 
 const (
 	// Dry-run pods only exercise the webhook. Real pods are rarer, because each starts a container on this host.
-	dryRunInterval, realPodInterval = 100 * time.Millisecond, 2 * time.Second
+	dryRunInterval  = 100 * time.Millisecond
+	realPodInterval = 2 * time.Second
 )
 
 // TestLeader_Killed kills the leader's process and force-deletes its pod. Another replica must take over without

@@ -33,7 +33,8 @@ func TestManyPods(t *testing.T) {
 // runManyPods returns a dedicated lab in which many pods run at home, their nodes are published, and the tunnel is up.
 func runManyPods(t testing.TB) *testEnv {
 	t.Helper()
-	manyNodes, manyPods := framework.ShortOrLong(10, 500), framework.ShortOrLong(200, 20_000)
+	manyNodes := framework.ShortOrLong(10, 500)
+	manyPods := framework.ShortOrLong(200, 20_000)
 	env := newDedicatedEnv(t, lab.ClusterOptions{Name: homeName, Real: 2, Network: realnode.Flat,
 		PodCIDR: "10.128.0.0/14", Simulated: []lab.NodeGroup{{
 			Count: manyNodes, Taints: []corev1.Taint{{Key: "many", Effect: corev1.TaintEffectNoSchedule}},

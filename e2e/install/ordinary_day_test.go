@@ -223,7 +223,8 @@ func (d *ordinaryDay) startExec(t *testing.T) (*exec.Cmd, io.Closer) {
 func (d *ordinaryDay) restartDuringExec(t *testing.T) {
 	short, input := d.startExec(t)
 	long, _ := d.startExec(t)
-	leader, outside := d.leader(t), d.home.Nodes[1]
+	leader := d.leader(t)
+	outside := d.home.Nodes[1]
 	d.mustKubectl(t, "--context", homeName, "label", "node", d.home.Nodes[0], "pool=edge")
 	d.spillway(t, "upgrade", "--context", homeName, "--chart", d.chart, "--no-wait", "--set", "network.gatewayNodeSelector.pool=edge")
 	framework.Eventually(t, waitTimeout, "another replica leads", func(ctx context.Context) error {

@@ -20,7 +20,9 @@ import (
 func (env *testEnv) helmUninstall(t *testing.T, s *testCluster) (hookLog string, err error) {
 	t.Helper()
 	flags := genericclioptions.NewConfigFlags(false)
-	flags.KubeConfig, flags.Context, flags.Namespace = ptr.To(env.lab.Kubeconfig()), ptr.To(s.Name()), ptr.To(lab.SpillwayNamespace)
+	flags.KubeConfig = ptr.To(env.lab.Kubeconfig())
+	flags.Context = ptr.To(s.Name())
+	flags.Namespace = ptr.To(lab.SpillwayNamespace)
 	flags.CacheDir = ptr.To(t.TempDir())
 	var config action.Configuration
 	if err := config.Init(flags, lab.SpillwayNamespace, "secret", func(string, ...any) {}); err != nil {

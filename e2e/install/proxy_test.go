@@ -68,7 +68,8 @@ const meshControlPlane = `---
 // startProxy cuts home's nodes off from the provider, and returns the URL of a proxy that reaches it.
 func (env *testEnv) startProxy(t *testing.T) string {
 	nodes := env.lab.RealNodes()
-	home, away := nodes.Plan().Clusters[0], nodes.Plan().Clusters[1]
+	home := nodes.Plan().Clusters[0]
+	away := nodes.Plan().Clusters[1]
 	cut, err := nodes.RouterCommand(t.Context(), "nft", fmt.Sprintf(`add table ip cut; add chain ip cut forward { type filter hook forward priority 0; };
 		add rule ip cut forward ip saddr %[1]s ip daddr { %[2]s, %[3]s } drop; add rule ip cut forward ip saddr %[2]s ip daddr %[1]s drop`,
 		home.NodeCIDR, away.NodeCIDR, away.APIServer))

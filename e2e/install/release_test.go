@@ -26,7 +26,8 @@ import (
 // buildRelease packages the CLI and the chart as `make release` does, and unpacks the CLI again, so that the tests
 // install only from release artifacts.
 func (env *testEnv) buildRelease(ctx context.Context) error {
-	dir, platform := filepath.Join(env.workDir, "release"), runtime.GOOS+"/"+runtime.GOARCH
+	dir := filepath.Join(env.workDir, "release")
+	platform := runtime.GOOS + "/" + runtime.GOARCH
 	build := exec.CommandContext(ctx, "go", "run", "./build/release", "--version", env.version, "--out", dir, "--platforms", platform,
 		"--program", filepath.Join(env.bin, "spillway"))
 	build.Dir = "../.."
@@ -78,7 +79,8 @@ func TestReleaseManifest(t *testing.T) {
 	if err := errors.Join(renderErr, readErr); err != nil {
 		t.Fatal(err)
 	}
-	want, got := objectsOf(t, rendered), objectsOf(t, released)
+	want := objectsOf(t, rendered)
+	got := objectsOf(t, released)
 	// The CLI marks the namespace as its own, for `spillway uninstall`.
 	namespace := want["Namespace /"+lab.SpillwayNamespace].Object
 	unstructured.RemoveNestedField(namespace, "metadata", "annotations")

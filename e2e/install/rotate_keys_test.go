@@ -34,7 +34,8 @@ func TestRotateTunnelKeys(t *testing.T) {
 
 	rotates := func(name string, s *testCluster, rotate func(*testing.T)) {
 		t.Run(name, func(t *testing.T) {
-			specs, before := env.userSpecs(t), env.peeringOf(t, s).Status.Tunnel.Local.Gateways[0].PublicKey
+			specs := env.userSpecs(t)
+			before := env.peeringOf(t, s).Status.Tunnel.Local.Gateways[0].PublicKey
 			rotate(t)
 			env.awaitNewKey(t, s, before)
 			env.tunnelIsUp(t)
@@ -111,7 +112,8 @@ func (env *testEnv) awaitNewKey(t *testing.T, s *testCluster, old string) {
 		if err != nil {
 			return err
 		}
-		key, seen := p.Status.Tunnel.Local.Gateways[0].PublicKey, p.Spec.Tunnel.Remote.SeenKeys
+		key := p.Status.Tunnel.Local.Gateways[0].PublicKey
+		seen := p.Spec.Tunnel.Remote.SeenKeys
 		if key == old || len(seen) != len(p.Status.Tunnel.Local.Gateways) || seen[0] != key {
 			return fmt.Errorf("the key was %s and is %s, and the peer has %v; rotation %+v", old, key, seen, p.Status.Tunnel.KeyRotation)
 		}

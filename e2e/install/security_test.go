@@ -94,7 +94,8 @@ done`
 		case "NoNewPrivs:":
 			current.noNewPrivs = f[1]
 		case ".":
-			found, current = append(found, current), privileges{}
+			found = append(found, current)
+			current = privileges{}
 		}
 	}
 	return found, nil

@@ -29,7 +29,8 @@ func (env *testEnv) ensurePeered(t testing.TB) {
 	if env.peered {
 		return
 	}
-	began, times := time.Now(), setupTimes{}
+	began := time.Now()
+	times := setupTimes{}
 	g, ctx := errgroup.WithContext(t.Context())
 	for _, s := range env.clusters() {
 		g.Go(func() error {

@@ -47,8 +47,10 @@ func TestShare_AnyReplica(t *testing.T) {
 		}
 		return err
 	})
-	no, pod := false, appPod("large", nil)
-	pod.Spec.PriorityClassName, pod.Spec.AutomountServiceAccountToken = "spillway-tenant", &no
+	no := false
+	pod := appPod("large", nil)
+	pod.Spec.PriorityClassName = "spillway-tenant"
+	pod.Spec.AutomountServiceAccountToken = &no
 	pod.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("5k")}
 	framework.Eventually(t, waitTimeout, "every request is denied by the quota", func(ctx context.Context) error {
 		results := make(chan error, requests)

@@ -25,7 +25,8 @@ func TestUpgradeRemovesCopies(t *testing.T) {
 	const edge = "edge"
 	u := newUpgradeLab(t, lab.SecondRelease(), awayName, edge)
 	home := u.clusters[homeName]
-	shop, blog := u.createWorkload("shop", awayName), u.createWorkload("blog", edge)
+	shop := u.createWorkload("shop", awayName)
+	blog := u.createWorkload("blog", edge)
 	u.check(home.Apply(t.Context(),
 		[]byte(`{"apiVersion": "spillway.dev/v1alpha1", "kind": "OffloadPolicy", "metadata": {"name": "secrets", "namespace": "shop"},
 		"spec": {"peers": [{"name": "`+awayName+`"}], "reflect": {"secrets": "All"}}}`)))
@@ -56,13 +57,15 @@ func TestUpgradeRemovesCopies(t *testing.T) {
 // awaitCopies waits until a provider has exactly these Secrets and Services of a namespace, and returns their UIDs.
 func (u *upgradeLab) awaitCopies(provider, namespace string, want ...string) (uids map[string]types.UID) {
 	u.t.Helper()
-	core, ours := u.clusters[provider].Kube.CoreV1(), metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin}
+	core := u.clusters[provider].Kube.CoreV1()
+	ours := metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin}
 	framework.Eventually(u.t, waitTimeout, fmt.Sprintf("%s has %v of %s", provider, want, namespace), func(ctx context.Context) error {
 		var has []string
 		uids = map[string]types.UID{}
 		add := func(kind string, o metav1.ObjectMeta) {
 			if o.Annotations[v1alpha1.AnnotationOriginNamespace] == namespace {
-				has, uids[kind+" "+o.Name] = append(has, kind+" "+o.Name), o.UID
+				has = append(has, kind+" "+o.Name)
+				uids[kind+" "+o.Name] = o.UID
 			}
 		}
 		secrets, err := core.Secrets(metav1.NamespaceAll).List(ctx, ours)

@@ -36,11 +36,13 @@ func TestUpgradeFromFirstRelease(t *testing.T) {
 	env.installRelease(t, lab.FirstRelease())
 	ns := env.testNamespace(t, offloadLabels())
 	url := env.createOffloadedService(t, ns, 3)
-	twins, addresses := env.podIdentities(t, ns), env.podIPs(t, ns)
+	twins := env.podIdentities(t, ns)
+	addresses := env.podIPs(t, ns)
 	expectServed := env.startClient(t, ns, url)
 	expectStillOpen := env.holdConnection(t, env.awaitReady(t, ns, "asks"), url)
 	run := func(s *testCluster, cli string, args []string, legacy ...*testCluster) {
-		began, what := time.Now(), fmt.Sprintf("%s %s in %s", cli, args[0], s.Name())
+		began := time.Now()
+		what := fmt.Sprintf("%s %s in %s", cli, args[0], s.Name())
 		if _, err := env.command(t.Context(), cli, append(args, "--context", s.Name())...); err != nil {
 			t.Fatal(err)
 		}

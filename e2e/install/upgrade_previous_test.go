@@ -203,7 +203,8 @@ func (u *upgradeLab) replaceController(cluster, binDir string) {
 // startController starts the spillwayd in binDir, and waits until it is the leader.
 func (u *upgradeLab) startController(cluster, binDir string) {
 	u.t.Helper()
-	s, started := u.clusters[cluster], metav1.NowMicro()
+	s := u.clusters[cluster]
+	started := metav1.NowMicro()
 	kubeconfig, err := s.SpillwaydKubeconfig(u.t.Context())
 	u.check(err)
 	u.controllers[cluster], err = u.lab.Start(u.t.Context(), lab.Process{

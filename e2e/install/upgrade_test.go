@@ -45,7 +45,8 @@ func TestUpgrade(t *testing.T) {
 			continue
 		}
 		what := fmt.Sprintf("%s of %s to %s", step.args[0], step.cluster.Name(), step.to)
-		old, began := step.cluster.spillwayPods(t), time.Now()
+		old := step.cluster.spillwayPods(t)
+		began := time.Now()
 		t.Logf("%s:\n%s", what, env.spillway(t, append(step.args, "--context", step.cluster.Name())...))
 		step.cluster.awaitRollout(t, step.to, old)
 		env.tunnelIsUp(t)

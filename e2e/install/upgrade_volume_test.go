@@ -25,7 +25,8 @@ spec: {storageClassName: spillway, accessModes: [ReadWriteOnce], resources: {req
 // that the twin mounts. The provider has no storage, so the twin stays Pending.
 func (u *upgradeLab) mountVolume(wl *workload, name string) (twinPVC types.UID) {
 	u.t.Helper()
-	home, provider := u.clusters[homeName], u.clusters[wl.provider].Kube.CoreV1()
+	home := u.clusters[homeName]
+	provider := u.clusters[wl.provider].Kube.CoreV1()
 	u.check(home.Apply(u.t.Context(), fmt.Appendf(nil, volumeManifest, wl.namespace)))
 	pod := offloadedPod("mounts-" + name)
 	pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: wl.provider}

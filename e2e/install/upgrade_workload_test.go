@@ -80,7 +80,8 @@ func (u *upgradeLab) addPod(wl *workload, name string) {
 	home := u.clusters[homeName]
 	u.check(home.Apply(u.t.Context(), fmt.Appendf(nil, workloadManifests, wl.namespace, wl.provider, name)))
 	pod := offloadedPod(name)
-	pod.Labels["app"], pod.Spec.NodeSelector = "web", map[string]string{v1alpha1.LabelPeer: wl.provider}
+	pod.Labels["app"] = "web"
+	pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: wl.provider}
 	pod.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{
 		{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "key"}}},
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}},

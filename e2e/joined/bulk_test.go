@@ -70,7 +70,8 @@ func (env *testEnv) measureThroughput(ctx context.Context, from, to *caller, dur
 		return 0, 0, err
 	}
 	var out, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &stderr
+	cmd.Stdout = &out
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		return 0, 0, fmt.Errorf("bulk transfer from %s to %s: %w: %s", from.pod, to.pod, errors.Join(err, ctx.Err()), stderr.String())
 	}

@@ -87,7 +87,8 @@ func podMain() int {
 	}
 	go serveUDP(u)
 	fmt.Println("ready")
-	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	in := json.NewDecoder(os.Stdin)
+	out := json.NewEncoder(os.Stdout)
 	var open stream
 	var idle idleConns
 	for {
@@ -165,15 +166,19 @@ func (c call) do(open *stream) callResult {
 	case "api":
 		return c.api()
 	}
-	dialTimeout, ioTimeout, tries := 2*time.Second, 700*time.Millisecond, 5
+	dialTimeout := 2 * time.Second
+	ioTimeout := 700 * time.Millisecond
+	tries := 5
 	if c.Proto == "tcp" {
 		ioTimeout = 5 * time.Second // TCP retransmits by itself
 	}
 	if c.Brief {
-		dialTimeout, tries = briefTimeout, 1
+		dialTimeout = briefTimeout
+		tries = 1
 	}
 	if c.Timeout > 0 {
-		dialTimeout, tries = c.Timeout, max(tries, int(c.Timeout/ioTimeout))
+		dialTimeout = c.Timeout
+		tries = max(tries, int(c.Timeout/ioTimeout))
 		if c.Proto == "tcp" {
 			ioTimeout = max(ioTimeout, c.Timeout)
 		}

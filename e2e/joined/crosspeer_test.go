@@ -26,7 +26,8 @@ import (
 func TestBetweenPeers(t *testing.T) {
 	env := sharedEnv(t)
 	ns := env.createNamespace(t, "in-west", "in-far")
-	inWest, inFar := env.createPods(t, ns, "in-west", west, 1)[0], env.createPods(t, ns, "in-far", far, 1)[0]
+	inWest := env.createPods(t, ns, "in-west", west, 1)[0]
+	inFar := env.createPods(t, ns, "in-far", far, 1)[0]
 	for _, row := range []struct {
 		from *caller
 		to   string
@@ -43,7 +44,8 @@ func TestBetweenPeers(t *testing.T) {
 func TestBetweenPeersDirect(t *testing.T) {
 	env := sharedEnv(t)
 	ns := env.createNamespace(t, "in-west", "in-far")
-	inWest, inFar := env.createPods(t, ns, "in-west", west, 1)[0], env.createPods(t, ns, "in-far", far, 1)[0]
+	inWest := env.createPods(t, ns, "in-west", west, 1)[0]
+	inFar := env.createPods(t, ns, "in-far", far, 1)[0]
 	seenAs := func(from, to *caller, name string, directly bool, timeout time.Duration) func(context.Context) error {
 		return func(context.Context) error {
 			source, err := from.callService(name, timeout)
@@ -54,7 +56,9 @@ func TestBetweenPeersDirect(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			seen, atHome := a.As4(), from.addr.As4() // an alias preserves the host bits
+			// an alias preserves the host bits
+			seen := a.As4()
+			atHome := from.addr.As4()
 			if same := seen[2] == atHome[2] && seen[3] == atHome[3]; same != directly {
 				return fmt.Errorf("%s sees %s (%s at home) as %s", to.pod, from.pod, from.addr, a)
 			}

@@ -250,7 +250,8 @@ func (env *testEnv) aliasOf(t testing.TB, viewer, owner string, a netip.Addr) ne
 		t.Fatal(err)
 	}
 	for _, alias := range p.Spec.Tunnel.Aliases {
-		from, to := netip.MustParsePrefix(alias.Range), netip.MustParsePrefix(alias.As)
+		from := netip.MustParsePrefix(alias.Range)
+		to := netip.MustParsePrefix(alias.As)
 		if out, ok := address.Map(a, from, to); ok {
 			return out
 		}

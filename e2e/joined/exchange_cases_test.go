@@ -50,7 +50,9 @@ metadata: {name: db, namespace: NAMESPACE}
 // awaitDNSSuffix waits until the first answer to a DNS query ends with one of the suffixes, and returns its last field.
 func (c *caller) awaitDNSSuffix(t *testing.T, query call, name string, kind uint16, suffixes ...string) (data string) {
 	t.Helper()
-	query.Proto, query.Name, query.QType = "lookup", name, kind
+	query.Proto = "lookup"
+	query.Name = name
+	query.QType = kind
 	framework.Eventually(t, waitTimeout, fmt.Sprintf("%s resolves %s %s", c.pod, dns.TypeToString[kind], name),
 		func(context.Context) error {
 			got := c.call(query)

@@ -60,7 +60,10 @@ func (x *exchange) testPublicName(t *testing.T) {
 		_, err := endpoints.List(ctx, metav1.ListOptions{})
 		return err
 	})
-	const address, name = "192.0.2.10", "shop.example.com"
+	const (
+		address = "192.0.2.10"
+		name    = "shop.example.com"
+	)
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "public"}, Spec: corev1.ServiceSpec{
 		Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{{Name: "tcp", Port: podPort}},
 		ExternalIPs: []string{address},

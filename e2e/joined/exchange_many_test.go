@@ -32,7 +32,8 @@ func TestManyExports(t *testing.T) {
 // to reach east.
 func (x *exchange) changeOneOfMany(t testing.TB) time.Duration {
 	t.Helper()
-	exports, endpointsPerExport := framework.ShortOrLong(20, 1000), 20
+	exports := framework.ShortOrLong(20, 1000)
+	endpointsPerExport := 20
 	imported, arrived := x.watchImported(t, func(slice *discoveryv1.EndpointSlice) bool {
 		return slice.Labels[mcs.LabelServiceName] == "many-7" && len(slice.Endpoints) == 3
 	})

@@ -97,7 +97,8 @@ func newExchange(t testing.TB, env *testEnv) *exchange {
 		}
 	}
 	for name := range env.clusters {
-		x.web[name], x.clients[name] = x.createPod(t, name, "web"), x.createPod(t, name, "client")
+		x.web[name] = x.createPod(t, name, "web")
+		x.clients[name] = x.createPod(t, name, "client")
 	}
 	x.setExchangedNamespaces(t, x.ns)
 	t.Cleanup(func() { x.setExchangedNamespaces(t, "none") })
@@ -118,7 +119,8 @@ func (x *exchange) setExchangedNamespaces(t testing.TB, services string) {
 // createPod creates a pod of an app on a cluster's first node and starts a caller in it.
 func (x *exchange) createPod(t testing.TB, cluster, app string) *caller {
 	t.Helper()
-	pods, node := x.clusters[cluster].Kube.CoreV1().Pods(x.ns), x.clusters[cluster].Nodes[0]
+	pods := x.clusters[cluster].Kube.CoreV1().Pods(x.ns)
+	node := x.clusters[cluster].Nodes[0]
 	pod := appPod(x.ns+"-"+app+"-"+cluster, app)
 	pod.Spec.NodeName = node
 	framework.Eventually(t, waitTimeout, "pod "+pod.Name+" is created", func(ctx context.Context) error {
@@ -153,7 +155,8 @@ func (x *exchange) importAddr(ctx context.Context, cluster string) (netip.AddrPo
 // address that a backend sees identifies its cluster.
 func (x *exchange) awaitBackends(t *testing.T, cluster string, from ...string) {
 	t.Helper()
-	c, want := x.clients[cluster], map[string]bool{}
+	c := x.clients[cluster]
+	want := map[string]bool{}
 	for _, backend := range from {
 		seen := c.addr
 		if backend != cluster {
@@ -319,7 +322,8 @@ func (x *exchange) testNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pod, zone := x.aliasOf(t, east, west, x.web[west].addr).String(), "."+x.ns+".svc.clusterset.local."
+	pod := x.aliasOf(t, east, west, x.web[west].addr).String()
+	zone := "." + x.ns + ".svc.clusterset.local."
 	for _, row := range []struct {
 		name string
 		kind uint16
@@ -330,7 +334,9 @@ func (x *exchange) testNames(t *testing.T) {
 		{strings.ReplaceAll(x.web[west].addr.String(), ".", "-") + "." + id + ".direct" + zone, dns.TypeA, " A " + pod},
 	} {
 		for via, query := range servers {
-			query.Proto, query.Name, query.QType = "lookup", row.name, row.kind
+			query.Proto = "lookup"
+			query.Name = row.name
+			query.QType = row.kind
 			framework.Eventually(t, waitTimeout, row.name+" resolves"+via, func(context.Context) error {
 				if got := c.call(query); !strings.HasSuffix(got.Source, row.want) {
 					return fmt.Errorf("%q, want %q: %s", got.Source, row.want, got.Error)
@@ -364,7 +370,8 @@ func (x *exchange) testFallback(t *testing.T) {
 	}
 	service(west, "web", map[string]string{"service.cilium.io/global": "true"})
 	local := service(east, "both", map[string]string{v1alpha1.AnnotationJoin: v1alpha1.JoinFallback})
-	to, c := netip.AddrPortFrom(netip.MustParseAddr(local.Spec.ClusterIP), podPort), x.clients[east]
+	to := netip.AddrPortFrom(netip.MustParseAddr(local.Spec.ClusterIP), podPort)
+	c := x.clients[east]
 	alias := x.aliasOf(t, west, east, c.addr)
 	answers := func(from netip.Addr) func(context.Context) error {
 		return func(context.Context) error {
@@ -464,7 +471,8 @@ func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
 	if _, err := x.clusters[west].Kube.CoreV1().Services(x.ns).Create(t.Context(), service, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	exports, began := x.mcs[west].ServiceExports(x.ns), time.Now()
+	exports := x.mcs[west].ServiceExports(x.ns)
+	began := time.Now()
 	if _, err := exports.Create(t.Context(), &mcs.ServiceExport{ObjectMeta: metav1.ObjectMeta{Name: name}},
 		metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
@@ -478,7 +486,8 @@ func (x *exchange) exportNew(t testing.TB, name string) time.Duration {
 		}
 		// The timeout grows with the wait: a dropped SYN adds little to the result, and a slow machine still gets its
 		// answer.
-		to, timeout := netip.AddrPortFrom(netip.MustParseAddr(imported.Spec.IPs[0]), podPort), max(20*time.Millisecond,
+		to := netip.AddrPortFrom(netip.MustParseAddr(imported.Spec.IPs[0]), podPort)
+		timeout := max(20*time.Millisecond,
 			time.Since(began)/20)
 		problem = x.clients[east].call(call{Proto: "tcp", To: to, Size: 10, Timeout: timeout}).Error
 		return problem == "", nil

@@ -68,7 +68,8 @@ func (env *testEnv) slotHolder(t testing.TB, cluster string) string {
 
 // dropRules returns fault rules that drop matching packets between two clusters, in both directions.
 func (env *testEnv) dropRules(a, b, match string) []string {
-	x, y := env.nodeCIDR(a), env.nodeCIDR(b)
+	x := env.nodeCIDR(a)
+	y := env.nodeCIDR(b)
 	return []string{
 		fmt.Sprintf("forward ip saddr %s ip daddr %s %s drop", x, y, match),
 		fmt.Sprintf("forward ip saddr %s ip daddr %s %s drop", y, x, match),
@@ -134,7 +135,8 @@ func TestFailover(t *testing.T) {
 // the address of the peer's active gateway.
 func (env *testEnv) awaitReportedEndpoint(t *testing.T, cluster, peer string) {
 	t.Helper()
-	holder, peerHolder := env.slotHolder(t, cluster), env.slotHolder(t, peer)
+	holder := env.slotHolder(t, cluster)
+	peerHolder := env.slotHolder(t, peer)
 	node, err := env.clusters[peer].Kube.CoreV1().Nodes().Get(t.Context(), peerHolder, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -164,7 +166,8 @@ func (env *testEnv) awaitReportedEndpoint(t *testing.T, cluster, peer string) {
 func (env *testEnv) connectedPods(t testing.TB) (home []*caller, away *caller) {
 	t.Helper()
 	ns := env.createNamespace(t, "home", "away")
-	home, away = env.createPods(t, ns, "home", "", 2), env.createPods(t, ns, "away", west, 1)[0]
+	home = env.createPods(t, ns, "home", "", 2)
+	away = env.createPods(t, ns, "away", west, 1)[0]
 	env.awaitConnectivity(t, home, []*caller{away})
 	return home, away
 }
@@ -184,7 +187,8 @@ func (env *testEnv) killGatewayAgent(t testing.TB, home []*caller, away *caller)
 	env.awaitFailover(t, holder)
 	for _, h := range home {
 		a := h.endStream(t)
-		outage, stall = max(outage, a.Outage), max(stall, a.Stall)
+		outage = max(outage, a.Outage)
+		stall = max(stall, a.Stall)
 	}
 	return outage, stall
 }
@@ -309,7 +313,8 @@ func (s *testCluster) resetAPIClients(t *testing.T) {
 // replaceDNS deletes the cluster's DNS server and waits for the next one.
 func (s *testCluster) replaceDNS(t *testing.T) {
 	t.Helper()
-	pods, servers := s.Kube.CoreV1().Pods(metav1.NamespaceSystem), metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"}
+	pods := s.Kube.CoreV1().Pods(metav1.NamespaceSystem)
+	servers := metav1.ListOptions{LabelSelector: "k8s-app=kube-dns"}
 	if err := pods.DeleteCollection(t.Context(), metav1.DeleteOptions{}, servers); err != nil {
 		t.Fatal(err)
 	}

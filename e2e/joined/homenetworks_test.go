@@ -98,10 +98,13 @@ func TestHomeNetworks(t *testing.T) {
 	withDatabase := func(p *corev1.Pod) {
 		p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "DATABASE", Value: databaseIP + ":7000"}}
 	}
-	home, twins := env.createPods(t, ns, "home", "", 1)[0], env.createPods(t, ns, "west", west, 2, withDatabase)
+	home := env.createPods(t, ns, "home", "", 1)[0]
+	twins := env.createPods(t, ns, "west", west, 2, withDatabase)
 	elsewhere := env.createPods(t, ns, "far", far, 1)[0]
-	database, plan := netip.AddrPortFrom(netip.MustParseAddr(databaseIP), podPort), env.clusterPlan(east)
-	otherPort, otherHost := netip.AddrPortFrom(database.Addr(), podPort+1), netip.AddrPortFrom(database.Addr().Next(), podPort)
+	database := netip.AddrPortFrom(netip.MustParseAddr(databaseIP), podPort)
+	plan := env.clusterPlan(east)
+	otherPort := netip.AddrPortFrom(database.Addr(), podPort+1)
+	otherHost := netip.AddrPortFrom(database.Addr().Next(), podPort)
 	for _, to := range []netip.AddrPort{database, otherPort, otherHost} {
 		expectReach(t, home, to, true, "a pod at home reaches "+to.String())
 	}
@@ -123,7 +126,8 @@ func TestHomeNetworks(t *testing.T) {
 			return exec.CommandContext(t.Context(), "nsenter", "-t", strconv.Itoa(pod.pid), "--net", "timeout", "1", "bash", "-c",
 				fmt.Sprintf(": </dev/tcp/%s/%d", kubelet.Addr(), kubelet.Port())).Run()
 		}
-		atHome, inPeer := connect(home), connect(twins[0])
+		atHome := connect(home)
+		inPeer := connect(twins[0])
 		if atHome != nil || inPeer == nil {
 			t.Errorf("kubelet %s in a declared CIDR: %v from home, %v from a twin; want only the twin to fail", kubelet, atHome, inPeer)
 		}
@@ -191,7 +195,8 @@ func TestHomeNetworksOfNativePods(t *testing.T) {
 func TestHomeNetworksOfOtherTenant(t *testing.T) {
 	env := sharedEnv(t)
 	env.startDatabase(t)
-	ns, database := env.createNamespace(t), netip.AddrPortFrom(netip.MustParseAddr(databaseIP), podPort)
+	ns := env.createNamespace(t)
+	database := netip.AddrPortFrom(netip.MustParseAddr(databaseIP), podPort)
 	own := env.createPods(t, ns, "own", west, 1)[0]
 	env.declare(t, "--home-network", database.String())
 	t.Cleanup(func() { env.declare(t, "--home-network", "none") })
@@ -204,7 +209,8 @@ func TestHomeNetworksOfOtherTenant(t *testing.T) {
 		}
 	})
 	ns += "-other"
-	kube, pod := env.clusters[far].Kube.CoreV1(), appPod(ns, "other")
+	kube := env.clusters[far].Kube.CoreV1()
+	pod := appPod(ns, "other")
 	pod.Spec.NodeSelector = framework.NodeSelector("spillway-" + west)
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: ns, Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}

@@ -29,7 +29,8 @@ func TestIdleConnections(t *testing.T) {
 	x := &exchange{testEnv: env}
 	x.setExchangedNamespaces(t, ns)
 	t.Cleanup(func() { x.setExchangedNamespaces(t, "none") })
-	home, away := env.createPods(t, ns, "near", "", 2), env.createPods(t, ns, "far", west, 1)
+	home := env.createPods(t, ns, "near", "", 2)
+	away := env.createPods(t, ns, "far", west, 1)
 	pods := slices.Concat(home, away)
 	framework.Eventually(t, waitTimeout, "west sees its own pods through east", func(ctx context.Context) error {
 		p, err := env.clusters[east].Peerings.Get(ctx, west, metav1.GetOptions{})

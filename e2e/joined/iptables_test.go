@@ -31,7 +31,8 @@ func TestIPTables(t *testing.T) {
 	if out, err := env.peer(t.Context(), west); err != nil {
 		t.Fatalf("peer: %v\n%s", err, out)
 	}
-	provider, cordon := env.clusters[west], []byte(`{"spec":{"unschedulable":true}}`)
+	provider := env.clusters[west]
+	cordon := []byte(`{"spec":{"unschedulable":true}}`)
 	if _, err := provider.Kube.CoreV1().Nodes().Patch(t.Context(), provider.Nodes[0], types.MergePatchType, cordon,
 		metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)

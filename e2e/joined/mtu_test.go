@@ -35,7 +35,8 @@ func TestPathMTU(t *testing.T) {
 func (env *testEnv) limitedPath(t testing.TB) (home []*caller, away *caller) {
 	t.Helper()
 	ns := env.createNamespace(t, "home", "away")
-	home, away = env.createPods(t, ns, "home", "", 2), env.createPods(t, ns, "away", west, 1)[0]
+	home = env.createPods(t, ns, "home", "", 2)
+	away = env.createPods(t, ns, "away", west, 1)[0]
 	env.awaitConnectivity(t, home, []*caller{away})
 	env.startBulkServer(t, away)
 	t.Cleanup(func() { env.setPathMTU(t, defaultMTU, true) })
@@ -69,14 +70,17 @@ func (env *testEnv) changePathMTU(t testing.TB, mtu int, icmp bool, home []*call
 // oversized packets. It flushes the path MTUs that nodes have cached.
 func (env *testEnv) setPathMTU(t testing.TB, mtu int, icmp bool) {
 	t.Helper()
-	e, p := env.clusterPlan(east), env.clusterPlan(west)
+	e := env.clusterPlan(east)
+	p := env.clusterPlan(west)
 	script := "nft 'add table inet pathmtu; delete table inet pathmtu'\n"
 	if !icmp {
 		script += "nft 'add table inet pathmtu; add chain inet pathmtu output { type filter hook output priority 0; }; " +
 			"add rule inet pathmtu output icmp type destination-unreachable drop'\n"
 	}
 	for i, direction := range [][2]realnode.ClusterPlan{{e, p}, {p, e}} {
-		from, to, table := direction[0], direction[1], 101+i
+		from := direction[0]
+		to := direction[1]
+		table := 101 + i
 		script += fmt.Sprintf("ip rule del priority %d 2>/dev/null || true\n", table)
 		if mtu < defaultMTU {
 			script += fmt.Sprintf("ip route replace %s dev %s table %d mtu lock %d\nip rule add priority %d from %s lookup %d\n",

@@ -31,7 +31,8 @@ const dnsForwarderIP = "169.254.83.53"
 func TestHomeDNSRenamed(t *testing.T) {
 	env := sharedEnv(t)
 	ns := env.createNamespace(t, "front")
-	home, away := env.createPods(t, ns, "home", "", 1)[0], env.createPods(t, ns, "front", west, 1)[0]
+	home := env.createPods(t, ns, "home", "", 1)[0]
+	away := env.createPods(t, ns, "front", west, 1)[0]
 	remote := env.remoteNamespace(t, west, ns)
 	if remote == ns {
 		t.Fatalf("namespace %s is called %s at %s too", ns, remote, west)
@@ -63,7 +64,8 @@ func TestHomeDNSRenamed(t *testing.T) {
 		Timeout: requestTimeout}); !strings.Contains(got.Error, "NXDOMAIN") {
 		t.Errorf("lookup of a nonexistent Service: got %+v, want NXDOMAIN", got)
 	}
-	atHome, inTwin := home.searchDomains(t), away.searchDomains(t)
+	atHome := home.searchDomains(t)
+	inTwin := away.searchDomains(t)
 	if !slices.Equal(inTwin, atHome[:min(len(atHome), len(inTwin))]) {
 		t.Errorf("the twin's search domains are %q, want those at home, %q", inTwin, atHome)
 	}
@@ -91,7 +93,8 @@ func (env *testEnv) createHeadlessService(t *testing.T, ns string) {
 		t.Fatal(err)
 	}
 	pod := appPod("db-0", "db")
-	pod.Spec.Hostname, pod.Spec.Subdomain = "db-0", "db"
+	pod.Spec.Hostname = "db-0"
+	pod.Spec.Subdomain = "db"
 	pod.Spec.NodeSelector = framework.NodeSelector("spillway-" + west)
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	if _, err := kube.CoreV1().Pods(ns).Create(t.Context(), pod, metav1.CreateOptions{}); err != nil {
@@ -177,15 +180,18 @@ func (c *caller) searchDomains(t *testing.T) []string {
 // lookup queries like the pod's resolver: it tries the search list at the first nameserver. Without ResolvConf, it
 // queries c.To for the exact name.
 func (c call) lookup() callResult {
-	names, server := []string{c.Name}, c.To.String()
+	names := []string{c.Name}
+	server := c.To.String()
 	if c.ResolvConf != "" {
 		config, err := dns.ClientConfigFromFile(c.ResolvConf)
 		if err != nil {
 			return callResult{Error: err.Error()}
 		}
-		names, server = config.NameList(c.Name), net.JoinHostPort(config.Servers[0], config.Port)
+		names = config.NameList(c.Name)
+		server = net.JoinHostPort(config.Servers[0], config.Port)
 	}
-	client, last := dns.Client{Timeout: cmp.Or(c.Timeout, 5*time.Second)}, ""
+	client := dns.Client{Timeout: cmp.Or(c.Timeout, 5*time.Second)}
+	last := ""
 	for _, name := range names {
 		answer, _, err := client.Exchange((&dns.Msg{}).SetQuestion(name, c.QType), server)
 		if err != nil {

@@ -65,7 +65,8 @@ func (env *testEnv) awaitTraffic(t *testing.T, home, away *caller) {
 // resetNAT puts west behind a NAT that uses the given port range, and flushes the NAT's conntrack table.
 func (env *testEnv) resetNAT(t *testing.T, ports string) {
 	t.Helper()
-	e, p := env.nodeCIDR(east), env.nodeCIDR(west)
+	e := env.nodeCIDR(east)
+	p := env.nodeCIDR(west)
 	err := env.setFaultRules(t.Context(), fmt.Sprintf("forward ip saddr %s ip daddr %s ct state new drop", e, p),
 		fmt.Sprintf("post ip saddr %s ip daddr %s meta l4proto { tcp, udp } masquerade to :%s", p, e, ports))
 	if err != nil {

@@ -107,7 +107,8 @@ func (env *testEnv) expectHostIPs(t *testing.T, namespace string, away []*caller
 		if err != nil {
 			t.Fatal(err)
 		}
-		hasHostIP, want := pod.Status.HostIP != "", podNetwork(0) != realnode.Pools
+		hasHostIP := pod.Status.HostIP != ""
+		want := podNetwork(0) != realnode.Pools
 		if hasHostIP != want {
 			t.Errorf("%s shows the hostIP %q on network %q", a.pod, pod.Status.HostIP, podNetwork(0))
 		}

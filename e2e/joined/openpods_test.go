@@ -26,11 +26,13 @@ func TestOpenPods(t *testing.T) {
 	if _, err := env.clusters[east].Kube.CoreV1().Secrets(ns).Create(t.Context(), secret, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	worker, never := env.createPods(t, ns, "worker", "", 1)[0], env.createPods(t, ns, "never", "", 1)[0]
+	worker := env.createPods(t, ns, "worker", "", 1)[0]
+	never := env.createPods(t, ns, "never", "", 1)[0]
 	signer := env.createPods(t, ns, "signer", "", 1, func(p *corev1.Pod) {
 		p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "keys"}}}}
 	})[0]
-	away, elsewhere := env.createPods(t, ns, "away", west, 1)[0], env.createPods(t, ns, "far", far, 1)[0]
+	away := env.createPods(t, ns, "away", west, 1)[0]
+	elsewhere := env.createPods(t, ns, "far", far, 1)[0]
 	at := func(peer string, pod *caller) netip.AddrPort {
 		return netip.AddrPortFrom(env.aliasOf(t, peer, east, pod.addr), podPort)
 	}

@@ -75,7 +75,8 @@ func TestPolicies(t *testing.T) {
 	})
 	want := map[*caller]bool{guests[0]: true, guests[1]: true}
 	if enforced := podNetwork(2) != ""; enforced {
-		want[others[0]], want[others[1]] = false, false
+		want[others[0]] = false
+		want[others[1]] = false
 	}
 	awaitAccess("the policy is enforced", want)
 	if err := policies.Delete(t.Context(), "guests", metav1.DeleteOptions{}); err != nil {

@@ -43,7 +43,8 @@ func TestRebootEveryNode(t *testing.T) {
 				}
 				return env.clusters[west].tunnelUpIs(true, east)(ctx)
 			})
-			home, away = env.reenterPods(t, ns, home), env.reenterPods(t, ns, away)
+			home = env.reenterPods(t, ns, home)
+			away = env.reenterPods(t, ns, away)
 			for _, h := range home {
 				for _, a := range away {
 					env.awaitBidirectional(t, h, a)

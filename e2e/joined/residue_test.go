@@ -69,7 +69,8 @@ func TestNodeCleanup(t *testing.T) {
 			t.Fatalf("unpeer: %v\n%s", err, out)
 		}
 	}
-	added, differing := 0, 0
+	added := 0
+	differing := 0
 	for _, node := range nodes {
 		if err := env.agents[node].kill(t.Context()); err != nil {
 			t.Fatal(err)
@@ -129,14 +130,16 @@ func (env *testEnv) networkSnapshots(t *testing.T, nodes []string) map[string][]
 	t.Helper()
 	out := make(map[string][]string, len(nodes))
 	for _, node := range nodes {
-		last, since := "", time.Now()
+		last := ""
+		since := time.Now()
 		framework.Eventually(t, waitTimeout, "the network of "+node+" is stable", func(ctx context.Context) error {
 			text, err := env.nodeShell(ctx, node, networkSnapshotScript)
 			if err != nil {
 				return fmt.Errorf("%w: %s", err, text)
 			}
 			if text != last {
-				last, since = text, time.Now()
+				last = text
+				since = time.Now()
 			}
 			if time.Since(since) < time.Second {
 				return fmt.Errorf("the snapshot is still changing")

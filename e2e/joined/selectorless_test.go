@@ -28,7 +28,8 @@ func TestServicesWithoutSelector(t *testing.T) {
 	env := sharedEnv(t)
 	ns := env.createNamespace(t)
 	home := env.createPods(t, ns, "home", "", 2)
-	inWest, inFar := env.createPods(t, ns, "west", west, 2), env.createPods(t, ns, "far", far, 1)[0]
+	inWest := env.createPods(t, ns, "west", west, 2)
+	inFar := env.createPods(t, ns, "far", far, 1)[0]
 	atHome := operator{t, env.clusters[east].Kube, ns}
 	offloaded, ownIP := env.offloadedOperator(t, ns, inWest[0])
 	ref := func(c *caller) *corev1.ObjectReference {
@@ -123,8 +124,10 @@ func (o operator) writeEndpoints(service, clusterIP string, address corev1.Endpo
 func (env *testEnv) offloadedOperator(t *testing.T, ns string, pod *caller) (o operator, ownIP string) {
 	t.Helper()
 	o = operator{t: t, namespace: ns}
-	provider, remote := env.clusters[west].Kube.CoreV1(), env.remoteNamespace(t, west, ns)
-	twin, config := awaitRunning(t, provider.Pods(remote), pod.pod), rest.AnonymousClientConfig(env.clusters[east].Config())
+	provider := env.clusters[west].Kube.CoreV1()
+	remote := env.remoteNamespace(t, west, ns)
+	twin := awaitRunning(t, provider.Pods(remote), pod.pod)
+	config := rest.AnonymousClientConfig(env.clusters[east].Config())
 	for _, v := range twin.Spec.Volumes {
 		if v.Projected != nil && v.Projected.Sources[0].Secret != nil {
 			secret, err := provider.Secrets(remote).Get(t.Context(), v.Projected.Sources[0].Secret.Name, metav1.GetOptions{})

@@ -116,8 +116,10 @@ func TestOpenByPolicy(t *testing.T) {
 	framework.Eventually(t, waitTimeout, "a pod in the peer reaches one at home, behind a Service", reaches(away[0], west, home[0], true))
 	t.Run("Neighbours", func(t *testing.T) {
 		other := env.createNamespace(t, "home")
-		otherHome, inWest, inFar := env.createPods(t, other, "home", "", 1)[0], env.createPods(t, other, "west", west,
-			1)[0], env.createPods(t, other, "far", far, 1)[0]
+		otherHome := env.createPods(t, other, "home", "", 1)[0]
+		inWest := env.createPods(t, other, "west", west,
+			1)[0]
+		inFar := env.createPods(t, other, "far", far, 1)[0]
 		framework.Eventually(t, waitTimeout, "the other peer reaches a namespace that is open to it", reaches(inFar, far, otherHome, true))
 		if err := reaches(inFar, far, home[0], false)(t.Context()); err != nil {
 			t.Errorf("a peer that the policy does not name: %v", err)

@@ -33,7 +33,8 @@ func TestTwoGateways(t *testing.T) {
 func (env *testEnv) limitedGateways(t testing.TB) (home, away []*caller) {
 	t.Helper()
 	ns := env.createNamespace(t, "home", "away")
-	home, away = env.createPods(t, ns, "home", "", 2), env.createPods(t, ns, "away", west, 2)
+	home = env.createPods(t, ns, "home", "", 2)
+	away = env.createPods(t, ns, "away", west, 2)
 	for _, h := range home {
 		for _, a := range away {
 			env.awaitBidirectional(t, h, a)
@@ -75,7 +76,8 @@ func (env *testEnv) transferred(t testing.TB) map[string]report.Peer {
 		var sum report.Peer
 		for _, p := range r.Tunnel.Peers {
 			if p.Peer == west {
-				sum.RxBytes, sum.TxBytes = sum.RxBytes+p.RxBytes, sum.TxBytes+p.TxBytes
+				sum.RxBytes = sum.RxBytes + p.RxBytes
+				sum.TxBytes = sum.TxBytes + p.TxBytes
 			}
 		}
 		out[node] = sum

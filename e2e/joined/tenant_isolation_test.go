@@ -18,7 +18,8 @@ import (
 func TestNonTenantPods(t *testing.T) {
 	env := sharedEnv(t)
 	ns := env.createNamespace(t, "open", "away")
-	home, away := env.createPods(t, ns, "open", "", 1), env.createPods(t, ns, "away", west, 1)
+	home := env.createPods(t, ns, "open", "", 1)
+	away := env.createPods(t, ns, "away", west, 1)
 	env.awaitBidirectional(t, home[0], away[0])
 	for _, node := range env.clusters[west].Nodes {
 		providerPod := env.createProviderPod(t, node)

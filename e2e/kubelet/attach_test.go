@@ -128,8 +128,11 @@ func (f *fixture) testDebug(t *testing.T) {
 
 // testCopy runs kubectl cp with a small file in both directions, and uploads a large one (1 GiB in the long form).
 func (f *fixture) testCopy(t *testing.T) {
-	dir, size := t.TempDir(), framework.ShortOrLong[int64](128<<20, 1<<30)
-	small, back, big := filepath.Join(dir, "small"), filepath.Join(dir, "back"), filepath.Join(dir, "big")
+	dir := t.TempDir()
+	size := framework.ShortOrLong[int64](128<<20, 1<<30)
+	small := filepath.Join(dir, "small")
+	back := filepath.Join(dir, "back")
+	big := filepath.Join(dir, "big")
 	want := []byte{0, 1, 2, 0xff, '\n', '\r', 4}
 	if err := os.WriteFile(small, want, 0o644); err != nil {
 		t.Fatal(err)

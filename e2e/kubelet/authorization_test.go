@@ -38,7 +38,8 @@ func (f *fixture) user(t *testing.T, name string) endpoint {
 		t.Fatal(err)
 	}
 	config := rest.AnonymousClientConfig(f.home.config)
-	config.CertData, config.KeyData = cert, key
+	config.CertData = cert
+	config.KeyData = key
 	kube, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		t.Fatal(err)
@@ -95,14 +96,16 @@ func (f *fixture) testKubeletAuth(t *testing.T) {
 	}
 	host := "https://" + net.JoinHostPort(addressOf(node), strconv.Itoa(int(node.Status.DaemonEndpoints.KubeletEndpoint.Port)))
 	anonymous := rest.AnonymousClientConfig(f.home.config)
-	badToken, foreign := rest.CopyConfig(anonymous), rest.CopyConfig(anonymous)
+	badToken := rest.CopyConfig(anonymous)
+	foreign := rest.CopyConfig(anonymous)
 	badToken.BearerToken = "wrong"
 	// signed by the other cluster's CA
 	cert, key, err := f.Lab.Cluster(framework.West).Issue("admin", []string{"system:masters"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	foreign.CertData, foreign.KeyData = cert, key
+	foreign.CertData = cert
+	foreign.KeyData = key
 	for _, row := range []struct {
 		name   string
 		config *rest.Config

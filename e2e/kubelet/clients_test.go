@@ -83,7 +83,8 @@ func (f *fixture) signalClient(t *testing.T, e endpoint, args []string, signal s
 	cmd.WaitDelay = time.Second
 	cmd.Stdin = in
 	output := &syncBuffer{}
-	cmd.Stdout, cmd.Stderr = output, output
+	cmd.Stdout = output
+	cmd.Stderr = output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +122,9 @@ func (f *fixture) abandonTTY(t *testing.T, e endpoint, marker string) {
 	go func() {
 		err := e.run(ctx, webSocketProtocol, "tool", "main",
 			remotecommand.StreamOptions{Stdin: in, Stdout: stdout, Tty: true}, "copy", marker)
-		_, _ = in.Close(), stdout.Close() // unblock the reader and the writer
+		// unblock the reader and the writer
+		_ = in.Close()
+		_ = stdout.Close()
 		done <- err
 	}()
 	f.waitForProcess(t, marker, func() error { return nil })

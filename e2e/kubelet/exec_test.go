@@ -161,7 +161,8 @@ func (f *fixture) testLargeOutput(t *testing.T, protocol string) {
 	in, out := io.Pipe()
 	stdinReader, stdinWriter := io.Pipe()
 	errs, stderrWriter := io.Pipe()
-	got, sent := make(chan string, 1), make(chan string, 1)
+	got := make(chan string, 1)
+	sent := make(chan string, 1)
 	go func() {
 		sum, err := checksum(io.LimitReader(in, largeStreamBytes))
 		got <- sum + errorText(err)
@@ -177,7 +178,8 @@ func (f *fixture) testLargeOutput(t *testing.T, protocol string) {
 			"bytes", strconv.Itoa(largeStreamBytes), "heard")
 		_ = errors.Join(out.Close(), stderrWriter.Close()) // closing a pipe cannot fail
 	}()
-	sum, want := <-got, <-sent
+	sum := <-got
+	want := <-sent
 	if sum != want {
 		t.Errorf("got %q, want %q", sum, want)
 	}

@@ -110,7 +110,8 @@ func (f *fixture) createPods(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	east, west := f.Lab.Cluster(framework.East).Config(), f.Lab.Cluster(framework.West).Config()
+	east := f.Lab.Cluster(framework.East).Config()
+	west := f.Lab.Cluster(framework.West).Config()
 	f.home = endpoint{"home", east, kubernetes.NewForConfigOrDie(east), namespace, framework.East}
 	f.provider = endpoint{"provider", west, kubernetes.NewForConfigOrDie(west), remote, framework.West}
 	for _, p := range []*corev1.Pod{loggingPod(), toolPod(), serverPod(), restartingPod()} {
@@ -166,8 +167,11 @@ func loggingPod() *corev1.Pod {
 
 // toolPod is the target of exec and attach.
 func toolPod() *corev1.Pod {
-	reader, terminal := container("reader", "copy"), container("terminal", "tty")
-	reader.Stdin, terminal.Stdin, terminal.TTY = true, true, true
+	reader := container("reader", "copy")
+	terminal := container("terminal", "tty")
+	reader.Stdin = true
+	terminal.Stdin = true
+	terminal.TTY = true
 	return pod("tool", container("main", "sleep"), reader, terminal)
 }
 

@@ -46,7 +46,8 @@ func (f *fixture) testPortForward(t *testing.T) {
 // forwardPorts opens 50 concurrent connections and one that carries 32 MiB, and checks that each reaches the requested
 // port.
 func (f *fixture) forwardPorts(t *testing.T, protocol string) {
-	stop, ready := make(chan struct{}), make(chan struct{})
+	stop := make(chan struct{})
+	ready := make(chan struct{})
 	var stderr syncBuffer
 	fw, err := f.home.forwarder(protocol, "network", []string{"0:7", "0:8080"}, stop, ready, &stderr)
 	if err != nil {
@@ -72,7 +73,8 @@ func (f *fixture) forwardPorts(t *testing.T, protocol string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	echo, web := fmt.Sprintf("127.0.0.1:%d", ports[0].Local), fmt.Sprintf("127.0.0.1:%d", ports[1].Local)
+	echo := fmt.Sprintf("127.0.0.1:%d", ports[0].Local)
+	web := fmt.Sprintf("127.0.0.1:%d", ports[1].Local)
 	var g errgroup.Group
 	for i := range 50 {
 		g.Go(func() error { return checkEcho(t.Context(), echo, int64(1000+i*1000)) })
@@ -97,7 +99,8 @@ func checkEcho(ctx context.Context, addr string, size int64) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	var g errgroup.Group
-	sent, got := sha256.New(), sha256.New()
+	sent := sha256.New()
+	got := sha256.New()
 	g.Go(func() error {
 		_, err := io.CopyN(io.MultiWriter(conn, sent), randomBytes(), size)
 		return err

@@ -23,7 +23,8 @@ import (
 )
 
 const (
-	numFollows, numExecs = 200, 50
+	numFollows = 200
+	numExecs   = 50
 	// leakTolerance allows for the goroutines and file descriptors of unrelated watches and renewals.
 	leakTolerance = 12
 	// maxOpening limits how many streams are being opened at once, because each handshake must finish within 3 s.
@@ -191,7 +192,8 @@ func (f *fixture) anonymousMemory(t testing.TB) int64 {
 // ones work after a restart.
 func (f *fixture) testKilled(t *testing.T) {
 	l := f.openStreams(t, 25, 25)
-	results, opened := make(chan error, 2), make(chan struct{}, 2)
+	results := make(chan error, 2)
+	opened := make(chan struct{}, 2)
 	for _, protocol := range []string{webSocketProtocol, spdyProtocol} {
 		in, stdin := io.Pipe()
 		defer in.Close()

@@ -54,7 +54,8 @@ func (f *fixture) testPrometheus(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, address := t.TempDir(), freeAddress(t)
+	dir := t.TempDir()
+	address := freeAddress(t)
 	config := filepath.Join(dir, "config.yaml")
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(dir, "token"), []byte(token.Status.Token), 0o600),

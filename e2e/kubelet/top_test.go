@@ -74,7 +74,8 @@ func (f *fixture) testMetricsAPI(t *testing.T) {
 	if diff := cmp.Diff([]string{"main", "reader", "terminal"}, names); diff != "" {
 		t.Errorf("containers: -want +got:\n%s", diff)
 	}
-	memory, cpu := n.Usage[corev1.ResourceMemory], n.Usage[corev1.ResourceCPU]
+	memory := n.Usage[corev1.ResourceMemory]
+	cpu := n.Usage[corev1.ResourceCPU]
 	if memory.Value() == 0 || cpu.IsZero() {
 		t.Errorf("the virtual node uses %+v", n.Usage)
 	}
@@ -131,7 +132,8 @@ func (f *fixture) testResourceMetrics(t *testing.T) {
 		}
 		var want []string
 		for _, s := range parseSamples(providerText, f.provider.namespace) {
-			seen[s], everSeen[s.series] = true, true
+			seen[s] = true
+			everSeen[s.series] = true
 			want = append(want, s.series)
 		}
 		if stable == nil {

@@ -90,7 +90,8 @@ func (c *Cluster) StartAgent(ctx context.Context, node string) error {
 		return fmt.Errorf("open the log of the agent of node %s: %w", node, err)
 	}
 	defer log.Close()
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the agent of node %s: %w", node, err)

@@ -216,7 +216,8 @@ func (c *cache) workDir() (string, error) {
 
 // runPeriodically calls f every d until stop is called.
 func runPeriodically(d time.Duration, f func()) (stop func()) {
-	done, ended := make(chan struct{}), make(chan struct{})
+	done := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		ticker := time.NewTicker(d)

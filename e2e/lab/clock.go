@@ -55,7 +55,8 @@ func BuildWithClockOffset(ctx context.Context) (program string, err error) {
 	}
 	program = filepath.Join(folder, Spillwayd)
 	cmd := exec.CommandContext(ctx, "go", "build", gobuild.StripFlag, "-overlay", list, "-o", program, "./cmd/"+Spillwayd)
-	cmd.Dir, cmd.Env = root, gobuild.Env(false)
+	cmd.Dir = root
+	cmd.Env = gobuild.Env(false)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build spillwayd with a clock offset: %w\n%s", err, out)
 	}

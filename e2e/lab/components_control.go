@@ -97,7 +97,10 @@ func (c *Cluster) restart(ctx context.Context, name string, p *Proc) error {
 // restartUntilStable restarts a controller until it keeps running, as a kubelet would. A ready API server may not have
 // loaded RBAC yet, and a controller exits when it is denied a permission.
 func restartUntilStable(ctx context.Context, p *Proc) error {
-	const maxAttempts, minUptime = 10, 2 * time.Second
+	const (
+		maxAttempts = 10
+		minUptime   = 2 * time.Second
+	)
 	for range maxAttempts {
 		if err := p.Restart(); err != nil {
 			return err

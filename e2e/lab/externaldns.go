@@ -22,7 +22,8 @@ func BuildExternalDNS(ctx context.Context) (program string, err error) {
 	}
 	const unoptimized = gobuild.NoDWARFFlag + " -N -l" // the binary runs for only a second
 	cmd := exec.CommandContext(ctx, "go", "install", unoptimized, gobuild.StripFlag, ExternalDNS)
-	cmd.Dir, cmd.Env = folder, append(gobuild.Env(false), "GOBIN="+folder)
+	cmd.Dir = folder
+	cmd.Env = append(gobuild.Env(false), "GOBIN="+folder)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build %s: %w\n%s", ExternalDNS, err, out)
 	}

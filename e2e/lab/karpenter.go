@@ -146,7 +146,8 @@ func karpenterCRDs(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, "go", "mod", "download", "-json", karpenterModule)
-	cmd.Dir, cmd.Env = c.path("module"), append(os.Environ(), "GOWORK=off", "GOFLAGS=")
+	cmd.Dir = c.path("module")
+	cmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=")
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("download %s: %w\n%s", karpenterModule, err, out)

@@ -215,7 +215,8 @@ func (l *Link) delay() time.Duration {
 func (l *Link) waitUnblocked(done <-chan struct{}) bool {
 	for {
 		l.mu.Lock()
-		open, blocked := l.open, l.cut == Blackhole
+		open := l.open
+		blocked := l.cut == Blackhole
 		l.mu.Unlock()
 		if !blocked {
 			return true

@@ -53,7 +53,8 @@ func simulatedNodes(index int, o ClusterOptions) []*corev1.Node {
 				{Type: corev1.NodeHostName, Address: n.Name},
 			}
 			if p, ok := cidrs.node(o.Real + number); ok {
-				n.Spec.PodCIDR, n.Spec.PodCIDRs = p.String(), []string{p.String()}
+				n.Spec.PodCIDR = p.String()
+				n.Spec.PodCIDRs = []string{p.String()}
 			}
 			nodes = append(nodes, n)
 		}

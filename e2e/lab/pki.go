@@ -43,7 +43,8 @@ func newAuthority(name string) (*authority, error) {
 		return nil, err
 	}
 	template := newTemplate(subject{name: name})
-	template.IsCA, template.BasicConstraintsValid = true, true
+	template.IsCA = true
+	template.BasicConstraintsValid = true
 	template.KeyUsage |= x509.KeyUsageCertSign
 	template.ExtKeyUsage = nil
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)

@@ -101,8 +101,10 @@ func (p *Proc) startLocked() error {
 	}
 	defer logFile.Close()
 	cmd := exec.Command(p.spec.Path, p.spec.Args...)
-	cmd.Env, cmd.Dir = p.spec.Env, p.spec.Dir
-	cmd.Stdout, cmd.Stderr = logFile, logFile
+	cmd.Env = p.spec.Env
+	cmd.Dir = p.spec.Dir
+	cmd.Stdout = logFile
+	cmd.Stderr = logFile
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := p.spec.start(cmd); err != nil {
 		return fmt.Errorf("start %s: %w", p.spec.Name, err)

@@ -71,7 +71,8 @@ func (r Release) Build(ctx context.Context) (folder string, err error) {
 		return "", fmt.Errorf("create directory for release %s: %w", r.Commit, err)
 	}
 	defer os.RemoveAll(work)
-	archive, built := filepath.Join(work, "source.tar"), filepath.Join(work, "built")
+	archive := filepath.Join(work, "source.tar")
+	built := filepath.Join(work, "built")
 	for _, step := range [][]string{
 		{"git", "-C", root, "archive", "-o", archive, r.Commit},
 		{"tar", "-xf", archive},
@@ -79,7 +80,8 @@ func (r Release) Build(ctx context.Context) (folder string, err error) {
 			"./cmd/spillway", "./cmd/" + Spillwayd},
 	} {
 		cmd := exec.CommandContext(ctx, step[0], step[1:]...)
-		cmd.Dir, cmd.Env = work, gobuild.Env(false)
+		cmd.Dir = work
+		cmd.Env = gobuild.Env(false)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("build release %s: %s: %w\n%s", r.Commit, step[0], err, out)
 		}

@@ -140,7 +140,8 @@ func (c *Cluster) InstallSpillway(ctx context.Context) (kubeconfig string, err e
 
 // installOutOfCluster is InstallSpillway with additional chart values.
 func (c *Cluster) installOutOfCluster(ctx context.Context, values map[string]any) (kubeconfig string, err error) {
-	values["controller"], values["node"] = map[string]any{"enabled": false}, map[string]any{"enabled": false}
+	values["controller"] = map[string]any{"enabled": false}
+	values["node"] = map[string]any{"enabled": false}
 	manifests, err := charts.Render(values, charts.RenderOptions{})
 	if err != nil {
 		return "", err

@@ -89,7 +89,8 @@ func (c *Cluster) startStorage(ctx context.Context) error {
 	if err := c.writeUserKubeconfig(realnode.CSIDriver, subject{name: realnode.CSIDriver, groups: []string{adminGroup}}); err != nil {
 		return err
 	}
-	socket, kubeconfig := c.layout.file("csi.sock"), c.layout.kubeconfig(realnode.CSIDriver)
+	socket := c.layout.file("csi.sock")
+	kubeconfig := c.layout.kubeconfig(realnode.CSIDriver)
 	sidecar := []string{
 		"--csi-address=" + socket, "--kubeconfig=" + kubeconfig, "--timeout=2m", "--retry-interval-max=5s",
 		"--kube-api-qps=100", "--kube-api-burst=200",

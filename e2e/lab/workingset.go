@@ -109,11 +109,17 @@ func (l *Lab) NodeCgroup(node string) (Cgroup, error) {
 
 // Usage reads the cgroup's current usage.
 func (g Cgroup) Usage() (ContainerUsage, error) {
-	memoryFile, inactiveKey := "memory.usage_in_bytes", "total_inactive_file "
-	cpuFile, cpuKey, cpuUnit := "cpuacct.usage", "", time.Nanosecond
+	memoryFile := "memory.usage_in_bytes"
+	inactiveKey := "total_inactive_file "
+	cpuFile := "cpuacct.usage"
+	cpuKey := ""
+	cpuUnit := time.Nanosecond
 	if g.v2 {
-		memoryFile, inactiveKey = "memory.current", "inactive_file "
-		cpuFile, cpuKey, cpuUnit = "cpu.stat", "usage_usec ", time.Microsecond
+		memoryFile = "memory.current"
+		inactiveKey = "inactive_file "
+		cpuFile = "cpu.stat"
+		cpuKey = "usage_usec "
+		cpuUnit = time.Microsecond
 	}
 	memory, err1 := readCgroupValue(filepath.Join(g.memoryDir, memoryFile), "")
 	inactive, err2 := readCgroupValue(filepath.Join(g.memoryDir, "memory.stat"), inactiveKey)

@@ -58,7 +58,8 @@ func (t *Collector) Since(when time.Time) Summary {
 		sum.OK += s.OK
 		sum.Failed += s.Failed
 		sum.Slowest = max(sum.Slowest, time.Duration(s.Slowest)*time.Millisecond)
-		sum.Errors, sum.Slow = append(sum.Errors, s.Errors...), append(sum.Slow, s.Slow...)
+		sum.Errors = append(sum.Errors, s.Errors...)
+		sum.Slow = append(sum.Slow, s.Slow...)
 		for _, add := range []struct{ to, from map[string]int }{{sum.Nodes, s.Nodes}, {sum.Pods, s.Pods}} {
 			for name, n := range add.from {
 				add.to[name] += n

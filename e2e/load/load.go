@@ -117,7 +117,9 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 		pending.add(id, due)
 		requests.Go(func() {
 			res := doRequest(client, url)
-			res.id, res.control, res.Request = id, control, Request{Start: due, Took: time.Since(due)}
+			res.id = id
+			res.control = control
+			res.Request = Request{Start: due, Took: time.Since(due)}
 			results <- res
 		})
 	}
@@ -153,7 +155,8 @@ func report(results <-chan result, pending *inFlight, out io.Writer) error {
 				pending.remove(res.id)
 				continue
 			}
-			current.At, current.Settled = time.Now(), pending.oldest()
+			current.At = time.Now()
+			current.Settled = pending.oldest()
 			return encoder.Encode(current)
 		case current.At = <-ticker.C:
 			current.Settled = pending.oldest()
@@ -186,7 +189,8 @@ func (s *Sample) add(res result) {
 	}
 	s.OK++
 	if s.Nodes == nil {
-		s.Nodes, s.Pods = map[string]int{}, map[string]int{}
+		s.Nodes = map[string]int{}
+		s.Pods = map[string]int{}
 	}
 	s.Nodes[res.node]++
 	s.Pods[res.pod]++

@@ -24,7 +24,8 @@ func TestRun(t *testing.T) {
 	defer server.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	tally, lines := &Collector{}, 0
+	tally := &Collector{}
+	lines := 0
 	tally.OnSample = func(Sample) {
 		lines++
 		if requests.Load() >= 10 {

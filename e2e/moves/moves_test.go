@@ -262,7 +262,8 @@ func testReverseMidway(f *fixture) {
 		return len(found.Members) == 6 &&
 			!slices.ContainsFunc(found.Members, func(m placement.Member) bool { return len(m.Spec.SchedulingGates) > 0 })
 	})
-	f.destination, desired.To = placement.Home, placement.Home
+	f.destination = placement.Home
+	desired.To = placement.Home
 	before, _ := f.caches.Find(namespace, v1alpha1.WorkloadDeployment, "turn")
 	f.runMoves(v1alpha1.WorkloadDeployment, "turn", desired, nil)
 	if n := f.minReady.Load(); n < 4 {

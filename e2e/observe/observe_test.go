@@ -242,7 +242,8 @@ func (f *fixture) checkMetrics() {
 	}))
 	got, err := f.scrape(f.Context(), framework.East)
 	f.must(err)
-	series, values := 0, 0
+	series := 0
+	values := 0
 	for _, family := range got {
 		for _, m := range family.Metric {
 			series++

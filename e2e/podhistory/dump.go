@@ -22,7 +22,8 @@ import (
 // non-routine Events, policies and Migrations. Read errors are included in the output.
 func DumpNamespace(ctx context.Context, config *rest.Config, namespace string) string {
 	config = rest.CopyConfig(config)
-	config.ContentType, config.AcceptContentTypes = "", ""
+	config.ContentType = ""
+	config.AcceptContentTypes = ""
 	kube, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return err.Error()

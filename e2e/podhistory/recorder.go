@@ -72,7 +72,8 @@ func (t *Recorder) record(oldPod, newPod *corev1.Pod) {
 	at := time.Now()
 	if oldPod != nil && (newPod == nil || newPod.UID != oldPod.UID) {
 		l := t.lives[oldPod.UID]
-		l.Deleted, l.ready = at, false
+		l.Deleted = at
+		l.ready = false
 		t.updateMinReadyLocked(l.App)
 	}
 	if newPod == nil {

@@ -35,7 +35,8 @@ func released(p *corev1.Pod) { p.Labels[v1alpha1.LabelMoving] = "uid" }
 // TestRecorder moves one of two pods, and checks the counts by location and that only one pod was Ready during the move.
 func TestRecorder(t *testing.T) {
 	tr := New(informertest.NewClientset(), "shop")
-	a, b := makePod("a", "east-1", true), makePod("b", "spillway-west", true)
+	a := makePod("a", "east-1", true)
+	b := makePod("b", "spillway-west", true)
 	tr.record(nil, a)
 	tr.record(nil, b)
 	tr.TrackMinReady("web")
@@ -63,7 +64,8 @@ func TestRecorder(t *testing.T) {
 // TestRecorder_DetectsRecreatedPod covers StatefulSets, whose replacement pods reuse the name.
 func TestRecorder_DetectsRecreatedPod(t *testing.T) {
 	tr := New(informertest.NewClientset(), "shop")
-	first, next := makePod("db-0", "east-1", true), makePod("db-0", "spillway-west", true, func(p *corev1.Pod) { p.UID = "other" })
+	first := makePod("db-0", "east-1", true)
+	next := makePod("db-0", "spillway-west", true, func(p *corev1.Pod) { p.UID = "other" })
 	tr.record(nil, first)
 	tr.record(first, next)
 	if created, home, away := tr.Count("web"); created != 2 || home != 1 || away != 1 {

@@ -32,8 +32,10 @@ func testAddPools(s *scenario) {
 	s.expectNoTraceOfPools(whole, 8)
 	before := uids(s.twins("web"))
 
-	a, b := s.sharePool(s.provider, pool{name: "a"}), s.sharePool(s.provider, pool{name: "b"})
-	first, second := s.borrowPool(s.provider, a.Name, nil), s.borrowPool(s.provider, b.Name, nil)
+	a := s.sharePool(s.provider, pool{name: "a"})
+	b := s.sharePool(s.provider, pool{name: "b"})
+	first := s.borrowPool(s.provider, a.Name, nil)
+	second := s.borrowPool(s.provider, b.Name, nil)
 	if first.node != whole.node {
 		s.Fatalf("the first pool has the node %s, want %s", first.node, whole.node)
 	}
@@ -169,15 +171,18 @@ func testThreeConsumers(s *scenario) {
 	var largest *scenario
 	isFull := func(ctx context.Context) error {
 		var each []counts
-		running, most := 0, 0
+		running := 0
+		most := 0
 		for _, c := range all {
 			got, err := c.count(ctx, "web")
 			if err != nil {
 				return err
 			}
-			each, running = append(each, got), running+got[at.node]
+			each = append(each, got)
+			running = running + got[at.node]
 			if got[at.node] > most {
-				largest, most = c, got[at.node]
+				largest = c
+				most = got[at.node]
 			}
 		}
 		if running != 90 {

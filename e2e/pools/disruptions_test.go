@@ -193,7 +193,8 @@ func TestKarpenterDoNotDisrupt(t *testing.T) {
 // TestKarpenterNodeVanishes deletes a node without a drain, as the end of a spot instance can. No Failed pod is left.
 func TestKarpenterNodeVanishes(t *testing.T) {
 	withControl(t, workload{name: "web", pods: 3, cpu: 1}, func(d *disruption) {
-		nodes, name := d.cloud.Kube.CoreV1().Nodes(), d.twins("web")[0].Spec.NodeName
+		nodes := d.cloud.Kube.CoreV1().Nodes()
+		name := d.twins("web")[0].Spec.NodeName
 		_, err := nodes.Patch(d.ctx, name, types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
 		d.must(err)
 		d.must(nodes.Delete(d.ctx, name, metav1.DeleteOptions{}))

@@ -106,7 +106,8 @@ func (f *fixture) start(ctx context.Context, current, previous string) error {
 		*c = &cluster{lab: f.lab, programs: current}
 		install := f.lab.Cluster(name).InstallSpillway
 		if name == "old" {
-			f.old.programs, install = previous, f.old.installOwnChart
+			f.old.programs = previous
+			install = f.old.installOwnChart
 		}
 		started.Go(func() error { return (*c).start(ctx, name, install) })
 	}

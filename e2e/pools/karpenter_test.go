@@ -39,7 +39,8 @@ func (s *scenario) addNodePool(pool, instanceType string, cpu int) string {
 // addNodePoolOf is addNodePool for lists of instance types and capacity types.
 func (s *scenario) addNodePoolOf(pool, instanceType, capacityType string, cpu int) string {
 	s.Helper()
-	name, taints := s.ns+"-"+pool, ""
+	name := s.ns + "-" + pool
+	taints := ""
 	if instanceType == "gpu" {
 		taints = "{key: " + gpu + ", value: present, effect: NoSchedule}"
 	}
@@ -158,7 +159,8 @@ func TestKarpenterLimit(t *testing.T) {
 // TestKarpenterBuysNothingForFixedPools has three pods that fit the sum and the largest node, but not the two nodes.
 func TestKarpenterBuysNothingForFixedPools(t *testing.T) {
 	s := newKarpenterScenario(t)
-	fixed, other := s.addNodePool("fixed", "small", 1000), s.addNodePool("other", "small", 1000)
+	fixed := s.addNodePool("fixed", "small", 1000)
+	other := s.addNodePool("other", "small", 1000)
 	at := s.addPool(s.cloud, pool{name: "fixed", nodes: nodes{count: 2, cpu: 3}})
 	s.always()
 	s.deploy(workload{name: "web", pods: 3, cpu: 2})

@@ -129,7 +129,8 @@ func (s *scenario) borrowPool(provider *cluster, name string, labels map[string]
 // addPool shares and borrows a pool, and waits until its virtual node offers all of it.
 func (s *scenario) addPool(provider *cluster, p pool) place {
 	s.Helper()
-	shared, cpu := s.sharePool(provider, p), p.nodes.count*p.nodes.cpu
+	shared := s.sharePool(provider, p)
+	cpu := p.nodes.count * p.nodes.cpu
 	if shared.Grows != nil {
 		cpu = int(shared.Grows.UpTo.Cpu().Value())
 	}

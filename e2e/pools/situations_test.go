@@ -207,7 +207,8 @@ func testWayHome(s *scenario) {
 // their DeviceClass, which both clusters have, and of its extended resource.
 func (s *scenario) addDevices() (class, extendedResource string) {
 	s.Helper()
-	class, extendedResource = s.ns+".example.com", "example.com/"+s.ns
+	class = s.ns + ".example.com"
+	extendedResource = "example.com/" + s.ns
 	for _, c := range []*cluster{s.consumer, s.provider} {
 		s.apply(c, `{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: %[1]s},
 			spec: {extendedResourceName: %[2]s, selectors: [{cel: {expression: "device.driver == '%[1]s'"}}]}}`, class, extendedResource)

@@ -76,8 +76,10 @@ func (s *scenario) deployIn(c *cluster, w workload) {
 func (s *scenario) runJob(w workload) {
 	s.Helper()
 	template := s.template(w)
-	template.Spec.RestartPolicy, template.Annotations[lab.RunForAnnotation] = corev1.RestartPolicyNever, "1h"
-	client, pods := s.consumer.Kube.BatchV1().Jobs(s.ns), ptr.To(int32(w.pods))
+	template.Spec.RestartPolicy = corev1.RestartPolicyNever
+	template.Annotations[lab.RunForAnnotation] = "1h"
+	client := s.consumer.Kube.BatchV1().Jobs(s.ns)
+	pods := ptr.To(int32(w.pods))
 	_, err := client.Create(s.ctx, &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: w.name}, Spec: batchv1.JobSpec{
 		Parallelism: pods, Completions: pods, BackoffLimit: ptr.To[int32](0), Template: template,
 	}}, metav1.CreateOptions{})

@@ -40,7 +40,9 @@ func TestPublish(t *testing.T) {
 	}
 	chart, err := charts.Load()
 	check(t, err)
-	version, dir, registry := chart.AppVersion(), t.TempDir(), startRegistry(t)+"/spillway-dev"
+	version := chart.AppVersion()
+	dir := t.TempDir()
+	registry := startRegistry(t) + "/spillway-dev"
 	digest := writeImage(t, filepath.Join(dir, "spillwayd-"+version+".oci.tar"), version)
 	self, err := os.Executable()
 	check(t, err)
@@ -140,7 +142,9 @@ func startRegistry(t *testing.T) string {
 	check(t, err)
 	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
 
-	socket, config, ca := filepath.Join(dir, "socket"), filepath.Join(dir, "config.yml"), filepath.Join(dir, "ca.crt")
+	socket := filepath.Join(dir, "socket")
+	config := filepath.Join(dir, "config.yml")
+	ca := filepath.Join(dir, "ca.crt")
 	check(t, os.WriteFile(config, fmt.Appendf(nil, "version: 0.1\nlog: {level: error, accesslog: {disabled: true}}\n"+
 		"storage: {inmemory: {}}\nhttp: {net: unix, addr: %s, relativeurls: true}\n", socket), 0o600))
 	registry := command(t, "docker-registry", "serve", config)
@@ -158,7 +162,10 @@ func startRegistry(t *testing.T) string {
 		return conn.Close()
 	})
 	proxy := httptest.NewTLSServer(&httputil.ReverseProxy{
-		Rewrite:   func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host },
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme = "http"
+			r.Out.URL.Host = r.In.Host
+		},
 		Transport: &http.Transport{DialContext: dial},
 	})
 	t.Cleanup(proxy.Close)

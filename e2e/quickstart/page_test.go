@@ -21,12 +21,15 @@ type step struct {
 func parseSteps(page string) ([]step, error) {
 	var out []step
 	var block []string
-	fence, last := "", "" // the opening fences of the current and the previous block
+	// the opening fences of the current and the previous block
+	fence := ""
+	last := ""
 	for i, line := range strings.Split(page, "\n") {
 		info, isFence := strings.CutPrefix(line, "```")
 		switch {
 		case fence == "" && isFence:
-			fence, block = "```"+info, nil
+			fence = "```" + info
+			block = nil
 			if info == "sh lab" {
 				out = append(out, step{line: i + 1})
 			}
@@ -38,7 +41,8 @@ func parseSteps(page string) ([]step, error) {
 			case fence == "```text" && last == "```sh lab":
 				out[len(out)-1].want = text
 			}
-			fence, last = "", fence
+			last = fence
+			fence = ""
 		case fence != "":
 			block = append(block, line)
 		}

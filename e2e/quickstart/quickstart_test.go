@@ -85,7 +85,9 @@ func (s *shell) run(script string) (string, error) {
 	defer cancel()
 	wrapped := fmt.Sprintf("set -eo pipefail\nif [ -f %[1]s ]; then . %[1]s; fi\n%s\nexport -p >%[1]s\n", s.state, script)
 	cmd := exec.CommandContext(ctx, "bash", "-c", wrapped)
-	cmd.Dir, cmd.Env, cmd.WaitDelay = moduleRoot, append(os.Environ(), "PATH="+s.path), time.Second
+	cmd.Dir = moduleRoot
+	cmd.Env = append(os.Environ(), "PATH="+s.path)
+	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

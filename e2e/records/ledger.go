@@ -39,7 +39,8 @@ type Ledger struct {
 // Append requests a record from the Writer at url, which runs in the named cluster. An error means that the record may
 // or may not exist.
 func (l *Ledger) Append(ctx context.Context, client *http.Client, url, cluster string) error {
-	previous, token := l.last(), rand.Text()[:tokenLength]
+	previous := l.last()
+	token := rand.Text()[:tokenLength]
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(token))
 	if err != nil {
 		return err
@@ -86,7 +87,8 @@ func (l *Ledger) Last() (cluster string, at time.Time) {
 // before, or if a Writer has ever continued from old data.
 func (l *Ledger) Verify(read func() ([]byte, error)) error {
 	l.mu.Lock()
-	acks, conflict := slices.Clone(l.acks), l.conflict
+	acks := slices.Clone(l.acks)
+	conflict := l.conflict
 	l.mu.Unlock()
 	if conflict != nil {
 		return conflict

@@ -89,7 +89,9 @@ type clusters struct {
 
 // start runs the reflector until the returned function is called.
 func (c *clusters) start() (stop func()) {
-	c.server, c.remotes, c.pairs = informertest.NewClientset(), map[string]*fake.Clientset{}, map[string]*reflector.Pair{}
+	c.server = informertest.NewClientset()
+	c.remotes = map[string]*fake.Clientset{}
+	c.pairs = map[string]*reflector.Pair{}
 	c.server.PrependReactor("create", "serviceaccounts", func(clienttesting.Action) (bool, runtime.Object, error) {
 		return true, &authenticationv1.TokenRequest{Status: authenticationv1.TokenRequestStatus{Token: "t",
 			ExpirationTimestamp: metav1.NewTime(time.Now().Add(time.Hour))}}, nil
@@ -182,7 +184,8 @@ func (c *clusters) writeRules() {
 }
 
 func (c *clusters) writeNamespace(name string) {
-	n, ns := c.namespaces[name], &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	n := c.namespaces[name]
+	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}
 	if n.label != "" {
 		ns.Labels = map[string]string{v1alpha1.LabelOffload: n.label}
 	}
@@ -212,7 +215,8 @@ func (c *clusters) writeFixtures(namespace string) {
 // writeData gives a Secret or ConfigMap new contents.
 func (c *clusters) writeData(namespace, object string) {
 	resource, name, _ := strings.Cut(object, "/")
-	m, value := metav1.ObjectMeta{Name: name, Namespace: namespace}, fmt.Sprint(c.version)
+	m := metav1.ObjectMeta{Name: name, Namespace: namespace}
+	value := fmt.Sprint(c.version)
 	if c.namespaces[namespace].disabled[object] {
 		m.Labels = map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadDisabled}
 	}

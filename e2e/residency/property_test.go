@@ -18,12 +18,16 @@ import (
 // TestDataGoesOnlyWhereAllowed randomly changes namespaces, policies, data residency rules and pods. After each change,
 // every peer must have all required objects and no forbidden ones, except those that running pods retain.
 func TestDataGoesOnlyWhereAllowed(t *testing.T) {
-	const seeds, changes = 12, 50
+	const (
+		seeds   = 12
+		changes = 50
+	)
 	cases := map[string]int{}
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r, c := rand.New(rand.NewPCG(seed, 1)), &clusters{T: t}
+				r := rand.New(rand.NewPCG(seed, 1))
+				c := &clusters{T: t}
 				c.model = randomModel(r)
 				defer c.start()()
 				c.settle()

@@ -86,7 +86,8 @@ func TestAdmissionOfPlainPods(t *testing.T) {
 // forbidLabel adds an admission policy that refuses all updates of a namespace, until allow is called.
 func (c admissionCluster) forbidLabel(t *testing.T, namespace string) (allow func()) {
 	t.Helper()
-	api, meta := c.Kube.AdmissionregistrationV1(), metav1.ObjectMeta{Name: "frozen"}
+	api := c.Kube.AdmissionregistrationV1()
+	meta := metav1.ObjectMeta{Name: "frozen"}
 	_, err := api.ValidatingAdmissionPolicies().Create(t.Context(), &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: meta,
 		Spec: admissionv1.ValidatingAdmissionPolicySpec{
 			MatchConstraints: &admissionv1.MatchResources{ResourceRules: []admissionv1.NamedRuleWithOperations{{
@@ -116,7 +117,9 @@ func (c admissionCluster) addPeerings(t *testing.T, from, to int) {
 	for i := from; i < to; i++ {
 		p := borrowingPeering("p"+strconv.Itoa(i), "", map[string]string{"region": []string{"eu", "us"}[i%2]})
 		if i%5 == 4 {
-			p.Spec.Borrow, p.Spec.API, p.Spec.Share = nil, nil, &v1alpha1.Share{}
+			p.Spec.Borrow = nil
+			p.Spec.API = nil
+			p.Spec.Share = &v1alpha1.Share{}
 		}
 		_, err := c.Peerings.Create(t.Context(), p, metav1.CreateOptions{})
 		noError(t, err)

@@ -152,7 +152,8 @@ func (s *scenario) expiredToken(cluster *testCluster) string {
 	decoder := json.NewDecoder(bytes.NewReader(payload))
 	decoder.UseNumber()
 	s.must(decoder.Decode(&claims))
-	claims["iat"], claims["nbf"] = time.Now().Add(-time.Hour).Unix(), time.Now().Add(-time.Hour).Unix()
+	claims["iat"] = time.Now().Add(-time.Hour).Unix()
+	claims["nbf"] = time.Now().Add(-time.Hour).Unix()
 	claims["exp"] = time.Now().Add(-50 * time.Minute).Unix()
 	payload, err = json.Marshal(claims)
 	s.must(err)
@@ -178,7 +179,8 @@ func (s *scenario) requestToken(cluster *testCluster, account string) string {
 func (s *scenario) viewerToken(cluster *testCluster) string {
 	s.Helper()
 	name := "viewer"
-	accounts, rbac := cluster.Kube.CoreV1().ServiceAccounts(metav1.NamespaceDefault), cluster.Kube.RbacV1()
+	accounts := cluster.Kube.CoreV1().ServiceAccounts(metav1.NamespaceDefault)
+	rbac := cluster.Kube.RbacV1()
 	_, err := accounts.Create(s.ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
 	s.must(err)
 	_, err = rbac.ClusterRoles().Create(s.ctx, &rbacv1.ClusterRole{

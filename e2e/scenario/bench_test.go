@@ -28,7 +28,8 @@ func BenchmarkPeering(b *testing.B) {
 func BenchmarkMigratePlan(b *testing.B) {
 	s := newBareScenario(b, fixtures.Acquire(b))
 	s.ensurePeered()
-	kube, create := s.consumer.Kube, metav1.CreateOptions{}
+	kube := s.consumer.Kube
+	create := metav1.CreateOptions{}
 	check := func(_ any, err error) {
 		if err != nil {
 			b.Error(err)

@@ -51,7 +51,8 @@ func (s *scenario) expectPriceChange(pods int) {
 	peerWatches := map[string]string{"cluster": "peer", "verb": "watch", "resource": "pods"}
 	watches, err := s.scrapeSum(s.ctx, "spillway_api_requests_total", peerWatches)
 	s.must(err)
-	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
+	atProvider := s.countWrites(s.provider, "spillwayd")
+	atConsumer := s.countWrites(s.consumer, "spillwayd")
 	s.setPrices(`{"currency":"USD","cpuHour":"100","gibHour":"0"}`)
 	s.Cleanup(func() { s.setPrices("null") })
 	s.awaitCostCheckpoint(pods, "USD")
@@ -66,7 +67,8 @@ func (s *scenario) expectPriceChange(pods int) {
 		return nil
 	})
 	s.ensurePeered() // must keep the prices
-	r, want := s.spillway(s.ctx, "cost", "--context", east, "-n", s.ns), fmt.Sprintf("Total per hour: %d.00 USD", pods)
+	r := s.spillway(s.ctx, "cost", "--context", east, "-n", s.ns)
+	want := fmt.Sprintf("Total per hour: %d.00 USD", pods)
 	if !strings.Contains(r.stdout, want) {
 		s.Errorf("spillway cost does not print %q: %s", want, r)
 	}

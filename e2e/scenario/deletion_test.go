@@ -45,7 +45,8 @@ func (s *scenario) testIgnoresSIGTERM(grace int64) {
 		}
 		return err
 	})
-	elapsed, earliest := time.Since(start), time.Duration(grace-1)*time.Second
+	elapsed := time.Since(start)
+	earliest := time.Duration(grace-1) * time.Second
 	if elapsed < earliest {
 		s.Errorf("the pod was deleted after %s, but its grace period is %d s", elapsed, grace)
 	}

@@ -34,7 +34,9 @@ func TestDisruptions(t *testing.T) {
 	s := newScenario(t)
 	s.createRemoteDeployment("web", deploymentReplicas(), withShortTolerations)
 	s.createStatefulSet("db", func(spec *appsv1.StatefulSetSpec) {
-		spec.Replicas, spec.PodManagementPolicy, spec.Template.Spec = ptr.To[int32](statefulSetReplicas), appsv1.ParallelPodManagement, remoteSpec()
+		spec.Replicas = ptr.To[int32](statefulSetReplicas)
+		spec.PodManagementPolicy = appsv1.ParallelPodManagement
+		spec.Template.Spec = remoteSpec()
 		withShortTolerations(&spec.Template.Spec)
 	})
 	s.awaitAllRunning()
@@ -158,7 +160,8 @@ func (s *scenario) checkAllHaveEvent(ctx context.Context, pods []types.UID, reas
 	if err != nil {
 		return err
 	}
-	hasEvent, others := map[types.UID]bool{}, map[types.UID][]string{}
+	hasEvent := map[types.UID]bool{}
+	others := map[types.UID][]string{}
 	for _, e := range events.Items {
 		if e.Reason == reason {
 			hasEvent[e.InvolvedObject.UID] = true
@@ -241,7 +244,8 @@ func (s *scenario) testProviderNodeDies() {
 	s.awaitAllRunning()
 	twins, err := s.listTwins(s.ctx)
 	s.must(err)
-	dead, podsByNode := "", map[string][]types.UID{}
+	dead := ""
+	podsByNode := map[string][]types.UID{}
 	for i := range twins {
 		node := twins[i].Spec.NodeName
 		podsByNode[node] = append(podsByNode[node], originUID(&twins[i]))

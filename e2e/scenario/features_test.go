@@ -96,7 +96,8 @@ func (s *scenario) awaitCondition(name string, kind corev1.PodConditionType, tex
 func (s *scenario) testDeclaredFeatures() {
 	list, err := s.provider.Kube.CoreV1().Nodes().List(s.ctx, metav1.ListOptions{})
 	s.must(err)
-	nodes, all := list.Items, []string{"ExtendWebSocketsToKubelet", featureResize, featureRestartAll}
+	nodes := list.Items
+	all := []string{"ExtendWebSocketsToKubelet", featureResize, featureRestartAll}
 	s.Cleanup(func() { s.declareFeatures(nodes) })
 	resize := func(ctx context.Context) error {
 		patch := []byte(`{"spec":{"resources":{"requests":{"cpu":"30m"}}}}`)

@@ -93,7 +93,9 @@ func newFixture(ctx context.Context, clusters []lab.ClusterOptions) (w *fixture,
 		}
 		testClusters = append(testClusters, started)
 	}
-	w.consumer, w.provider, w.extraProviders = testClusters[0], testClusters[1], testClusters[2:]
+	w.consumer = testClusters[0]
+	w.provider = testClusters[1]
+	w.extraProviders = testClusters[2:]
 	return w, w.awaitLeaders(ctx)
 }
 
@@ -180,7 +182,8 @@ func (w *fixture) spillway(ctx context.Context, args ...string) cliResult {
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, filepath.Join(w.binDir, "spillway"), args...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+w.lab.Kubeconfig())
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	start := time.Now()
 	err := cmd.Run()
 	r := cliResult{code: cmd.ProcessState.ExitCode(), stdout: stdout.String(), stderr: stderr.String(), took: time.Since(start)}
@@ -210,7 +213,8 @@ func logTail(p *lab.Proc, lines int) string {
 // restConfigAs returns a client config that authenticates with the given token.
 func (s *testCluster) restConfigAs(token string) *rest.Config {
 	config := s.Config()
-	config.CertData, config.KeyData = nil, nil
+	config.CertData = nil
+	config.KeyData = nil
 	config.BearerToken = token
 	return config
 }

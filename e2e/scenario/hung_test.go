@@ -56,7 +56,8 @@ func TestHungPeer(t *testing.T) {
 	// timed out.
 	overtook := false
 	for i := range framework.ShortOrLong(10, 50) {
-		name, atHung := fmt.Sprintf("west-%d", i), s.countWrites(hung, "spillwayd")
+		name := fmt.Sprintf("west-%d", i)
+		atHung := s.countWrites(hung, "spillwayd")
 		s.createPod(s.remotePod(name))
 		s.awaitRunning(name)
 		finished, err := atHung.read(s.ctx)

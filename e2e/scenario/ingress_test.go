@@ -20,7 +20,8 @@ import (
 func TestIngressFollows(t *testing.T) {
 	s := newScenario(t)
 	remote := s.awaitTenantNamespace(s.ns)
-	home, provider := s.consumer.Kube, s.provider.Kube
+	home := s.consumer.Kube
+	provider := s.provider.Kube
 	class := "home"
 	_, err := home.CoreV1().Secrets(s.ns).Create(s.ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Name: "web-tls"},
@@ -37,7 +38,8 @@ func TestIngressFollows(t *testing.T) {
 
 	createAsTenant := func(name, class string) error {
 		forged := local.DeepCopy()
-		forged.Name, forged.Spec.IngressClassName = name, &class
+		forged.Name = name
+		forged.Spec.IngressClassName = &class
 		_, err := s.asTenant().NetworkingV1().Ingresses(remote).Create(s.ctx, forged,
 			metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 		return err

@@ -232,7 +232,8 @@ func (recorder *podRecorder) observe(before, current *corev1.Pod, origin func(*c
 	record.ran = record.ran || phase == corev1.PodRunning
 	record.failed = record.failed || phase == corev1.PodFailed
 	if current.DeletionTimestamp != nil && !record.deletionRequested {
-		record.deletionRequested, record.deletedPhase = true, phase
+		record.deletionRequested = true
+		record.deletedPhase = phase
 	}
 }
 
@@ -252,7 +253,8 @@ func (recorder *podRecorder) snapshot() []podRecord {
 func (s *scenario) expectValidHistory(local, remote *podRecorder, deletedByTest map[string]bool) {
 	s.Helper()
 	byName := map[string]podRecord{}
-	steady, workers := 0, 0
+	steady := 0
+	workers := 0
 	deleted := map[types.UID]bool{} // local pods that were deleted
 	for _, record := range local.snapshot() {
 		if record.failed {

@@ -194,7 +194,8 @@ func (s *scenario) createOversizedDeployment(name string, replicas int, cpu stri
 	count := node.Status.Allocatable.Cpu().Value() / 32
 	s.createSizedDeploymentWith("hog", int(count), "30", func(spec *corev1.PodSpec) { // no two fit on one node
 		remote := remoteSpec()
-		spec.NodeSelector, spec.Tolerations = remote.NodeSelector, remote.Tolerations
+		spec.NodeSelector = remote.NodeSelector
+		spec.Tolerations = remote.Tolerations
 	})
 	s.eventually(shortTimeout, "the peer is full", func(ctx context.Context) error { return s.checkReplicas(ctx, "hog", int32(count)) })
 	s.runAtHome(name, replicas, cpu)
@@ -203,8 +204,10 @@ func (s *scenario) createOversizedDeployment(name string, replicas int, cpu stri
 // createStatefulSetWithPVC creates a StatefulSet whose PVC cannot be moved. Its pod stays Pending on the PVC.
 func (s *scenario) createStatefulSetWithPVC(name string) {
 	s.Helper()
-	labels, spec := map[string]string{"app": name}, remoteSpec()
-	spec.NodeSelector, spec.Tolerations = nil, nil
+	labels := map[string]string{"app": name}
+	spec := remoteSpec()
+	spec.NodeSelector = nil
+	spec.Tolerations = nil
 	spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 	_, err := s.consumer.Kube.AppsV1().StatefulSets(s.ns).Create(s.ctx, &appsv1.StatefulSet{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns, Labels: labels},

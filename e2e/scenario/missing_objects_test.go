@@ -105,7 +105,8 @@ func (s *scenario) testPeeringCopied(cluster *testCluster, name string) {
 // testHomeRestoredWithoutNamespace simulates restoring home's etcd from a backup that predates a namespace with volumes
 // in the provider.
 func (s *scenario) testHomeRestoredWithoutNamespace() {
-	home, provider := s.consumer.Kube.CoreV1(), s.provider.Kube.CoreV1()
+	home := s.consumer.Kube.CoreV1()
+	provider := s.provider.Kube.CoreV1()
 	recent := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "young",
 		Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}}
 	_, err := home.Namespaces().Create(s.ctx, recent, metav1.CreateOptions{})

@@ -18,7 +18,8 @@ import (
 // tenants choose and the name is free.
 func TestNamespaceNames(t *testing.T) {
 	s := newScenario(t)
-	taken, free := s.ns, "acme-"+rand.String(5)
+	taken := s.ns
+	free := "acme-" + rand.String(5)
 	_, err := s.provider.Kube.CoreV1().Namespaces().Create(s.ctx,
 		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: taken}}, metav1.CreateOptions{})
 	s.must(err)

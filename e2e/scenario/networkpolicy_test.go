@@ -44,7 +44,10 @@ func TestNetworkPolicyReflection(t *testing.T) {
 	}
 	s.eventually(shortTimeout, "the policy is reflected", hasSources(1))
 	s.eventually(shortTimeout, "the twin is isolated", s.isolationCheck("web", true))
-	s.createPod(s.remotePod("db", func(pod *corev1.Pod) { pod.Spec.NodeSelector, pod.Spec.Tolerations = nil, nil }))
+	s.createPod(s.remotePod("db", func(pod *corev1.Pod) {
+		pod.Spec.NodeSelector = nil
+		pod.Spec.Tolerations = nil
+	}))
 	s.eventually(shortTimeout, "the policy includes a pod at home", hasSources(2))
 	s.deletePod("db", forceDeleteOptions())
 	s.eventually(shortTimeout, "the policy no longer includes the deleted pod", hasSources(1))

@@ -71,7 +71,8 @@ func peerAndUnpeer(t testing.TB) (peer, unpeer time.Duration) {
 // expectPeerIdempotent repeats the peer command, which must report no change and write nothing.
 func (s *scenario) expectPeerIdempotent() {
 	s.Helper()
-	atProvider, atConsumer := s.countWrites(s.provider, "spillway"), s.countWrites(s.consumer, "spillway")
+	atProvider := s.countWrites(s.provider, "spillway")
+	atConsumer := s.countWrites(s.consumer, "spillway")
 	r := s.spillway(s.ctx, peerArgs("-o", "json")...)
 	o, err := r.parse()
 	s.must(err)

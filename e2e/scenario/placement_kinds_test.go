@@ -27,7 +27,9 @@ import (
 // oneCoreTemplate returns a pod template that requests one core and does not mention virtual nodes.
 func oneCoreTemplate(app string, restart corev1.RestartPolicy) corev1.PodTemplateSpec {
 	spec := remoteSpec()
-	spec.NodeSelector, spec.Tolerations, spec.RestartPolicy = nil, nil, restart
+	spec.NodeSelector = nil
+	spec.Tolerations = nil
+	spec.RestartPolicy = restart
 	spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse("1")
 	return corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": app}}, Spec: spec}
 }
@@ -35,7 +37,8 @@ func oneCoreTemplate(app string, restart corev1.RestartPolicy) corev1.PodTemplat
 // createManualReturnPolicy creates a burst policy for an app whose pods return home only on request.
 func (s *scenario) createManualReturnPolicy(app string, burst v1alpha1.Burst) {
 	s.Helper()
-	burst.After, burst.ComeHome.When = &metav1.Duration{Duration: time.Second}, v1alpha1.ComeHomeOnRequest
+	burst.After = &metav1.Duration{Duration: time.Second}
+	burst.ComeHome.When = v1alpha1.ComeHomeOnRequest
 	_, err := s.policies().Create(s.ctx, &v1alpha1.OffloadPolicy{
 		ObjectMeta: metav1.ObjectMeta{Name: app, Namespace: s.ns},
 		Spec: v1alpha1.OffloadPolicySpec{
@@ -220,7 +223,8 @@ func TestMigrationKinds(t *testing.T) {
 // migrateWorkloads creates a Migration of the selected workloads with a soak time of one second.
 func (s *scenario) migrateWorkloads(name string, choice v1alpha1.WorkloadChoice, spec v1alpha1.MigrationSpec) {
 	s.Helper()
-	spec.Workloads, spec.Gate.Soak = choice, &metav1.Duration{Duration: time.Second}
+	spec.Workloads = choice
+	spec.Gate.Soak = &metav1.Duration{Duration: time.Second}
 	_, err := s.migrations().Create(s.ctx,
 		&v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns}, Spec: spec}, metav1.CreateOptions{})
 	s.must(err)

@@ -107,7 +107,8 @@ func (s *scenario) createBurstPolicy() {
 // created at home while spillwayd is down, and would have to move again.
 func (s *scenario) createStrictPolicy(app string, spec v1alpha1.OffloadPolicySpec) {
 	s.Helper()
-	spec.PodSelector, spec.FailurePolicy = metav1.LabelSelector{MatchLabels: map[string]string{"app": app}}, v1alpha1.FailurePolicyFail
+	spec.PodSelector = metav1.LabelSelector{MatchLabels: map[string]string{"app": app}}
+	spec.FailurePolicy = v1alpha1.FailurePolicyFail
 	spec.Peers = []v1alpha1.PeerChoice{{Name: west}}
 	client := s.policies()
 	_, err := client.Create(s.ctx,
@@ -150,8 +151,10 @@ func (s *scenario) createSizedDeployment(name string, replicas int, cpu string) 
 
 func (s *scenario) createSizedDeploymentWith(name string, replicas int, cpu string, mutate func(*corev1.PodSpec)) {
 	s.Helper()
-	labels, spec := map[string]string{"app": name}, remoteSpec()
-	spec.NodeSelector, spec.Tolerations = nil, nil
+	labels := map[string]string{"app": name}
+	spec := remoteSpec()
+	spec.NodeSelector = nil
+	spec.Tolerations = nil
 	spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse(cpu)
 	mutate(&spec)
 	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Create(s.ctx, &appsv1.Deployment{

@@ -77,13 +77,18 @@ func (s *scenario) checkWebhookActive(ctx context.Context) error {
 }
 
 // withoutPlacement removes the node selector and tolerations that would send a pod to a virtual node.
-func withoutPlacement(pod *corev1.Pod) { pod.Spec.NodeSelector, pod.Spec.Tolerations = nil, nil }
+func withoutPlacement(pod *corev1.Pod) {
+	pod.Spec.NodeSelector = nil
+	pod.Spec.Tolerations = nil
+}
 
 // createPlainDeployment creates a Deployment whose pods do not mention virtual nodes.
 func (s *scenario) createPlainDeployment(name string, replicas int32) {
 	s.Helper()
-	labels, spec := map[string]string{"app": name}, remoteSpec()
-	spec.NodeSelector, spec.Tolerations = nil, nil
+	labels := map[string]string{"app": name}
+	spec := remoteSpec()
+	spec.NodeSelector = nil
+	spec.Tolerations = nil
 	_, err := s.consumer.Kube.AppsV1().Deployments(s.ns).Create(s.ctx, &appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns},
 		Spec: appsv1.DeploymentSpec{
@@ -298,7 +303,10 @@ func TestRecreateAfter(t *testing.T) {
 	s := newScenario(t)
 	s.ns = s.createNamespace(false)
 	// the timeout starts at the last successful probe, before the link is cut
-	const timeout, probeInterval = 20 * time.Second, 5 * time.Second
+	const (
+		timeout       = 20 * time.Second
+		probeInterval = 5 * time.Second
+	)
 	spec := v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways, OnPeerLost: v1alpha1.PeerLost{
 		Action: v1alpha1.PeerLostRecreateAfter, After: &metav1.Duration{Duration: timeout}}}
 	s.applyPolicy("p", spec)
@@ -334,8 +342,10 @@ func TestRecreateAfter(t *testing.T) {
 // createStatefulSet creates a StatefulSet that by default has one replica and does not mention virtual nodes.
 func (s *scenario) createStatefulSet(name string, mutate ...func(*appsv1.StatefulSetSpec)) {
 	s.Helper()
-	labels, spec := map[string]string{"app": name}, remoteSpec()
-	spec.NodeSelector, spec.Tolerations = nil, nil
+	labels := map[string]string{"app": name}
+	spec := remoteSpec()
+	spec.NodeSelector = nil
+	spec.Tolerations = nil
 	set := &appsv1.StatefulSet{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: s.ns},
 		Spec: appsv1.StatefulSetSpec{

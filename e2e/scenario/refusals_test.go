@@ -150,7 +150,8 @@ func TestRefusals(t *testing.T) {
 	elapsed := time.Since(start)
 	attempts := 1 + int64(elapsed/retryInterval)
 	s.Logf("writes at the provider in %s: %v", elapsed.Round(time.Second), writes)
-	n, limit := writes["create pods"], attempts*int64(len(rows))
+	n := writes["create pods"]
+	limit := attempts * int64(len(rows))
 	if n > limit {
 		s.Errorf("%d attempts to create %d pods, want at most %d", n, len(rows), limit)
 	}

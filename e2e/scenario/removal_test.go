@@ -20,7 +20,8 @@ import (
 func TestInterruptedTwinRemoval(t *testing.T) {
 	s := newScenario(t)
 	local := s.createPod(s.remotePod("done", func(pod *corev1.Pod) {
-		pod.Spec.RestartPolicy, pod.Annotations = corev1.RestartPolicyNever, runFor(time.Second)
+		pod.Spec.RestartPolicy = corev1.RestartPolicyNever
+		pod.Annotations = runFor(time.Second)
 	}))
 	s.eventually(shortTimeout, "the pod succeeds", func(ctx context.Context) error {
 		pod, err := s.getPod(ctx, local.Name)

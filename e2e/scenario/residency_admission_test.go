@@ -35,7 +35,10 @@ const (
 )
 
 // The cluster's two simulated nodes. The second one acts as the virtual node of the Peering us.
-const realNode, usNode = "home-node-1", "home-node-2"
+const (
+	realNode = "home-node-1"
+	usNode   = "home-node-2"
+)
 
 // admissionCluster is a cluster with the chart's admission policies and without spillwayd.
 type admissionCluster struct{ *framework.ClusterClients }
@@ -264,7 +267,8 @@ func (c admissionCluster) testIdlePods(t *testing.T) {
 		"a ReplicaSet as controller":         {OwnerReferences: owner("ReplicaSet", new(true))},
 	} {
 		pod := podOnNode(usNode)
-		pod.Labels, pod.OwnerReferences = meta.Labels, meta.OwnerReferences
+		pod.Labels = meta.Labels
+		pod.OwnerReferences = meta.OwnerReferences
 		for namespace, want := range map[string]string{"eu": deniedExcluded, "invalid": deniedInvalid} {
 			if reflector.Idle(pod) {
 				want = ""

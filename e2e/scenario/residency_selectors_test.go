@@ -95,7 +95,8 @@ func (c admissionCluster) testGenerated(t *testing.T, namespaces []*corev1.Names
 	messages := map[residency.Verdict]string{residency.Allowed: "", residency.Excluded: deniedExcluded, residency.Invalid: deniedInvalid}
 	seen := map[residency.Verdict]int{}
 	for _, ns := range namespaces {
-		selector, want := ns.Annotations[residency.Annotation], ""
+		selector := ns.Annotations[residency.Annotation]
+		want := ""
 		if _, err := residency.Parse(selector); err != nil {
 			want = deniedSelector
 		}

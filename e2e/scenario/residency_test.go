@@ -147,7 +147,10 @@ func (s *scenario) testPolicyNamesOnePeer() {
 		Reflect: v1alpha1.Reflect{Secrets: v1alpha1.ReflectAll}})
 	s.createPod(s.remotePod("web", withoutPlacement, withPullSecret("key")))
 	s.createPod(s.remotePod("forced", withPullSecret("key"),
-		func(pod *corev1.Pod) { pod.Spec.NodeName, pod.Spec.NodeSelector = "spillway-"+south, nil }))
+		func(pod *corev1.Pod) {
+			pod.Spec.NodeName = "spillway-" + south
+			pod.Spec.NodeSelector = nil
+		}))
 	s.awaitRunning("web")
 	s.eventually(shortTimeout, "the other pod is refused",
 		func(ctx context.Context) error { return s.checkNotOffloaded(ctx, "forced", "OffloadNotAllowed") })

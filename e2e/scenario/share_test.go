@@ -43,7 +43,8 @@ func TestShareIsKept(t *testing.T) {
 	})
 	s.awaitAllocatable(fmt.Sprint(sharedCPUs), "the share is offered")
 	namespaces := s.createManyNamespaces()
-	tenant, remaining := s.asTenant(), namespaces
+	tenant := s.asTenant()
+	remaining := namespaces
 	s.eventually(shortTimeout, "the tenant has permissions in all namespaces", func(ctx context.Context) error {
 		for ; len(remaining) > 0; remaining = remaining[1:] {
 			_, err := tenant.CoreV1().Pods(remaining[0]).Create(ctx, tenantPod("small", 1),
@@ -146,9 +147,12 @@ func (s *scenario) asProviderAccount(account string) kubernetes.Interface {
 
 // tenantPod returns a pod as a consumer would create it in the provider.
 func tenantPod(name string, cpus int64) *corev1.Pod {
-	no, spec := false, remoteSpec()
-	spec.NodeSelector, spec.Tolerations = nil, nil
-	spec.PriorityClassName, spec.AutomountServiceAccountToken = "spillway-tenant", &no
+	no := false
+	spec := remoteSpec()
+	spec.NodeSelector = nil
+	spec.Tolerations = nil
+	spec.PriorityClassName = "spillway-tenant"
+	spec.AutomountServiceAccountToken = &no
 	spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = *resource.NewQuantity(cpus, resource.DecimalSI)
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"test": "share"}}, Spec: spec}
 }
@@ -205,7 +209,8 @@ func (p *usageTracker) observe(e watch.Event) {
 	case e.Type == watch.Deleted:
 		delete(p.cpus, pod.UID)
 	default:
-		p.cpus[pod.UID], p.seen[pod.UID] = pod.Spec.Containers[0].Resources.Requests.Cpu().Value(), true
+		p.cpus[pod.UID] = pod.Spec.Containers[0].Resources.Requests.Cpu().Value()
+		p.seen[pod.UID] = true
 	}
 	var sum int64
 	for _, cpus := range p.cpus {

@@ -34,7 +34,8 @@ func TestReflectedObjectsAtRest(t *testing.T) {
 	}
 	s.eventually(shortTimeout, "all objects are reflected",
 		func(ctx context.Context) error { return s.checkReflected(ctx, remote, perKind) })
-	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
+	atProvider := s.countWrites(s.provider, "spillwayd")
+	atConsumer := s.countWrites(s.consumer, "spillwayd")
 	framework.Sleep(s, framework.ShortOrLong(10*time.Second, 10*time.Minute))
 	s.expectNoReflectionWrites("at rest", atProvider, atConsumer)
 	for _, cluster := range []*testCluster{s.consumer, s.provider} {
@@ -80,7 +81,8 @@ func (s *scenario) expectNoReflectionWrites(when string, counted ...*writeCounte
 // createReflectedObjects creates a pod, a ConfigMap, a Secret, a Service and a NetworkPolicy with the given name.
 func (s *scenario) createReflectedObjects(name string) {
 	s.Helper()
-	meta, home := metav1.ObjectMeta{Name: name, Namespace: s.ns}, s.consumer.Kube
+	meta := metav1.ObjectMeta{Name: name, Namespace: s.ns}
+	home := s.consumer.Kube
 	_, err := home.CoreV1().ConfigMaps(s.ns).Create(s.ctx,
 		&corev1.ConfigMap{ObjectMeta: meta, Data: map[string]string{"k": "v"}}, metav1.CreateOptions{})
 	s.must(err)
@@ -107,7 +109,8 @@ func (s *scenario) createReflectedObjects(name string) {
 
 // checkReflected returns an error unless the provider has perKind objects of each kind.
 func (s *scenario) checkReflected(ctx context.Context, remote string, perKind int) error {
-	provider, ours := s.provider.Kube, metav1.ListOptions{LabelSelector: "spillway.dev/origin=" + s.consumer.id}
+	provider := s.provider.Kube
+	ours := metav1.ListOptions{LabelSelector: "spillway.dev/origin=" + s.consumer.id}
 	configs, err := provider.CoreV1().ConfigMaps(remote).List(ctx, ours)
 	if err != nil {
 		return err

@@ -155,7 +155,8 @@ func (s *scenario) createPendingPVC(name string, class *string) {
 func (s *scenario) createSharedPVC(name string) {
 	s.Helper()
 	meta := metav1.ObjectMeta{Name: s.ns + "-" + name}
-	classes, pvs := s.consumer.Kube.StorageV1().StorageClasses(), s.consumer.Kube.CoreV1().PersistentVolumes()
+	classes := s.consumer.Kube.StorageV1().StorageClasses()
+	pvs := s.consumer.Kube.CoreV1().PersistentVolumes()
 	_, err := classes.Create(s.ctx, &storagev1.StorageClass{ObjectMeta: meta, Provisioner: "kubernetes.io/no-provisioner"},
 		metav1.CreateOptions{})
 	s.must(err)

@@ -83,7 +83,8 @@ func (s *scenario) checkDisrupted(ctx context.Context, name string) error {
 // createRemoteJob creates a Job on the virtual node. Each pod runs for duration, or forever if that is 0.
 func (s *scenario) createRemoteJob(name string, completions, parallelism int32, duration time.Duration) {
 	s.Helper()
-	spec, annotations := remoteSpec(), runFor(duration)
+	spec := remoteSpec()
+	annotations := runFor(duration)
 	spec.RestartPolicy = corev1.RestartPolicyNever
 	if duration == 0 {
 		annotations = nil

@@ -79,7 +79,8 @@ func TestUnpeerWithVolumes(t *testing.T) {
 	s := newScenario(t)
 	s.Cleanup(func() { s.restoreProvider() })
 	volumes := s.consumer.Kube.CoreV1().PersistentVolumes()
-	deleted, abandoned := s.createRemoteVolume("deleted"), s.createRemoteVolume("abandoned")
+	deleted := s.createRemoteVolume("deleted")
+	abandoned := s.createRemoteVolume("abandoned")
 	remote := s.awaitTenantNamespace(s.ns)
 	s.eventually(shortTimeout, "the twin PVC exists", func(ctx context.Context) error {
 		_, err := s.provider.Kube.CoreV1().PersistentVolumeClaims(remote).Get(ctx, "abandoned", getOptions())

@@ -42,7 +42,8 @@ func (s *scenario) testOutage(prefix string, mode lab.CutMode, duration time.Dur
 			}
 		}))
 	}
-	graceful, forced := prefix+"-polite", prefix+"-forced"
+	graceful := prefix + "-polite"
+	forced := prefix + "-forced"
 	s.createPod(s.remotePod(graceful, withGracePeriod(5)))
 	s.createPod(s.remotePod(forced))
 	before := map[string]*corev1.Pod{}

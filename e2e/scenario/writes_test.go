@@ -141,7 +141,8 @@ func (s *scenario) expectPodLifecycleWrites(pods int64) {
 			return err
 		})
 	}
-	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
+	atProvider := s.countWrites(s.provider, "spillwayd")
+	atConsumer := s.countWrites(s.consumer, "spillwayd")
 	start := time.Now()
 	s.createRemoteDeployment("budget", int32(pods))
 	s.eventually(longTimeout, "all pods are Ready", func(ctx context.Context) error { return s.checkReplicas(ctx, "budget", int32(pods)) })
@@ -273,7 +274,8 @@ func (s *scenario) expectNoWritesOnRestart(pods int32) {
 	s.eventually(longTimeout, "the pods are Ready", func(ctx context.Context) error { return s.checkReplicas(ctx, "kept", pods) })
 	s.awaitInventory(int(pods))
 	s.awaitCostCheckpoint(int(pods), "")
-	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
+	atProvider := s.countWrites(s.provider, "spillwayd")
+	atConsumer := s.countWrites(s.consumer, "spillwayd")
 	s.must(s.consumer.spillwayd.Restart())
 	s.createPod(s.remotePod("canary")) // once it runs, the new process has synced all pods
 	s.awaitRunning("canary")
@@ -310,7 +312,8 @@ func (s *scenario) expectIdleWrites(duration time.Duration) {
 		Changed: func(before, current *coordinationv1.Lease) { renewals.incrementIf(before != nil && current != nil) },
 	})
 	s.startWatch(lease.Run, lease.Synced())
-	atProvider, atConsumer := s.countWrites(s.provider, "spillwayd"), s.countWrites(s.consumer, "spillwayd")
+	atProvider := s.countWrites(s.provider, "spillwayd")
+	atConsumer := s.countWrites(s.consumer, "spillwayd")
 	renewals.reset()
 	start := time.Now()
 	framework.Sleep(s, duration)

@@ -93,7 +93,8 @@ func listPackages(ctx context.Context, patterns []string) ([]testPackage, error)
 // scenarioTests returns the tests in a package's files. Outside e2e, it omits those that do not need privilegedTag,
 // because `make test-unit` runs them.
 func scenarioTests(path, dir string, files []string) (names []string, err error) {
-	privileged, test := regexp.MustCompile(`(?m)^//go:build .*\bprivileged\b`), regexp.MustCompile(`(?m)^func (Test\w*)\(\w* ?\*testing\.T\)`)
+	privileged := regexp.MustCompile(`(?m)^//go:build .*\bprivileged\b`)
+	test := regexp.MustCompile(`(?m)^func (Test\w*)\(\w* ?\*testing\.T\)`)
 	for _, name := range files {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
@@ -117,11 +118,13 @@ func (r *runner) compile(ctx context.Context, parts []*testPackage) error {
 	name := strings.ReplaceAll(p.path, "/", "-")
 	args := []string{"test", "-c", "-vet=off", privilegedTag, gobuild.StripFlag}
 	if r.long {
-		name, args = name+"-race", append(args, "-race")
+		name = name + "-race"
+		args = append(args, "-race")
 	}
 	binary := filepath.Join(r.work, name+".test")
 	cmd := exec.CommandContext(ctx, "go", append(args, "-o", binary, ".")...)
-	cmd.Dir, cmd.Env = p.dir, gobuild.Env(r.long)
+	cmd.Dir = p.dir
+	cmd.Env = gobuild.Env(r.long)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile the tests of %s: %w\n%s", p.path, err, out)
 	}

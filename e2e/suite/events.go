@@ -72,7 +72,10 @@ func (o *testResult) lastMessage(name string) string {
 
 // summary returns the first lines of the test's last few log messages.
 func (o *testResult) summary() string {
-	const maxMessages, maxBytes = 6, 600
+	const (
+		maxMessages = 6
+		maxBytes    = 600
+	)
 	messages := regexp.MustCompile(`(?m)^    \w+\.go:\d+: .*(\n {8}.*){0,3}`).FindAllString(o.output(), -1)
 	for i, message := range messages {
 		messages[i] = message[:min(len(message), maxBytes)]
@@ -135,7 +138,8 @@ func (r *result) record(e event) {
 		if isSubtest {
 			return
 		}
-		t.action, t.took = e.Action, time.Duration(e.Elapsed*float64(time.Second))
+		t.action = e.Action
+		t.took = time.Duration(e.Elapsed * float64(time.Second))
 		delete(r.running, name)
 		r.tests = append(r.tests, t)
 	}

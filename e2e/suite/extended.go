@@ -155,7 +155,9 @@ func (e *extendedRun) runBatch(ctx context.Context, batch []extendedPart, onPass
 	if f == formMake {
 		start := time.Now()
 		cmd := exec.CommandContext(ctx, "make", append(strings.Fields(batch[0].path), "--no-print-directory", "ARGS=-strict", "RUN=")...)
-		cmd.Dir, cmd.Stdout, cmd.Stderr = string(e.checkout), e.reporter.out, os.Stderr
+		cmd.Dir = string(e.checkout)
+		cmd.Stdout = e.reporter.out
+		cmd.Stderr = os.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 		if err := cmd.Run(); err != nil {

@@ -65,7 +65,8 @@ func (f *extendedFixture) run(args ...string) (started []string, output string, 
 		if e, err = parseExtendedFlags(args, &out); err != nil {
 			return
 		}
-		e.checkout, e.capacity = f.checkout, ciMachine()
+		e.checkout = f.checkout
+		e.capacity = ciMachine()
 		err = e.run(t.Context(), packages, func(_ context.Context, batch []extendedPart, onPass func(string, time.Duration)) (err error) {
 			for _, p := range batch {
 				<-time.After(p.takes)

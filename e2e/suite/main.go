@@ -69,7 +69,10 @@ const (
 )
 
 // The default timeouts of a part.
-const shortTimeout, longTimeout = 40 * time.Minute, 2 * time.Hour
+const (
+	shortTimeout = 40 * time.Minute
+	longTimeout  = 2 * time.Hour
+)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)

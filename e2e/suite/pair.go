@@ -85,7 +85,8 @@ func (p *sharedPair) startLocked(ctx context.Context, tunnel bool) error {
 		return err
 	}
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	ready, done := make(chan struct{}), make(chan error, 1)
+	ready := make(chan struct{})
+	done := make(chan error, 1)
 	go func() { done <- d.Lab.Serve(serving, func() { close(ready) }) }()
 	select {
 	case <-ready:
@@ -93,7 +94,8 @@ func (p *sharedPair) startLocked(ctx context.Context, tunnel bool) error {
 		cancel()
 		return errors.Join(err, d.Down(ctx))
 	}
-	p.clusters, p.stop = d, func() {
+	p.clusters = d
+	p.stop = func() {
 		cancel()
 		<-done
 	}
@@ -183,7 +185,8 @@ func (p *sharedPair) downLocked(ctx context.Context) error {
 	}
 	p.stop()
 	err := p.clusters.Down(ctx)
-	p.clusters, p.stop = nil, nil
+	p.clusters = nil
+	p.stop = nil
 	return err
 }
 

@@ -57,7 +57,8 @@ func extendedParts(packages []testPackage, passes record, age func(commit string
 		if _, known := ages[p.last.commit]; !known {
 			ages[p.last.commit] = age(p.last.commit)
 		}
-		p.age, p.takes = ages[p.last.commit], cmp.Or(p.last.took, p.takes)
+		p.age = ages[p.last.commit]
+		p.takes = cmp.Or(p.last.took, p.takes)
 	}
 	slices.SortStableFunc(parts, func(a, b extendedPart) int { return cmp.Compare(b.age, a.age) })
 	return parts

@@ -81,13 +81,15 @@ func replay(waiting []testPackage, capacity requirements) time.Duration {
 	var ends []time.Duration // of running
 	for len(waiting)+len(running) > 0 {
 		if i := nextRunnable(waiting, running, capacity); i >= 0 {
-			running, ends = append(running, waiting[i].requirements), append(ends, now+waiting[i].takes)
+			running = append(running, waiting[i].requirements)
+			ends = append(ends, now+waiting[i].takes)
 			waiting = slices.Delete(waiting, i, i+1)
 			continue
 		}
 		now = slices.Min(ends)
 		i := slices.Index(ends, now)
-		running, ends = slices.Delete(running, i, i+1), slices.Delete(ends, i, i+1)
+		running = slices.Delete(running, i, i+1)
+		ends = slices.Delete(ends, i, i+1)
 	}
 	return now
 }

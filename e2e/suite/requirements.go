@@ -73,7 +73,8 @@ func readRequirements(dir string, files []string) ([]requirements, error) {
 		if parts[n.part] {
 			return nil, fmt.Errorf("two lines have name=%s: rename one", n.part)
 		}
-		parts[n.part], all[0].excluded = true, append(all[0].excluded, n.only...)
+		parts[n.part] = true
+		all[0].excluded = append(all[0].excluded, n.only...)
 	}
 	return all, nil
 }
@@ -100,7 +101,8 @@ func parseNeeds(text string) (requirements, error) {
 		case "takes":
 			n.takes, err = time.ParseDuration(value)
 		case "pair":
-			n.pair, n.tunnel = true, value == "tunnel"
+			n.pair = true
+			n.tunnel = value == "tunnel"
 			if value != "" && !n.tunnel {
 				err = errors.New("use pair=tunnel for a pair with a tunnel, or pair for one without")
 			}

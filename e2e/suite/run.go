@@ -42,7 +42,8 @@ func (r *runner) runAll(ctx context.Context, waiting []testPackage, capacity req
 	for {
 		if i := nextRunnable(waiting, requirementsOf(running), capacity); i >= 0 && ctx.Err() == nil {
 			p := waiting[i]
-			waiting, running = slices.Delete(waiting, i, i+1), append(running, p)
+			waiting = slices.Delete(waiting, i, i+1)
+			running = append(running, p)
 			r.reporter.logf("%s …  (%d run)", p.name(), len(running))
 			go func() { finished <- r.runPackage(ctx, p) }()
 			continue
@@ -78,7 +79,8 @@ func requirementsOf(packages []testPackage) []requirements {
 
 // runPackage runs the tests of a package, holding the shared pair if the package needs it.
 func (r *runner) runPackage(ctx context.Context, p testPackage) result {
-	start, cpuBefore := time.Now(), machineCPUTime()
+	start := time.Now()
+	cpuBefore := machineCPUTime()
 	environment, err := r.pair.acquire(ctx, p.requirements)
 	res := result{path: p.name(), err: err}
 	if err == nil {
@@ -89,7 +91,8 @@ func (r *runner) runPackage(ctx context.Context, p testPackage) result {
 		res.err = errors.Join(res.err, res.skipError())
 	}
 	res.declared = p.takes
-	res.took, res.machineCPU = time.Since(start), machineCPUTime()-cpuBefore
+	res.took = time.Since(start)
+	res.machineCPU = machineCPUTime() - cpuBefore
 	return res
 }
 
@@ -165,7 +168,8 @@ func (r *runner) startWithTest2JSON(tests *exec.Cmd, p testPackage) (events io.R
 		_ = converter.Process.Kill() // it has exited, or its output is no longer read
 		_ = converter.Wait()
 	})
-	tests.Stdout, tests.Stderr = to, to
+	tests.Stdout = to
+	tests.Stderr = to
 	if err := tests.Start(); err != nil {
 		stop()
 		return nil, nil, err

@@ -196,7 +196,8 @@ func TestNextRunnable(t *testing.T) {
 
 // TestNextRunnable_Pair checks that one package at a time uses the shared pair, and that those with a tunnel go last.
 func TestNextRunnable_Pair(t *testing.T) {
-	joined, plain := testPackage{requirements: requirements{pair: true, tunnel: true}}, testPackage{requirements: requirements{pair: true}}
+	joined := testPackage{requirements: requirements{pair: true, tunnel: true}}
+	plain := testPackage{requirements: requirements{pair: true}}
 	capacity := requirements{cores: 2}
 	if i := nextRunnable([]testPackage{joined, plain}, nil, capacity); i != 1 {
 		t.Errorf("package %d begins, want the one without a tunnel", i)

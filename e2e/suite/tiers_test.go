@@ -26,7 +26,8 @@ func declaredParts(t *testing.T) []testPackage {
 func TestTiers(t *testing.T) {
 	packages := declaredParts(t)
 	t.Run("presubmit is within its budget", func(t *testing.T) {
-		main, presubmit := replay(plan(packages, tierMain, false), ciMachine()), replay(plan(packages, tierPresubmit, false), ciMachine())
+		main := replay(plan(packages, tierMain, false), ciMachine())
+		presubmit := replay(plan(packages, tierPresubmit, false), ciMachine())
 		t.Logf("main takes %s, and presubmit %s", main, presubmit)
 		if main+presubmit > scenarioBudget {
 			t.Errorf("the scenarios of .ci/run take %s, and may take %s: move some to the extended tier", main+presubmit, scenarioBudget)

@@ -21,7 +21,11 @@ import (
 )
 
 // The numbers of lines that diagnostics has of each list of Events and of each log.
-const maxEvents, maxPodLogLines, maxControllerLogLines = 150, 25, 80
+const (
+	maxEvents             = 150
+	maxPodLogLines        = 25
+	maxControllerLogLines = 80
+)
 
 // diagnostics describes the namespace in both clusters, for a test that has failed.
 func (f *fixture) diagnostics() string {
@@ -37,7 +41,8 @@ func (f *fixture) diagnostics() string {
 	}
 	if transfers, err := f.TransfersOf(ctx, f.namespace); section(&b, "VolumeTransfers", err) {
 		for _, t := range transfers {
-			t.ManagedFields, mentions = nil, append(mentions, t.Name)
+			t.ManagedFields = nil
+			mentions = append(mentions, t.Name)
 			writeYAML(&b, t)
 		}
 	}
@@ -71,7 +76,8 @@ func writeYAML(w io.Writer, object any) {
 }
 
 func (f *fixture) writeObjects(ctx context.Context, w io.Writer, cluster, namespace string) {
-	core, all := f.Kube(cluster).CoreV1(), metav1.ListOptions{}
+	core := f.Kube(cluster).CoreV1()
+	all := metav1.ListOptions{}
 	if list, err := core.Pods(namespace).List(ctx, all); section(w, cluster+": pods", err) {
 		for _, p := range list.Items {
 			fmt.Fprintf(w, "%s %s on %q, gates %v, deleted %v, %v\n", p.Name, p.Status.Phase, p.Spec.NodeName,

@@ -38,12 +38,14 @@ func TestReservation(t *testing.T) {
 	pod := f.expectServing(home, w)
 	f.migrateUntilStop(statefulSet, peer)
 
-	own, selector := f.Provider.CoreV1().Pods(metav1.NamespaceDefault), metav1.ListOptions{LabelSelector: "test=" + f.namespace}
+	own := f.Provider.CoreV1().Pods(metav1.NamespaceDefault)
+	selector := metav1.ListOptions{LabelSelector: "test=" + f.namespace}
 	freeRoom := func() { f.check(own.DeleteCollection(context.Background(), *metav1.NewDeleteOptions(0), selector)) }
 	t.Cleanup(freeRoom)
 	for range nodes.Items {
 		spec := testbed.PodSpec(realnode.AppImage, "sleep")
-		spec.Containers[0].VolumeMounts, spec.Containers[0].Resources.Requests = nil, large
+		spec.Containers[0].VolumeMounts = nil
+		spec.Containers[0].Resources.Requests = large
 		meta := metav1.ObjectMeta{GenerateName: "large-", Labels: map[string]string{"test": f.namespace}}
 		_, err := own.Create(t.Context(), &corev1.Pod{ObjectMeta: meta, Spec: spec}, metav1.CreateOptions{})
 		f.check(err)
@@ -174,7 +176,8 @@ func testUpgrade(t *testing.T, from lab.Release) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = b.Down(context.Background()) })
-	completed, begun := newFixtureOn(t, b, nil), newFixtureOn(t, b, nil)
+	completed := newFixtureOn(t, b, nil)
+	begun := newFixtureOn(t, b, nil)
 	first, _ := completed.startDefaultWriter()
 	second, _ := begun.startDefaultWriter()
 	completed.migrate(statefulSet, peer, "--no-wait")

@@ -232,7 +232,8 @@ func killSpillwayd(f *fixture, random *rand.Rand) {
 // stopController kills all replicas of a cluster's controller, and keeps them down until restore or the test's end.
 func (f *fixture) stopController(cluster string) (restore func()) {
 	f.Helper()
-	ctx, kube := context.Background(), f.Kube(cluster)
+	ctx := context.Background()
+	kube := f.Kube(cluster)
 	selector := metav1.ListOptions{LabelSelector: "app.kubernetes.io/component=controller"}
 	pods, err := kube.CoreV1().Pods(lab.SpillwayNamespace).List(ctx, selector)
 	f.check(err)
@@ -352,7 +353,8 @@ func silenceSourceNode(t *testing.T) {
 	w, pod := f.startDefaultWriter()
 	f.migrateUntilStop(statefulSet, peer)
 
-	nodes, node := f.Lab.RealNodes(), pod.Spec.NodeName
+	nodes := f.Lab.RealNodes()
+	node := pod.Spec.NodeName
 	restore := sync.OnceFunc(func() { f.check(nodes.RestartComponent(context.Background(), node, realnode.Kubelet)) })
 	t.Cleanup(restore)
 	f.check(nodes.KillComponent(t.Context(), node, realnode.Kubelet))

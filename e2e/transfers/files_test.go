@@ -121,7 +121,15 @@ func netBindCapability() []byte {
 
 // aclForUser returns the attribute of an ACL that lets the owner read and write, and one more user read.
 func aclForUser(uid uint32) []byte {
-	const version, owner, user, group, mask, other, noID = 2, 0x01, 0x02, 0x04, 0x10, 0x20, 1<<32 - 1
+	const (
+		version = 2
+		owner   = 0x01
+		user    = 0x02
+		group   = 0x04
+		mask    = 0x10
+		other   = 0x20
+		noID    = 1<<32 - 1
+	)
 	value, _ := binary.Append(binary.LittleEndian.AppendUint32(nil, version), binary.LittleEndian, []struct {
 		Tag, Permissions uint16
 		ID               uint32

@@ -29,7 +29,8 @@ import (
 )
 
 const (
-	home, peer = testbed.Home, testbed.Peer
+	home = testbed.Home
+	peer = testbed.Peer
 
 	// These end a test that is stuck. They are not latency assertions.
 	timeout          = 4 * time.Minute
@@ -108,7 +109,8 @@ func (f *fixture) eventually(description string, condition func(context.Context)
 // create creates objects in the namespace.
 func (f *fixture) create(objects ...any) {
 	f.Helper()
-	ctx, options := f.Context(), metav1.CreateOptions{}
+	ctx := f.Context()
+	options := metav1.CreateOptions{}
 	for _, object := range objects {
 		var err error
 		switch o := object.(type) {
@@ -313,7 +315,10 @@ func (f *fixture) startLoad(w *writer) {
 }
 
 // The workload and the PVC of startWriter.
-const statefulSet, statefulPVC = "statefulset/db", "data-db-0"
+const (
+	statefulSet = "statefulset/db"
+	statefulPVC = "data-db-0"
+)
 
 // startWriter creates a StatefulSet with one writer, and waits until that acknowledges records.
 func (f *fixture) startWriter(class, size string) (*writer, testbed.Pod) {

@@ -25,7 +25,8 @@ func TestPostgreSQL(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, nil)
 	db := f.startDatabase()
-	before, original := f.pvc(statefulPVC), f.disks(home)
+	before := f.pvc(statefulPVC)
+	original := f.disks(home)
 
 	f.expectText(f.migrate(statefulSet, peer, "--storage-class", lab.ClassDisk+"="+lab.ClassFixed, "--dry-run"),
 		statefulPVC, lab.ClassFixed)

@@ -21,7 +21,10 @@ import (
 )
 
 // The class shared does not enforce a volume's size, so that its data can exceed a disk of the same size.
-const smallVolume, tooMuchData = "32Mi", 48 * mebibyte
+const (
+	smallVolume = "32Mi"
+	tooMuchData = 48 * mebibyte
+)
 
 func TestRefused_TargetTooSmall(t *testing.T) {
 	t.Parallel()

@@ -25,7 +25,8 @@ func (f *fixture) labelNamespace(offload string) {
 // the UIDs that they refer to are outdated.
 func (f *fixture) restoreRecords() {
 	f.Helper()
-	ctx, migrations := f.Context(), f.Migrations(f.namespace)
+	ctx := f.Context()
+	migrations := f.Migrations(f.namespace)
 	t := f.awaitTransfer("has recorded its status", func(t v1alpha1.VolumeTransfer) bool { return t.Annotations[v1alpha1.AnnotationFinalStatus] != "" })
 	var m *v1alpha1.Migration
 	f.eventually("the Migration has recorded its status", func(ctx context.Context) (err error) {
@@ -38,7 +39,9 @@ func (f *fixture) restoreRecords() {
 	if _, err := f.Transfers.Patch(ctx, t.Name, types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{}); !apierrors.IsNotFound(err) {
 		f.check(err)
 	}
-	t.ResourceVersion, m.ResourceVersion, t.Spec.PVCs[0].UID = "", "", "before-the-restore"
+	t.ResourceVersion = ""
+	m.ResourceVersion = ""
+	t.Spec.PVCs[0].UID = "before-the-restore"
 	_, transferErr := f.Transfers.Create(ctx, &t, metav1.CreateOptions{})
 	_, migrationErr := migrations.Create(ctx, m, metav1.CreateOptions{})
 	f.check(errors.Join(transferErr, migrationErr))

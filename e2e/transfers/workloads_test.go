@@ -30,14 +30,17 @@ import (
 func TestStatefulSet(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, nil)
-	n, steps := framework.ShortOrLong(2, 3), framework.ShortOrLong("50,100", "33,66,100")
+	n := framework.ShortOrLong(2, 3)
+	steps := framework.ShortOrLong("50,100", "33,66,100")
 	set := testbed.StatefulSet("db", f.writerSpec(testbed.PodName), lab.ClassDisk, "320Mi") // XFS needs 300Mi
-	set.Spec.Replicas, set.Spec.PodManagementPolicy = new(int32(n+1)), appsv1.ParallelPodManagement
+	set.Spec.Replicas = new(int32(n + 1))
+	set.Spec.PodManagementPolicy = appsv1.ParallelPodManagement
 	f.create(set)
 	var writers []*writer
 	var pvcs []string
 	for i := range n + 2 {
-		writers, pvcs = append(writers, f.newWriter(fmt.Sprint("db-", i))), append(pvcs, fmt.Sprint("data-db-", i))
+		writers = append(writers, f.newWriter(fmt.Sprint("db-", i)))
+		pvcs = append(pvcs, fmt.Sprint("data-db-", i))
 	}
 	expectServing := func(cluster string, replicas int) {
 		t.Helper()
@@ -48,7 +51,8 @@ func TestStatefulSet(t *testing.T) {
 	expectServing(home, n+1)
 	f.scale("db", n)
 	f.awaitPodGone(writers[n].name)
-	before, retained := f.pvc(statefulPVC), f.disks(home)
+	before := f.pvc(statefulPVC)
+	retained := f.disks(home)
 
 	f.migrate(statefulSet, peer, "--steps", steps, "--storage-class", lab.ClassDisk+"="+lab.ClassXFS)
 	expectServing(peer, n)

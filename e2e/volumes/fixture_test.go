@@ -30,7 +30,11 @@ const (
 )
 
 // Where a pod runs.
-const home, peer, anywhere = "home", "peer", "anywhere"
+const (
+	home     = "home"
+	peer     = "peer"
+	anywhere = "anywhere"
+)
 
 const retainClass = `
 apiVersion: storage.k8s.io/v1
@@ -82,7 +86,8 @@ func newFixture(t *testing.T) *fixture {
 	var err error
 	f.remote, err = f.TenantNamespace(t.Context(), name)
 	f.check(err)
-	f.pods, f.pvcs = f.Home.CoreV1().Pods(name), f.Home.CoreV1().PersistentVolumeClaims(name)
+	f.pods = f.Home.CoreV1().Pods(name)
+	f.pvcs = f.Home.CoreV1().PersistentVolumeClaims(name)
 	f.twins = f.Provider.CoreV1().PersistentVolumeClaims(f.remote)
 	t.Cleanup(func() {
 		if events, err := f.Home.CoreV1().Events(name).List(context.Background(), metav1.ListOptions{}); t.Failed() && err == nil {

@@ -199,9 +199,11 @@ func resizePending(pvc *corev1.PersistentVolumeClaim) bool {
 // awaitDetached waits until no node of either cluster has the volume of a PVC attached.
 func (f *fixture) awaitDetached(pvc string) {
 	f.Helper()
-	kube, volume := f.Home, f.pvc(pvc).Spec.VolumeName
+	kube := f.Home
+	volume := f.pvc(pvc).Spec.VolumeName
 	if twin, err := f.twins.Get(f.Context(), pvc, metav1.GetOptions{}); err == nil {
-		kube, volume = f.Provider, twin.Spec.VolumeName
+		kube = f.Provider
+		volume = twin.Spec.VolumeName
 	}
 	framework.Eventually(f, timeout, "volume "+volume+" is detached", func(ctx context.Context) error {
 		attachments, err := kube.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})

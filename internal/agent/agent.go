@@ -118,7 +118,8 @@ func New(cfg Config) (*Agent, error) {
 	a.chooser = endpoint.New(endpoint.Options{Log: cfg.Log.Named("endpoint"), Port: cfg.Port, Proxy: cfg.Proxy, Changed: a.endpointChanged})
 	a.relays = newRelays(cfg)
 	a.dns = newDNSForwarder(cfg)
-	a.publisher, a.lostPeers = newPublisher(a), newLostPeers()
+	a.publisher = newPublisher(a)
+	a.lostPeers = newLostPeers()
 	return a, nil
 }
 
@@ -278,7 +279,8 @@ func (a *Agent) reconcile(ctx context.Context) {
 		loop.Trigger(a.holdersChanged)
 	}
 	countFailovers(a.holders, local.holders)
-	a.snapshot, a.holders = s, local.holders
+	a.snapshot = s
+	a.holders = local.holders
 	a.mu.Unlock()
 
 	endpoints := map[endpoint.Key]endpoint.Candidates{}
@@ -300,7 +302,8 @@ func (a *Agent) reconcile(ctx context.Context) {
 	a.engine.Set(buildTopology(s, local))
 	a.setProblem("tenant DNS", a.dns.sync(s, time.Now()))
 	a.setProblem("relay", a.relays.sync(ctx, local.heldSlots()))
-	a.localPaths, a.lastFullReconcile = localPaths, time.Now()
+	a.localPaths = localPaths
+	a.lastFullReconcile = time.Now()
 	a.runPeriodicChecks(localPaths)
 }
 

@@ -93,7 +93,8 @@ func (f *dnsForwarder) setTable(table names.Table, tenants []tenantNames, addrs 
 		reflect.DeepEqual(f.last.Peers, table.Peers) {
 		return
 	}
-	f.last, f.tenants = table, tenants
+	f.last = table
+	f.tenants = tenants
 	f.server.Set(table)
 	if f.start != nil {
 		f.start <- addrs // buffered, and sent to only once

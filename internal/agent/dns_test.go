@@ -46,13 +46,15 @@ func TestDNSTable(t *testing.T) {
 	if len(tenants) != 2 || !slices.Equal(table.Upstream, providerSnapshot().DNS) || !slices.Equal(table.Pods, providerSnapshot().Pods) {
 		t.Errorf("table %+v of %d tenants", table, len(tenants))
 	}
-	east, far := table.Askers[netip.MustParseAddr("10.1.1.5")], table.Askers[netip.MustParseAddr("10.1.1.6")]
+	east := table.Askers[netip.MustParseAddr("10.1.1.5")]
+	far := table.Askers[netip.MustParseAddr("10.1.1.6")]
 	if len(table.Askers) != 2 || east == nil || far == nil || east == far {
 		t.Errorf("clients %v", table.Askers)
 	}
 	override := []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:5353")}
 	flat := providerSnapshot()
-	flat.Pods, flat.NodeRanges = nil, []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+	flat.Pods = nil
+	flat.NodeRanges = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 	if table, _ := dnsTable(flat, override); !slices.Equal(table.Upstream, override) || !slices.Equal(table.Pods, flat.NodeRanges) {
 		t.Errorf("flat network: %+v", table)
 	}
@@ -115,7 +117,8 @@ func TestDNSForwarder_StartsOnce(t *testing.T) {
 // TestDNSForwarder_ReportsMissingUpstream checks that a missing upstream is reported only after the grace period.
 func TestDNSForwarder_ReportsMissingUpstream(t *testing.T) {
 	f := newDNSForwarder(Config{Node: "n1", DNS: DNS{Domain: "cluster.local"}, Log: zap.NewNop()})
-	noUpstream, start := providerSnapshot(), time.Unix(1000, 0)
+	noUpstream := providerSnapshot()
+	start := time.Unix(1000, 0)
 	noUpstream.DNS = nil
 	for _, row := range []struct {
 		s     view.Snapshot

@@ -83,7 +83,10 @@ func (a *Agent) listen(ctx context.Context) net.Listener {
 // Report returns the node's current state.
 func (a *Agent) Report() report.Node {
 	a.mu.Lock()
-	s, holders, offline, pool := a.snapshot, slices.Clone(a.holders), a.offline, a.pool
+	s := a.snapshot
+	holders := slices.Clone(a.holders)
+	offline := a.offline
+	pool := a.pool
 	var problems []string
 	for part, err := range a.problems {
 		problems = append(problems, part+": "+err.Error())
@@ -95,7 +98,8 @@ func (a *Agent) Report() report.Node {
 		Node: a.cfg.Node, Cluster: s.ClusterID, Slots: local.heldSlots(), Holders: holders, MTU: a.engine.MTU(),
 		Tunnel: a.engine.Report(), Problems: problems, Offline: offline, PublicKeys: publicKeys(s),
 	}
-	r.Kernel, r.Cause = r.Tunnel.Kernel, causeOf(r)
+	r.Kernel = r.Tunnel.Kernel
+	r.Cause = causeOf(r)
 	for _, n := range s.Nodes {
 		r.Gateway = r.Gateway || (n.Name == a.cfg.Node && n.Gateway)
 	}
@@ -122,9 +126,13 @@ func (a *Agent) pathReport(p path, counts map[probe.Key]traffic) report.Path {
 	t := counts[key]
 	inUse := a.chooser.InUse(endpoint.Key(key), t.endpoint)
 	r := probeReport(key, netip.Addr{}, state)
-	r.Remote, r.Transport, r.Endpoint = inUse.Addr.String(), inUse.Transport, inUse.Name
-	r.PeerPublicKey, r.RemoteAnnounce = p.peer.Slots[p.slot].PublicKey, p.peer.Slots[p.slot].OurEndpoints
-	r.RxBytes, r.TxBytes = t.rx, t.tx
+	r.Remote = inUse.Addr.String()
+	r.Transport = inUse.Transport
+	r.Endpoint = inUse.Name
+	r.PeerPublicKey = p.peer.Slots[p.slot].PublicKey
+	r.RemoteAnnounce = p.peer.Slots[p.slot].OurEndpoints
+	r.RxBytes = t.rx
+	r.TxBytes = t.tx
 	if !t.handshake.IsZero() {
 		r.HandshakeUnix = t.handshake.Unix()
 	}

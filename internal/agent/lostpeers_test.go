@@ -20,7 +20,8 @@ func TestLostPeers(t *testing.T) {
 			{Name: "old", Lost: lost},
 		}}
 	}
-	l, start := newLostPeers(), time.Now()
+	l := newLostPeers()
+	start := time.Now()
 	countFlushes := func(s view.Snapshot, from, to time.Duration) int {
 		n := 0
 		for at := from; at < to; at += 100 * time.Millisecond {

@@ -38,7 +38,8 @@ func (a *Agent) renewNodeLeases(ctx context.Context) {
 // reachablePeers returns the peers to which a tunnel of this node is up.
 func (a *Agent) reachablePeers() map[string]bool {
 	a.mu.Lock()
-	s, local := a.snapshot, localState{self: a.cfg.Node, holders: a.holders}
+	s := a.snapshot
+	local := localState{self: a.cfg.Node, holders: a.holders}
 	a.mu.Unlock()
 	peers := map[string]bool{}
 	for _, p := range heldPaths(s, local) {

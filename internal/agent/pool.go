@@ -21,7 +21,8 @@ import (
 
 // ensurePool runs the agents' membership protocol with the current gossip key, and passes it the current nodes.
 func (a *Agent) ensurePool(ctx context.Context, s view.Snapshot) {
-	self, eligible := selfAddr(a.cfg, s), eligibleGateways(s, a.cfg.Node)
+	self := selfAddr(a.cfg, s)
+	eligible := eligibleGateways(s, a.cfg.Node)
 	isGateway := slices.Contains(eligible, a.cfg.Node)
 	a.setProblem("gateway keys", a.checkKeys(s))
 	// Restart the pool if it failed or its settings changed. After a reboot, the node's address may differ from the one
@@ -81,7 +82,9 @@ func (a *Agent) startPool(ctx context.Context, s view.Snapshot, self netip.Addr,
 	a.mu.Lock()
 	a.pool = pool
 	a.mu.Unlock()
-	a.poolKey, a.poolGateway, a.poolAddr = s.Gossip, isGateway, self
+	a.poolKey = s.Gossip
+	a.poolGateway = isGateway
+	a.poolAddr = self
 	a.cancelPool = func() {
 		cancel()
 		wg.Wait()
@@ -94,7 +97,8 @@ func (a *Agent) shutDownPool() {
 	}
 	a.cancelPool()
 	a.mu.Lock()
-	a.pool, a.cancelPool = nil, nil
+	a.pool = nil
+	a.cancelPool = nil
 	a.mu.Unlock()
 }
 

@@ -114,7 +114,8 @@ func (p *publisher) isDue(key probe.Key, path view.Path, now time.Time) bool {
 func (a *Agent) pathStatuses() map[probe.Key]view.Path {
 	out := map[probe.Key]view.Path{}
 	a.mu.Lock()
-	s, local := a.snapshot, localState{self: a.cfg.Node, holders: a.holders}
+	s := a.snapshot
+	local := localState{self: a.cfg.Node, holders: a.holders}
 	a.mu.Unlock()
 	counts := a.traffic()
 	for _, p := range heldPaths(s, local) {

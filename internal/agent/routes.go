@@ -52,10 +52,12 @@ func (a *Agent) PublishRoutes(ctx context.Context) {
 			if !slices.Equal(cidrs, published) || time.Since(publishedAt) >= routeResyncInterval {
 				err := a.view.PublishRoutes(ctx, cidrs)
 				if err == nil {
-					published, publishedAt = cidrs, time.Now()
+					published = cidrs
+					publishedAt = time.Now()
 				}
 				if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
-					delay, err = routeRetryInterval, nil
+					delay = routeRetryInterval
+					err = nil
 				}
 				a.setProblem("publishing routes", err)
 			}
@@ -68,7 +70,8 @@ func (a *Agent) PublishRoutes(ctx context.Context) {
 // the nodes are known.
 func (a *Agent) readExternalRoutes() ([]netip.Prefix, bool) {
 	a.mu.Lock()
-	nodes, pods := a.snapshot.Nodes, a.snapshot.Pods
+	nodes := a.snapshot.Nodes
+	pods := a.snapshot.Pods
 	a.mu.Unlock()
 	if nodes == nil {
 		return nil, false
@@ -81,8 +84,12 @@ func (a *Agent) readExternalRoutes() ([]netip.Prefix, bool) {
 // externalRoutes condenses the routes that lead out of the cluster into few CIDRs. It skips routes to the cluster's own
 // nodes and pods, and routes so wide that they are part of a default route.
 func externalRoutes(routes []netip.Prefix, nodes []view.Node, pods []netip.Prefix) []netip.Prefix {
-	const bits4, bits6 = 24, 64
-	internal, out := slices.Clone(pods), []netip.Prefix(nil)
+	const (
+		bits4 = 24
+		bits6 = 64
+	)
+	internal := slices.Clone(pods)
+	out := []netip.Prefix(nil)
 	for _, n := range nodes {
 		internal = append(internal, n.PodCIDRs...)
 		for _, a := range n.Addrs {

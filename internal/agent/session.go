@@ -35,7 +35,8 @@ func (s *session) step(now time.Time, selected endpoint.Selection, state probe.S
 	s.selected = selected
 	// Only the initiator of the probes retries, because two sides would keep destroying each other's sessions.
 	if state.Up || state.Undecided || !initiator {
-		s.firstReset, s.lastReset = time.Time{}, time.Time{}
+		s.firstReset = time.Time{}
+		s.lastReset = time.Time{}
 		// After a reset this side sends over UDP at once, and packets in the relay do not make WireGuard roam back to it.
 		return now, previous.Transport == endpoint.TLS && selected.Transport == endpoint.UDP
 	}

@@ -37,7 +37,8 @@ func TestSession_Resets(t *testing.T) {
 			var s session
 			var got []string
 			for second := range 20 {
-				selected, state := row.before, probe.State{Up: row.upFrom <= second && second < row.upTo}
+				selected := row.before
+				state := probe.State{Up: row.upFrom <= second && second < row.upTo}
 				if second >= 11 {
 					selected = row.after
 				}
@@ -105,7 +106,8 @@ func (g *simGateway) send(kind packetKind) {
 		g.transmit(kind, g.peer.current)
 	case time.Since(g.peer.lastSent) >= 5*time.Second:
 		g.network.lastID++
-		g.peer.pending, g.peer.lastSent = g.network.lastID, time.Now()
+		g.peer.pending = g.network.lastID
+		g.peer.lastSent = time.Now()
 		g.transmit(initiation, g.peer.pending)
 	}
 }
@@ -114,11 +116,17 @@ func (g *simGateway) send(kind packetKind) {
 func (g *simGateway) receive(p packet) {
 	switch {
 	case p.kind == initiation:
-		g.peer.endpoint, g.peer.pending, g.peer.next, g.peer.lastSent = p.from, 0, p.id, time.Now()
+		g.peer.endpoint = p.from
+		g.peer.pending = 0
+		g.peer.next = p.id
+		g.peer.lastSent = time.Now()
 		g.transmit(response, p.id)
 		return
 	case p.kind == response && p.id == g.peer.pending, p.kind != response && p.id == g.peer.next:
-		g.peer.pending, g.peer.next, g.peer.current, g.peer.lastHandshake = 0, 0, p.id, time.Now()
+		g.peer.pending = 0
+		g.peer.next = 0
+		g.peer.current = p.id
+		g.peer.lastHandshake = time.Now()
 	case p.id != g.peer.current:
 		return
 	}

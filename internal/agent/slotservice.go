@@ -21,7 +21,8 @@ func (a *Agent) syncSlotServices(ctx context.Context) {
 	for {
 		a.mu.Lock()
 		held := localState{self: a.cfg.Node, holders: a.holders}.heldSlots()
-		self, slots := selfAddr(a.cfg, a.snapshot), a.snapshot.Slots
+		self := selfAddr(a.cfg, a.snapshot)
+		slots := a.snapshot.Slots
 		a.mu.Unlock()
 		if len(held) > 0 {
 			a.observeLeases(ctx, slots)

@@ -69,7 +69,8 @@ func buildPeer(p view.Peer, t tunnel.Topology, state localState) tunnel.Peer {
 		peer.Opened = append(peer.Opened, tunnel.AllowedCIDR{Alias: o.Alias, Reachable: o.Reachable, Ports: allowedPorts(o.Ports)})
 	}
 	for _, s := range p.Services {
-		peer.Services, peer.Twins = append(peer.Services, tunnel.ServiceAddress(s)), p.Twins
+		peer.Services = append(peer.Services, tunnel.ServiceAddress(s))
+		peer.Twins = p.Twins
 	}
 	for k, slot := range p.Slots {
 		key, err := wgtypes.ParseKey(slot.PublicKey)
@@ -97,7 +98,8 @@ func setNetworks(peer *tunnel.Peer, p view.Peer) {
 	}
 	for _, n := range p.TenantNetworks {
 		peer.Remote = append(slices.Clip(peer.Remote), n.Alias)
-		peer.TenantNetworks, peer.OpenTwins = append(peer.TenantNetworks, tunnel.TenantNetwork(n)), p.OpenTwins
+		peer.TenantNetworks = append(peer.TenantNetworks, tunnel.TenantNetwork(n))
+		peer.OpenTwins = p.OpenTwins
 	}
 }
 
@@ -156,7 +158,8 @@ func heldPaths(s view.Snapshot, state localState) []path {
 // endpoint or, if both or neither do, the one with the smaller cluster ID. Both sides reach the same result.
 func isInitiator(self string, p view.Peer, slot int) bool {
 	ps := p.Slots[slot]
-	weKnow, theyKnow := len(ps.UDP)+len(ps.TLS) > 0, ps.OurEndpoints
+	weKnow := len(ps.UDP)+len(ps.TLS) > 0
+	theyKnow := ps.OurEndpoints
 	if weKnow != theyKnow {
 		return weKnow
 	}
@@ -201,7 +204,8 @@ func sampleTarget(s view.Snapshot, self string, p view.Peer) (probe.Target, bool
 	var local netip.Addr
 	for i, n := range s.Nodes {
 		if n.Name == self {
-			index, local = i, n.Addrs[0]
+			index = i
+			local = n.Addrs[0]
 		}
 	}
 	for i := range p.SampleNodes {

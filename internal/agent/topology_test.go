@@ -18,12 +18,16 @@ import (
 // TestIsInitiator_BothSidesAgree checks that exactly one side initiates, and that it knows the other's endpoint if
 // either side does.
 func TestIsInitiator_BothSidesAgree(t *testing.T) {
-	const a, b = "id-a", "id-b"
+	const (
+		a = "id-a"
+		b = "id-b"
+	)
 	for _, aAnnounces := range []bool{true, false} {
 		for _, bAnnounces := range []bool{true, false} {
 			atA := view.Peer{ClusterID: b, Slots: []view.PeerSlot{{OurEndpoints: aAnnounces, UDP: endpointsIf(bAnnounces)}}}
 			atB := view.Peer{ClusterID: a, Slots: []view.PeerSlot{{OurEndpoints: bAnnounces, UDP: endpointsIf(aAnnounces)}}}
-			first, second := isInitiator(a, atA, 0), isInitiator(b, atB, 0)
+			first := isInitiator(a, atA, 0)
+			second := isInitiator(b, atB, 0)
 			if first == second {
 				t.Errorf("a announces %v, b announces %v: a initiates %v, b initiates %v; want exactly one", aAnnounces,
 					bAnnounces, first, second)

@@ -109,7 +109,8 @@ func TestCopies(t *testing.T) {
 	helm := map[string]string{"meta.helm.sh/release-name": "shop"}
 	edit(w, Home, Get[appsv1.Deployment](w.home, shop, "web"), func(o *appsv1.Deployment) { o.Annotations = helm })
 	edit(w, Home, Get[corev1.Service](w.home, shop, "web"), func(o *corev1.Service) {
-		o.Spec.Type, o.Spec.Ports[0].NodePort = corev1.ServiceTypeLoadBalancer, 30000
+		o.Spec.Type = corev1.ServiceTypeLoadBalancer
+		o.Spec.Ports[0].NodePort = 30000
 	})
 	w.put(Home, &corev1.Secret{ObjectMeta: named(shop, "token"), Type: corev1.SecretTypeServiceAccountToken},
 		&corev1.ServiceAccount{ObjectMeta: named(shop, "default"), ImagePullSecrets: []corev1.LocalObjectReference{{Name: "registry"}}})

@@ -22,7 +22,8 @@ func (c *checker) checkPVCs() {
 			continue
 		}
 		users, moves, stays := c.usersOf(pvc.Name)
-		name, pv := NameOf(pvc), Get[corev1.PersistentVolume](c.Home.Objects, "", pvc.Spec.VolumeName)
+		name := NameOf(pvc)
+		pv := Get[corev1.PersistentVolume](c.Home.Objects, "", pvc.Spec.VolumeName)
 		pods := podsMounting(c.Home.Objects, c.Namespace, pvc.Name)
 		switch {
 		case c.leaves(pvc) && moves:
@@ -55,7 +56,8 @@ func ownerName(pod *corev1.Pod) string {
 // over refers to the PVC, and stays if a workload or pod that remains at home does.
 func (c *checker) usersOf(pvc string) (users []string, moves, stays bool) {
 	for _, o := range c.Home.list(c.Namespace, workloadKinds()...) {
-		names, refers := []string{NameOf(o)}, slices.Contains(translate.Claims(&TemplateOf(o).Spec), pvc)
+		names := []string{NameOf(o)}
+		refers := slices.Contains(translate.Claims(&TemplateOf(o).Spec), pvc)
 		if set, ok := o.(*appsv1.StatefulSet); ok {
 			names, refers = ordinalUsers(set, pvc, refers)
 		}
@@ -64,7 +66,8 @@ func (c *checker) usersOf(pvc string) (users []string, moves, stays bool) {
 		case c.leaves(o):
 			stays = true
 		default:
-			users, moves = append(users, names...), true
+			users = append(users, names...)
+			moves = true
 		}
 	}
 	for _, pod := range List[corev1.Pod](c.Home.Objects, c.Namespace) {
@@ -101,12 +104,14 @@ func ordinalUsers(set *appsv1.StatefulSet, pvc string, inTemplate bool) (pods []
 func (c *checker) checkDisk(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, user string) {
 	name := NameOf(pvc)
 	if pv.Labels[v1alpha1.LabelPeer] != c.record.Peering {
-		cause, remedy := CauseNotMigrated, "Move its workload with spillway migrate --volumes, and release the old disk."
+		cause := CauseNotMigrated
+		remedy := "Move its workload with spillway migrate --volumes, and release the old disk."
 		if user == "" && !slices.ContainsFunc(List[appsv1.StatefulSet](c.Home.Objects, c.Namespace), func(set *appsv1.StatefulSet) bool {
 			_, refers := ordinalUsers(set, pvc.Name, false)
 			return refers
 		}) {
-			cause, remedy = CauseVolume, "No pod mounts it. Keep it at home with --leave "+name+"."
+			cause = CauseVolume
+			remedy = "No pod mounts it. Keep it at home with --leave " + name + "."
 		}
 		c.refuse(cause, name, remedy, "the data of %s is not in %s", name, c.record.Peering)
 		return

@@ -93,7 +93,8 @@ func (p *planner) exchange(side Side, namespaces []string) *Step {
 		added := addedNamespaces(o)
 		for _, name := range namespaces {
 			if !slices.Contains(services.Namespaces, name) && !slices.Contains(services.Namespaces, "*") {
-				services.Namespaces, added = append(services.Namespaces, name), append(added, name)
+				services.Namespaces = append(services.Namespaces, name)
+				added = append(added, name)
 			}
 		}
 		if borrow := p.Home.Peering.Spec.Borrow; borrow != nil && len(borrow.Networks) > 0 && !slices.Contains(services.NetworkNamespaces, p.Namespace) {
@@ -118,7 +119,8 @@ func internalSpec(from *corev1.ServiceSpec) corev1.ServiceSpec {
 	}
 	switch {
 	case from.Type == corev1.ServiceTypeExternalName:
-		spec.Type, spec.ExternalName = from.Type, from.ExternalName
+		spec.Type = from.Type
+		spec.ExternalName = from.ExternalName
 	case from.ClusterIP == corev1.ClusterIPNone:
 		spec.ClusterIP = from.ClusterIP
 	}
@@ -162,7 +164,8 @@ func (p *planner) linkService(home *corev1.Service) *Step {
 // export creates a ServiceExport that only the other cluster of the handover sees. An existing ServiceExport stays
 // unchanged.
 func (p *planner) export(side Side, s *corev1.Service) *Step {
-	c, o := p.cluster(side), &mcs.ServiceExport{ObjectMeta: named(s.Namespace, s.Name)}
+	c := p.cluster(side)
+	o := &mcs.ServiceExport{ObjectMeta: named(s.Namespace, s.Name)}
 	if c.Find(o) != nil || c.Find(s) == nil || s.Spec.Type == corev1.ServiceTypeExternalName {
 		return nil
 	}
@@ -258,7 +261,8 @@ func (p *planner) awaitEndpoints(pods []*corev1.Pod) *Step {
 			continue // start was interrupted before it had connected the Service
 		}
 
-		own, joined := p.slicesOf(p.to, s, ""), p.slicesOf(p.from, s, v1alpha1.ExchangeJoined)
+		own := p.slicesOf(p.to, s, "")
+		joined := p.slicesOf(p.from, s, v1alpha1.ExchangeJoined)
 		listed := clusterset.CountReady(own) >= len(selected)
 		own = slices.DeleteFunc(own, func(slice *discoveryv1.EndpointSlice) bool { return len(slice.Ports) == 0 && len(s.Spec.Ports) > 0 })
 		if !listed || clusterset.CountReady(joined) < clusterset.CountReady(own) || slices.ContainsFunc(selected, func(pod *corev1.Pod) bool {

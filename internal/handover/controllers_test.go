@@ -62,7 +62,8 @@ func (w *world) tick() {
 }
 
 func (w *world) syncWorkloads(side Side) {
-	objects, wanted := w.objects(side), map[string]bool{}
+	objects := w.objects(side)
+	wanted := map[string]bool{}
 	for _, o := range objects.list("", &appsv1.StatefulSet{}, &appsv1.Deployment{}) {
 		var count, ready int32
 		for n, end := ordinalsOf(o); n < end; n++ {
@@ -100,7 +101,8 @@ func (w *world) syncWorkloads(side Side) {
 			continue
 		}
 		w.delete(side, pod)
-		set, pvc := Get[appsv1.StatefulSet](objects, shop, name.Name), objects.get(&corev1.PersistentVolumeClaim{}, shop, "data-"+pod.Name)
+		set := Get[appsv1.StatefulSet](objects, shop, name.Name)
+		pvc := objects.get(&corev1.PersistentVolumeClaim{}, shop, "data-"+pod.Name)
 		if set != nil && pvc != nil && set.Spec.PersistentVolumeClaimRetentionPolicy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType {
 			w.delete(side, pvc)
 		}
@@ -111,11 +113,14 @@ func (w *world) syncWorkloads(side Side) {
 func (w *world) newPod(side Side, o Object, n int32) *corev1.Pod {
 	t := TemplateOf(o).DeepCopy()
 	pod := &corev1.Pod{ObjectMeta: t.ObjectMeta, Spec: t.Spec}
-	pod.Namespace, pod.Name = o.GetNamespace(), fmt.Sprintf("%s-%d", o.GetName(), n)
+	pod.Namespace = o.GetNamespace()
+	pod.Name = fmt.Sprintf("%s-%d", o.GetName(), n)
 	owner := metav1.OwnerReference{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: o.GetName() + "-abc", Controller: new(true)}
 	pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey] = "abc"
 	if _, ok := o.(*appsv1.StatefulSet); ok {
-		owner.Kind, owner.Name, pod.Spec.Volumes = "StatefulSet", o.GetName(), template("", "data-"+pod.Name).Spec.Volumes
+		owner.Kind = "StatefulSet"
+		owner.Name = o.GetName()
+		pod.Spec.Volumes = template("", "data-"+pod.Name).Spec.Volumes
 		if pvc := (&corev1.PersistentVolumeClaim{ObjectMeta: named(shop, "data-"+pod.Name)}); w.objects(side).Find(pvc) == nil {
 			if !w.createEmptyPVC(side, pvc) {
 				return nil
@@ -203,12 +208,15 @@ func (w *world) syncVolumes() {
 // runPods is the scheduler and the kubelet of the cloud.
 func (w *world) runPods() {
 	for _, pod := range List[corev1.Pod](w.cloud, "") {
-		key, isTwin := pod.Namespace+"/"+pod.Name, strings.HasSuffix(pod.Namespace, "-1234")
+		key := pod.Namespace + "/" + pod.Name
+		isTwin := strings.HasSuffix(pod.Namespace, "-1234")
 		var pv *corev1.PersistentVolume
-		bound, mountable := true, true
+		bound := true
+		mountable := true
 		for _, name := range translate.Claims(&pod.Spec) {
 			pvc := Get[corev1.PersistentVolumeClaim](w.cloud, pod.Namespace, name)
-			bound, mountable = pvc != nil && pvc.Status.Phase == corev1.ClaimBound, false
+			bound = pvc != nil && pvc.Status.Phase == corev1.ClaimBound
+			mountable = false
 			if bound {
 				pv = Get[corev1.PersistentVolume](w.cloud, "", pvc.Spec.VolumeName)
 				mountable = pv.Spec.ClaimRef.UID == pvc.UID
@@ -256,7 +264,8 @@ func (w *world) syncEndpoints(side Side) {
 }
 
 func (w *world) syncExchange(side Side) {
-	other, peering := w.objects(map[Side]Side{Home: Cloud, Cloud: Home}[side]), List[v1alpha1.Peering](w.objects(side), "")[0]
+	other := w.objects(map[Side]Side{Home: Cloud, Cloud: Home}[side])
+	peering := List[v1alpha1.Peering](w.objects(side), "")[0]
 	if status := map[bool]metav1.ConditionStatus{true: metav1.ConditionFalse, false: metav1.ConditionTrue}[w.tunnelDown]; !meta.IsStatusConditionPresentAndEqual(
 		peering.Status.Conditions, v1alpha1.ConditionTunnelUp, status) {
 		edit(w, side, peering, func(o *v1alpha1.Peering) {
@@ -295,7 +304,8 @@ func (w *world) syncCronJob(side Side) {
 	if w.now.Sub(w.cronJobs[side].read) >= 5*time.Second || live == nil {
 		w.cronJobs[side] = cachedCronJob{live, w.now}
 	}
-	cached, due := w.cronJobs[side].CronJob, w.now.Truncate(time.Minute)
+	cached := w.cronJobs[side].CronJob
+	due := w.now.Truncate(time.Minute)
 	if cached == nil || replicasOf(cached) == 0 {
 		return
 	}

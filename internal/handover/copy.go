@@ -176,7 +176,8 @@ func userKeys(m map[string]string) map[string]string {
 func (p *planner) createNamespace() *Step {
 	want := &corev1.Namespace{ObjectMeta: named("", p.Namespace)}
 	if home := Get[corev1.Namespace](p.Home.Objects, "", p.Namespace); home != nil {
-		want.Labels, want.Annotations = userKeys(home.Labels), userKeys(home.Annotations)
+		want.Labels = userKeys(home.Labels)
+		want.Annotations = userKeys(home.Annotations)
 	}
 	switch have := Get[corev1.Namespace](p.Cloud.Objects, "", p.Namespace); {
 	case have == nil:
@@ -204,8 +205,10 @@ func (p *planner) copyAll(kinds ...Object) func() *Step {
 			if account, ok := have.(*corev1.ServiceAccount); ok && isPristine(account) {
 				want := p.copyOf(o).(*corev1.ServiceAccount)
 				return patch(Cloud, account, func(o *corev1.ServiceAccount) {
-					o.Labels, o.Annotations = want.Labels, want.Annotations
-					o.ImagePullSecrets, o.AutomountServiceAccountToken = want.ImagePullSecrets, want.AutomountServiceAccountToken
+					o.Labels = want.Labels
+					o.Annotations = want.Annotations
+					o.ImagePullSecrets = want.ImagePullSecrets
+					o.AutomountServiceAccountToken = want.AutomountServiceAccountToken
 				})
 			}
 			return p.refresh(have)

@@ -53,7 +53,8 @@ func (p *planner) disconnect() *Step {
 
 // endExchange closes home's networks to the namespace and, after the last handover, restores spec.services.
 func (p *planner) endExchange(o *v1alpha1.Peering, last bool) {
-	added, services := addedNamespaces(o), o.Spec.Services
+	added := addedNamespaces(o)
+	services := o.Spec.Services
 	if last {
 		delete(o.Annotations, v1alpha1.AnnotationHandoverNamespaces)
 	}
@@ -133,7 +134,8 @@ func DependenciesOf(home Cluster) (d Dependencies) {
 	}
 	if spec := home.Peering.Spec; spec.Borrow != nil && spec.Services != nil && len(spec.Services.NetworkNamespaces) > 0 {
 		for _, n := range spec.Borrow.Networks {
-			d.Networks, d.NetworkNamespaces = append(d.Networks, n.CIDR), spec.Services.NetworkNamespaces
+			d.Networks = append(d.Networks, n.CIDR)
+			d.NetworkNamespaces = spec.Services.NetworkNamespaces
 		}
 	}
 	return d

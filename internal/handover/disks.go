@@ -55,7 +55,8 @@ func isParked(pv *corev1.PersistentVolume) bool {
 
 // owns reports whether new pods of one side can mount a disk.
 func (p *planner) owns(side Side, d Disk) bool {
-	pv, pvc := p.volume(d), p.pvc(side, d)
+	pv := p.volume(d)
+	pvc := p.pvc(side, d)
 	return pvc != nil && pvc.DeletionTimestamp == nil && isClaimedBy(pv, pvc.Namespace, pvc.Name) && pv.Spec.ClaimRef.UID == pvc.UID
 }
 
@@ -147,7 +148,8 @@ func (p *planner) nativePVC(d Disk) *corev1.PersistentVolumeClaim {
 		VolumeAttributesClassName: pv.Spec.VolumeAttributesClassName, Resources: corev1.VolumeResourceRequirements{Requests: pv.Spec.Capacity},
 	}}
 	if home := Get[corev1.PersistentVolumeClaim](p.Home.Objects, p.Namespace, d.PVC); home != nil {
-		pvc.Labels, pvc.Annotations = userKeys(home.Labels), userKeys(home.Annotations)
+		pvc.Labels = userKeys(home.Labels)
+		pvc.Annotations = userKeys(home.Annotations)
 		// The manifests can be applied only if they agree in the immutable fields, and do not lower the request.
 		pvc.Spec.AccessModes = home.Spec.AccessModes
 		if home.Spec.Resources.Requests.Storage().Cmp(*pv.Spec.Capacity.Storage()) < 0 {
@@ -207,7 +209,8 @@ func (p *planner) moveDisks(user string) func() *Step {
 }
 
 func (p *planner) moveDisk(d Disk) *Step {
-	pv, target := p.volume(d), p.pvc(p.to, d)
+	pv := p.volume(d)
+	target := p.pvc(p.to, d)
 	namespace, name := p.pvcName(p.from, d)
 	toNamespace, toName := p.pvcName(p.to, d)
 	switch {
@@ -261,7 +264,9 @@ func (p *planner) awaitUnmount(side Side, d Disk) *Step {
 func bind(pv *corev1.PersistentVolume, pvc *corev1.PersistentVolumeClaim) *Step {
 	return patch(Cloud, pv, func(o *corev1.PersistentVolume) {
 		o.Spec.ClaimRef = parkingRef()
-		o.Spec.ClaimRef.Namespace, o.Spec.ClaimRef.Name, o.Spec.ClaimRef.UID = pvc.Namespace, pvc.Name, pvc.UID
+		o.Spec.ClaimRef.Namespace = pvc.Namespace
+		o.Spec.ClaimRef.Name = pvc.Name
+		o.Spec.ClaimRef.UID = pvc.UID
 	})
 }
 

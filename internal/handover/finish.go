@@ -173,7 +173,8 @@ func (p *planner) deleteExports() *Step {
 // deletePVC deletes a PVC at home, with its PersistentVolume and its twin. The data is safe, because the disk in the
 // cloud is retained and no longer bound to the twin.
 func (p *planner) deletePVC(d Disk) *Step {
-	pvc, pv := Get[corev1.PersistentVolumeClaim](p.Home.Objects, p.Namespace, d.PVC), Get[corev1.PersistentVolume](p.Home.Objects, "", d.HomeVolume)
+	pvc := Get[corev1.PersistentVolumeClaim](p.Home.Objects, p.Namespace, d.PVC)
+	pv := Get[corev1.PersistentVolume](p.Home.Objects, "", d.HomeVolume)
 	if isClaimedBy(p.volume(d), d.TwinNamespace, d.Twin) {
 		return stop("Give it to the native PVC again.", "the PersistentVolume %s belongs to the twin of PVC %s", d.Volume, d.PVC)
 	}

@@ -7,7 +7,8 @@ import (
 )
 
 func (p *planner) moveDeployment(w Workload) *Step {
-	source, target := p.workload(p.from, w), p.workload(p.to, w)
+	source := p.workload(p.from, w)
+	target := p.workload(p.to, w)
 	stopSource := func() *Step { return p.stopSource(w) }
 	awaitStop := func() *Step {
 		if pods := p.pods(p.from, w); len(pods) > 0 || !isObserved(source) {
@@ -47,7 +48,9 @@ func (p *planner) moveDeployment(w Workload) *Step {
 
 // awaitReplicas waits until all replicas of a Deployment are Ready in the cluster that it moves to.
 func (p *planner) awaitReplicas(w Workload) *Step {
-	want, ready, why := replicasOf(p.workload(p.to, w)), int32(0), ""
+	want := replicasOf(p.workload(p.to, w))
+	ready := int32(0)
+	why := ""
 	for _, pod := range p.pods(p.to, w) {
 		if isReady(pod) {
 			ready++

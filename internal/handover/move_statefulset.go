@@ -40,7 +40,8 @@ func (p *planner) dropExtraOrdinals(w Workload) *Step {
 	if p.to == Cloud {
 		return nil
 	}
-	home, native := p.workload(Home, w), p.workload(Cloud, w)
+	home := p.workload(Home, w)
+	native := p.workload(Cloud, w)
 	if want, _, held := p.holdOf(home); held && replicasOf(home) != want {
 		return patch(Home, home, func(o Object) { p.hold(Home, o, want) })
 	}
@@ -51,7 +52,9 @@ func (p *planner) dropExtraOrdinals(w Workload) *Step {
 }
 
 func (p *planner) moveOrdinal(w Workload, n int32) *Step {
-	source, target, name := p.workload(p.from, w), p.workload(p.to, w), podName(w, n)
+	source := p.workload(p.from, w)
+	target := p.workload(p.to, w)
+	name := podName(w, n)
 	pod := Get[corev1.Pod](p.cluster(p.from).Objects, p.Namespace, name)
 	if start, end := ordinalsOf(source); start <= n && n < end {
 		if s := p.awaitSafeStop(w, n, pod); s != nil {
@@ -78,9 +81,11 @@ func (p *planner) moveOrdinal(w Workload, n int32) *Step {
 	if start, end := ordinalsOf(target); (start <= n && n < end) || (p.to == Home && !p.isHeld(target)) {
 		return nil
 	}
-	start, end := w.FirstOrdinal, n+1
+	start := w.FirstOrdinal
+	end := n + 1
 	if p.to == Cloud {
-		start, end = n, w.FirstOrdinal+w.Replicas
+		start = n
+		end = w.FirstOrdinal + w.Replicas
 	}
 	return patch(p.to, target, func(o Object) { p.holdOrdinals(p.to, o, start, end) })
 }

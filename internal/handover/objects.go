@@ -33,7 +33,8 @@ func (s *Objects) Add(objects ...Object) {
 		s.byType = map[reflect.Type]map[string][]Object{}
 	}
 	for _, o := range objects {
-		t, namespace := reflect.TypeOf(o), o.GetNamespace()
+		t := reflect.TypeOf(o)
+		namespace := o.GetNamespace()
 		if s.byType[t] == nil {
 			s.byType[t] = map[string][]Object{}
 		}
@@ -63,7 +64,8 @@ func (s *Objects) get(kind Object, namespace, name string) Object {
 // list returns the objects of some kinds in a namespace, or in all, sorted within each kind.
 func (s *Objects) list(namespace string, kinds ...Object) (out []Object) {
 	for _, kind := range kinds {
-		byNamespace, namespaces := s.byType[reflect.TypeOf(kind)], []string{namespace}
+		byNamespace := s.byType[reflect.TypeOf(kind)]
+		namespaces := []string{namespace}
 		if namespace == metav1.NamespaceAll {
 			namespaces = slices.Sorted(maps.Keys(byNamespace))
 		}

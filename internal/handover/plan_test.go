@@ -96,7 +96,8 @@ func TestStart_StoppedAndResumed(t *testing.T) {
 		w.expectFinish()
 		// The CronJob may be suspended for less than a minute, so no scheduled time is lost either.
 		minutes := slices.Sorted(maps.Keys(w.runs))
-		first, last := minutes[0], minutes[len(minutes)-1]
+		first := minutes[0]
+		last := minutes[len(minutes)-1]
 		if minuteOf(last)-minuteOf(first)+1 != len(minutes) {
 			w.Errorf("a scheduled time was skipped: %v", minutes)
 		}
@@ -267,7 +268,8 @@ func TestNativePodIsNeverReady(t *testing.T) {
 
 func TestTunnelFails(t *testing.T) {
 	afterEveryWrite(t, Start, func(w *world, before []string) {
-		w.tunnelDown, w.disturbed = true, true
+		w.tunnelDown = true
+		w.disturbed = true
 		w.settle()
 		stopped := replicasOf(w.home.Find(deployment(shop, "web", 0))) == 0
 		w.run(shop, Start, unlimited)
@@ -317,7 +319,8 @@ func TestRollback_Differences(t *testing.T) {
 	}
 	w.scale(Cloud, deployment(shop, "web", 0), 5)
 	edit(w, Cloud, Get[corev1.Secret](w.cloud, shop, "password"), func(o *corev1.Secret) {
-		o.Data["key"], o.ManagedFields = []byte("new"), []metav1.ManagedFieldsEntry{{Manager: "kubectl-edit"}}
+		o.Data["key"] = []byte("new")
+		o.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: "kubectl-edit"}}
 	})
 	want := []string{"secret/password has other data in the cloud", "deployment/web has 5 replicas in the cloud, and had 2 at home"}
 	if diff := cmp.Diff(want, Differences(w.facts(shop), w.record(shop))); diff != "" {

@@ -154,7 +154,8 @@ func (p *planner) dataDifferences() (out []string) {
 
 func (p *planner) workloadDifferences() (out []string) {
 	for _, w := range p.record.Workloads {
-		home, native := p.workload(Home, w), p.workload(Cloud, w)
+		home := p.workload(Home, w)
+		native := p.workload(Cloud, w)
 		if home == nil || native == nil {
 			continue
 		}

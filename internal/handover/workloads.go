@@ -144,11 +144,13 @@ func (p *planner) checkHolds() *Step { return each(p.record.Workloads, p.checkHo
 
 func (p *planner) checkHold(w Workload) *Step {
 	return each([]Side{Home, Cloud}, func(side Side) *Step {
-		o, field := p.workload(side, w), "replicas"
+		o := p.workload(side, w)
+		field := "replicas"
 		want, _, held := p.holdOf(o)
 		// The ordinals of a StatefulSet are recorded, so it must not be scaled before it moves either.
 		if !held && o != nil && side == Home && w.Kind == v1alpha1.WorkloadStatefulSet {
-			want, held = w.Replicas, true
+			want = w.Replicas
+			held = true
 		}
 		if !held || replicasOf(o) == want {
 			return nil
@@ -156,7 +158,8 @@ func (p *planner) checkHold(w Workload) *Step {
 
 		value := fmt.Sprint(want)
 		if w.Kind == v1alpha1.WorkloadCronJob {
-			field, value = "suspend", "true"
+			field = "suspend"
+			value = "true"
 		}
 		remedy := fmt.Sprintf("Pause it, and set spec.%s back to %s.", field, value)
 		if deletesPVCs(o) {
@@ -187,7 +190,8 @@ func locative(side Side) string {
 // in the other. It runs early, so that no other wait prolongs that downtime.
 func (p *planner) completeStopped() *Step {
 	return each(p.record.Workloads, func(w Workload) *Step {
-		source, target := p.workload(p.from, w), p.workload(p.to, w)
+		source := p.workload(p.from, w)
+		target := p.workload(p.to, w)
 		if !p.isHeld(target) || (source != nil && !p.isHeld(source)) || replicasOf(source)+replicasOf(target) >= w.Replicas {
 			return nil
 		}

@@ -121,7 +121,8 @@ func (w *world) addDisk(name string) {
 	}
 	proxy := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "proxy-" + name, Labels: map[string]string{v1alpha1.LabelPeer: "cloud"},
 		Annotations: map[string]string{v1alpha1.AnnotationTwinName: "transfer-" + name}}}
-	proxy.Spec.PersistentVolumeReclaimPolicy, proxy.Spec.ClaimRef = corev1.PersistentVolumeReclaimDelete, &corev1.ObjectReference{Namespace: shop, Name: name}
+	proxy.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
+	proxy.Spec.ClaimRef = &corev1.ObjectReference{Namespace: shop, Name: name}
 	twin := claim(tenant, "transfer-"+name, "disk-"+name)
 	w.put(Home, claim(shop, name, proxy.Name), proxy)
 	w.put(Cloud, twin)
@@ -229,7 +230,8 @@ func (w *world) run(namespace string, goal Goal, writes int) (step Step) {
 		}
 		waited++
 		if step.Action != Wait && w.apply(step) {
-			writes, waited = writes-1, 0
+			writes = writes - 1
+			waited = 0
 		}
 	}
 	return step

@@ -119,7 +119,8 @@ func HandoverWorkloads(l *Live) *handover.Objects {
 
 // HandoverHome returns the consumer's objects for the handover of a namespace, or for checks of all.
 func HandoverHome(l *Live, namespace string, forCheck bool) *handover.Objects {
-	s, kube := snapshot{l, HandoverLinks(l)}, l.clients.Kube
+	s := snapshot{l, HandoverLinks(l)}
+	kube := l.clients.Kube
 	s.readNamespace(namespace)
 	add[*corev1.PersistentVolume](s)(l.PVs())
 	add[*v1alpha1.Peering](s)(l.Peerings())
@@ -160,7 +161,10 @@ func HandoverCloud(l *Live, namespace string, p *v1alpha1.Peering, r *handover.R
 }
 
 func (s snapshot) readNamespace(ns string) {
-	core, apps, batch, kube := s.clients.Kube.CoreV1(), s.clients.Kube.AppsV1(), s.clients.Kube.BatchV1(), s.clients.Kube
+	core := s.clients.Kube.CoreV1()
+	apps := s.clients.Kube.AppsV1()
+	batch := s.clients.Kube.BatchV1()
+	kube := s.clients.Kube
 	read[corev1.Secret](s, whatSecrets, ns, core.Secrets(ns).List)
 	read[corev1.ConfigMap](s, "the ConfigMaps", ns, core.ConfigMaps(ns).List)
 	read[corev1.LimitRange](s, "the LimitRanges", ns, core.LimitRanges(ns).List)

@@ -99,13 +99,16 @@ func List[T any, L runtime.Object](l *Live, what, namespace string, fetch func(c
 		case err == nil:
 			a.byNamespace, err = groupByNamespace[T](list)
 		case apierrors.IsForbidden(err):
-			a.forbidden, err = err, nil
+			a.forbidden = err
+			err = nil
 		case apierrors.IsNotFound(err):
-			a.notServed, err = true, nil
+			a.notServed = true
+			err = nil
 		}
 		l.fail(operation, err)
 		if err == nil {
-			l.answers[request{what, namespace}], found = a, true
+			l.answers[request{what, namespace}] = a
+			found = true
 		}
 	}
 	if l.required {

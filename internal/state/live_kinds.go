@@ -131,7 +131,8 @@ func (l *Live) Volumes(namespace string) (volumes.Lister, bool) {
 func (l *Live) VolumeSnapshot(namespace string) (*volumes.Snapshot, bool) {
 	pvcs, pvcsKnown := l.PVCs(namespace)
 	classes, classesKnown := l.StorageClasses()
-	s, pvsKnown := &volumes.Snapshot{PVCs: pvcs, Classes: classes}, true
+	s := &volumes.Snapshot{PVCs: pvcs, Classes: classes}
+	pvsKnown := true
 	if len(pvcs) > 0 {
 		s.PVs, pvsKnown = l.PVs()
 		s.VolumeTransfers, _ = l.VolumeTransfers()
@@ -154,7 +155,8 @@ func (l *Live) Transfers(namespace string) (transfers []*v1alpha1.VolumeTransfer
 
 // Disabled implements Reader. It reads only metadata.
 func (l *Live) Disabled(namespace string) (func(kind residency.Kind, name string) bool, bool) {
-	found, known := map[residency.Kind][]*metav1.PartialObjectMetadata{}, true
+	found := map[residency.Kind][]*metav1.PartialObjectMetadata{}
+	known := true
 	for _, kind := range []residency.Kind{residency.Secret, residency.ConfigMap} {
 		items, ok := List[metav1.PartialObjectMetadata](l, "the "+string(kind)+"s", namespace,
 			func(ctx context.Context, _ metav1.ListOptions) (*metav1.PartialObjectMetadataList, error) {

@@ -12,7 +12,8 @@ import (
 )
 
 func TestList(t *testing.T) {
-	forbidden, notServed := apierrors.NewForbidden(corev1.Resource("pods"), "", nil), apierrors.NewNotFound(corev1.Resource("pods"), "")
+	forbidden := apierrors.NewForbidden(corev1.Resource("pods"), "", nil)
+	notServed := apierrors.NewNotFound(corev1.Resource("pods"), "")
 	for name, row := range map[string]struct {
 		err      error
 		required bool
@@ -25,7 +26,8 @@ func TestList(t *testing.T) {
 		"failed":                 {err: errors.New("timeout"), want: "0 items, known false, 1 requests, list pods: timeout"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			live, requests := NewLive(t.Context(), Clients{}), 0
+			live := NewLive(t.Context(), Clients{})
+			requests := 0
 			if row.required {
 				live = live.Required()
 			}

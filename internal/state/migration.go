@@ -45,7 +45,8 @@ func ReadPlacement(l *Live, m *v1alpha1.Migration) Placement {
 // controller, because a refusal is final, and must account for objects that were applied together with the Migration.
 // Only the workloads must be readable.
 func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input {
-	ns, kube := m.Namespace, l.clients.Kube
+	ns := m.Namespace
+	kube := l.clients.Kube
 	in := migration.Input{Name: m.Name, Spec: m.Spec, Nodes: p.Nodes, Policy: p.Policies.For, Residency: p.Policies, Volumes: p.Policies.Volumes}
 	in.Namespace, _ = l.Namespace(ns)
 	in.Deployments = values[appsv1.Deployment](l.Required(), "the Deployments", ns, kube.AppsV1().Deployments(ns).List)
@@ -68,13 +69,15 @@ func MigrationInput(l *Live, m *v1alpha1.Migration, p Placement) migration.Input
 		in.ConfigMaps[o.Name] = o.Data
 	}
 	accounts, _ := l.ServiceAccounts(ns)
-	in.ServiceAccounts, in.Secrets = Values(accounts), referencedSecrets(l, in)
+	in.Secrets = referencedSecrets(l, in)
+	in.ServiceAccounts = Values(accounts)
 	peerings, _ := l.Peerings()
 	if i := slices.IndexFunc(peerings, func(p *v1alpha1.Peering) bool { return p.Name == m.Spec.To.Peer }); i >= 0 {
 		in.Peering = peerings[i]
 	}
 	if h := HiddenFrom(l, m.Spec.To.Peer, p.Nodes); h != nil {
-		in.Hidden, in.WhyHidden = h.Has, h.Reason
+		in.Hidden = h.Has
+		in.WhyHidden = h.Reason
 	}
 	var err error
 	in.Network, err = l.clients.LoadNetwork(l.ctx, ns)

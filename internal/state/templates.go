@@ -12,7 +12,9 @@ import (
 // PodTemplates returns a new pod for each Deployment, StatefulSet, DaemonSet and CronJob of a namespace, and for each
 // unfinished Job that is no CronJob's. The pods are named KIND/NAME, and belong to the caller.
 func (l *Live) PodTemplates(namespace string) (pods []*corev1.Pod, known bool) {
-	apps, batch, all := l.clients.Kube.AppsV1(), l.clients.Kube.BatchV1(), metav1.ListOptions{}
+	apps := l.clients.Kube.AppsV1()
+	batch := l.clients.Kube.BatchV1()
+	all := metav1.ListOptions{}
 	deployments, deploymentsKnown := List[appsv1.Deployment](l, "Deployments", namespace, apps.Deployments(namespace).List, all)
 	statefulSets, statefulSetsKnown := List[appsv1.StatefulSet](l, "StatefulSets", namespace, apps.StatefulSets(namespace).List, all)
 	daemonSets, daemonSetsKnown := List[appsv1.DaemonSet](l, "DaemonSets", namespace, apps.DaemonSets(namespace).List, all)
@@ -20,7 +22,8 @@ func (l *Live) PodTemplates(namespace string) (pods []*corev1.Pod, known bool) {
 	jobs, jobsKnown := List[batchv1.Job](l, "Jobs", namespace, batch.Jobs(namespace).List, all)
 	add := func(name string, t *corev1.PodTemplateSpec) *corev1.Pod {
 		t = t.DeepCopy()
-		t.Namespace, t.Name = namespace, name
+		t.Namespace = namespace
+		t.Name = name
 		pods = append(pods, &corev1.Pod{ObjectMeta: t.ObjectMeta, Spec: t.Spec})
 		return pods[len(pods)-1]
 	}

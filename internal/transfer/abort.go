@@ -80,7 +80,8 @@ func (p *planner) deleteTarget(v *volume) *Step {
 		policy := originalPolicy(pv)
 		switch {
 		case !isReservedFor(pv, p.spec.Namespace, v.TargetPVC):
-			policy, v.target = corev1.PersistentVolumeReclaimRetain, nil
+			policy = corev1.PersistentVolumeReclaimRetain
+			v.target = nil
 		case pv.Annotations[volumes.AnnotationProvisionedBy] != "" && !pv.CreationTimestamp.Before(&p.transfer.CreationTimestamp):
 			policy = corev1.PersistentVolumeReclaimDelete
 		}

@@ -48,7 +48,8 @@ func (p *planner) fence(v *volume) *Step {
 
 // resync writes to a PVC whose phase disagrees with its volume, once the PersistentVolume controller has seen that.
 func resync(v *volume) *Step {
-	version, bound := "none", leadsTo(v.pv, v.spec.UID)
+	version := "none"
+	bound := leadsTo(v.pv, v.spec.UID)
 	if v.pv != nil {
 		version = v.pv.ResourceVersion
 	}

@@ -27,7 +27,8 @@ func (w *world) expectRunning(pod *corev1.Pod) {
 func TestPlan_DoesNotStopAPodThatHasLostItsPlace(t *testing.T) {
 	for _, s := range []shape{{}, {offline: true}, {exclusive: true}} {
 		w := newWorld(t, 1, s)
-		pod, name := w.pods.get("db-0"), w.begin(copyMethod, paused)
+		pod := w.pods.get("db-0")
+		name := w.begin(copyMethod, paused)
 		w.runTo(name, v1alpha1.TransferCopying)
 		w.beginFault(destinationFull)
 		w.run(10)

@@ -13,7 +13,10 @@ import (
 
 // A transfer that goes home or is a rollback stops reserving capacity for the pod if its receiver is still not ready
 // after reservationTimeout without progress. The shorter timeout applies while the workload's pod is down.
-const reservationTimeout, reservationTimeoutIfDown = 3 * time.Minute, 30 * time.Second
+const (
+	reservationTimeout       = 3 * time.Minute
+	reservationTimeoutIfDown = 30 * time.Second
+)
 
 // moverSpec returns what all movers need to know.
 func (p *planner) moverSpec() movers.Spec {
@@ -22,7 +25,8 @@ func (p *planner) moverSpec() movers.Spec {
 		spec.Template = p.facts.Workload.Template
 	}
 	for _, v := range p.volumes() {
-		spec.SourcePVCs, spec.TargetPVCs = append(spec.SourcePVCs, v.SourcePVC), append(spec.TargetPVCs, v.TargetPVC)
+		spec.SourcePVCs = append(spec.SourcePVCs, v.SourcePVC)
+		spec.TargetPVCs = append(spec.TargetPVCs, v.TargetPVC)
 	}
 	for _, pod := range p.users() {
 		if pod.Spec.NodeName != "" && p.facts.Workload.selects(pod) && !isLive(spec.Pod) {
@@ -43,7 +47,8 @@ func (p *planner) syncMovers() *Step {
 		return nil
 	}
 	spec := p.moverSpec()
-	spec.Connect, spec.Reserve = !slices.ContainsFunc(p.volumes(), p.isProtected), p.reserves()
+	spec.Connect = !slices.ContainsFunc(p.volumes(), p.isProtected)
+	spec.Reserve = p.reserves()
 	spec.NoSender = p.isOffline() && p.status.Phase != v1alpha1.TransferFinalizing
 	spec.Hold = p.needsPod() && !p.isExclusive()
 	if step := need(p.facts.SyncMovers, Step{Kind: SyncMovers, Movers: spec}); step != nil {

@@ -172,20 +172,24 @@ func truncate(message string) string {
 // report sets the reason and the message. An abort keeps its cause in both.
 func (p *planner) report(reason, message string) {
 	if p.status.AbortCause != "" {
-		reason, message = p.status.Reason, p.status.AbortCause+"; "+message
+		reason = p.status.Reason
+		message = p.status.AbortCause + "; " + message
 	}
-	p.status.Reason, p.status.Message = reason, truncate(message)
+	p.status.Reason = reason
+	p.status.Message = truncate(message)
 }
 
 // enter changes the phase.
 func (p *planner) enter(phase v1alpha1.TransferPhase, message string) *Step {
-	p.status.Phase, p.status.ProgressTime = phase, p.now()
+	p.status.Phase = phase
+	p.status.ProgressTime = p.now()
 	return &Step{Kind: PatchStatus, message: message}
 }
 
 // abort gives up a transfer that is not committed.
 func (p *planner) abort(reason, format string, args ...any) *Step {
-	p.status.Reason, p.status.AbortCause = reason, truncate(fmt.Sprintf(format, args...))
+	p.status.Reason = reason
+	p.status.AbortCause = truncate(fmt.Sprintf(format, args...))
 	if p.transfer.Status.Phase == "" {
 		return p.enter(v1alpha1.TransferAborted, "nothing was changed")
 	}

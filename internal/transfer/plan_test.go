@@ -39,7 +39,10 @@ func paused(s *transferSpec) { s.Paused = true }
 
 // A refused transfer writes nothing but its own object.
 func TestPlan_Refuses(t *testing.T) {
-	const unsupported, shared = v1alpha1.ReasonTransferUnsupported, v1alpha1.ReasonTransferPVCShared
+	const (
+		unsupported = v1alpha1.ReasonTransferUnsupported
+		shared      = v1alpha1.ReasonTransferPVCShared
+	)
 	pvc := func(f func(*simPVC)) func(*world, *transferSpec) {
 		return func(w *world, _ *transferSpec) { w.changePVC(f) }
 	}
@@ -56,7 +59,10 @@ func TestPlan_Refuses(t *testing.T) {
 			unsupported, "belongs to a pod"},
 		"a static volume": {pv(func(v *simPV) { v.Annotations = nil }), unsupported, "no provisioner"},
 		"a backing PVC":   {pv(func(v *simPV) { v.Labels = map[string]string{v1alpha1.LabelPeer: ""} }), unsupported, "backing PVC"},
-		"a wrong source":  {func(_ *world, s *transferSpec) { s.From, s.To = simPeer, "" }, unsupported, "at home, not in peer west"},
+		"a wrong source": {func(_ *world, s *transferSpec) {
+			s.From = simPeer
+			s.To = ""
+		}, unsupported, "at home, not in peer west"},
 		"a missing class": {func(w *world, _ *transferSpec) { w.classes = w.classes[1:] }, unsupported, "no StorageClass"},
 		"no workload":     {func(w *world, _ *transferSpec) { w.workload = nil }, unsupported, "does not exist"},
 		"another UID":     {func(_ *world, s *transferSpec) { s.PVCs[0].UID = "other" }, v1alpha1.ReasonTransferPVCDeleted, "was deleted"},
@@ -71,7 +77,10 @@ func TestPlan_Refuses(t *testing.T) {
 		"a stranger that poses as a mover": {func(w *world, _ *transferSpec) {
 			_ = w.pods.create(newSimPod("backup", map[string]string{v1alpha1.LabelVolumeTransfer: "t"}, w.pvcNames))
 		}, shared, "pod backup"},
-		"a revert of nothing": {func(_ *world, s *transferSpec) { s.Method, s.Reverts = discard, "gone" },
+		"a revert of nothing": {func(_ *world, s *transferSpec) {
+			s.Method = discard
+			s.Reverts = "gone"
+		},
 			v1alpha1.ReasonTransferNotRevertible, "does not exist"},
 		"a transfer in progress": {func(w *world, _ *transferSpec) { w.runTo(w.begin(copyMethod, paused), v1alpha1.TransferCopying) },
 			v1alpha1.ReasonTransferConflict, "in progress"},
@@ -201,7 +210,8 @@ func TestPlan_HoldsBackTheRelease(t *testing.T) {
 		}, v1alpha1.ReasonTransferPodNotReady},
 		"somebody has copied the retained volume": {1, func(w *world) {
 			pv := w.pvs.get(w.status(w.latest).Volumes[0].RetainedVolume).DeepCopy()
-			pv.Name, pv.Spec.ClaimRef = "rescued", claimRef("other", "data", "")
+			pv.Name = "rescued"
+			pv.Spec.ClaimRef = claimRef("other", "data", "")
 			_ = w.pvs.create(pv)
 		}, v1alpha1.ReasonTransferForeignVolume},
 	} {
@@ -258,7 +268,10 @@ func TestPlan_WaitsForAShortDowntime(t *testing.T) {
 	if !before.Equal(w.status(name).ProgressTime) {
 		t.Error("a round that only repeats counts as progress")
 	}
-	w.transfers.update(name, func(t *simTransfer) { t.Spec.MaxDowntime, t.Spec.Paused = nil, true })
+	w.transfers.update(name, func(t *simTransfer) {
+		t.Spec.MaxDowntime = nil
+		t.Spec.Paused = true
+	})
 	w.run(60)
 	w.expect(name, v1alpha1.TransferCopying, v1alpha1.ReasonTransferPaused, "")
 	w.transfers.update(name, func(t *simTransfer) { t.Spec.Paused = false })
@@ -376,7 +389,8 @@ func TestPlan_DeletesAFinishedTransferThatNobodyNeeds(t *testing.T) {
 }
 
 func TestPlanError(t *testing.T) {
-	transfer, err := &simTransfer{}, errors.New(strings.Repeat("é", 1000))
+	transfer := &simTransfer{}
+	err := errors.New(strings.Repeat("é", 1000))
 	step := PlanError(transfer, err)
 	transfer = step.Object.(*simTransfer)
 	if s := transfer.Status; step.Optional || s.Reason != v1alpha1.ReasonTransferRequestFailed || len(s.Message) > maxMessageBytes+6 {

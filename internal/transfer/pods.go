@@ -55,7 +55,8 @@ func (p *planner) users() []*corev1.Pod {
 // returns "".
 func (p *planner) sharing() string {
 	const advice = "a transfer stops only one pod"
-	names, workload := p.specPVCs(), p.spec.Workload
+	names := p.specPVCs()
+	workload := p.spec.Workload
 	for _, name := range names {
 		if n := p.facts.Workload.desiredPods(name); n > 1 {
 			return fmt.Sprintf("%d replicas of %s %s share PVC %s, and %s: scale it to one", n, workload.Kind, workload.Name, name, advice)

@@ -82,7 +82,11 @@ func (p *planner) downtimeAdvice() string {
 
 // readTime returns how long reading skipped data would take.
 func readTime(skips mover.Skips, bytes int64) time.Duration {
-	const minRate, maxSeconds = 1 << 20, 1 << 24 // bounds, because the statistics may come from a peer
+	// bounds, because the statistics may come from a peer
+	const (
+		minRate    = 1 << 20
+		maxSeconds = 1 << 24
+	)
 	return time.Duration(min(max(float64(bytes), 0)/float64(max(skips.BytesPerSecond, minRate)), maxSeconds) * float64(time.Second))
 }
 
@@ -114,7 +118,8 @@ func seconds(d time.Duration) int64 { return int64(math.Ceil(d.Seconds())) }
 func (p *planner) recordProgress(needed bool) {
 	m := p.facts.SyncMovers.Value.Status
 	predicted, _ := predict(m.Finished)
-	old, now := p.status.Progress, &v1alpha1.TransferProgress{
+	old := p.status.Progress
+	now := &v1alpha1.TransferProgress{
 		Round: m.Current.Number, TotalBytes: m.Current.TotalBytes, CopiedBytes: m.Current.CopiedBytes,
 		SentBytes: m.SentBytes, BytesPerSecond: m.BytesPerSecond, PredictedDowntimeSeconds: seconds(predicted),
 	}
@@ -123,7 +128,8 @@ func (p *planner) recordProgress(needed bool) {
 		now.SkippedBytes = m.Current.Skips.Bytes
 	} else if len(m.Finished) > 0 {
 		last := m.Finished[len(m.Finished)-1].Skips
-		now.SkippedBytes, now.ReadsAll = last.Bytes, last.Unsupported
+		now.SkippedBytes = last.Bytes
+		now.ReadsAll = last.Unsupported
 	}
 	if left := now.TotalBytes - now.CopiedBytes; left > 0 && now.BytesPerSecond > 0 {
 		now.RemainingSeconds = (left-1)/now.BytesPerSecond + 1

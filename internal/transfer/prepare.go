@@ -71,7 +71,8 @@ func (p *planner) observeTarget(v *volume) {
 		v.TargetVolume = v.targetPVC.Spec.VolumeName
 	}
 	if pv := p.facts.Volumes[v.TargetVolume]; pv != nil && v.TargetVolumeUID == "" {
-		v.TargetVolumeUID, v.target = pv.UID, pv
+		v.TargetVolumeUID = pv.UID
+		v.target = pv
 	}
 }
 
@@ -220,7 +221,8 @@ func (p *planner) recordTwin(v *volume) *Step {
 	case twin == nil:
 		return wait("", "waiting for the twin of PVC %s to be bound in peer %s", v.TargetPVC, p.spec.To)
 	}
-	v.TargetTwin, v.TargetTwinUID = twin.Name, twin.UID
+	v.TargetTwin = twin.Name
+	v.TargetTwinUID = twin.UID
 	return nil
 }
 

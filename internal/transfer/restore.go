@@ -26,7 +26,8 @@ type finalStatus struct {
 func (p *planner) recordFinalStatus() *Step {
 	final := finalStatus{Name: p.transfer.Name, CommitTime: p.status.CommitTime, Volumes: p.status.Volumes}
 	if p.status.Audit != "" {
-		final.Digest, final.Restricted = p.status.Digest, p.status.Restricted
+		final.Digest = p.status.Digest
+		final.Restricted = p.status.Restricted
 	}
 	text, err := json.Marshal(final)
 	if err != nil || p.transfer.Annotations[v1alpha1.AnnotationFinalStatus] == string(text) {
@@ -46,10 +47,12 @@ func (p *planner) restore() *Step {
 		return nil
 	}
 	status := v1alpha1.VolumeTransferStatus{Volumes: final.Volumes}
-	want, changed := p.transfer.DeepCopy(), false
+	want := p.transfer.DeepCopy()
+	changed := false
 	canWait := p.facts.Now.Sub(p.transfer.CreationTimestamp.Time) < restoreTimeout && !p.spec.Abort
 	for i, spec := range p.spec.PVCs {
-		pvc, record := p.facts.PVCs[spec.Name], recordOf(&status, spec.Name)
+		pvc := p.facts.PVCs[spec.Name]
+		record := recordOf(&status, spec.Name)
 		bound := pvc != nil && leadsTo(p.facts.Volumes[pvc.Spec.VolumeName], pvc.UID)
 		switch {
 		case !bound && canWait:
@@ -59,21 +62,27 @@ func (p *planner) restore() *Step {
 			return p.abort(v1alpha1.ReasonTransferSourceChanged, "the transfer had completed before a restore, but PVC %s no longer has "+
 				"the transferred volume: restore that PersistentVolume, and then this VolumeTransfer again", spec.Name)
 		}
-		want.Spec.PVCs[i].UID, changed = pvc.UID, changed || pvc.UID != spec.UID
+		changed = changed || pvc.UID != spec.UID
+		want.Spec.PVCs[i].UID = pvc.UID
 	}
-	previous, uid := want.Labels[v1alpha1.LabelMigration], string(p.facts.MigrationUID)
+	previous := want.Labels[v1alpha1.LabelMigration]
+	uid := string(p.facts.MigrationUID)
 	switch {
 	case previous != "" && uid == "" && canWait:
 		return wait("", "restored from a backup: waiting for its Migration")
 	case previous != "" && uid != "" && uid != previous:
-		want.Labels[v1alpha1.LabelMigration], changed = uid, true
+		want.Labels[v1alpha1.LabelMigration] = uid
+		changed = true
 	}
 	if changed {
 		return &Step{Kind: Patch, Object: want, Old: p.transfer}
 	}
-	p.status.CommitTime, p.status.Volumes = final.CommitTime, final.Volumes
+	p.status.CommitTime = final.CommitTime
+	p.status.Volumes = final.Volumes
 	if final.Digest != "" {
-		p.status.Digest, p.status.Restricted, p.status.Audit = final.Digest, final.Restricted, v1alpha1.AuditRequired
+		p.status.Digest = final.Digest
+		p.status.Restricted = final.Restricted
+		p.status.Audit = v1alpha1.AuditRequired
 	}
 	return p.enter(v1alpha1.TransferCompleted, "restored from a backup")
 }

@@ -39,7 +39,9 @@ func TestPlan_RestoredTransferDoesNotStartAgain(t *testing.T) {
 		Status: v1alpha1.VolumeTransferStatus{TransferState: v1alpha1.TransferState{Phase: v1alpha1.TransferCompleted},
 			Volumes: []v1alpha1.TransferVolume{{PVC: "data", Volume: "pv", RetainedVolume: "retained"}}},
 	}, f)
-	backup.Status, pvc.UID, f.MigrationUID = v1alpha1.VolumeTransferStatus{}, "new", "new"
+	backup.Status = v1alpha1.VolumeTransferStatus{}
+	pvc.UID = "new"
+	f.MigrationUID = "new"
 
 	if got := settleRestored(t, backup, f); got.Status.Phase != "" {
 		t.Errorf("before its PVC is bound, it is %s", got.Status.Phase)

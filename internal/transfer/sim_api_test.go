@@ -55,7 +55,8 @@ func sortedValues[T any](m map[string]T) (values []T) {
 func (s store[T]) put(o T) {
 	s.world.version++
 	o.SetResourceVersion(strconv.Itoa(s.world.version))
-	s.objects[o.GetName()], *s.sorted = o, nil
+	s.objects[o.GetName()] = o
+	*s.sorted = nil
 	grace := o.GetDeletionGracePeriodSeconds()
 	if o.GetDeletionTimestamp() != nil && len(o.GetFinalizers()) == 0 && (grace == nil || *grace == 0) {
 		delete(s.objects, o.GetName())
@@ -175,7 +176,9 @@ func (w *world) plan(t *simTransfer) Step {
 		f.Volumes[name] = w.pvs.get(name)
 	}
 	w.interleave()
-	f.Pods, f.Nodes, f.Workload = w.pods.list(), map[string]*corev1.Node{homeNode: w.node()}, w.workload
+	f.Pods = w.pods.list()
+	f.Nodes = map[string]*corev1.Node{homeNode: w.node()}
+	f.Workload = w.workload
 	for range 10 {
 		step := Plan(t, f)
 		w.interleave()

@@ -81,7 +81,9 @@ func (w *world) injectFaults() {
 	for _, f := range w.pending {
 		if f.start.IsZero() && w.writes >= f.afterWrites && w.inject(f.kind) {
 			w.logf("FAULT: %s", f.kind)
-			f.start, f.end, w.faults[f.kind] = w.now, w.now.Add(f.duration), f
+			f.start = w.now
+			f.end = w.now.Add(f.duration)
+			w.faults[f.kind] = f
 		}
 	}
 }
@@ -168,7 +170,8 @@ func (w *world) deleteUserData(namespace bool) {
 	for i, v := range w.volumes {
 		pv := w.pvs.get(v.pv)
 		if !v.deleted && (namespace || i == 0) {
-			v.deleted, v.expendable = true, v.expendable || undoing || (pv != nil && !isRetain(pv)) || w.released[w.latest]
+			v.deleted = true
+			v.expendable = v.expendable || undoing || (pv != nil && !isRetain(pv)) || w.released[w.latest]
 		}
 	}
 	for _, pvc := range w.pvcs.list() {
@@ -182,7 +185,8 @@ func (w *world) deleteUserData(namespace bool) {
 		}
 	}
 	if namespace {
-		w.namespaceDeleted, w.workload = true, nil
+		w.namespaceDeleted = true
+		w.workload = nil
 	}
 }
 
@@ -191,7 +195,8 @@ func (w *world) createForeignVolume() bool {
 	if pvc == nil || pvc.UID != w.volumes[0].uid {
 		return false
 	}
-	w.disks[foreignDisk], w.resyncs = &disk{name: foreignDisk}, true
+	w.disks[foreignDisk] = &disk{name: foreignDisk}
+	w.resyncs = true
 	pv := newSimPV(w.volumes[0].pv, foreignDisk, pvc)
 	return w.pvs.create(pv, finalizerPVProtection) == nil
 }
@@ -239,7 +244,8 @@ func (w *world) administer() {
 // unpeer models spillway unpeer --force: the pods and PersistentVolumes of the peer are given up.
 func (w *world) unpeer() {
 	w.logf("UNPEER")
-	w.peer, w.resyncs = Peer{Gone: true, Refusal: "unpeered"}, true
+	w.peer = Peer{Gone: true, Refusal: "unpeered"}
+	w.resyncs = true
 	w.containers = slices.DeleteFunc(w.containers, func(c *container) bool { return c.pod.Spec.NodeName == peerNode })
 	for _, pod := range w.pods.list() {
 		if pod.Spec.NodeName == peerNode {

@@ -149,7 +149,8 @@ func (w *world) runKubelets() {
 }
 
 func (w *world) startPod(pod *corev1.Pod) {
-	c, pvs := &container{pod: pod}, []*simPV{}
+	c := &container{pod: pod}
+	pvs := []*simPV{}
 	for _, v := range pod.Spec.Volumes {
 		pvc := w.pvcs.get(v.PersistentVolumeClaim.ClaimName)
 		if pvc == nil || pvc.Status.Phase != corev1.ClaimBound {
@@ -160,7 +161,8 @@ func (w *world) startPod(pod *corev1.Pod) {
 			(pvc.Spec.AccessModes[0] == corev1.ReadWriteOncePod && w.isMounted(w.diskOf(pv))) {
 			return
 		}
-		c.disks, pvs = append(c.disks, w.diskOf(pv)), append(pvs, pv)
+		c.disks = append(c.disks, w.diskOf(pv))
+		pvs = append(pvs, pv)
 	}
 	if !isMoverPod(pod) && pod.Spec.NodeName == peerNode && w.isActive(twinRefused) {
 		return
@@ -281,7 +283,8 @@ func (w *world) startFinalRound(t *simTransfer) error {
 		return errRejected
 	}
 	if s.status.Current.Nonce != t.Status.Nonce {
-		s.read, s.status.Current = nil, mover.Round{Nonce: t.Status.Nonce}
+		s.read = nil
+		s.status.Current = mover.Round{Nonce: t.Status.Nonce}
 	}
 	return nil
 }
@@ -290,7 +293,8 @@ func (w *world) startFinalRound(t *simTransfer) error {
 // do not notice a write during the final round.
 func (w *world) runMovers() {
 	for _, t := range w.transfers.list() {
-		sender, receiver := w.containerOf(w.pods.get(t.Name+"-sender")), w.containerOf(w.pods.get(t.Name+"-receiver"))
+		sender := w.containerOf(w.pods.get(t.Name + "-sender"))
+		receiver := w.containerOf(w.pods.get(t.Name + "-receiver"))
 		if sender == nil || receiver == nil || w.isActive(moversRestart) {
 			delete(w.sessions, t.UID)
 			continue
@@ -302,7 +306,8 @@ func (w *world) runMovers() {
 		if t.Spec.FinalCopy == v1alpha1.FinalCopyChanged {
 			s.status.Current.Skips.Bytes = 1
 		}
-		s.status.Connected, s.status.Checked = s.connect && !w.isSilent(peerNode), s.connect
+		s.status.Connected = s.connect && !w.isSilent(peerNode)
+		s.status.Checked = s.connect
 		s.status.Fatal = w.isActive(targetFull)
 		if s.status.Connected && s.status.Current.SourceDigest == "" {
 			w.runRound(s, sender.disks, receiver.disks)
@@ -314,7 +319,8 @@ func (w *world) runRound(s *session, source, target []*disk) {
 	round := &s.status.Current
 	if s.read == nil {
 		for i, d := range source {
-			s.read, target[i].torn = append(s.read, d.writes), target[i].torn || target[i].writes != d.writes
+			s.read = append(s.read, d.writes)
+			target[i].torn = target[i].torn || target[i].writes != d.writes
 		}
 		return
 	}
@@ -322,14 +328,17 @@ func (w *world) runRound(s *session, source, target []*disk) {
 		return
 	}
 	for i, d := range target {
-		d.writes, d.torn = s.read[i], false
+		d.writes = s.read[i]
+		d.torn = false
 	}
 	if round.Nonce == "" {
 		s.status.Finished = []mover.Round{{Duration: time.Second}}
 	} else {
-		round.SourceDigest, round.TargetDigest = fmt.Sprint(s.read), fmt.Sprint(s.read)
+		round.SourceDigest = fmt.Sprint(s.read)
+		round.TargetDigest = fmt.Sprint(s.read)
 		if w.isActive(copyCorrupted) {
-			round.TargetDigest, target[0].torn = "other", true
+			round.TargetDigest = "other"
+			target[0].torn = true
 		}
 	}
 	s.read = nil

@@ -85,10 +85,16 @@ func (w *world) syncPVCs() {
 
 func (w *world) bind(pv *simPV, pvc *simPVC) {
 	if !leadsTo(pv, pvc.UID) || pv.Status.Phase != corev1.VolumeBound {
-		w.pvs.update(pv.Name, func(pv *simPV) { pv.Spec.ClaimRef.UID, pv.Status.Phase = pvc.UID, corev1.VolumeBound })
+		w.pvs.update(pv.Name, func(pv *simPV) {
+			pv.Spec.ClaimRef.UID = pvc.UID
+			pv.Status.Phase = corev1.VolumeBound
+		})
 	}
 	if pvc.Status.Phase != corev1.ClaimBound {
-		w.pvcs.update(pvc.Name, func(pvc *simPVC) { pvc.Spec.VolumeName, pvc.Status.Phase = pv.Name, corev1.ClaimBound })
+		w.pvcs.update(pvc.Name, func(pvc *simPVC) {
+			pvc.Spec.VolumeName = pv.Name
+			pvc.Status.Phase = corev1.ClaimBound
+		})
 	}
 }
 
@@ -101,7 +107,8 @@ func (w *world) provision() {
 		}
 		pv := newSimPV(name, name, pvc)
 		if ptr.Deref(pvc.Spec.StorageClassName, "") == "spillway" {
-			pv.Labels, pv.Finalizers = map[string]string{v1alpha1.LabelPeer: simPeer}, []string{v1alpha1.FinalizerVolume}
+			pv.Labels = map[string]string{v1alpha1.LabelPeer: simPeer}
+			pv.Finalizers = []string{v1alpha1.FinalizerVolume}
 			pv.Annotations[v1alpha1.AnnotationTwinState] = "Pending"
 		} else {
 			w.disks[name] = &disk{name: name}
@@ -159,7 +166,8 @@ func (w *world) reflectVolumes() {
 			name := pv.Spec.CSI.VolumeHandle
 			w.disks[name] = &disk{name: name, inPeer: true, twinUID: types.UID(fmt.Sprint("twin", w.version))}
 			w.pvs.update(pv.Name, func(pv *simPV) {
-				pv.Annotations[v1alpha1.AnnotationTwinState], pv.Annotations[v1alpha1.AnnotationTwinName] = twinCreated, name
+				pv.Annotations[v1alpha1.AnnotationTwinState] = twinCreated
+				pv.Annotations[v1alpha1.AnnotationTwinName] = name
 			})
 		}
 	}

@@ -106,7 +106,8 @@ func TestSimulation_Unused(t *testing.T) {
 		w := newWorld(t, uint64(n), shapes()[n%4])
 		w.faults[twinRefused] = &fault{end: w.now.Add(time.Hour)}
 		w.runTo(w.begin(copyMethod), v1alpha1.TransferCompleted)
-		accept, name := w.writes+n/6, w.begin(ifUnused)
+		accept := w.writes + n/6
+		name := w.begin(ifUnused)
 		w.crash = crash{at: w.writes + w.rng.IntN(25), applied: w.chance(50)}
 		w.runUntil("the way back ends", func() bool {
 			if w.writes >= accept {
@@ -130,7 +131,8 @@ func TestSimulation_Faults(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(uint64(seed), 1))
-			w, c := newWorld(t, uint64(seed), shapes()[rng.IntN(len(shapes()))]), chains()[rng.IntN(len(chains()))]
+			w := newWorld(t, uint64(seed), shapes()[rng.IntN(len(shapes()))])
+			c := chains()[rng.IntN(len(chains()))]
 			victim := rng.IntN(len(c))
 			for i := 0; i < len(c) && !w.volumes[0].deleted; i++ {
 				if i == victim {
@@ -145,15 +147,18 @@ func TestSimulation_Faults(t *testing.T) {
 
 // planFaults schedules a crash and some of the faults, always the first, close to each other.
 func (w *world) planFaults(kinds ...faultKind) {
-	at, planned := w.writes+w.rng.IntN(20*len(w.volumes)), map[faultKind]bool{}
+	at := w.writes + w.rng.IntN(20*len(w.volumes))
+	planned := map[faultKind]bool{}
 	w.crash = crash{at: at + w.rng.IntN(15), applied: w.chance(50)}
 	if w.chance(30) {
-		w.pending, planned[webhookDown] = []*fault{{kind: webhookDown, duration: time.Hour}}, true
+		w.pending = []*fault{{kind: webhookDown, duration: time.Hour}}
+		planned[webhookDown] = true
 	}
 	for _, kind := range kinds[:1+w.rng.IntN(len(kinds))] {
 		if !planned[kind] {
 			duration := []time.Duration{3 * time.Second, 20 * time.Second, 400 * time.Second}[w.rng.IntN(3)]
-			w.pending, planned[kind] = append(w.pending, &fault{kind: kind, afterWrites: at + w.rng.IntN(8), duration: duration}), true
+			w.pending = append(w.pending, &fault{kind: kind, afterWrites: at + w.rng.IntN(8), duration: duration})
+			planned[kind] = true
 		}
 	}
 }
@@ -172,7 +177,8 @@ func TestSimulation_DeadPeer(t *testing.T) {
 					return w.faults[peerDies] != nil || (!w.status(name).Phase.IsInProgress() && w.isServing())
 				})
 			}
-			w.pending, w.faults[peerDies] = nil, &fault{end: w.now.Add(24 * time.Hour)}
+			w.pending = nil
+			w.faults[peerDies] = &fault{end: w.now.Add(24 * time.Hour)}
 			w.run(20)
 			if n%2 == 0 && w.status(w.latest).Phase == v1alpha1.TransferCompleted && w.volumes[0].current.inPeer {
 				name := w.begin(discard)

@@ -19,10 +19,12 @@ import (
 )
 
 const (
-	simNamespace, simPeer = "shop", "west"
-	homeNode, peerNode    = "home", "spillway-west"
-	simGraceSeconds       = 30
-	foreignDisk           = "foreign"
+	simNamespace    = "shop"
+	simPeer         = "west"
+	homeNode        = "home"
+	peerNode        = "spillway-west"
+	simGraceSeconds = 30
+	foreignDisk     = "foreign"
 )
 
 // shape describes the workload of a world. The zero value is a StatefulSet whose pod has one ReadWriteOnce PVC.
@@ -98,7 +100,10 @@ func newWorld(t *testing.T, seed uint64, s shape) *world {
 			{ObjectMeta: metav1.ObjectMeta{Name: "standard"}},
 		},
 	}
-	w.transfers, w.pvs, w.pvcs, w.pods = newStore[*simTransfer](w), newStore[*simPV](w), newStore[*simPVC](w), newStore[*corev1.Pod](w)
+	w.transfers = newStore[*simTransfer](w)
+	w.pvs = newStore[*simPV](w)
+	w.pvcs = newStore[*simPVC](w)
+	w.pods = newStore[*corev1.Pod](w)
 	if s.twoPVCs {
 		w.pvcNames = append(w.pvcNames, "wal-db-0")
 	}
@@ -108,7 +113,8 @@ func newWorld(t *testing.T, seed uint64, s shape) *world {
 	for _, name := range w.pvcNames {
 		pvc := w.pvcs.get(name)
 		d := w.diskOf(w.pvs.get(pvc.Spec.VolumeName))
-		d.writes, w.lineage[d] = 1, true
+		d.writes = 1
+		w.lineage[d] = true
 		w.volumes = append(w.volumes, &userVolume{uid: pvc.UID, pv: pvc.Spec.VolumeName, current: d, acknowledged: 1})
 	}
 	if s.scaledDown {
@@ -120,7 +126,8 @@ func newWorld(t *testing.T, seed uint64, s shape) *world {
 
 func (w *world) scale(replicas int32) {
 	labels := map[string]string{"app": "db"}
-	selector, template := &metav1.LabelSelector{MatchLabels: labels}, corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}}
+	selector := &metav1.LabelSelector{MatchLabels: labels}
+	template := corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}}
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "db"}, Spec: appsv1.StatefulSetSpec{
 		Replicas: &replicas, Selector: selector, Template: template,
 		VolumeClaimTemplates: []simPVC{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}, {ObjectMeta: metav1.ObjectMeta{Name: "wal"}}},
@@ -246,7 +253,8 @@ func (w *world) isServing() bool {
 
 func (w *world) checkInvariants() {
 	for _, v := range w.volumes {
-		d, lost := v.current, v.expendable || (v.current.inPeer && w.peer.Gone)
+		d := v.current
+		lost := v.expendable || (v.current.inPeer && w.peer.Gone)
 		if pv := w.pvs.get(v.pv); leadsTo(pv, v.uid) && pv.Spec.CSI.VolumeHandle != d.name && pv.Spec.CSI.VolumeHandle != foreignDisk {
 			w.fail("the PVC leads to disk %s, but %s is current", pv.Spec.CSI.VolumeHandle, d.name)
 		}
@@ -283,7 +291,8 @@ func (w *world) deleteDisk(d *disk, pv *simPV) {
 
 // checkTransition follows a commit, and checks that it is final.
 func (w *world) checkTransition(before, after *simTransfer) {
-	was, is := before.Status.Phase.IsCommitted(), after.Status.Phase.IsCommitted()
+	was := before.Status.Phase.IsCommitted()
+	is := after.Status.Phase.IsCommitted()
 	if was && !is {
 		w.fail("%s has left the commit", after.Name)
 	}
@@ -303,8 +312,10 @@ func (w *world) checkTransition(before, after *simTransfer) {
 		if target == nil {
 			w.fail("%s commits to a disk that is gone", after.Name)
 		}
-		w.retainedBy[v.current], w.retainedBy[target] = after.Name, ""
-		v.current, w.lineage[target] = target, true
+		w.retainedBy[v.current] = after.Name
+		w.retainedBy[target] = ""
+		v.current = target
+		w.lineage[target] = true
 		if after.Spec.Method == discard && !after.Spec.RequireUnused {
 			v.acknowledged = target.writes
 		}
@@ -317,7 +328,8 @@ func (w *world) retainsIntactDisk(t *simTransfer) bool {
 }
 
 func (w *world) createTransfer(name string, spec v1alpha1.VolumeTransferSpec) {
-	spec.Abort, spec.Release = false, false
+	spec.Abort = false
+	spec.Release = false
 	_ = w.transfers.create(&simTransfer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec})
 }
 
@@ -330,10 +342,12 @@ func (w *world) begin(method v1alpha1.TransferMethod, changes ...func(*v1alpha1.
 		spec.FinalCopy = v1alpha1.FinalCopyChanged
 	}
 	if method == ifUnused {
-		spec.Method, spec.RequireUnused = discard, true
+		spec.Method = discard
+		spec.RequireUnused = true
 	}
 	if w.volumes[0].current.inPeer {
-		spec.From, spec.To = simPeer, ""
+		spec.From = simPeer
+		spec.To = ""
 	}
 	for i, v := range w.volumes {
 		spec.PVCs = append(spec.PVCs, v1alpha1.TransferPVC{Name: w.pvcNames[i], UID: v.uid})
@@ -341,7 +355,8 @@ func (w *world) begin(method v1alpha1.TransferMethod, changes ...func(*v1alpha1.
 	var last *metav1.Time
 	for _, t := range w.transfers.list() {
 		if at := t.Status.CommitTime; method != v1alpha1.TransferCopy && at != nil && (last == nil || last.Before(at)) {
-			spec.Reverts, last = t.Name, at
+			spec.Reverts = t.Name
+			last = at
 		}
 	}
 	if method != v1alpha1.TransferCopy && spec.Reverts == "" {

@@ -178,12 +178,14 @@ func (p *planner) newRecord(index int, pvc *corev1.PersistentVolumeClaim, pv *co
 	if pv == nil {
 		return record
 	}
-	record.VolumeUID, record.ReclaimPolicy = pv.UID, originalPolicy(pv)
+	record.VolumeUID = pv.UID
+	record.ReclaimPolicy = originalPolicy(pv)
 	record.Capacity = pv.Spec.Capacity[corev1.ResourceStorage]
 	record.PreviousTransfer = pv.Annotations[v1alpha1.AnnotationTransferredBy]
 	record.SourceTwin = pv.Annotations[v1alpha1.AnnotationTwinName]
 	if isLive(pv) {
-		record.SourcePVC, record.RetainedVolume = p.objectName(index, "source"), p.objectName(index, "retained")
+		record.SourcePVC = p.objectName(index, "source")
+		record.RetainedVolume = p.objectName(index, "retained")
 	}
 	return record
 }
@@ -222,12 +224,14 @@ func (p *planner) recordTarget(record *v1alpha1.TransferVolume, spec v1alpha1.Tr
 		return p.abort(v1alpha1.ReasonTransferNotRevertible, "VolumeTransfer %s retains no disk of PVC %s: use the method Copy",
 			p.spec.Reverts, spec.Name)
 	case pv == nil:
-		record.ReclaimPolicy, record.SourceTwin = reverted.ReclaimPolicy, reverted.TargetTwin
+		record.ReclaimPolicy = reverted.ReclaimPolicy
+		record.SourceTwin = reverted.TargetTwin
 	case !p.copies() && record.PreviousTransfer != p.spec.Reverts:
 		return p.abort(v1alpha1.ReasonTransferNotRevertible, "PVC %s has moved again since VolumeTransfer %s: revert the latest transfer",
 			spec.Name, p.spec.Reverts)
 	}
-	record.TargetPVC, record.TargetVolume = reverted.SourcePVC, reverted.RetainedVolume
+	record.TargetPVC = reverted.SourcePVC
+	record.TargetVolume = reverted.RetainedVolume
 	return nil
 }
 

@@ -79,7 +79,10 @@ func (p *planner) commit(m *mover.Status) *Step {
 	if step := p.each(p.checkTwin)(); step != nil {
 		return step
 	}
-	p.status.Digest, p.status.Restricted, p.status.CommitTime, p.status.Pods = m.Current.SourceDigest, m.Restricted, p.now(), nil
+	p.status.Digest = m.Current.SourceDigest
+	p.status.Restricted = m.Restricted
+	p.status.CommitTime = p.now()
+	p.status.Pods = nil
 	if m.Current.Skips.Bytes > 0 {
 		p.status.Audit = v1alpha1.AuditRequired
 	}

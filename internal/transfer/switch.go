@@ -124,7 +124,8 @@ func (p *planner) awaitDetach(pv *corev1.PersistentVolume) *Step {
 	if !p.facts.ListAttachments.Done {
 		return &Step{Kind: ListAttachments}
 	}
-	node, cause := "its node", "check that the driver's controller and the node's kubelet run"
+	node := "its node"
+	cause := "check that the driver's controller and the node's kubelet run"
 	for _, a := range p.facts.ListAttachments.Value {
 		if ptr.Deref(a.Spec.Source.PersistentVolumeName, "") != pv.Name {
 			continue

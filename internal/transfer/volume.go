@@ -89,7 +89,8 @@ func (v *volume) hasSource() bool { return v.pv != nil && v.pv.UID == v.VolumeUI
 
 // SameDisk reports whether two PersistentVolumes name the same storage.
 func SameDisk(a, b *corev1.PersistentVolume) bool {
-	x, y := a.Spec.CSI, b.Spec.CSI
+	x := a.Spec.CSI
+	y := b.Spec.CSI
 	if x != nil && y != nil {
 		return x.Driver == y.Driver && x.VolumeHandle == y.VolumeHandle
 	}

@@ -53,7 +53,8 @@ func policySet(spec v1alpha1.OffloadPolicySpec) policy.Set {
 func migrationSet(share int32) policy.Set {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "m"}}
 	m.Spec.To.Peer = "west"
-	m.Status.Phase, m.Status.Share = v1alpha1.MigrationMoving, share
+	m.Status.Phase = v1alpha1.MigrationMoving
+	m.Status.Share = share
 	m.Status.Workloads = []v1alpha1.MigratedWorkload{{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}}
 	return policy.NewSet(nil, []*v1alpha1.Migration{m})
 }
@@ -315,7 +316,8 @@ func TestAwaitAnnounced_OtherReplica(t *testing.T) {
 		if got := waited("shop"); got < 20*time.Millisecond || got > 50*time.Millisecond {
 			t.Errorf("waited %s for a policy that came after 20 ms", got)
 		}
-		first, second := waited("gone"), waited("gone")
+		first := waited("gone")
+		second := waited("gone")
 		if first != policyCacheTimeout || second != 0 {
 			t.Errorf("without a policy pods waited %s and %s, want %s and none", first, second, policyCacheTimeout)
 		}
@@ -478,7 +480,8 @@ func TestPodMatches(t *testing.T) {
 				policies[fmt.Sprint("b", i)] = setFor(i, v1alpha1.FailurePolicyFail)
 			}
 			got := newTestServer(policies).podMatches(time.Now())
-			labelled, namespaces := 0, 0
+			labelled := 0
+			namespaces := 0
 			for _, q := range got {
 				namespaces += len(q.namespaces)
 				if len(q.pods) > 0 {

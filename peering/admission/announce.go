@@ -75,7 +75,8 @@ func (s *Server) expectPolicy(namespace string, now time.Time) bool {
 	defer s.mu.Unlock()
 	previous, expected := s.announced[namespace]
 	if previous.inferred {
-		previous, expected = announcement{}, false
+		previous = announcement{}
+		expected = false
 	}
 	s.announced[namespace] = announcement{expires: now.Add(announcementTTL), policies: max(previous.policies, known) + 1}
 	return !expected || now.Sub(previous.expires.Add(-announcementTTL)) >= minAnnounceInterval

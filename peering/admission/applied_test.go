@@ -23,7 +23,9 @@ func TestWebhookConfigs_WrittenOnlyOnDrift(t *testing.T) {
 			&admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: meta},
 			&admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: meta})
 		s := newTestServer(staticPolicies{})
-		s.cfg.Client, s.cfg.Log, s.cert = client, zaptest.NewLogger(t), newCertManager(client, ServiceHost, s.wake)
+		s.cfg.Client = client
+		s.cfg.Log = zaptest.NewLogger(t)
+		s.cert = newCertManager(client, ServiceHost, s.wake)
 		s.cert.current.Store(&keyPair{ca: []byte("ca")})
 		l := &fakeShares{}
 		l.lends.Store(true)

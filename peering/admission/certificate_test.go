@@ -39,7 +39,9 @@ func TestCertificate_Renewed(t *testing.T) {
 			}
 			return c.served.Load()
 		}
-		first, second, third := generate(), generate(), generate()
+		first := generate()
+		second := generate()
+		third := generate()
 		c.rotate(first, time.Now())
 		if served() != first {
 			t.Error("the first certificate is not served at once")

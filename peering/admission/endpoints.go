@@ -55,7 +55,8 @@ func newPeeringCache(client peeringclient.Peerings, changed func()) *informer.Ca
 	return informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "aliases of peerings", ListWatch: informer.ListWatch(client, client, nil),
 		Trim: func(p *v1alpha1.Peering) {
-			p.ManagedFields, p.Status = nil, v1alpha1.PeeringStatus{Nodes: p.Status.Nodes}
+			p.ManagedFields = nil
+			p.Status = v1alpha1.PeeringStatus{Nodes: p.Status.Nodes}
 		},
 		Changed: func(oldPeering, newPeering *v1alpha1.Peering) {
 			if oldPeering == nil || newPeering == nil || !reflect.DeepEqual(aliasesByNode(oldPeering), aliasesByNode(newPeering)) {
@@ -74,7 +75,8 @@ func aliasesByNode(peerings ...*v1alpha1.Peering) map[string][]address.Alias {
 			continue
 		}
 		// In a flat network, pods have addresses in the CIDRs of nodes.
-		kind, cidrs := v1alpha1.RangeNodes, p.Spec.Tunnel.Remote.Ranges
+		kind := v1alpha1.RangeNodes
+		cidrs := p.Spec.Tunnel.Remote.Ranges
 		if slices.ContainsFunc(cidrs, func(r v1alpha1.NetworkRange) bool { return r.Kind == v1alpha1.RangePods }) {
 			kind = v1alpha1.RangePods
 		}

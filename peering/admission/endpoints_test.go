@@ -33,7 +33,8 @@ func peeringWithAlias(name, podsAs string) *v1alpha1.Peering {
 func podAt(name, node string, ips ...string) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: corev1.PodSpec{NodeName: node}}
 	for _, ip := range ips {
-		pod.Status.PodIP, pod.Status.PodIPs = ip, append(pod.Status.PodIPs, corev1.PodIP{IP: ip})
+		pod.Status.PodIP = ip
+		pod.Status.PodIPs = append(pod.Status.PodIPs, corev1.PodIP{IP: ip})
 	}
 	return pod
 }
@@ -116,8 +117,10 @@ func TestEndpoints_WaitsForThePodIP(t *testing.T) {
 }
 
 func TestAliasesByNode(t *testing.T) {
-	flat, tenant := peeringWithAlias("flat", "100.65.0.0/16"), peeringWithAlias("tenant", "100.66.0.0/16")
-	flat.Spec.Tunnel.Remote.Ranges, tenant.Spec.Borrow = flat.Spec.Tunnel.Remote.Ranges[1:], nil
+	flat := peeringWithAlias("flat", "100.65.0.0/16")
+	tenant := peeringWithAlias("tenant", "100.66.0.0/16")
+	flat.Spec.Tunnel.Remote.Ranges = flat.Spec.Tunnel.Remote.Ranges[1:]
+	tenant.Spec.Borrow = nil
 	got := fmt.Sprint(aliasesByNode(peeringWithAlias("west", "100.64.0.0/16"), peeringWithAlias("disjoint", "10.1.0.0/16"), flat, tenant))
 	if want := "map[spillway-flat:[{192.168.1.0/24 100.127.1.0/24}] spillway-west:[{10.1.0.0/16 100.64.0.0/16}]]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -138,7 +141,8 @@ func TestAliasesByNode_CoversAllPools(t *testing.T) {
 
 func FuzzEndpointAddresses(f *testing.F) {
 	f.Add([]byte(`{"subsets": [{"addresses": [{"ip": "10.1.0.5"}]}], "endpoints": [{"addresses": ["10.1.0.5"], "targetRef": {"kind": "Pod"}}]}`))
-	client, aliases := informertest.NewClientset(), aliasesByNode(peeringWithAlias("west", "100.64.0.0/16"))
+	client := informertest.NewClientset()
+	aliases := aliasesByNode(peeringWithAlias("west", "100.64.0.0/16"))
 	f.Fuzz(func(t *testing.T, object []byte) {
 		request := &admissionv1.AdmissionRequest{Object: runtime.RawExtension{Raw: object}}
 		if response, err := (endpointsReview{client, aliases, request}).respond(t.Context()); err == nil && !response.Allowed {

@@ -59,7 +59,8 @@ func TestRegister_Size(t *testing.T) {
 		many = append(many, &v1alpha1.OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(i)},
 			Spec: v1alpha1.OffloadPolicySpec{PodSelector: metav1.LabelSelector{MatchLabels: map[string]string{"app": fmt.Sprint(i)}}}})
 	}
-	crowded, manySet := staticPolicies{}, policy.NewSet(many, nil)
+	crowded := staticPolicies{}
+	manySet := policy.NewSet(many, nil)
 	for i := range 1200 {
 		crowded[fmt.Sprintf("%063d", i)] = manySet
 	}

@@ -25,7 +25,8 @@ var (
 )
 
 func recordReview(request *admissionv1.AdmissionRequest, response *admissionv1.AdmissionResponse, start time.Time) {
-	resource, decision := "other", "left_alone"
+	resource := "other"
+	decision := "left_alone"
 	switch request.Resource.Resource {
 	case "pods", "persistentvolumeclaims", "offloadpolicies", "endpoints", "endpointslices", "namespaces":
 		resource = request.Resource.Resource

@@ -32,7 +32,8 @@ type podMatch struct {
 // which therefore do not depend on Spillway. If the webhooks would be too many or too large, pod selectors are dropped:
 // first in namespaces that fail open, then in all.
 func (s *Server) podMatches(now time.Time) []podMatch {
-	governed, announced := maps.Clone(s.cfg.Policies.Governed()), s.announcedNamespaces(now)
+	governed := maps.Clone(s.cfg.Policies.Governed())
+	announced := s.announcedNamespaces(now)
 	for _, namespace := range announced {
 		governed[namespace] = s.cfg.Policies.Set(namespace)
 	}

@@ -112,7 +112,8 @@ func mayLeave(set policy.Set, template *corev1.PodTemplateSpec) bool {
 
 // redirectPatch returns the JSON patch that gives a PVC Spillway's class.
 func redirectPatch(pvc *corev1.PersistentVolumeClaim, volumes *v1alpha1.MigrationVolumes) []patchOperation {
-	original, annotations := ptr.Deref(pvc.Spec.StorageClassName, ""), map[string]string{}
+	original := ptr.Deref(pvc.Spec.StorageClassName, "")
+	annotations := map[string]string{}
 	maps.Copy(annotations, pvc.Annotations)
 	annotations[v1alpha1.AnnotationOriginalClass] = original
 	if class := cmp.Or(volumes.StorageClasses[original], annotations[v1alpha1.KeyRemoteClass]); class != "" {

@@ -25,7 +25,8 @@ import (
 // migratedSet returns a set in which StatefulSet db has moved to west with its volumes.
 func migratedSet(change func(*v1alpha1.Migration)) policy.Set {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "m"}}
-	m.Spec.To.Peer, m.Spec.Volumes = "west", &v1alpha1.MigrationVolumes{StorageClasses: map[string]string{"ssd": "gp3"}}
+	m.Spec.To.Peer = "west"
+	m.Spec.Volumes = &v1alpha1.MigrationVolumes{StorageClasses: map[string]string{"ssd": "gp3"}}
 	m.Status.Phase = v1alpha1.MigrationCompleted
 	m.Status.Workloads = []v1alpha1.MigratedWorkload{{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "db"}}}
 	change(m)
@@ -71,7 +72,10 @@ func TestReview_PVCOfNewOrdinal(t *testing.T) {
 		annotations map[string]string // nil if the PVC stays as it is
 	}{
 		"a mapped class": {func(*pvc) {}, map[string]string{v1alpha1.AnnotationOriginalClass: "ssd", v1alpha1.KeyRemoteClass: "gp3"}},
-		"another class": {func(p *pvc) { p.Spec.StorageClassName, p.Annotations = new("hdd"), map[string]string{"a": "b"} },
+		"another class": {func(p *pvc) {
+			p.Spec.StorageClassName = new("hdd")
+			p.Annotations = map[string]string{"a": "b"}
+		},
 			map[string]string{v1alpha1.AnnotationOriginalClass: "hdd", "a": "b"}},
 		"no class":                       {func(p *pvc) { p.Spec.StorageClassName = nil }, map[string]string{v1alpha1.AnnotationOriginalClass: ""}},
 		"a class of ours":                {func(p *pvc) { p.Spec.StorageClassName = new("anywhere") }, nil},
@@ -88,7 +92,8 @@ func TestReview_PVCOfNewOrdinal(t *testing.T) {
 			row.change(in)
 			want := *in.DeepCopy()
 			if row.annotations != nil {
-				want.Annotations, want.Spec.StorageClassName = row.annotations, new(v1alpha1.VolumeClass)
+				want.Annotations = row.annotations
+				want.Spec.StorageClassName = new(v1alpha1.VolumeClass)
 			}
 			if diff := cmp.Diff(want, admitPVC(t, s, in)); diff != "" {
 				t.Error(diff)
@@ -101,8 +106,11 @@ func TestRegister_PVCsOnlyWhereNeeded(t *testing.T) {
 	client := informertest.NewClientset(&admissionregistrationv1.MutatingWebhookConfiguration{
 		ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.WebhookName}})
 	server, err := New(Config{Client: client, Address: "127.0.0.1:0", Log: zaptest.NewLogger(t), Policies: staticPolicies{
-		"shop":      migratedSet(func(*v1alpha1.Migration) {}),
-		"moving":    migratedSet(func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Share = v1alpha1.MigrationMoving, 100 }),
+		"shop": migratedSet(func(*v1alpha1.Migration) {}),
+		"moving": migratedSet(func(m *v1alpha1.Migration) {
+			m.Status.Phase = v1alpha1.MigrationMoving
+			m.Status.Share = 100
+		}),
 		"returning": migratedSet(func(m *v1alpha1.Migration) { m.Spec.Rollback = true }),
 		"home":      migratedSet(func(m *v1alpha1.Migration) { m.Spec.To = v1alpha1.Destination{Home: true} }),
 		"unpeered":  migratedSet(func(m *v1alpha1.Migration) { m.Status.Unpeered = []string{"west"} }),

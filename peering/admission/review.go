@@ -68,7 +68,8 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	review.Request, review.Response = nil, response
+	review.Request = nil
+	review.Response = response
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(review) // the API server handles a failed call
 }
@@ -113,7 +114,8 @@ func steer(ctx context.Context, policies Policies, request *admissionv1.Admissio
 	pod.Namespace = request.Namespace
 	set := policies.Set(request.Namespace)
 	if reason := set.Unsteerable(&pod); reason != "" {
-		response.Allowed, response.Result = false, &metav1.Status{Status: metav1.StatusFailure,
+		response.Allowed = false
+		response.Result = &metav1.Status{Status: metav1.StatusFailure,
 			Code: http.StatusForbidden, Reason: metav1.StatusReasonForbidden, Message: reason}
 		return response, nil
 	}
@@ -132,7 +134,8 @@ func withPatch(response *admissionv1.AdmissionResponse, operations []patchOperat
 		return nil, fmt.Errorf("encode the patch: %w", err)
 	}
 	patchType := admissionv1.PatchTypeJSONPatch
-	response.Patch, response.PatchType = patch, &patchType
+	response.Patch = patch
+	response.PatchType = &patchType
 	return response, nil
 }
 

@@ -87,7 +87,8 @@ type Server struct {
 
 // New opens the listener, and fails if the address is in use. No request is served before Run.
 func New(cfg Config) (*Server, error) {
-	listener, err := cfg.Listener, error(nil)
+	listener := cfg.Listener
+	err := error(nil)
 	if listener == nil {
 		listener, err = net.Listen("tcp", cfg.Address)
 	}
@@ -205,7 +206,8 @@ func (s *Server) applyConfig(ctx context.Context, last appliedConfig) (appliedCo
 	if cert == nil || !s.cfg.Policies.Synced() || !synced {
 		return appliedConfig{}, nil
 	}
-	matches, pvcNamespaces := s.podMatches(time.Now()), s.pvcNamespaces()
+	matches := s.podMatches(time.Now())
+	pvcNamespaces := s.pvcNamespaces()
 	inputs := fmt.Sprintf("%+v %v %v %s", matches, pvcNamespaces, aliases, cert.ca)
 	if inputs == last.inputs {
 		return last, nil

@@ -108,12 +108,14 @@ func reviewShare(shares Shares, body []byte) (decision string, result []byte, er
 		}
 		pod.Namespace = review.Request.Namespace
 		if reason := shares.Admit(&pod, review.Request.DryRun != nil && *review.Request.DryRun); reason != "" {
-			decision, response.Allowed = "refused", false
+			decision = "refused"
+			response.Allowed = false
 			response.Result = &metav1.Status{Status: metav1.StatusFailure, Code: http.StatusForbidden,
 				Reason: metav1.StatusReasonForbidden, Message: reason}
 		}
 	}
-	review.Request, review.Response = nil, response
+	review.Request = nil
+	review.Response = response
 	result, err = json.Marshal(review)
 	return decision, result, err
 }

@@ -94,7 +94,10 @@ func runReplica(t *testing.T) *Server {
 	return s
 }
 
-const leaderIP, standbyIP = "192.0.2.2", "192.0.2.3"
+const (
+	leaderIP  = "192.0.2.2"
+	standbyIP = "192.0.2.3"
+)
 
 // podNetwork is an [http.RoundTripper] that calls the handlers of replicas, so that they can run in virtual time.
 type podNetwork struct {
@@ -192,7 +195,8 @@ func TestShare_ReplicasTrustEachOther(t *testing.T) {
 	leader := runReplica(t)
 	cert := leader.cert.current.Load()
 	standby := newReplica(t, cert, nil)
-	url, body := "https://"+leader.listener.Addr().String()+sharePath+cert.shareKey, podReview(t, "shop", admissionv1.Create, &corev1.Pod{})
+	url := "https://" + leader.listener.Addr().String() + sharePath + cert.shareKey
+	body := podReview(t, "shop", admissionv1.Create, &corev1.Pod{})
 	if code, _ := postReview(t, standby.clientFor(cert), url, body); code != http.StatusOK {
 		t.Errorf("code %d", code)
 	}

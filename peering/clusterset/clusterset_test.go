@@ -70,10 +70,12 @@ func TestMerge_Conflicts(t *testing.T) {
 		},
 		"session affinity timeout": {
 			older: func(e *Export) {
-				e.SessionAffinity, e.SessionAffinityConfig = corev1.ServiceAffinityClientIP, timeout(60)
+				e.SessionAffinity = corev1.ServiceAffinityClientIP
+				e.SessionAffinityConfig = timeout(60)
 			},
 			newer: func(e *Export) {
-				e.SessionAffinity, e.SessionAffinityConfig = corev1.ServiceAffinityClientIP, timeout(90)
+				e.SessionAffinity = corev1.ServiceAffinityClientIP
+				e.SessionAffinityConfig = timeout(90)
 			},
 			reason: "SessionAffinityConfigConflict",
 			field:  func(s mcs.ServiceImportSpec) any { return *s.SessionAffinityConfig.ClientIP.TimeoutSeconds }, want: int32(60),
@@ -84,7 +86,8 @@ func TestMerge_Conflicts(t *testing.T) {
 			field:  func(s mcs.ServiceImportSpec) any { return s.InternalTrafficPolicy == nil }, want: true,
 		},
 		"explicit and implicit defaults": {newer: func(e *Export) {
-			e.InternalTrafficPolicy, e.SessionAffinity = ptr.To(corev1.ServiceInternalTrafficPolicyCluster), corev1.ServiceAffinityNone
+			e.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyCluster)
+			e.SessionAffinity = corev1.ServiceAffinityNone
 		}},
 		"traffic distribution": {
 			older: func(e *Export) { e.TrafficDistribution = ptr.To("PreferSameZone") }, reason: "TrafficDistributionConflict",
@@ -100,8 +103,14 @@ func TestMerge_Conflicts(t *testing.T) {
 			newer: func(e *Export) { e.IPFamilies = []corev1.IPFamily{corev1.IPv4Protocol, corev1.IPv6Protocol} },
 		},
 		"labels and annotations": {
-			older:  func(e *Export) { e.Labels, e.Annotations = map[string]string{"a": "1"}, map[string]string{"b": "1"} },
-			newer:  func(e *Export) { e.Labels, e.Annotations = map[string]string{"a": "2"}, nil },
+			older: func(e *Export) {
+				e.Labels = map[string]string{"a": "1"}
+				e.Annotations = map[string]string{"b": "1"}
+			},
+			newer: func(e *Export) {
+				e.Labels = map[string]string{"a": "2"}
+				e.Annotations = nil
+			},
 			reason: "LabelsConflict,AnnotationsConflict",
 		},
 		"ports": {
@@ -133,8 +142,10 @@ func TestMerge_Conflicts(t *testing.T) {
 // The cluster name breaks ties, so that all clusters reach the same result.
 func TestMerge_Age(t *testing.T) {
 	headless := func(e *Export) { e.Type = mcs.Headless }
-	a, b := clusterExport("a", 1, headless), clusterExport("b", 1, nil)
-	one, other := Merge([]ClusterExport{a, b}), Merge([]ClusterExport{b, a})
+	a := clusterExport("a", 1, headless)
+	b := clusterExport("b", 1, nil)
+	one := Merge([]ClusterExport{a, b})
+	other := Merge([]ClusterExport{b, a})
 	if one.Spec.Type != mcs.Headless ||
 		other.Spec.Type != mcs.Headless {
 		t.Errorf("%s and %s, want both %s", one.Spec.Type, other.Spec.Type, mcs.Headless)
@@ -145,11 +156,13 @@ func TestMerge_Age(t *testing.T) {
 func TestMerge_Ports(t *testing.T) {
 	got := Merge([]ClusterExport{
 		clusterExport("east", 1, func(e *Export) {
-			e.Ports, e.Slices = []mcs.ServicePort{port("", 80)}, []Slice{slice("e", "10.1.0.1", "", 8080)}
+			e.Ports = []mcs.ServicePort{port("", 80)}
+			e.Slices = []Slice{slice("e", "10.1.0.1", "", 8080)}
 		}),
 		clusterExport("west", 2, func(e *Export) {
-			e.Ports, e.Slices = []mcs.ServicePort{port("http", 80),
-				port("metrics", 9090)}, []Slice{slice("w", "10.2.0.1", "http", 3000), slice("m", "10.2.0.1", "metrics", 3001)}
+			e.Ports = []mcs.ServicePort{port("http", 80),
+				port("metrics", 9090)}
+			e.Slices = []Slice{slice("w", "10.2.0.1", "http", 3000), slice("m", "10.2.0.1", "metrics", 3001)}
 		}),
 	})
 	if diff := cmp.Diff([]mcs.ServicePort{port("tcp-80", 80), port("metrics", 9090)}, got.Spec.Ports); diff != "" {
@@ -200,7 +213,10 @@ func TestNewExport(t *testing.T) {
 // ServiceImport.
 func TestObjects(t *testing.T) {
 	long := strings.Repeat("n", 63)
-	change := func(e *Export) { e.Name, e.Slices = long, []Slice{slice("e", "10.1.0.1", "http", 8080)} }
+	change := func(e *Export) {
+		e.Name = long
+		e.Slices = []Slice{slice("e", "10.1.0.1", "http", 8080)}
+	}
 	merged := Merge([]ClusterExport{clusterExport("east", 1, change), clusterExport("west", 2, change)})
 	object := merged.ServiceImport([]string{"10.96.0.9"})
 	object.UID = "1"

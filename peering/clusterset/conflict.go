@@ -87,7 +87,8 @@ func findConflict(exports []ClusterExport) *Conflict {
 			message = fmt.Sprintf("%s, the oldest export, against %s; each family is routed only to the clusters that have it",
 				value(oldest), firstFew(differing))
 		}
-		reasons, messages = append(reasons, string(p.reason)), append(messages, p.name+": "+message)
+		reasons = append(reasons, string(p.reason))
+		messages = append(messages, p.name+": "+message)
 	}
 	if reasons == nil {
 		return nil

@@ -128,7 +128,10 @@ func (e Export) WithoutLocalFields() Export {
 	for i := range e.Slices {
 		endpoints := slices.Clone(e.Slices[i].Endpoints)
 		for j := range endpoints {
-			endpoints[j].NodeName, endpoints[j].TargetRef, endpoints[j].Hints, endpoints[j].DeprecatedTopology = nil, nil, nil, nil
+			endpoints[j].NodeName = nil
+			endpoints[j].TargetRef = nil
+			endpoints[j].Hints = nil
+			endpoints[j].DeprecatedTopology = nil
 		}
 		e.Slices[i].Endpoints = endpoints
 	}
@@ -152,7 +155,8 @@ func (e Export) Translate(translate func(netip.Addr) (netip.Addr, bool), unreach
 		if unreachable {
 			endpoints = MarkNotReady(endpoints)
 		}
-		e.Slices[i].Endpoints, e.Slices[i].Origins = endpoints, origins
+		e.Slices[i].Endpoints = endpoints
+		e.Slices[i].Origins = origins
 	}
 	return e
 }
@@ -174,7 +178,8 @@ func translateAddresses(addresses []string, translate func(netip.Addr) (netip.Ad
 
 // MarkNotReady returns a copy of the endpoints that are neither ready nor serving.
 func MarkNotReady(endpoints []discoveryv1.Endpoint) []discoveryv1.Endpoint {
-	out, no := slices.Clone(endpoints), false
+	out := slices.Clone(endpoints)
+	no := false
 	for i := range out {
 		out[i].Conditions = discoveryv1.EndpointConditions{Ready: &no, Serving: &no, Terminating: out[i].Conditions.Terminating}
 	}

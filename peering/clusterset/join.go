@@ -68,7 +68,8 @@ func parseSharing(service *corev1.Service) (Sharing, []Warning) {
 	linkerd := parser.read(service.Labels, []string{linkerdExported}, "true", "remote-discovery", "false")
 	s := Sharing{Export: linkerd == "true" || linkerd == "remote-discovery"}
 	if parser.read(service.Labels, []string{istioGlobal}, "true", "false") == "true" {
-		s.Export, s.Join = true, v1alpha1.JoinAlways
+		s.Export = true
+		s.Join = v1alpha1.JoinAlways
 	}
 	value := service.Annotations[v1alpha1.AnnotationJoin]
 	join, share := parseJoin(value)
@@ -77,14 +78,16 @@ func parseSharing(service *corev1.Service) (Sharing, []Warning) {
 	}
 	if parser.read(service.Annotations, []string{ciliumGlobal, ciliumGlobalOld}, "true", "false") == "true" {
 		shared := parser.read(service.Annotations, []string{ciliumShared, ciliumSharedOld}, "true", "false")
-		s.Export, s.Join = s.Export || shared == "" || shared == "true", v1alpha1.JoinAlways
+		s.Export = s.Export || shared == "" || shared == "true"
+		s.Join = v1alpha1.JoinAlways
 		// The affinity "remote" cannot be honoured: kube-proxy always uses the ready local pods of a Service.
 		if join == "" && parser.read(service.Annotations, []string{ciliumAffinity, ciliumAffinityOld}, "local", "none") == "local" {
 			s.Join = v1alpha1.JoinFallback
 		}
 	}
 	if join != "" {
-		s.Join, s.Share = join, share
+		s.Join = join
+		s.Share = share
 	}
 	return s, parser.warnings
 }
@@ -145,7 +148,8 @@ func (i Import) JoinedSlices(service *corev1.Service, own string, local []*disco
 		return service.Spec.ClusterIP != corev1.ClusterIPNone && len(s.Ports) > 0 &&
 			len(joinedPorts(s.Ports, i.Spec.Ports, service.Spec.Ports)) == 0
 	})
-	ready, selected := CountReady(local), map[string]bool(nil)
+	ready := CountReady(local)
+	selected := map[string]bool(nil)
 	if sharing.Join == JoinShare && ready > 0 {
 		selected = selectRemoteEndpoints(i.Slices, local, sharing.Share)
 	}

@@ -55,7 +55,8 @@ func Merge(exports []ClusterExport) Import {
 		out.Spec.SessionAffinityConfig = oldest.SessionAffinityConfig
 	}
 	for _, from := range exports {
-		out.Clusters, out.Types[from.Cluster] = append(out.Clusters, from.Cluster), from.Export.Type
+		out.Clusters = append(out.Clusters, from.Cluster)
+		out.Types[from.Cluster] = from.Export.Type
 		for _, s := range from.Export.Slices {
 			s.Ports = importedPorts(s.Ports, from.Export.Ports, ports)
 			out.Slices = append(out.Slices, ClusterSlice{from.Cluster, s})

@@ -81,12 +81,15 @@ func (i Import) Service(owner *mcs.ServiceImport) *corev1.Service {
 	}
 	policy := corev1.IPFamilyPolicyPreferDualStack
 	if len(i.Spec.IPFamilies) == 1 {
-		policy, out.Spec.IPFamilies = corev1.IPFamilyPolicySingleStack, i.Spec.IPFamilies
+		policy = corev1.IPFamilyPolicySingleStack
+		out.Spec.IPFamilies = i.Spec.IPFamilies
 	}
 	out.Spec.IPFamilyPolicy = &policy
 	if i.Spec.Type == mcs.Headless {
-		out.Spec.ClusterIP, out.Spec.InternalTrafficPolicy = corev1.ClusterIPNone, nil
-		out.Spec.SessionAffinity, out.Spec.SessionAffinityConfig = corev1.ServiceAffinityNone, nil
+		out.Spec.ClusterIP = corev1.ClusterIPNone
+		out.Spec.InternalTrafficPolicy = nil
+		out.Spec.SessionAffinity = corev1.ServiceAffinityNone
+		out.Spec.SessionAffinityConfig = nil
 	}
 	for _, p := range i.Spec.Ports {
 		out.Spec.Ports = append(out.Spec.Ports,
@@ -105,12 +108,14 @@ func (i Import) EndpointSlices(owner *mcs.ServiceImport, own, exportedTo string)
 			continue
 		}
 		labels := i.labels()
-		labels[mcs.LabelSourceCluster], labels[discoveryv1.LabelManagedBy] = s.Cluster, v1alpha1.ManagedByExchange
+		labels[mcs.LabelSourceCluster] = s.Cluster
+		labels[discoveryv1.LabelManagedBy] = v1alpha1.ManagedByExchange
 		if i.Spec.Type == mcs.Headless {
 			// No Service has this name. CoreDNS builds a PTR record from the label, and without it fails every reverse
 			// lookup of these pods.
 			labels[discoveryv1.LabelServiceName] = ServiceName(i.Name) + hostsSuffix
-			labels[corev1.IsHeadlessService], labels[v1alpha1.LabelHostnamesOf] = "", s.Cluster
+			labels[corev1.IsHeadlessService] = ""
+			labels[v1alpha1.LabelHostnamesOf] = s.Cluster
 		} else {
 			labels[discoveryv1.LabelServiceName] = ServiceName(i.Name)
 		}

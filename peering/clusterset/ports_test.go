@@ -16,7 +16,8 @@ import (
 // exportWithPort returns an export of one port, whose target port is 1000 higher.
 func exportWithPort(cluster string, hour int, p mcs.ServicePort) ClusterExport {
 	return clusterExport(cluster, hour, func(e *Export) {
-		e.Ports, e.Slices = []mcs.ServicePort{p}, []Slice{slice(cluster, fmt.Sprintf("10.%d.0.1", hour), p.Name, p.Port+1000)}
+		e.Ports = []mcs.ServicePort{p}
+		e.Slices = []Slice{slice(cluster, fmt.Sprintf("10.%d.0.1", hour), p.Name, p.Port+1000)}
 	})
 }
 
@@ -41,7 +42,8 @@ func joinedService(name string, number int32) *corev1.Service {
 }
 
 func TestMerge_MatchesPortsByProtocolAndNumber(t *testing.T) {
-	home, both := map[string]int32{"10.1.0.1": 1080}, map[string]int32{"10.1.0.1": 1080, "10.2.0.1": 1080}
+	home := map[string]int32{"10.1.0.1": 1080}
+	both := map[string]int32{"10.1.0.1": 1080, "10.2.0.1": 1080}
 	for name, row := range map[string]struct {
 		home, peer mcs.ServicePort
 		want       map[string]int32
@@ -104,8 +106,10 @@ func TestMerge_ConflictMessages(t *testing.T) {
 			byNumber: func(e *Export) { e.Ports[0] = port("web", 81) },
 	} {
 		t.Run(want, func(t *testing.T) {
-			own, peer := clusterExport("id-1", 1, nil), clusterExport("id-2", 2, change)
-			own.Title, peer.Title = "this cluster", "cluster cloud"
+			own := clusterExport("id-1", 1, nil)
+			peer := clusterExport("id-2", 2, change)
+			own.Title = "this cluster"
+			peer.Title = "cluster cloud"
 			if got := Merge([]ClusterExport{own, peer}).Conflict.Message; got != want {
 				t.Errorf("got  %s\nwant %s", got, want)
 			}

@@ -75,7 +75,8 @@ func TestExternalTargetOf(t *testing.T) {
 			Status: networkingv1.IngressStatus{LoadBalancer: networkingv1.IngressLoadBalancerStatus{Ingress: []networkingv1.IngressLoadBalancerIngress{{IP: "192.0.2.9"}}}},
 		}}
 	}
-	clusterIP, byDefault := balancer(), ingress("other.example.com")
+	clusterIP := balancer()
+	byDefault := ingress("other.example.com")
 	byDefault[0].Spec.DefaultBackend = &backend
 	external := balancer()
 	external.Spec.ExternalIPs = []string{"198.51.100.1"}

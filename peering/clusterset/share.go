@@ -14,7 +14,8 @@ import (
 func selectRemoteEndpoints(remote []ClusterSlice, local []*discoveryv1.EndpointSlice, percent int) map[string]bool {
 	out := map[string]bool{}
 	for _, family := range []discoveryv1.AddressType{discoveryv1.AddressTypeIPv4, discoveryv1.AddressTypeIPv6} {
-		localReady, candidates := 0, map[string]string{}
+		localReady := 0
+		candidates := map[string]string{}
 		for _, s := range local {
 			if s.AddressType == family {
 				localReady += len(readyEndpoints(s.Endpoints))

@@ -129,7 +129,8 @@ func isValidProtocol(p corev1.Protocol) bool {
 }
 
 func validateSlices(all []Slice) error {
-	count, names := 0, sets.New[string]()
+	count := 0
+	names := sets.New[string]()
 	for _, s := range all {
 		if err := validateSliceHeader(s, names); err != nil {
 			return err

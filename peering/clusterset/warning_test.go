@@ -16,7 +16,8 @@ import (
 
 func TestServiceWarnings(t *testing.T) {
 	type values = map[string]string
-	always, fallback := Sharing{Export: true, Join: "Always"}, Sharing{Export: true, Join: "Fallback"}
+	always := Sharing{Export: true, Join: "Always"}
+	fallback := Sharing{Export: true, Join: "Fallback"}
 	for name, row := range map[string]struct {
 		labels, annotations values
 		want                Sharing
@@ -67,9 +68,13 @@ func TestEndpointSlices_Hostnames(t *testing.T) {
 	alias := func(netip.Addr) (netip.Addr, bool) { return netip.MustParseAddr("100.64.0.1"), true }
 	for address, want := range map[string]string{"10.1.0.1": "10-1-0-1", "fd00::": "fd00--0"} {
 		t.Run(address, func(t *testing.T) {
-			west := clusterExport("west", 1, func(e *Export) { e.Type, e.Slices = mcs.Headless, []Slice{slice("a", address, "http", 80)} })
+			west := clusterExport("west", 1, func(e *Export) {
+				e.Type = mcs.Headless
+				e.Slices = []Slice{slice("a", address, "http", 80)}
+			})
 			west.Export = west.Export.Translate(alias, false)
-			merged, got := Merge([]ClusterExport{west}), map[string]string{}
+			merged := Merge([]ClusterExport{west})
+			got := map[string]string{}
 			for _, s := range merged.EndpointSlices(merged.ServiceImport(nil), "east", "") {
 				got[s.Labels[v1alpha1.LabelHostnamesOf]] = *s.Endpoints[0].Hostname
 				if service := s.Labels[discoveryv1.LabelServiceName]; !IsDerived(service) {

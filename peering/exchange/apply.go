@@ -101,14 +101,17 @@ func (e *Exchange) applyImport(ctx context.Context, want clusterset.Import, have
 	service *corev1.Service) (*mcs.ServiceImport, error) {
 	var ips []string
 	if service != nil && !isHeadless(service) {
-		ips, want.Spec.IPFamilies = service.Spec.ClusterIPs, service.Spec.IPFamilies
+		ips = service.Spec.ClusterIPs
+		want.Spec.IPFamilies = service.Spec.IPFamilies
 	}
 	wanted := want.ServiceImport(ips)
 	if maps.Equal(wanted.Labels, have.Labels) && maps.Equal(wanted.Annotations, have.Annotations) && equal(wanted.Spec, have.Spec) {
 		return have, nil
 	}
 	changed := have.DeepCopy()
-	changed.Labels, changed.Annotations, changed.Spec = wanted.Labels, wanted.Annotations, wanted.Spec
+	changed.Labels = wanted.Labels
+	changed.Annotations = wanted.Annotations
+	changed.Spec = wanted.Spec
 	updated, err := e.mcs.ServiceImports(want.Namespace).Update(ctx, changed, updateOptions())
 	if err != nil {
 		return have, fmt.Errorf("update ServiceImport %s/%s: %w", want.Namespace, want.Name, err)
@@ -120,7 +123,8 @@ func (e *Exchange) applyImport(ctx context.Context, want clusterset.Import, have
 // the import.
 func (e *Exchange) applyService(ctx context.Context, want clusterset.Import,
 	owner *mcs.ServiceImport) (service *corev1.Service, unsupportedFamily bool, err error) {
-	name, services := clusterset.ServiceName(want.Name), e.cfg.Client.CoreV1().Services(want.Namespace)
+	name := clusterset.ServiceName(want.Name)
+	services := e.cfg.Client.CoreV1().Services(want.Namespace)
 	have, exists := e.services.Get(want.Namespace, name)
 	wanted := want.Service(owner)
 	switch {
@@ -140,7 +144,9 @@ func (e *Exchange) applyService(ctx context.Context, want clusterset.Import,
 	}
 	changed := have.DeepCopy()
 	changed.OwnerReferences = wanted.OwnerReferences
-	changed.Spec.Ports, changed.Spec.SessionAffinity, changed.Spec.SessionAffinityConfig = wanted.Spec.Ports, wanted.Spec.SessionAffinity, wanted.Spec.SessionAffinityConfig
+	changed.Spec.Ports = wanted.Spec.Ports
+	changed.Spec.SessionAffinity = wanted.Spec.SessionAffinity
+	changed.Spec.SessionAffinityConfig = wanted.Spec.SessionAffinityConfig
 	changed.Spec.InternalTrafficPolicy = wanted.Spec.InternalTrafficPolicy
 	if len(want.Spec.IPFamilies) > 1 {
 		changed.Spec.IPFamilyPolicy = wanted.Spec.IPFamilyPolicy
@@ -228,11 +234,14 @@ func (e *Exchange) readyCondition(want desiredImport, unsupportedFamily bool, re
 		ready.Message = fmt.Sprintf("the exported Service has only the IP families %v, which this cluster does not support for Services",
 			want.Spec.IPFamilies)
 	case refused != nil:
-		ready.Reason, ready.Message = string(mcs.ServiceImportReasonPending), shortMessage(refused)
+		ready.Reason = string(mcs.ServiceImportReasonPending)
+		ready.Message = shortMessage(refused)
 	case slices.ContainsFunc(want.Slices, serves):
-		ready.Status, ready.Reason = metav1.ConditionTrue, string(mcs.ServiceImportReasonReady)
+		ready.Status = metav1.ConditionTrue
+		ready.Reason = string(mcs.ServiceImportReasonReady)
 	case nodeLocal && !slices.Contains(want.Clusters, e.self):
-		ready.Reason, ready.Message = clusterset.ReasonTrafficPolicyLocal, clusterset.TrafficPolicyLocalMessage
+		ready.Reason = clusterset.ReasonTrafficPolicyLocal
+		ready.Message = clusterset.TrafficPolicyLocalMessage
 	case len(want.down) == len(want.Clusters):
 		ready.Reason = clusterset.ReasonExportersUnreachable
 		ready.Message = "the tunnel to every exporting cluster is down: see the condition TunnelUp of Peering " +
@@ -247,7 +256,8 @@ func (e *Exchange) readyCondition(want desiredImport, unsupportedFamily bool, re
 // applyStatus updates the exporting clusters and the conditions of a ServiceImport.
 func (e *Exchange) applyStatus(ctx context.Context, want desiredImport, have *mcs.ServiceImport, ready metav1.Condition) error {
 	changed := have.DeepCopy()
-	changed.Status.EndpointSliceObjects, changed.Status.Clusters = mcs.EndpointSliceObjectsPresent, nil
+	changed.Status.EndpointSliceObjects = mcs.EndpointSliceObjectsPresent
+	changed.Status.Clusters = nil
 	for _, c := range want.Clusters {
 		changed.Status.Clusters = append(changed.Status.Clusters, mcs.ClusterStatus{Cluster: c})
 	}

@@ -114,7 +114,8 @@ func newExchange(cfg Config, client mcsclient.MulticlusterV1beta1Interface) *Exc
 
 // initObjectCaches creates the caches of Services, EndpointSlices and namespaces.
 func (e *Exchange) initObjectCaches() {
-	core, discovery := e.cfg.Client.CoreV1(), e.cfg.Client.DiscoveryV1()
+	core := e.cfg.Client.CoreV1()
+	discovery := e.cfg.Client.DiscoveryV1()
 	e.services = informer.New(informer.Options[*corev1.Service]{
 		Name: "services to exchange", ListWatch: informer.ListWatch(e.cfg.Client, core.Services(metav1.NamespaceAll), nil),
 		Trim: e.trimService, PageSize: informer.UserPageSize,

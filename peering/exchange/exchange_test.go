@@ -134,7 +134,10 @@ func TestExchange_KeepsImportsUntilWithdrawn(t *testing.T) {
 	stop()
 
 	e, stop = f.start()
-	e.Set(f.peer(func(p *Peer) { p.Place, p.Silent = nil, true }))
+	e.Set(f.peer(func(p *Peer) {
+		p.Place = nil
+		p.Silent = true
+	}))
 	key := types.NamespacedName{Namespace: "shop", Name: "web"}
 	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, 20*time.Second, true,
 		func(context.Context) (bool, error) { return e.hasSynced(), nil }); err != nil {

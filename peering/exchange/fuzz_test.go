@@ -26,7 +26,9 @@ func seedMessages(f *testing.F) {
 	for _, edit := range []func(*clusterset.Export){
 		func(*clusterset.Export) {},
 		func(e *clusterset.Export) {
-			e.Type, e.Ports, e.Slices[0].Endpoints[0].Hostname = mcs.Headless, nil, ptr.To("web-0")
+			e.Type = mcs.Headless
+			e.Ports = nil
+			e.Slices[0].Endpoints[0].Hostname = ptr.To("web-0")
 		},
 		func(e *clusterset.Export) {
 			e.Ports = append(e.Ports, mcs.ServicePort{Name: "tcp-80", Protocol: corev1.ProtocolUDP, Port: 53, AppProtocol: ptr.To("dns")})
@@ -34,17 +36,23 @@ func seedMessages(f *testing.F) {
 				{Name: ptr.To("tcp-80"), Protocol: ptr.To(corev1.ProtocolUDP)}}
 		},
 		func(e *clusterset.Export) {
-			e.Labels, e.Annotations, e.Public = map[string]string{"a": "b"}, map[string]string{"a/b": "c"}, 7
-			e.SessionAffinity, e.TrafficDistribution = corev1.ServiceAffinityClientIP, ptr.To("PreferClose")
+			e.Labels = map[string]string{"a": "b"}
+			e.Annotations = map[string]string{"a/b": "c"}
+			e.Public = 7
+			e.SessionAffinity = corev1.ServiceAffinityClientIP
+			e.TrafficDistribution = ptr.To("PreferClose")
 			e.SessionAffinityConfig = &corev1.SessionAffinityConfig{ClientIP: &corev1.ClientIPConfig{TimeoutSeconds: ptr.To[int32](60)}}
-			e.Slices[0].Endpoints[0].Zone, e.Slices[0].Endpoints[0].NodeName = ptr.To("a"), ptr.To("worker-1")
+			e.Slices[0].Endpoints[0].Zone = ptr.To("a")
+			e.Slices[0].Endpoints[0].NodeName = ptr.To("worker-1")
 		},
 		func(e *clusterset.Export) {
 			e.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol, corev1.IPv4Protocol}
-			e.Slices[1].AddressType, e.Slices[1].Endpoints[0].Addresses = discoveryv1.AddressTypeIPv6, []string{"fd00::1"}
+			e.Slices[1].AddressType = discoveryv1.AddressTypeIPv6
+			e.Slices[1].Endpoints[0].Addresses = []string{"fd00::1"}
 		},
 		func(e *clusterset.Export) { // translation would turn it into an IPv4 address
-			e.Slices[1].AddressType, e.Slices[1].Endpoints[0].Addresses = discoveryv1.AddressTypeIPv6, []string{"::ffff:10.1.0.1"}
+			e.Slices[1].AddressType = discoveryv1.AddressTypeIPv6
+			e.Slices[1].Endpoints[0].Addresses = []string{"::ffff:10.1.0.1"}
 		},
 		func(e *clusterset.Export) {
 			e.Slices[0].Endpoints[0].Addresses = slices.Repeat([]string{"10.1.0.1"}, 101)
@@ -74,7 +82,8 @@ func FuzzMessage(f *testing.F) {
 		f.Fatal(err)
 	}
 	own := exportOf("web", 1, 1)
-	own.Created, own.Slices[0].Ports = metav1.Unix(2000, 0), []discoveryv1.EndpointPort{{Port: ptr.To[int32](8080)}}
+	own.Created = metav1.Unix(2000, 0)
+	own.Slices[0].Ports = []discoveryv1.EndpointPort{{Port: ptr.To[int32](8080)}}
 	local := []*discoveryv1.EndpointSlice{{AddressType: discoveryv1.AddressTypeIPv4, Endpoints: own.Slices[0].Endpoints}}
 	service := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Name: "web", UID: "1", Annotations: map[string]string{v1alpha1.AnnotationJoin: "50%"}},
@@ -129,7 +138,8 @@ func checkService(t *testing.T, s *corev1.Service) {
 	if len(s.Spec.Ports) == 0 && !isHeadless(s) {
 		t.Error("a Service with an address has no ports")
 	}
-	names, numbers := sets.New[string](), sets.New[corev1.ServicePort]()
+	names := sets.New[string]()
+	numbers := sets.New[corev1.ServicePort]()
 	for _, p := range s.Spec.Ports {
 		number := corev1.ServicePort{Protocol: p.Protocol, Port: p.Port}
 		named := len(validation.IsDNS1123Label(p.Name)) == 0 || (p.Name == "" && len(s.Spec.Ports) == 1)

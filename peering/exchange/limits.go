@@ -73,7 +73,8 @@ type quotaResult struct {
 func (q *importQuota) update(key types.NamespacedName, offered bool, invalid error, limit int) quotaResult {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	before, had := q.refused[key], q.admitted[key]
+	before := q.refused[key]
+	had := q.admitted[key]
 	delete(q.admitted, key)
 	delete(q.waiting, key)
 	delete(q.refused, key)
@@ -171,7 +172,8 @@ type messageSize struct {
 // trim keeps only the fields that are read. Beyond maxCachedBytes it also sets Data to nil.
 func (b *cacheBudget) trim(c *corev1.ConfigMap) {
 	b.release(c.Name)
-	service, data := c.Annotations[v1alpha1.AnnotationExchanged], c.Data
+	service := c.Annotations[v1alpha1.AnnotationExchanged]
+	data := c.Data
 	if len(service) > 2*validation.DNS1123LabelMaxLength+1 {
 		service = ""
 	}
@@ -180,14 +182,17 @@ func (b *cacheBudget) trim(c *corev1.ConfigMap) {
 		Labels:      map[string]string{v1alpha1.LabelExchange: c.Labels[v1alpha1.LabelExchange]},
 		Annotations: map[string]string{v1alpha1.AnnotationExchanged: service},
 	}}
-	kept, size := map[string]string{}, messageSize{theirs: c.Labels[v1alpha1.LabelExchange] == b.theirs}
+	kept := map[string]string{}
+	size := messageSize{theirs: c.Labels[v1alpha1.LabelExchange] == b.theirs}
 	for _, key := range []string{exportKey, missingKey, refusedKey} {
 		if value, ok := data[key]; ok {
-			kept[key], size.bytes = value, size.bytes+len(value)
+			kept[key] = value
+			size.bytes = size.bytes + len(value)
 		}
 	}
 	if size.bytes > 0 && b.used[size.theirs]+size.bytes <= maxCachedBytes {
-		c.Data, b.sizes[c.Name] = kept, size
+		c.Data = kept
+		b.sizes[c.Name] = size
 		b.used[size.theirs] += size.bytes
 	}
 }

@@ -80,8 +80,10 @@ func (f *fixture) write(side string, export clusterset.Export) {
 	text, err := json.Marshal(export)
 	f.must(nil, err)
 	c := peerMessage(f.T, "shop")
-	c.Name, c.Labels[v1alpha1.LabelExchange] = messageName(inShop(export.Name), side), side
-	c.Annotations[v1alpha1.AnnotationExchanged], c.Data[exportKey] = inShop(export.Name).String(), string(text)
+	c.Name = messageName(inShop(export.Name), side)
+	c.Labels[v1alpha1.LabelExchange] = side
+	c.Annotations[v1alpha1.AnnotationExchanged] = inShop(export.Name).String()
+	c.Data[exportKey] = string(text)
 	configMaps := f.core.CoreV1().ConfigMaps(f.place.Namespace)
 	if _, err = configMaps.Create(f.Context(), c, metav1.CreateOptions{}); apierrors.IsAlreadyExists(err) {
 		_, err = configMaps.Update(f.Context(), c, metav1.UpdateOptions{})
@@ -243,7 +245,10 @@ func TestExchange_MaxImports(t *testing.T) {
 	f := newFixture(t)
 	var changes atomic.Int32
 	limited := func(n int) Peer {
-		return f.peer(func(p *Peer) { p.MaxImports, p.Changed = n, func() { changes.Add(1) } })
+		return f.peer(func(p *Peer) {
+			p.MaxImports = n
+			p.Changed = func() { changes.Add(1) }
+		})
 	}
 	withdraw := func(name string) {
 		f.must(nil, f.core.CoreV1().ConfigMaps(f.place.Namespace).Delete(t.Context(),
@@ -335,7 +340,8 @@ func TestExchange_GrowsTooLarge(t *testing.T) {
 	export, err := f.mcsClient.ServiceExports("shop").Get(t.Context(), "web", metav1.GetOptions{})
 	f.must(nil, err)
 	setLabels := func(labels map[string]string) {
-		export.ResourceVersion, export.Spec.ExportedLabels = "", labels
+		export.ResourceVersion = ""
+		export.Spec.ExportedLabels = labels
 		f.must(f.mcsClient.ServiceExports("shop").Update(t.Context(), export, metav1.UpdateOptions{}))
 	}
 	setLabels(map[string]string{"not a key": ""})
@@ -355,7 +361,8 @@ func TestEncode_Bytes(t *testing.T) {
 	export := exportOf("web", 5, 1000)
 	for i, s := range export.Slices {
 		for j := range s.Endpoints {
-			s.Endpoints[j].Hostname, s.Endpoints[j].Zone = ptr.To(strings.Repeat("h", 63)), ptr.To(strings.Repeat("z", 63))
+			s.Endpoints[j].Hostname = ptr.To(strings.Repeat("h", 63))
+			s.Endpoints[j].Zone = ptr.To(strings.Repeat("z", 63))
 			s.Endpoints[j].Conditions = discoveryv1.EndpointConditions{Ready: ptr.To(i == 4), Serving: ptr.To(i == 4),
 				Terminating: ptr.To(false)}
 		}

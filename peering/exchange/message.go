@@ -21,7 +21,9 @@ var ErrTooLarge = errors.New("the export is too large")
 // endpoints.
 func encode(export clusterset.Export) (text string, omitted int, err error) {
 	export = export.WithoutLocalFields()
-	part, limit, endpoints := export, clusterset.MaxSize(), 0
+	part := export
+	limit := clusterset.MaxSize()
+	endpoints := 0
 	for _, s := range export.Slices {
 		endpoints += len(s.Endpoints)
 	}

@@ -229,7 +229,8 @@ func (s *peerSyncer) current() Peer {
 func (s *peerSyncer) setPeer(p Peer) (before Peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before, s.peer = s.peer, p
+	before = s.peer
+	s.peer = p
 	return before
 }
 
@@ -276,7 +277,8 @@ func messageName(key types.NamespacedName, side string) string {
 // receive returns the part of the peer's export that this cluster imports, and the number of endpoints that it omits.
 // It updates the import quota.
 func (s *peerSyncer) receive(key types.NamespacedName) (from clusterset.ClusterExport, omitted int, ok bool) {
-	p, e := s.current(), s.exchange
+	p := s.current()
+	e := s.exchange
 	cluster := clusterset.Name(p.ClusterID)
 	_, theirs := p.Place.sides()
 	message := s.message(key, theirs)
@@ -418,7 +420,8 @@ func (s *peerSyncer) send(ctx context.Context, key types.NamespacedName) error {
 	want, _, invalid := s.desiredMessage(key)
 	var err error
 	ours, _ := p.Place.sides()
-	messages, have := p.Place.Client.CoreV1().ConfigMaps(p.Place.Namespace), s.message(key, ours)
+	messages := p.Place.Client.CoreV1().ConfigMaps(p.Place.Namespace)
+	have := s.message(key, ours)
 	switch {
 	case want == nil && have == nil, want != nil && have != nil && have.Data[exportKey] == want.Data[exportKey]:
 	case want == nil:

@@ -127,7 +127,9 @@ func (p *publisher) desiredRecords(serviceExport *mcs.ServiceExport, current []c
 func (p *publisher) write(ctx context.Context, serviceExport *mcs.ServiceExport, have *unstructured.Unstructured,
 	records []clusterset.Record) (time.Duration, error) {
 	key := types.NamespacedName{Namespace: serviceExport.Namespace, Name: serviceExport.Name}
-	client, last, current := p.client.Namespace(key.Namespace), p.state(key), clusterset.RecordsOf(have)
+	client := p.client.Namespace(key.Namespace)
+	last := p.state(key)
+	current := clusterset.RecordsOf(have)
 	want, err := clusterset.DNSEndpoint(serviceExport, records)
 	if err != nil {
 		return 0, err
@@ -164,7 +166,10 @@ func (p *publisher) write(ctx context.Context, serviceExport *mcs.ServiceExport,
 	if err != nil {
 		return 0, fmt.Errorf("write DNSEndpoint %s: %w", key, err)
 	}
-	p.updateState(key, func(state *publishState) { state.lastWrite, state.records = time.Now(), records })
+	p.updateState(key, func(state *publishState) {
+		state.lastWrite = time.Now()
+		state.records = records
+	})
 	return 0, nil
 }
 

@@ -52,7 +52,8 @@ func (s *peerSyncer) reportContains(list, name string) bool {
 
 // missingNamespaces returns the namespaces of the peer's exports that do not exist in this cluster.
 func (s *peerSyncer) missingNamespaces() []string {
-	p, out := s.current(), []string{}
+	p := s.current()
+	out := []string{}
 	_, theirs := p.Place.sides()
 	for _, message := range s.messages.List() {
 		name := serviceKey(message).Namespace

@@ -23,7 +23,8 @@ import (
 // trimNamespace keeps the data residency rule and drops all other annotations.
 func trimNamespace(ns *corev1.Namespace) {
 	rule, found := ns.Annotations[residency.Annotation]
-	ns.Annotations, ns.ManagedFields = nil, nil
+	ns.Annotations = nil
+	ns.ManagedFields = nil
 	if found {
 		ns.Annotations = map[string]string{residency.Annotation: rule}
 	}

@@ -32,13 +32,15 @@ func (e *Exchange) updateExportStatus(ctx context.Context, serviceExport *mcs.Se
 	case result.refusal != nil:
 		deliveries.peers = nil
 		valid = condition(mcs.ServiceExportConditionValid, metav1.ConditionFalse, result.refusal.Reason, result.refusal.Message)
-		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse,
-			mcs.ServiceExportReasonPending, "there is nothing to export"), false
+		ready = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse,
+			mcs.ServiceExportReasonPending, "there is nothing to export")
+		waiting = false
 	case result.failure != "" && len(e.ownSlices(types.NamespacedName{Namespace: serviceExport.Namespace, Name: serviceExport.Name})) == 0:
 		// Agents admit peers only to the endpoints in this cluster's own import.
 		deliveries.peers = nil
-		ready, waiting = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonFailed,
-			"peers cannot connect: "+result.failure), false
+		ready = condition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, mcs.ServiceExportReasonFailed,
+			"peers cannot connect: "+result.failure)
+		waiting = false
 	}
 	if age := time.Since(serviceExport.CreationTimestamp.Time); waiting && age >= 0 && age < 2*deliveryGracePeriod {
 		return deliveryGracePeriod, nil // a delivery requeues the key earlier
@@ -122,17 +124,23 @@ func (e *Exchange) deliveries(export *mcs.ServiceExport) exportDeliveries {
 		d := peerDelivery{peer: syncer.name}
 		switch sent, omitted := syncer.isDelivered(key); {
 		case sent && syncer.lacksNamespace(key.Namespace):
-			d.reason, d.message = v1alpha1.ReasonExportNamespaceMissing, "the peer has no namespace "+key.Namespace
+			d.reason = v1alpha1.ReasonExportNamespaceMissing
+			d.message = "the peer has no namespace " + key.Namespace
 		case sent && syncer.refuses(key):
-			d.reason, d.message = v1alpha1.ReasonExportImportRefused, "it refuses the import: see the condition ServicesExchanged of the Peering there"
+			d.reason = v1alpha1.ReasonExportImportRefused
+			d.message = "it refuses the import: see the condition ServicesExchanged of the Peering there"
 		case sent:
-			d.reason, all.omitted = v1alpha1.ReasonExportDelivered, max(all.omitted, omitted)
+			d.reason = v1alpha1.ReasonExportDelivered
+			all.omitted = max(all.omitted, omitted)
 		case syncer.current().Place == nil:
-			d.reason, d.message = v1alpha1.ReasonExportSendFailed, syncer.current().Why
+			d.reason = v1alpha1.ReasonExportSendFailed
+			d.message = syncer.current().Why
 		case syncer.sendError(key) != "":
-			d.reason, d.message = v1alpha1.ReasonExportSendFailed, syncer.sendError(key)
+			d.reason = v1alpha1.ReasonExportSendFailed
+			d.message = syncer.sendError(key)
 		default:
-			d.reason, d.message = v1alpha1.ReasonExportPending, "being sent"
+			d.reason = v1alpha1.ReasonExportPending
+			d.message = "being sent"
 		}
 		all.peers = append(all.peers, d)
 	}
@@ -165,7 +173,8 @@ func (all exportDeliveries) readyCondition(export *mcs.ServiceExport) (ready met
 		case v1alpha1.ReasonExportNamespaceMissing:
 			noNamespace = append(noNamespace, d.peer)
 		default:
-			undelivered, waiting = append(undelivered, d.peer+": "+d.message), waiting && d.reason == v1alpha1.ReasonExportPending
+			undelivered = append(undelivered, d.peer+": "+d.message)
+			waiting = waiting && d.reason == v1alpha1.ReasonExportPending
 		}
 	}
 	pending := func(message string) metav1.Condition {

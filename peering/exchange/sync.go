@@ -69,7 +69,8 @@ func (e *Exchange) sync(ctx context.Context, key types.NamespacedName) (time.Dur
 	if isPermanentError(err) {
 		result.failure = shortMessage(err)
 	}
-	result.conflict, result.reconstructed = want.Conflict, in.reconstructed
+	result.conflict = want.Conflict
+	result.reconstructed = in.reconstructed
 	result.warnings = e.recordWarnings(want.Import, result.failure)
 	if !exported {
 		return 0, err
@@ -98,7 +99,10 @@ type collectedExports struct {
 // collect adds the peers' exports of a name, and queues this cluster's export for sending.
 func (e *Exchange) collect(key types.NamespacedName, have *mcs.ServiceImport, in *collectedExports) {
 	for _, syncer := range e.peerSyncers() {
-		p, from, omitted, ok := syncer.current(), clusterset.ClusterExport{}, 0, false
+		p := syncer.current()
+		from := clusterset.ClusterExport{}
+		omitted := 0
+		ok := false
 		switch {
 		case syncer.hasSynced():
 			syncer.sendQueue.Add(key)

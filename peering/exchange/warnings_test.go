@@ -106,10 +106,16 @@ func TestExchange_ReportsDeliveryPerPeer(t *testing.T) {
 	f.export("web")
 	e, stop := f.start()
 	defer stop()
-	west, north := f.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"west"), f.exportCondition("web",
+	west := f.exportCondition("web", v1alpha1.ConditionExportPeerPrefix+"west")
+	north := f.exportCondition("web",
 		v1alpha1.ConditionExportPeerPrefix+"north")
 	e.Set(f.peer(nil))
-	e.Set(f.peer(func(p *Peer) { p.Name, p.ClusterID, p.Place, p.Why = "north", "id-north", nil, "no answer" }))
+	e.Set(f.peer(func(p *Peer) {
+		p.Name = "north"
+		p.ClusterID = "id-north"
+		p.Place = nil
+		p.Why = "no answer"
+	}))
 	f.expect("a connected peer", "True Delivered", west)
 	f.expect("an unreachable peer", "False SendFailed: no answer", north)
 
@@ -147,7 +153,11 @@ func TestExchange_ImportReadiness(t *testing.T) {
 		"False ExportersUnreachable: the tunnel to every exporting cluster is down: see the condition TunnelUp of Peering west", ready)
 	e.Set(f.peer(nil))
 	f.expect("when it is back", "True Ready", ready)
-	e.Set(f.peer(func(p *Peer) { p.Place, p.Silent, p.Down = nil, true, true }))
+	e.Set(f.peer(func(p *Peer) {
+		p.Place = nil
+		p.Silent = true
+		p.Down = true
+	}))
 	f.expect("with a reconstructed export", "False ExportersUnreachable", ready)
 	e.Set(f.peer(nil))
 	f.write(v1alpha1.ExchangeConsumer, exportOf("web", 0, 0))
@@ -182,7 +192,11 @@ func TestExchange_ReportsUnknownPeer(t *testing.T) {
 	f.expect("the condition", `False UnknownPeer: the annotation spillway.dev/export-to names "nroth"`, effective)
 	f.expect("the Event", "Warning UnknownPeer ServiceExport/web", f.events)
 	f.expect("the export to the other peer", "True Exported: exported to west", f.exportReady("web"))
-	e.Set(f.peer(func(p *Peer) { p.Name, p.ClusterID, p.Place = "nroth", "id-north", nil }))
+	e.Set(f.peer(func(p *Peer) {
+		p.Name = "nroth"
+		p.ClusterID = "id-north"
+		p.Place = nil
+	}))
 	f.expect("the condition once the Peering exists", "", effective)
 }
 
@@ -206,7 +220,8 @@ func TestExchange_ReportsUnsupportedValues(t *testing.T) {
 func TestWarningRecorder_Repeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.WarnLevel)
-		r, events := newWarningRecorder(zap.New(core)), record.NewFakeRecorder(10)
+		r := newWarningRecorder(zap.New(core))
+		events := record.NewFakeRecorder(10)
 		r.events = events
 		warnings := warningsOn(serviceRef(nil, inShop("web")), clusterset.Warning{Reason: clusterset.ReasonImportFailed})
 		check := func(when string, warnings []objectWarning, want int) {

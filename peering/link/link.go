@@ -89,9 +89,11 @@ func DialWithCredentials(ctx context.Context, p *v1alpha1.Peering, credentials [
 		address: network.APIAddress(&p.Spec), publisher: newNetworkPublisher(),
 		requester: namespaceRequester{updated: make(chan struct{}, 1)},
 	}
-	l.dialer, l.streamDialer = connrotation.NewDialer(l.dialPeer), connrotation.NewDialer(l.dialPeer)
+	l.dialer = connrotation.NewDialer(l.dialPeer)
+	l.streamDialer = connrotation.NewDialer(l.dialPeer)
 	base := l.config()
-	config, tokenConfig := rest.CopyConfig(base), rest.CopyConfig(base)
+	config := rest.CopyConfig(base)
+	tokenConfig := rest.CopyConfig(base)
 	instrument(tokenConfig, p.Name)
 	limitResponses(tokenConfig, maxResponseBytes)
 	var err error
@@ -216,10 +218,13 @@ func (l *Link) probe(ctx context.Context) error {
 
 func (l *Link) recordProbe(err error, now time.Time) {
 	l.mu.Lock()
-	before, wasLost, first := l.err, l.lost, l.lastResponse.IsZero()
+	before := l.err
+	wasLost := l.lost
+	first := l.lastResponse.IsZero()
 	l.err = err
 	if err == nil {
-		l.lastResponse, l.lost = now, false
+		l.lastResponse = now
+		l.lost = false
 	}
 	l.mu.Unlock()
 	if err == nil && wasLost {

@@ -47,7 +47,8 @@ type namespaceRequester struct {
 // must not modify the arguments afterwards.
 func (l *Link) RequestAsync(wanted map[string]string, granted []v1alpha1.TenantNamespace) {
 	l.requester.mu.Lock()
-	l.requester.wanted, l.requester.granted = wanted, granted
+	l.requester.wanted = wanted
+	l.requester.granted = granted
 	l.requester.mu.Unlock()
 	loop.Trigger(l.requester.updated)
 }
@@ -64,7 +65,8 @@ func (l *Link) requestLoop(ctx context.Context) {
 		case <-retry.C:
 		}
 		l.requester.mu.Lock()
-		wanted, granted := l.requester.wanted, l.requester.granted
+		wanted := l.requester.wanted
+		granted := l.requester.granted
 		l.requester.mu.Unlock()
 		if err := l.Request(ctx, wanted, granted); err != nil && ctx.Err() == nil {
 			l.log.Warn("failed to request tenant namespaces", zap.String("peer", l.name), zap.Error(err))
@@ -144,7 +146,8 @@ func hasUngranted(granted []v1alpha1.TenantNamespace, wanted map[string]string) 
 // releasedAnnotation returns the value of v1alpha1.AnnotationReleased: the UIDs of the namespaces that are granted but
 // not wanted. The deletion of a released namespace does not change the value, which saves a write.
 func releasedAnnotation(before string, granted []v1alpha1.TenantNamespace, wanted map[string]string) string {
-	previous, changed := sets.New(strings.Fields(before)...), false
+	previous := sets.New(strings.Fields(before)...)
+	changed := false
 	var released []string
 	for _, ns := range granted {
 		_, keep := wanted[ns.Name]
@@ -162,7 +165,8 @@ func releasedAnnotation(before string, granted []v1alpha1.TenantNamespace, wante
 
 // requestPatch returns the JSON merge patch from before to wanted, or nil if they are equal.
 func requestPatch(before, wanted *requests) []byte {
-	data, patch := map[string]any{}, map[string]any{}
+	data := map[string]any{}
+	patch := map[string]any{}
 	for name, remoteName := range wanted.names {
 		if old, ok := before.names[name]; !ok || old != remoteName {
 			data[name] = remoteName

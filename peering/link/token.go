@@ -82,7 +82,8 @@ func (t *tokenSource) Token() (*oauth2.Token, error) {
 		}
 		return nil, err
 	}
-	t.current, t.fetched = fresh, now
+	t.current = fresh
+	t.fetched = now
 	return fresh, nil
 }
 
@@ -110,7 +111,8 @@ func (t *tokenSource) requestWith(ctx context.Context, credential string) (*oaut
 	if err != nil {
 		return nil, err
 	}
-	namespace, seconds := t.endpoint.TenantNamespace, int64(tokenSeconds)
+	namespace := t.endpoint.TenantNamespace
+	seconds := int64(tokenSeconds)
 	response, err := client.ServiceAccounts(namespace).CreateToken(ctx, v1alpha1.TenantAccount,
 		&authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &seconds}}, metav1.CreateOptions{})
 	if err != nil {

@@ -33,7 +33,8 @@ func (l *Link) config() *rest.Config {
 		Dial: l.dialer.DialContext, QPS: -1, UserAgent: "spillwayd",
 	}
 	if l.endpoint.Via == v1alpha1.APIViaTunnel {
-		c.Host, c.ServerName = "https://"+apiServerName, apiServerName
+		c.Host = "https://" + apiServerName
+		c.ServerName = apiServerName
 		c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil } // a proxy cannot reach addresses in the tunnel
 	}
 	return c
@@ -115,7 +116,10 @@ const networkResyncInterval = 5 * time.Minute
 
 // publishLoop writes the latest announcement to the peer until ctx is canceled, retrying with exponential backoff.
 func (l *Link) publishLoop(ctx context.Context) {
-	const initialBackoff, maxBackoff = time.Second, time.Minute
+	const (
+		initialBackoff = time.Second
+		maxBackoff     = time.Minute
+	)
 	timer := time.NewTimer(maxBackoff)
 	timer.Stop()
 	wait := initialBackoff

@@ -31,9 +31,12 @@ func TestLink_ViaTunnel(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	l := &Link{endpoint: v1alpha1.APIEndpoint{Server: "https://127.0.0.1:1", Via: v1alpha1.APIViaTunnel}}
-	l.dialer, l.streamDialer = connrotation.NewDialer(l.dialPeer), connrotation.NewDialer(l.dialPeer)
+	l.dialer = connrotation.NewDialer(l.dialPeer)
+	l.streamDialer = connrotation.NewDialer(l.dialPeer)
 	config := l.config()
-	config.CAData, config.Insecure = nil, true // the test certificate has other names; ServerName is still sent
+	// the test certificate has other names; ServerName is still sent
+	config.CAData = nil
+	config.Insecure = true
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
 		t.Fatal(err)
@@ -66,8 +69,10 @@ func TestLink_ViaTunnel(t *testing.T) {
 
 func TestLink_Same(t *testing.T) {
 	direct := v1alpha1.APIEndpoint{Server: "https://cloud:6443"}
-	tunnel, named := direct, direct
-	tunnel.Via, named.Via = v1alpha1.APIViaTunnel, v1alpha1.APIDirect
+	tunnel := direct
+	named := direct
+	tunnel.Via = v1alpha1.APIViaTunnel
+	named.Via = v1alpha1.APIDirect
 	l := &Link{endpoint: direct}
 	if l.Same(&tunnel) || !l.Same(&named) {
 		t.Error("a link must be recreated if and only if spec.api.via changes")

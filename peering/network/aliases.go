@@ -49,7 +49,8 @@ type aliasOwners struct {
 
 // ownersOf separates allocated aliases from manual ones.
 func ownersOf(p *v1alpha1.Peering) aliasOwners {
-	byController, byUser := map[string]bool{}, map[string]bool{}
+	byController := map[string]bool{}
+	byUser := map[string]bool{}
 	for _, e := range p.ManagedFields {
 		for r, as := range managedAliases(e) {
 			if e.Manager == v1alpha1.FieldManagerAddress && e.Operation == metav1.ManagedFieldsOperationApply {

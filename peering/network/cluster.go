@@ -17,10 +17,14 @@ import (
 )
 
 const (
-	NodeBits4, NodeBits6 = 24, 64 // prefix length of the subnet assumed around a node's address
-	podBits4, podBits6   = 16, 56 // prefix length of the cluster CIDR assumed around the nodes' pod CIDRs
-	maxEndpoints         = 8      // per slot
-	maxSamples           = 8      // nodes, and pods, announced for probing
+	// prefix length of the subnet assumed around a node's address
+	NodeBits4 = 24
+	NodeBits6 = 64
+	// prefix length of the cluster CIDR assumed around the nodes' pod CIDRs
+	podBits4     = 16
+	podBits6     = 56
+	maxEndpoints = 8 // per slot
+	maxSamples   = 8 // nodes, and pods, announced for probing
 )
 
 // ClusterNetworkInfo is what is known about this cluster's network. The objects are shared and read-only.
@@ -266,7 +270,8 @@ func (s ClusterNetworkInfo) endpoints(slot int, configured []string) (udp, tls [
 	}
 	hosts := s.gatewayHosts(slot)
 	if svc := s.Service[slot]; svc != nil {
-		udp, tls = serviceEndpoints(svc, corev1.ProtocolUDP, hosts), serviceEndpoints(svc, corev1.ProtocolTCP, hosts)
+		udp = serviceEndpoints(svc, corev1.ProtocolUDP, hosts)
+		tls = serviceEndpoints(svc, corev1.ProtocolTCP, hosts)
 		if len(udp)+len(tls) > 0 {
 			return udp, tls
 		}

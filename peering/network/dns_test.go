@@ -20,8 +20,9 @@ func TestDNSConfig_TenantDNS(t *testing.T) {
 	}
 	noUpstream := enabled
 	noUpstream.Upstream = nil
-	v4, v6 := v1alpha1.NetworkRange{CIDR: "10.1.0.0/16",
-		Kind: v1alpha1.RangePods}, v1alpha1.NetworkRange{CIDR: "fd00:1::/56", Kind: v1alpha1.RangePods}
+	v4 := v1alpha1.NetworkRange{CIDR: "10.1.0.0/16",
+		Kind: v1alpha1.RangePods}
+	v6 := v1alpha1.NetworkRange{CIDR: "fd00:1::/56", Kind: v1alpha1.RangePods}
 	nodes := v1alpha1.NetworkRange{CIDR: "192.0.2.0/24", Kind: v1alpha1.RangeNodes}
 	for name, row := range map[string]struct {
 		config DNSConfig

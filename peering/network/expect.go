@@ -46,7 +46,8 @@ func expectAliases(clusterID string, local, remote *v1alpha1.ClusterNetwork) *v1
 		occupied.Own = append(occupied.Own, Prefixes([]string{r.CIDR})...)
 	}
 	out := remote.DeepCopy()
-	out.Aliases, out.SeenRanges = Allocate(atPeer, occupied, nil).Apply, nil
+	out.Aliases = Allocate(atPeer, occupied, nil).Apply
+	out.SeenRanges = nil
 	for _, a := range out.Aliases {
 		out.SeenRanges = append(out.SeenRanges, a.Range)
 	}

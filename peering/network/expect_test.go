@@ -36,7 +36,8 @@ func afterReceiving(n *v1alpha1.ClusterNetwork, peerID string, remote *v1alpha1.
 }
 
 func TestFromInvitation(t *testing.T) {
-	invited, local := invitedNetwork("provider"), invitedNetwork("consumer")
+	invited := invitedNetwork("provider")
+	local := invitedNetwork("consumer")
 	answered := afterReceiving(local, "provider", invited)
 	allocated := afterReceiving(invited, "consumer", answered)
 	moved := afterReceiving(invited, "consumer", answered, allocated.Aliases[0].As)
@@ -62,7 +63,8 @@ func TestFromInvitation(t *testing.T) {
 func TestFromInvitation_ManyTenants(t *testing.T) {
 	var used []string
 	for _, letter := range "abcdefghijklmnopqrst" {
-		id, invited := string(letter), invitedNetwork("provider")
+		id := string(letter)
+		invited := invitedNetwork("provider")
 		invited.TakenRanges = used
 		answered := afterReceiving(invitedNetwork(id), "provider", invited)
 		allocated := afterReceiving(invited, id, answered, used...)

@@ -90,7 +90,8 @@ func NetworkAliases(p *v1alpha1.Peering, own, used, pools []netip.Prefix) (out [
 	if pools == nil {
 		request.Pools = address.DefaultPools()[1:]
 	}
-	announced, addresses := Prefixes(p.Spec.Tunnel.Remote.Networks), 0.0
+	announced := Prefixes(p.Spec.Tunnel.Remote.Networks)
+	addresses := 0.0
 	var accepted []netip.Prefix
 	for _, cidr := range announced {
 		size := 0.0
@@ -99,7 +100,8 @@ func NetworkAliases(p *v1alpha1.Peering, own, used, pools []netip.Prefix) (out [
 		}
 		if address.Check(append(slices.Clip(accepted), cidr)) == nil && addresses+size <= maxNetworkAddresses &&
 			len(OverlappingCIDRs(own, cidr)) <= maxExceptions {
-			accepted, addresses = append(accepted, cidr), addresses+size
+			accepted = append(accepted, cidr)
+			addresses = addresses + size
 			request.Ranges = append(request.Ranges, address.PeerCIDR{Prefix: cidr, AlwaysAlias: true})
 		}
 	}
@@ -107,7 +109,8 @@ func NetworkAliases(p *v1alpha1.Peering, own, used, pools []netip.Prefix) (out [
 	for _, cidr := range announced {
 		answer := v1alpha1.NetworkAlias{Range: cidr.String()}
 		if i := slices.IndexFunc(aliases, func(a address.Alias) bool { return a.Range == cidr }); i >= 0 {
-			answer.As, answer.Except = aliases[i].As.String(), OverlappingCIDRs(own, cidr)
+			answer.As = aliases[i].As.String()
+			answer.Except = OverlappingCIDRs(own, cidr)
 		}
 		out = append(out, answer)
 	}
@@ -137,7 +140,8 @@ func ParseNetworkAliases(list []v1alpha1.NetworkAlias) (out []address.Alias) {
 	var taken []netip.Prefix
 	for _, a := range list {
 		if alias, err := parseAlias(v1alpha1.Alias{Range: a.Range, As: a.As}); err == nil && address.Check(append(taken, alias.As)) == nil {
-			out, taken = append(out, alias), append(taken, alias.As)
+			out = append(out, alias)
+			taken = append(taken, alias.As)
 		}
 	}
 	return validAliases(out)
@@ -164,9 +168,11 @@ func HomeZones(declared []string, clusterDomains ...string) (zones, problems []s
 // that cannot be used are ignored later, so that they do not stop the tunnel.
 func checkNetworks(n *v1alpha1.ClusterNetwork) error {
 	const maxCIDRLength = len("ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255/128")
-	cidrs, tooMany := slices.Clone(n.Networks), max(len(n.Networks), len(n.NetworkAliases)) > v1alpha1.MaxHomeNetworks
+	cidrs := slices.Clone(n.Networks)
+	tooMany := max(len(n.Networks), len(n.NetworkAliases)) > v1alpha1.MaxHomeNetworks
 	for _, a := range n.NetworkAliases {
-		cidrs, tooMany = append(append(cidrs, a.Range, a.As), a.Except...), tooMany || len(a.Except) > maxExceptions
+		cidrs = append(append(cidrs, a.Range, a.As), a.Except...)
+		tooMany = tooMany || len(a.Except) > maxExceptions
 	}
 	if tooMany || slices.ContainsFunc(cidrs, func(cidr string) bool { return len(cidr) > maxCIDRLength }) {
 		return fmt.Errorf("more than %d networks, or an invalid one", v1alpha1.MaxHomeNetworks)

@@ -215,7 +215,8 @@ func TestClusterNetworkInfo_NoPodRange(t *testing.T) {
 
 // Slot keys are created in the gateway-only Secret, unless the Secret that all nodes read already has some.
 func TestCompleteKeys(t *testing.T) {
-	shared, gatewayOnly := v1alpha1.TunnelSecret, v1alpha1.GatewaySecret
+	shared := v1alpha1.TunnelSecret
+	gatewayOnly := v1alpha1.GatewaySecret
 	keys, _, err := CompleteKeys(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -387,7 +388,8 @@ func TestAllocate_FieldOwnership(t *testing.T) {
 // nodes have a route to it.
 func TestAllocate_Accepted(t *testing.T) {
 	const pods = "10.101.0.0/16"
-	identity, alias := v1alpha1.Alias{Range: pods, As: pods}, v1alpha1.Alias{Range: pods, As: "100.99.0.0/16"}
+	identity := v1alpha1.Alias{Range: pods, As: pods}
+	alias := v1alpha1.Alias{Range: pods, As: "100.99.0.0/16"}
 	own := peeringtest.Ranges("10.244.0.0/16", "192.168.1.0/24")
 	for name, row := range map[string]struct {
 		before   []v1alpha1.Alias
@@ -433,7 +435,9 @@ func TestAllocate_Accepted(t *testing.T) {
 			}
 			p.Spec.Tunnel.Aliases = out.Apply
 			again := peeringtest.PeeringWith(out.Apply, nil, nil)
-			again.Spec.Tunnel.Remote, again.Spec.Tunnel.AcceptedRanges, again.Status = p.Spec.Tunnel.Remote, p.Spec.Tunnel.AcceptedRanges, p.Status
+			again.Spec.Tunnel.Remote = p.Spec.Tunnel.Remote
+			again.Spec.Tunnel.AcceptedRanges = p.Spec.Tunnel.AcceptedRanges
+			again.Status = p.Status
 			if settled := Allocate(again, row.o, nil); settled.Write {
 				t.Errorf("not stable: %v, then %v", out.Apply, settled.Apply)
 			}

@@ -75,7 +75,8 @@ func RemoteGateways(p *v1alpha1.Peering) []v1alpha1.GatewaySlot {
 	if !HasTunnel(&p.Spec) || p.Spec.Tunnel.Remote == nil {
 		return nil
 	}
-	remote, status := p.Spec.Tunnel.Remote, p.Status.Tunnel
+	remote := p.Spec.Tunnel.Remote
+	status := p.Status.Tunnel
 	if status != nil && status.RemoteKeys != nil && status.RemoteKeys.KeyVersion > remote.KeyVersion {
 		return status.RemoteKeys.Gateways
 	}
@@ -171,7 +172,8 @@ func (s Secrets) RotationData(step RotationStep) map[string][]byte {
 		case RotationGenerate:
 			data[next] = newPrivateKey()
 		case RotationSwitch:
-			data[next], data[fmt.Sprint(keySlot, slot)] = nil, s[s.SlotSecretName()][next]
+			data[next] = nil
+			data[fmt.Sprint(keySlot, slot)] = s[s.SlotSecretName()][next]
 		case RotationCancel:
 			data[next] = nil
 		}

@@ -18,7 +18,8 @@ import (
 func peerThatSaw(keys ...string) *v1alpha1.Peering {
 	p := &v1alpha1.Peering{Status: v1alpha1.PeeringStatus{Tunnel: &v1alpha1.TunnelStatus{}}}
 	p.Spec.Tunnel = &v1alpha1.Tunnel{Remote: gatewaysOf("peer")}
-	p.Spec.Tunnel.Remote.KeyVersion, p.Spec.Tunnel.Remote.SeenKeys = 5, keys
+	p.Spec.Tunnel.Remote.KeyVersion = 5
+	p.Spec.Tunnel.Remote.SeenKeys = keys
 	return p
 }
 
@@ -30,12 +31,18 @@ func TestRotation_NextStep(t *testing.T) {
 		step     RotationStep
 		state    v1alpha1.PeerKeyState // empty if there is no status
 	}{
-		"no request":                  {rotation: func(r *Rotation) { r.Request, r.Keys.Next = "", nil }},
+		"no request": {rotation: func(r *Rotation) {
+			r.Request = ""
+			r.Keys.Next = nil
+		}},
 		"a new request":               {rotation: func(r *Rotation) { r.Keys.Next = nil }, step: RotationGenerate},
 		"the request was withdrawn":   {rotation: func(r *Rotation) { r.Request = "" }, step: RotationCancel},
 		"a peer has not acknowledged": {state: v1alpha1.PeerKeysPending},
 		"forced":                      {rotation: func(r *Rotation) { r.Force = true }, step: RotationSwitch, state: v1alpha1.PeerKeysPending},
-		"carried out": {rotation: func(r *Rotation) { r.Rotated, r.Keys.Next = r.Request, nil },
+		"carried out": {rotation: func(r *Rotation) {
+			r.Rotated = r.Request
+			r.Keys.Next = nil
+		},
 			state: v1alpha1.PeerKeysAcknowledged},
 		"all peers have acknowledged": {peer: func(p *peering) { p.Spec.Tunnel.Remote.SeenKeys = []string{"now-0", "next-0"} },
 			step: RotationSwitch, state: v1alpha1.PeerKeysAcknowledged},
@@ -154,7 +161,8 @@ func TestIsOutdated(t *testing.T) {
 
 func TestKeyTaken_NextKeys(t *testing.T) {
 	other := peerThatSaw()
-	other.Name, other.Spec.Tunnel.Remote.Gateways[0].NextPublicKey = "other", "peer-next"
+	other.Name = "other"
+	other.Spec.Tunnel.Remote.Gateways[0].NextPublicKey = "peer-next"
 	for name, row := range map[string]struct {
 		announced v1alpha1.GatewaySlot
 		taken     bool
@@ -181,7 +189,10 @@ func TestCheck_Keys(t *testing.T) {
 		edit func(*announcement)
 		want string // substring of the error; empty if there is none
 	}{
-		"valid keys":                {func(n *announcement) { n.Gateways[0].NextPublicKey, n.SeenKeys = key, []string{key} }, ""},
+		"valid keys": {func(n *announcement) {
+			n.Gateways[0].NextPublicKey = key
+			n.SeenKeys = []string{key}
+		}, ""},
 		"a bad next key":            {func(n *announcement) { n.Gateways[0].NextPublicKey = "x" }, "next key"},
 		"another spelling of a key": {func(n *announcement) { n.Gateways[0].PublicKey = key[:42] + "B=" }, "key of gateway slot 0"},
 		"a bad seen key":            {func(n *announcement) { n.SeenKeys = []string{"x"} }, "seen keys"},

@@ -157,7 +157,8 @@ func (o Occupied) AcceptShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering,
 		}
 	}
 	for _, s := range requested {
-		a, as := s.Alias, []netip.Prefix{s.Alias.As}
+		a := s.Alias
+		as := []netip.Prefix{s.Alias.As}
 		collides := func(b address.Alias) bool { return a != b && a.As.Overlaps(b.As) }
 		switch {
 		case !slices.Contains(own.Pods, a.Range) && !slices.Contains(own.Nodes, a.Range), slices.Contains(open, a.As.String()):
@@ -165,7 +166,8 @@ func (o Occupied) AcceptShortcuts(to *v1alpha1.Peering, all []*v1alpha1.Peering,
 		case address.Overlapping(as, used):
 			conflict = true
 		case !address.Overlapping(as, o.Own) && !slices.ContainsFunc(localAliases, collides):
-			open, localAliases = append(open, a.As.String()), append(localAliases, a)
+			open = append(open, a.As.String())
+			localAliases = append(localAliases, a)
 		}
 	}
 	slices.Sort(open)

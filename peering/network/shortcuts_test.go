@@ -39,7 +39,8 @@ func twoPeers() (west, far []*v1alpha1.Peering) {
 	}
 	peer := func(name, as string) *v1alpha1.Peering {
 		return shortcutPeering(name, func(p *v1alpha1.Peering) {
-			p.Spec.Borrow, p.Spec.Tunnel.Aliases = &v1alpha1.Borrow{}, []v1alpha1.Alias{{Range: "10.1.0.0/16", As: as}}
+			p.Spec.Borrow = &v1alpha1.Borrow{}
+			p.Spec.Tunnel.Aliases = []v1alpha1.Alias{{Range: "10.1.0.0/16", As: as}}
 		})
 	}
 	return []*v1alpha1.Peering{tenant(transit("100.80.0.0/16", "far"), "100.90.0.0/16"), peer("far", "100.71.0.0/16")},
@@ -123,20 +124,25 @@ func TestShortcuts_Rejected(t *testing.T) {
 			west.Spec.Tunnel.Aliases[0].As = "100.90.0.0/16"
 		}},
 		"this cluster yields": {edit: func(home, west *v1alpha1.Peering, o *Occupied) {
-			west.Status.ClusterID, home.Spec.Tunnel.Aliases[1].As = "zz", "100.90.0.0/16"
+			west.Status.ClusterID = "zz"
+			home.Spec.Tunnel.Aliases[1].As = "100.90.0.0/16"
 			o.Used = []netip.Prefix{netip.MustParsePrefix("100.90.0.0/16")}
 		}},
 		"west yields": {conflict: true, edit: func(home, west *v1alpha1.Peering, o *Occupied) {
-			west.Status.ClusterID, home.Spec.Tunnel.Aliases[1].As = "aa", "100.90.0.0/16"
+			west.Status.ClusterID = "aa"
+			home.Spec.Tunnel.Aliases[1].As = "100.90.0.0/16"
 			o.Used = []netip.Prefix{netip.MustParsePrefix("100.90.0.0/16")}
 		}},
 		"home uses the alias for another local CIDR": {edit: func(home, _ *v1alpha1.Peering, _ *Occupied) {
-			home.Spec.Tunnel.Remote.SeenRanges, home.Spec.Tunnel.Remote.Aliases = []string{"192.168.0.0/24"}, []v1alpha1.Alias{{Range: "192.168.0.0/24",
+			home.Spec.Tunnel.Remote.SeenRanges = []string{"192.168.0.0/24"}
+			home.Spec.Tunnel.Remote.Aliases = []v1alpha1.Alias{{Range: "192.168.0.0/24",
 				As: "100.90.1.0/24"}}
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			home, west, o := far[0].DeepCopy(), far[1].DeepCopy(), Occupied{}
+			home := far[0].DeepCopy()
+			west := far[1].DeepCopy()
+			o := Occupied{}
 			west.Spec.Tunnel.Remote.Shortcuts = append([]v1alpha1.Shortcut{}, requested...)
 			row.edit(home, west, &o)
 			if open, conflict := o.AcceptShortcuts(west, []*v1alpha1.Peering{home, west}, own); len(open) > 0 || conflict != row.conflict {
@@ -183,7 +189,8 @@ func TestShortcuts_SameAlias(t *testing.T) {
 		"no other conflict":              func(_, _ []*v1alpha1.Peering) {},
 		"one uses the next one for home": func(west, _ []*v1alpha1.Peering) { west[0].Spec.Tunnel.Aliases[0].As = "100.91.0.0/16" },
 		"one uses it for home": func(west, far []*v1alpha1.Peering) {
-			west[0].Spec.Tunnel.Aliases[0].As, west[0].Spec.Tunnel.Aliases[1].As = "100.90.0.0/16", "100.89.0.0/16"
+			west[0].Spec.Tunnel.Aliases[0].As = "100.90.0.0/16"
+			west[0].Spec.Tunnel.Aliases[1].As = "100.89.0.0/16"
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -191,8 +198,10 @@ func TestShortcuts_SameAlias(t *testing.T) {
 			far[0].Spec.Tunnel.Aliases[1].As = "100.90.0.0/16"
 			edit(west, far)
 			sides := [][]*v1alpha1.Peering{west, far}
-			west[1].Status.ClusterID, far[1].Status.ClusterID = "id-of-west", "id-of-far"
-			state, stableRounds := "", 0
+			west[1].Status.ClusterID = "id-of-west"
+			far[1].Status.ClusterID = "id-of-far"
+			state := ""
+			stableRounds := 0
 			for round := 0; stableRounds < 3; round++ {
 				if round > 12 {
 					t.Fatalf("no convergence: %s", state)
@@ -205,12 +214,15 @@ func TestShortcuts_SameAlias(t *testing.T) {
 				for i, side := range sides {
 					received := announced[1-i]
 					remote := side[1].Spec.Tunnel.Remote
-					remote.Shortcuts, remote.OpenShortcuts, remote.TakenRanges = received.Shortcuts, received.OpenShortcuts, received.TakenRanges
+					remote.Shortcuts = received.Shortcuts
+					remote.OpenShortcuts = received.OpenShortcuts
+					remote.TakenRanges = received.TakenRanges
 					next += fmt.Sprintln(side[0].Spec.Tunnel.Aliases, received.OpenShortcuts, received.TakenRanges)
 				}
 				stableRounds++
 				if next != state {
-					state, stableRounds = next, 0
+					state = next
+					stableRounds = 0
 				}
 			}
 			for _, side := range sides {
@@ -224,7 +236,8 @@ func TestShortcuts_SameAlias(t *testing.T) {
 
 // reconcileSide reconciles a provider's two Peerings once and returns what it announces to the other provider.
 func reconcileSide(side []*v1alpha1.Peering, pools []netip.Prefix) v1alpha1.ClusterNetwork {
-	home, peer := side[0], side[1]
+	home := side[0]
+	peer := side[1]
 	keys := ""
 	for _, a := range home.Spec.Tunnel.Aliases {
 		keys += fmt.Sprintf(`,"k:{\"range\":\"%s\"}":{"f:range":{},"f:as":{}}`, a.Range)
@@ -257,7 +270,8 @@ func TestShortcuts_UnverifiedClusterID(t *testing.T) {
 		for _, p := range []*v1alpha1.Peering{west[i], far[i]} {
 			p.Annotations = map[string]string{v1alpha1.AnnotationClusterIDUnverified: "true"}
 		}
-		desired, requested := DesiredShortcuts(west[1], west), RequestedShortcuts(far[1], far)
+		desired := DesiredShortcuts(west[1], west)
+		requested := RequestedShortcuts(far[1], far)
 		if len(desired)+len(requested) > 0 {
 			t.Errorf("unverified %s: desired %v, requested %v", role, desired, requested)
 		}

@@ -150,7 +150,8 @@ func (c *Controller) evaluate(p *v1alpha1.OffloadPolicy, namespace *corev1.Names
 		if verdict.Policy != p.Name || podstatus.IsTerminal(pod) {
 			continue
 		}
-		e.total, e.pods = e.total+1, append(e.pods, pod)
+		e.total = e.total + 1
+		e.pods = append(e.pods, pod)
 		if verdict.Refusal != "" && certain {
 			e.violations = append(e.violations, policyViolation{pod, verdict.Refusal})
 		}
@@ -162,7 +163,10 @@ func (c *Controller) evaluate(p *v1alpha1.OffloadPolicy, namespace *corev1.Names
 // status returns the desired status of a policy. peers are the existing peers, or nil if they are not known yet.
 func (e evaluation) status(p *v1alpha1.OffloadPolicy, problem string, peers []string, now metav1.Time) v1alpha1.OffloadPolicyStatus {
 	s := *p.Status.DeepCopy()
-	s.ObservedGeneration, s.RemotePods, s.MisfitCount, s.Misfits = p.Generation, int32(e.total), int32(len(e.violations)), nil
+	s.ObservedGeneration = p.Generation
+	s.RemotePods = int32(e.total)
+	s.MisfitCount = int32(len(e.violations))
+	s.Misfits = nil
 	for _, v := range e.violations[:min(len(e.violations), v1alpha1.MaxMisfits)] {
 		s.Misfits = append(s.Misfits, v1alpha1.Misfit{Pod: v.pod.Name, Node: v.pod.Spec.NodeName, Message: v.message})
 	}
@@ -172,9 +176,12 @@ func (e evaluation) status(p *v1alpha1.OffloadPolicy, problem string, peers []st
 	}
 	switch {
 	case problem != "":
-		fits.Status, fits.Reason, fits.Message = metav1.ConditionFalse, v1alpha1.ReasonSelectorInvalid, problem
+		fits.Status = metav1.ConditionFalse
+		fits.Reason = v1alpha1.ReasonSelectorInvalid
+		fits.Message = problem
 	case len(e.violations) > 0:
-		fits.Status, fits.Reason = metav1.ConditionFalse, v1alpha1.ReasonMisfits
+		fits.Status = metav1.ConditionFalse
+		fits.Reason = v1alpha1.ReasonMisfits
 		fits.Message = fmt.Sprintf("%d of %d pods run where this policy does not allow them: set spec.misfits to Evict to move them, or delete them",
 			len(e.violations), e.total)
 		if p.Spec.Misfits == v1alpha1.MisfitsEvict {

@@ -49,7 +49,8 @@ func (c *Controller) reportKept(ctx context.Context, providers func() []string) 
 
 // streamKept creates the Events. A dropped or rejected Event is retried when its pod changes.
 func streamKept(ctx context.Context, pods cache.ListerWatcher, client kubernetes.Interface, log *zap.Logger) {
-	queue, reported := make(chan *corev1.Event, maxKeptEvents), lru.New(maxKeptEvents)
+	queue := make(chan *corev1.Event, maxKeptEvents)
+	reported := lru.New(maxKeptEvents)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
@@ -83,7 +84,8 @@ func streamKept(ctx context.Context, pods cache.ListerWatcher, client kubernetes
 
 // keptEvent returns the pod's Event. Its name is deterministic, so that the API server stores it only once.
 func keptEvent(pod *metav1.PartialObjectMetadata) *corev1.Event {
-	message, now := pod.Annotations[v1alpha1.AnnotationPlacement], metav1.Now()
+	message := pod.Annotations[v1alpha1.AnnotationPlacement]
+	now := metav1.Now()
 	if len(message) > maxMessageBytes {
 		message = strings.ToValidUTF8(message[:maxMessageBytes], "") + "…"
 	}

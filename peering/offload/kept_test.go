@@ -25,7 +25,9 @@ func TestStreamKept_OneEventForEachNewPod(t *testing.T) {
 				CreationTimestamp: metav1.NewTime(time.Now().Add(-age)),
 				Annotations:       map[string]string{v1alpha1.AnnotationPlacement: "needs secret keys"}}}
 		}
-		young, old, client := kept("young", time.Second), kept("old", 2*time.Hour), informertest.NewClientset()
+		young := kept("young", time.Second)
+		old := kept("old", 2*time.Hour)
+		client := informertest.NewClientset()
 		for process := 1; process <= 2; process++ {
 			changes := watch.NewFake()
 			pods := cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{

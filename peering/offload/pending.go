@@ -56,7 +56,8 @@ func (c *Controller) evictOutdatedPods(ctx context.Context) {
 		return
 	}
 	for _, namespace := range c.changes.due(time.Now()) {
-		set, unscheduled := c.cfg.Policies.Set(namespace), metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", "").String()}
+		set := c.cfg.Policies.Set(namespace)
+		unscheduled := metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", "").String()}
 		err := informer.Each(ctx, c.cfg.Client.CoreV1().Pods(namespace).List, unscheduled, func(pod *corev1.Pod) bool {
 			if !isReplaceable(pod) || !set.Outdated(pod) {
 				return true

@@ -201,7 +201,8 @@ func (p *Policies) DeleteVirtualNode(node string) {
 // used against a running pod, because the node's labels are unknown or the namespace's data residency rule is invalid.
 func (p *Policies) evaluate(namespace *corev1.Namespace, pod *corev1.Pod, node string) (verdict policy.Verdict, certain bool) {
 	p.mu.RLock()
-	set, vnode := p.sets[namespace.Name], p.nodes[node]
+	set := p.sets[namespace.Name]
+	vnode := p.nodes[node]
 	p.mu.RUnlock()
 	valid := residency.Check(namespace, &metav1.ObjectMeta{}).Verdict != residency.Invalid && !residency.IsMistyped(namespace)
 	return set.Evaluate(namespace, pod, vnode.VirtualNode), vnode.labelsKnown && valid
@@ -211,7 +212,8 @@ func (p *Policies) evaluate(namespace *corev1.Namespace, pod *corev1.Pod, node s
 // given namespace.
 func (p *Policies) Grant(ns *corev1.Namespace, node string) residency.Grant {
 	p.mu.RLock()
-	set, vnode := p.sets[ns.Name], p.nodes[node]
+	set := p.sets[ns.Name]
+	vnode := p.nodes[node]
 	p.mu.RUnlock()
 	peering, known := p.reader.Peering(vnode.Peer)
 	if !known {
@@ -283,13 +285,17 @@ type PodRules struct {
 // Pod evaluates the policies and Migrations for a pod on a virtual node. It ignores the data residency rule; see Grant.
 func (p *Policies) Pod(ns *corev1.Namespace, pod *corev1.Pod, node string) PodRules {
 	p.mu.RLock()
-	set, vnode := p.sets[ns.Name], p.nodes[node]
+	set := p.sets[ns.Name]
+	vnode := p.nodes[node]
 	p.mu.RUnlock()
 	v := set.EvaluatePolicies(ns, pod, vnode.VirtualNode) // the scheduler used the node's current labels
 	rules := PodRules{Refusal: v.Refusal, RecreateAfter: v.RecreateAfter, Exempt: set.IsExempt(pod, vnode.Peer)}
 	if v.Patch != nil {
-		rules.NodeSelector, rules.Tolerations = v.Patch.NodeSelector, v.Patch.Tolerations
-		rules.RuntimeClassName, rules.Env, rules.PolicyMirrors = v.Patch.RuntimeClassName, v.Patch.Env, v.Patch.ImageMirrors
+		rules.NodeSelector = v.Patch.NodeSelector
+		rules.Tolerations = v.Patch.Tolerations
+		rules.RuntimeClassName = v.Patch.RuntimeClassName
+		rules.Env = v.Patch.Env
+		rules.PolicyMirrors = v.Patch.ImageMirrors
 	}
 	if peering, known := p.reader.Peering(vnode.Peer); known && peering.Spec.Borrow != nil {
 		rules.PeeringMirrors = peering.Spec.Borrow.ImageMirrors

@@ -26,7 +26,8 @@ import (
 func startedMigration(name string, share int32) *v1alpha1.Migration {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", UID: "uid", ResourceVersion: "1"}}
 	m.Spec.To.Peer = "west"
-	m.Status.Phase, m.Status.Share = v1alpha1.MigrationMoving, share
+	m.Status.Phase = v1alpha1.MigrationMoving
+	m.Status.Share = share
 	m.Status.Workloads = []v1alpha1.MigratedWorkload{{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "db"}}}
 	return m
 }
@@ -123,7 +124,8 @@ func TestPolicies_FollowMigrations(t *testing.T) {
 	expectNotified("it begins", "shop")
 	expectGoverned("it has begun", "blog", "shop")
 	progress := version("3", startedMigration("m", 0))
-	progress.Status.Moved, progress.Status.Workloads[0].Moved = "1/3", 1
+	progress.Status.Moved = "1/3"
+	progress.Status.Workloads[0].Moved = 1
 	s.changes.Modify(progress)
 	paused := version("4", startedMigration("m", 0))
 	paused.Generation = 2

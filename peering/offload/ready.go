@@ -37,7 +37,9 @@ func readyCondition(p *v1alpha1.OffloadPolicy, fits metav1.Condition, peers []st
 	unknown := unknownPeers(p, peers)
 	switch {
 	case fits.Reason == v1alpha1.ReasonSelectorInvalid, fits.Status != metav1.ConditionTrue && p.Spec.Misfits == v1alpha1.MisfitsEvict:
-		c.Status, c.Reason, c.Message = metav1.ConditionFalse, fits.Reason, fits.Message
+		c.Status = metav1.ConditionFalse
+		c.Reason = fits.Reason
+		c.Message = fits.Message
 	case len(unknown) > 0:
 		known := "this cluster borrows from no peer yet"
 		if len(peers) > 0 {
@@ -47,7 +49,8 @@ func readyCondition(p *v1alpha1.OffloadPolicy, fits metav1.Condition, peers []st
 		if len(unknown) > 1 {
 			noun = "peers"
 		}
-		c.Status, c.Reason = metav1.ConditionFalse, v1alpha1.ReasonPeerUnknown
+		c.Status = metav1.ConditionFalse
+		c.Reason = v1alpha1.ReasonPeerUnknown
 		c.Message = fmt.Sprintf("unknown %s %s; %s", noun, strings.Join(unknown, ", "), known)
 	}
 	return c

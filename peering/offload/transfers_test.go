@@ -42,7 +42,8 @@ func TestPolicies_FollowTransfers(t *testing.T) {
 		transfer := v1alpha1.VolumeTransfer{ObjectMeta: metav1.ObjectMeta{Name: "t"},
 			Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", To: "west"}}
 		transfers := &fakeTransfers{items: []v1alpha1.VolumeTransfer{transfer}, changes: watch.NewFake()}
-		kube, objects := informertest.NewClientset(), metadataClient()
+		kube := informertest.NewClientset()
+		objects := metadataClient()
 		p := newPolicies(nil, cached.Clients{Policies: onePolicy{}, Migrations: fakeMigrations{changes: watch.NewFake()}, Transfers: transfers,
 			Peerings: fakePeerings{}, Metadata: objects, Kube: kube})
 		ctx, cancel := context.WithCancel(t.Context())

@@ -88,7 +88,8 @@ func (u *unreadableReporter) reportAll(ctx context.Context) {
 
 // report sets or removes the Readable condition, and creates the Event when it sets it.
 func (u *unreadableReporter) report(ctx context.Context, s statusObject) error {
-	conditions, message := append([]metav1.Condition{}, s.conditions...), v1alpha1.Unreadable(s, "")
+	conditions := append([]metav1.Condition{}, s.conditions...)
+	message := v1alpha1.Unreadable(s, "")
 	if len(message) > maxMessageBytes {
 		message = strings.ToValidUTF8(message[:maxMessageBytes], "") + "…"
 	}
@@ -113,7 +114,8 @@ func (u *unreadableReporter) report(ctx context.Context, s statusObject) error {
 
 // createEvent derives the Event's name from its content, so that retries and other processes create no duplicate.
 func (u *unreadableReporter) createEvent(ctx context.Context, s statusObject, message string) error {
-	hash, now := fnv.New64a(), metav1.Now()
+	hash := fnv.New64a()
+	now := metav1.Now()
 	fmt.Fprint(hash, s.GetUID(), message)
 	namespace := s.GetNamespace()
 	namespace = cmp.Or(namespace, metav1.NamespaceDefault)

@@ -32,18 +32,34 @@ type fakeAPIServer struct {
 
 func (s *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	policies, version, kind, events := s.policies, "spillway.dev/v1alpha1", "OffloadPolicy", s.events
+	policies := s.policies
+	version := "spillway.dev/v1alpha1"
+	kind := "OffloadPolicy"
+	events := s.events
 	switch path.Base(r.URL.Path) {
 	case "migrations":
-		policies, kind, events = nil, "Migration", nil
+		policies = nil
+		kind = "Migration"
+		events = nil
 	case "peerings":
-		policies, kind, events = nil, "Peering", nil
+		policies = nil
+		kind = "Peering"
+		events = nil
 	case "persistentvolumeclaims":
-		policies, version, kind, events = nil, "v1", "PersistentVolumeClaim", nil
+		policies = nil
+		version = "v1"
+		kind = "PersistentVolumeClaim"
+		events = nil
 	case "storageclasses":
-		policies, version, kind, events = nil, "storage.k8s.io/v1", "StorageClass", nil
+		policies = nil
+		version = "storage.k8s.io/v1"
+		kind = "StorageClass"
+		events = nil
 	case "namespaces", "secrets", "configmaps", "persistentvolumes":
-		policies, version, kind, events = nil, "meta.k8s.io/v1", "PartialObjectMetadata", nil
+		policies = nil
+		version = "meta.k8s.io/v1"
+		kind = "PartialObjectMetadata"
+		events = nil
 	}
 	if r.URL.Query().Get("watch") == "" {
 		fmt.Fprintf(w, `{"apiVersion":%q,"kind":"%sList","metadata":{"resourceVersion":"1"},"items":[%s]}`, version,

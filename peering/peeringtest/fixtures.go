@@ -107,7 +107,8 @@ func PeeringWith(aliases []v1alpha1.Alias, manual, edited []string) *v1alpha1.Pe
 		p.ManagedFields = append(p.ManagedFields,
 			metav1.ManagedFieldsEntry{Manager: manager, Operation: op, FieldsV1: metav1.NewFieldsV1(string(raw))})
 	}
-	controllerFields, userFields := map[string]string{}, map[string]string{}
+	controllerFields := map[string]string{}
+	userFields := map[string]string{}
 	for _, a := range aliases {
 		controllerFields[a.Range] = `{".":{},"f:as":{},"f:range":{}}`
 	}
@@ -116,7 +117,8 @@ func PeeringWith(aliases []v1alpha1.Alias, manual, edited []string) *v1alpha1.Pe
 		userFields[r] = `{".":{},"f:as":{},"f:range":{}}`
 	}
 	for _, r := range edited {
-		controllerFields[r], userFields[r] = `{".":{},"f:range":{}}`, `{"f:as":{}}`
+		controllerFields[r] = `{".":{},"f:range":{}}`
+		userFields[r] = `{"f:as":{}}`
 	}
 	record(v1alpha1.FieldManagerAddress, metav1.ManagedFieldsOperationApply, controllerFields)
 	record("kubectl-edit", metav1.ManagedFieldsOperationUpdate, userFields)

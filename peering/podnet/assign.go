@@ -53,7 +53,10 @@ func (n Network) EffectiveSource() Source {
 
 // Clouds assign addresses to nodes in blocks of these prefix lengths. With source Pods, a node gets a whole block
 // unless another node has an address in it.
-const blockBits4, blockBits6 = 28, 80
+const (
+	blockBits4 = 28
+	blockBits6 = 80
+)
 
 // AssignCIDRs selects a source and computes the pod CIDRs of each node. Actual pod IPs override declared CIDRs: an IP
 // outside its node's CIDRs is still assigned to that node.
@@ -65,7 +68,8 @@ func AssignCIDRs(in Input) Network {
 		}
 	}
 	source, declaredCIDRs := selectSource(in, nodeByIP)
-	cidrs, index := map[string][]netip.Prefix{}, newNodeIndex(declaredCIDRs)
+	cidrs := map[string][]netip.Prefix{}
+	index := newNodeIndex(declaredCIDRs)
 	for node, nodeCIDRs := range declaredCIDRs {
 		cidrs[node] = slices.Clone(nodeCIDRs)
 	}
@@ -96,13 +100,16 @@ func AssignCIDRs(in Input) Network {
 // selectSource returns the source that matches the most pod IPs, provided that it matches more than half. Otherwise it
 // returns Pods.
 func selectSource(in Input, nodeByIP map[netip.Addr]string) (Source, map[string][]netip.Prefix) {
-	best, bestMatches, total := Pods, 0, len(nodeByIP)
+	best := Pods
+	bestMatches := 0
+	total := len(nodeByIP)
 	for _, source := range sources() {
 		declared := in.Declared[source]
 		if len(declared) == 0 {
 			continue
 		}
-		index, matches := newNodeIndex(declared), 0
+		index := newNodeIndex(declared)
+		matches := 0
 		for a, node := range nodeByIP {
 			if index.find(a) == node {
 				matches++
@@ -111,7 +118,8 @@ func selectSource(in Input, nodeByIP map[netip.Addr]string) (Source, map[string]
 		fits := 2*matches > total || total == 0
 		winsTie := matches == bestMatches && source == in.Before
 		if fits && (best == Pods || matches > bestMatches || winsTie) {
-			best, bestMatches = source, matches
+			best = source
+			bestMatches = matches
 		}
 	}
 	return best, in.Declared[best]
@@ -149,7 +157,8 @@ func blockFunc(entries []NodeAddrs) func(netip.Addr) netip.Prefix {
 		}
 		return netip.PrefixFrom(a, bits).Masked()
 	}
-	shared, nodeByBlock := map[netip.Prefix]bool{}, map[netip.Prefix]string{}
+	shared := map[netip.Prefix]bool{}
+	nodeByBlock := map[netip.Prefix]string{}
 	for _, entry := range entries {
 		for _, a := range entry.Addrs {
 			block := blockOf(a)

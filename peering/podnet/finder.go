@@ -78,7 +78,8 @@ func (f *Finder) declare(source Source, object, node string, cidrs []netip.Prefi
 	if f.declared[source] == nil {
 		f.declared[source] = map[string]map[string][]netip.Prefix{}
 	}
-	before, objects := f.declared[source][object], f.declared[source]
+	before := f.declared[source][object]
+	objects := f.declared[source]
 	if node == "" || len(cidrs) == 0 {
 		delete(objects, object)
 		return before != nil
@@ -163,6 +164,7 @@ func (f *Finder) Network() Network {
 		maps.EqualFunc(f.network.Nodes, in.Declared[PodCIDRs], func(a, b []netip.Prefix) bool {
 			return slices.Equal(a, address.Merge(b))
 		})
-	f.index, f.stale = newNodeIndex(f.network.Nodes), false
+	f.index = newNodeIndex(f.network.Nodes)
+	f.stale = false
 	return f.network
 }

@@ -56,7 +56,8 @@ func (o *Objects) Run(ctx context.Context) {
 		for _, k := range missing {
 			served, err := o.isServed(ctx, k)
 			if !served {
-				stillMissing, failed = append(stillMissing, k), failed || err != nil
+				stillMissing = append(stillMissing, k)
+				failed = failed || err != nil
 				continue
 			}
 			c := o.newCache(k)

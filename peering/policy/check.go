@@ -122,7 +122,8 @@ func (s Set) checkKnown(pod *corev1.Pod, inPeer bool) fit.Obstacle {
 // without the node requirements that Spillway has added.
 func Replacement(pod *corev1.Pod) *corev1.Pod {
 	out := pod.DeepCopy()
-	out.UID, out.Spec.NodeName = "", ""
+	out.UID = ""
+	out.Spec.NodeName = ""
 	placed := pod.Annotations[v1alpha1.AnnotationPlacement] != ""
 	if _, kept := pod.Labels[v1alpha1.LabelKeptAtHome]; placed && !kept {
 		maps.DeleteFunc(out.Spec.NodeSelector, func(key, _ string) bool { return key == v1alpha1.LabelPeer || key == v1alpha1.LabelPool })

@@ -25,7 +25,9 @@ func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node 
 	migrates := s.migratesWith(node.Peer) || slices.Contains(s.volumePeers, node.Peer)
 	g.Pods = isOpenByLabel(namespace) || migrates || len(allowing) > 0
 	if !g.Pods && len(uncertain) > 0 {
-		g.Pods, g.Uncertain, allowing = true, true, uncertain
+		g.Pods = true
+		g.Uncertain = true
+		allowing = uncertain
 	}
 	reflect := s.reflect
 	switch {
@@ -34,10 +36,13 @@ func (s Set) Grant(namespace *corev1.Namespace, peering *v1alpha1.Peering, node 
 		// are tokens: running pods from earlier releases have them if any policy allows them, and home has no record of
 		// which one did.
 		reflect = mergeReflect(allowing)
-		reflect.Services, reflect.NetworkPolicies, reflect.Tokens = s.reflect.Services, s.reflect.NetworkPolicies, s.reflect.Tokens
+		reflect.Services = s.reflect.Services
+		reflect.NetworkPolicies = s.reflect.NetworkPolicies
+		reflect.Tokens = s.reflect.Tokens
 	case !migrates && slices.ContainsFunc(s.rules, func(r rule) bool { return !r.isNever() }):
 		// All applies only to the peers that its policy names
-		reflect.Secrets, reflect.ConfigMaps = v1alpha1.ReflectUsed, v1alpha1.ReflectUsed
+		reflect.Secrets = v1alpha1.ReflectUsed
+		reflect.ConfigMaps = v1alpha1.ReflectUsed
 	}
 	g.All, g.None = reflectedKinds(reflect)
 	return g

@@ -241,7 +241,8 @@ func (s *Steered) sendTo(pod *corev1.Pod, peer string) {
 
 // message returns the value of v1alpha1.AnnotationPlacement for pods that the Migration places.
 func (c MigrationPlacement) message() string {
-	name, to := c.Migration.Name, c.Migration.Spec.To.Peer
+	name := c.Migration.Name
+	to := c.Migration.Spec.To.Peer
 	switch {
 	case c.Divided && to == "":
 		return fmt.Sprintf("Migration %s brings %d%% of %s %s home: this pod is waiting for placement", name, destinationShare(c.Migration),

@@ -69,7 +69,8 @@ func TestWorkloadOf(t *testing.T) {
 func migration(name, from, to string, phase v1alpha1.MigrationPhase, share int32) *v1alpha1.Migration {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "shop", CreationTimestamp: metav1.Unix(1000, 0)}}
 	m.Spec.To = v1alpha1.Destination{Peer: to, Home: to == ""}
-	m.Status.Phase, m.Status.Share = phase, share
+	m.Status.Phase = phase
+	m.Status.Share = share
 	for _, w := range []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"},
 		{Kind: v1alpha1.WorkloadCronJob, Name: "nightly"}} {
 		m.Status.Workloads = append(m.Status.Workloads, v1alpha1.MigratedWorkload{WorkloadName: w, From: from})
@@ -131,9 +132,14 @@ func TestMigration_NewestGoverns(t *testing.T) {
 
 // TestMigration_Steers checks on which nodes the scheduler may place new pods of a workload.
 func TestMigration_Steers(t *testing.T) {
-	moving, paused, completed := v1alpha1.MigrationMoving, v1alpha1.MigrationPaused, v1alpha1.MigrationCompleted
-	rollingBack, rolledBack := v1alpha1.MigrationRollingBack, v1alpha1.MigrationRolledBack
-	home, west, east := []string{"worker"}, []string{"west"}, []string{"east"}
+	moving := v1alpha1.MigrationMoving
+	paused := v1alpha1.MigrationPaused
+	completed := v1alpha1.MigrationCompleted
+	rollingBack := v1alpha1.MigrationRollingBack
+	rolledBack := v1alpha1.MigrationRolledBack
+	home := []string{"worker"}
+	west := []string{"west"}
+	east := []string{"east"}
 	nightly := ownedBy("batch/v1", "Job", "nightly-29384710", nil)
 	anywhere := corev1.PodSpec{Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}}
 	for name, row := range map[string]struct {
@@ -204,7 +210,8 @@ func TestMigration_Steers(t *testing.T) {
 				}
 				return
 			}
-			pod.Spec.Tolerations, pod.Spec.Affinity = s.Tolerations, s.Affinity
+			pod.Spec.Tolerations = s.Tolerations
+			pod.Spec.Affinity = s.Affinity
 			if diff := cmp.Diff(row.want, schedulable(pod), cmp.Transformer("sort", toSet)); diff != "" || s.Gates != nil {
 				t.Errorf("%s; gates %v", diff, s.Gates)
 			}
@@ -340,17 +347,23 @@ func TestSameMigrationPlacement(t *testing.T) {
 		change func(*v1alpha1.Migration)
 		want   bool
 	}{
-		"the same":                              {func(*v1alpha1.Migration) {}, true},
-		"progress":                              {func(m *v1alpha1.Migration) { m.Status.Moved, m.Status.Workloads[0].Moved = "1/2", 1 }, true},
+		"the same": {func(*v1alpha1.Migration) {}, true},
+		"progress": {func(m *v1alpha1.Migration) {
+			m.Status.Moved = "1/2"
+			m.Status.Workloads[0].Moved = 1
+		}, true},
 		"another phase with the same placement": {func(m *v1alpha1.Migration) { m.Status.Phase = v1alpha1.MigrationGating }, true},
 		"another share":                         {func(m *v1alpha1.Migration) { m.Status.Share = 60 }, false},
 		"rolling back":                          {func(m *v1alpha1.Migration) { m.Status.Phase = v1alpha1.MigrationRollingBack }, false},
-		"completed":                             {func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Share = v1alpha1.MigrationCompleted, 50 }, false},
-		"refused":                               {func(m *v1alpha1.Migration) { m.Status.Phase = v1alpha1.MigrationRefused }, false},
-		"fewer workloads":                       {func(m *v1alpha1.Migration) { m.Status.Workloads = m.Status.Workloads[:1] }, false},
-		"from elsewhere":                        {func(m *v1alpha1.Migration) { m.Status.Workloads[0].From = "east" }, false},
-		"refused at once":                       {func(m *v1alpha1.Migration) { m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationRefused} }, false},
-		"deleted":                               {func(m *v1alpha1.Migration) { m.DeletionTimestamp = &metav1.Time{} }, false},
+		"completed": {func(m *v1alpha1.Migration) {
+			m.Status.Phase = v1alpha1.MigrationCompleted
+			m.Status.Share = 50
+		}, false},
+		"refused":         {func(m *v1alpha1.Migration) { m.Status.Phase = v1alpha1.MigrationRefused }, false},
+		"fewer workloads": {func(m *v1alpha1.Migration) { m.Status.Workloads = m.Status.Workloads[:1] }, false},
+		"from elsewhere":  {func(m *v1alpha1.Migration) { m.Status.Workloads[0].From = "east" }, false},
+		"refused at once": {func(m *v1alpha1.Migration) { m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationRefused} }, false},
+		"deleted":         {func(m *v1alpha1.Migration) { m.DeletionTimestamp = &metav1.Time{} }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := migration("m", "", "west", v1alpha1.MigrationMoving, 50)

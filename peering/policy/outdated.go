@@ -56,7 +56,8 @@ func (r *rule) steersSame(pod *corev1.Pod) bool {
 	if slices.ContainsFunc(current.Tolerations, toleratesAllPeers) && !slices.ContainsFunc(pod.Spec.Tolerations, toleratesAllPeers) {
 		return false
 	}
-	wanted, terms := requiredNodeTerms(current.Affinity), policyRequirements(pod)
+	wanted := requiredNodeTerms(current.Affinity)
+	terms := policyRequirements(pod)
 	if len(wanted) > 0 {
 		return len(terms) > 0 && allEndWith(terms, wanted...)
 	}

@@ -28,7 +28,8 @@ func TestOutdated(t *testing.T) {
 	pinned := &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
 		NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "disk",
 			Operator: corev1.NodeSelectorOpExists}}}}}}}
-	typo, correct := to(v1alpha1.OffloadAlways, "clowd"), to(v1alpha1.OffloadAlways, "cloud")
+	typo := to(v1alpha1.OffloadAlways, "clowd")
+	correct := to(v1alpha1.OffloadAlways, "cloud")
 	for name, row := range map[string]struct {
 		before, now v1alpha1.OffloadPolicySpec
 		policyName  string        // name of the current policy; empty if unchanged
@@ -55,7 +56,8 @@ func TestOutdated(t *testing.T) {
 			pod := &corev1.Pod{Spec: corev1.PodSpec{Affinity: row.affinity.DeepCopy()}}
 			pod.CreationTimestamp = metav1.NewTime(changed.Add(row.later - time.Nanosecond))
 			steered, _ := newSet("p", row.before).Steer(pod)
-			pod.Spec.Tolerations, pod.Spec.Affinity = steered.Tolerations, steered.Affinity
+			pod.Spec.Tolerations = steered.Tolerations
+			pod.Spec.Affinity = steered.Affinity
 			pod.Annotations = map[string]string{v1alpha1.AnnotationPolicy: "p"}
 			policyName := "p"
 			if row.policyName != "" {

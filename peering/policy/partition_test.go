@@ -58,7 +58,8 @@ func TestPartitions(t *testing.T) {
 			policies = append(policies, policyOf(fmt.Sprint("p", i), spec))
 		}
 		set := NewSet(policies, nil)
-		partitions, all := set.Partitions(false), set.Partitions(true)
+		partitions := set.Partitions(false)
+		all := set.Partitions(true)
 		if len(partitions) == 1 && len(partitions[0].Pods) == 0 {
 			continue // a single partition of all pods
 		}
@@ -69,7 +70,8 @@ func TestPartitions(t *testing.T) {
 				pod["k"+value()] = value()
 			}
 			policy := set.For(pod)
-			got, gotAll := matchingPartitions(t, partitions, pod), matchingPartitions(t, all, pod)
+			got := matchingPartitions(t, partitions, pod)
+			gotAll := matchingPartitions(t, all, pod)
 			if want := min(1, len(got)); (policy != nil) != (want == 1) || len(got) != want || len(gotAll) != 1 {
 				t.Fatalf("pod %v, governed by %v: in %v, with the rest in %v", pod, policy, got, gotAll)
 			}

@@ -262,7 +262,8 @@ func (s Set) EvaluatePolicies(namespace *corev1.Namespace, pod metav1.Object, no
 	r := s.ruleFor(pod.GetLabels())
 	var v Verdict
 	if r != nil {
-		v.Policy, v.RecreateAfter = r.policy.Name, r.recreateAfter()
+		v.Policy = r.policy.Name
+		v.RecreateAfter = r.recreateAfter()
 	}
 	c, migrates := s.MigrationPlacement(pod)
 	migrates = migrates && c.allowsPeer(node.Peer) && !r.isNever()

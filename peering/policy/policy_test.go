@@ -51,7 +51,9 @@ func byRegion(region string) *metav1.LabelSelector {
 // TestSteerAndEvaluateAgree checks that the scheduler, given the tolerations and affinity from Steer, allows the same
 // peers as Evaluate.
 func TestSteerAndEvaluateAgree(t *testing.T) {
-	always, allowed, never := v1alpha1.OffloadAlways, v1alpha1.OffloadAllowed, v1alpha1.OffloadNever
+	always := v1alpha1.OffloadAlways
+	allowed := v1alpha1.OffloadAllowed
+	never := v1alpha1.OffloadNever
 	unreadable := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "a", Operator: "Near"}}}
 	notGold := &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
 		{Key: "tier", Operator: metav1.LabelSelectorOpNotIn, Values: []string{"gold"}}}}
@@ -94,7 +96,8 @@ func TestSteerAndEvaluateAgree(t *testing.T) {
 				if diff := cmp.Diff(before, pod); diff != "" {
 					t.Fatalf("the pod itself was changed: %s", diff)
 				}
-				pod.Spec.Tolerations, pod.Spec.Affinity = s.Tolerations, s.Affinity
+				pod.Spec.Tolerations = s.Tolerations
+				pod.Spec.Affinity = s.Affinity
 			}
 			if diff := cmp.Diff(row.want, schedulable(pod), cmp.Transformer("sort", toSet)); diff != "" {
 				t.Errorf("schedulable nodes: %s", diff)
@@ -218,7 +221,8 @@ func TestVerdicts(t *testing.T) {
 			Peers:      []v1alpha1.PeerChoice{{Name: "west"}, {Name: "east", Patch: patch}, {Selector: &metav1.LabelSelector{}}}}),
 		policyOf("a-db", v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever, PodSelector: selector("app", "db")}),
 	}, nil)
-	web, db := map[string]string{"app": "web"}, map[string]string{"app": "db"}
+	web := map[string]string{"app": "web"}
+	db := map[string]string{"app": "db"}
 	east := VirtualNode{"east", nodes()["east"]}
 	for name, row := range map[string]struct {
 		set   Set

@@ -80,7 +80,8 @@ func (s Set) forNewPod(pod *corev1.Pod) Set {
 	if migrates || hasNoChoice || s.Volumes(pod).Peer != "" {
 		return s
 	}
-	excluded, refuses := map[string]residency.Rule{}, map[v1alpha1.PodRestrictions]bool{}
+	excluded := map[string]residency.Rule{}
+	refuses := map[v1alpha1.PodRestrictions]bool{}
 	for peer, terms := range s.refusing {
 		if _, known := refuses[terms]; !known {
 			refuses[terms] = fit.CheckRestrictions(pod, terms).Cause != fit.None

@@ -80,7 +80,10 @@ func TestGrant(t *testing.T) {
 func admitted(set Set, pod *corev1.Pod) *corev1.Pod {
 	pod = pod.DeepCopy()
 	if s, ok := set.Steer(pod); ok {
-		pod.Spec.Tolerations, pod.Spec.Affinity, pod.Spec.SchedulingGates, pod.Labels = s.Tolerations, s.Affinity, s.Gates, s.Labels
+		pod.Spec.Tolerations = s.Tolerations
+		pod.Spec.Affinity = s.Affinity
+		pod.Spec.SchedulingGates = s.Gates
+		pod.Labels = s.Labels
 		pod.Annotations = map[string]string{v1alpha1.AnnotationPolicy: s.Policy}
 		for key, value := range s.Annotations {
 			pod.Annotations[key] = value
@@ -92,7 +95,8 @@ func admitted(set Set, pod *corev1.Pod) *corev1.Pod {
 // allowedClusters returns where the scheduler may put a pod: h for home, e for eu, u for us.
 func allowedClusters(pod *corev1.Pod) (out string) {
 	for _, peer := range []string{"home", "eu", "us"} {
-		node, tolerated := &corev1.Node{}, peer == "home"
+		node := &corev1.Node{}
+		tolerated := peer == "home"
 		if peer != "home" {
 			node.Labels = map[string]string{v1alpha1.LabelPeer: peer, v1alpha1.LabelPeerPrefix + peer: ""}
 		}
@@ -154,7 +158,8 @@ func TestResidency_OverridesPoliciesAndBursts(t *testing.T) {
 	if chosen := set.MatchingPeers("a", []VirtualNode{{Peer: "eu"}, {Peer: "us"}}); len(chosen) != 1 || chosen[0].Peer != "eu" {
 		t.Errorf("bursts go to %v", chosen)
 	}
-	eu, us := set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "eu"}), set.Evaluate(ns, &corev1.Pod{},
+	eu := set.Evaluate(ns, &corev1.Pod{}, VirtualNode{Peer: "eu"})
+	us := set.Evaluate(ns, &corev1.Pod{},
 		VirtualNode{Peer: "us"})
 	if eu.Refusal != "" || us.Refusal == "" {
 		t.Errorf("refusals: eu %q, us %q", eu.Refusal, us.Refusal)

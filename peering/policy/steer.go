@@ -97,7 +97,8 @@ func (r *rule) steer(pod *corev1.Pod) (Steered, bool) {
 		out.Tolerations = append(out.Tolerations, toleration)
 	}
 	out.Tolerations = TolerateAllPools(tolerateNetworkUnavailable(out.Tolerations))
-	terms, size := r.nodeTerms(), sizeRequirements(pod)
+	terms := r.nodeTerms()
+	size := sizeRequirements(pod)
 	if r.isPeersOnly() {
 		extendDefaultTolerations(out.Tolerations)
 		out.Affinity = requireAnyOf(out.Affinity, terms)
@@ -253,7 +254,8 @@ func (r *rule) nodeTerms() []corev1.NodeSelectorTerm {
 		c := &r.policy.Spec.Peers[i]
 		requirements := peerLabelRequirement(corev1.NodeSelectorOpExists)
 		if c.Name != "" {
-			requirements[0].Operator, requirements[0].Values = corev1.NodeSelectorOpIn, []string{c.Name}
+			requirements[0].Operator = corev1.NodeSelectorOpIn
+			requirements[0].Values = []string{c.Name}
 		}
 		terms = append(terms, corev1.NodeSelectorTerm{MatchExpressions: append(requirements, r.nodeRequirements(i)...)})
 	}

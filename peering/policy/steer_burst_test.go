@@ -70,7 +70,8 @@ func TestSteer_Burst(t *testing.T) {
 					t.Errorf("the pod was modified: %s %v", diff, s.Affinity)
 				}
 			}
-			pod.Spec.Tolerations, pod.Spec.Affinity = s.Tolerations, s.Affinity
+			pod.Spec.Tolerations = s.Tolerations
+			pod.Spec.Affinity = s.Affinity
 			if diff := cmp.Diff(row.places, schedulable(pod), cmp.Transformer("sort", toSet)); diff != "" {
 				t.Errorf("schedulable nodes: %s", diff)
 			}
@@ -84,7 +85,8 @@ func TestSteer_TolerationForOnePeer(t *testing.T) {
 		{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpEqual, Value: "west", Effect: corev1.TaintEffectNoSchedule}}}}
 	set := NewSet([]*v1alpha1.OffloadPolicy{policyOf("p", v1alpha1.OffloadPolicySpec{Peers: []v1alpha1.PeerChoice{{Name: "east"}}})}, nil)
 	s, _ := set.Steer(pod)
-	pod.Spec.Tolerations, pod.Spec.Affinity = s.Tolerations, s.Affinity
+	pod.Spec.Tolerations = s.Tolerations
+	pod.Spec.Affinity = s.Affinity
 	if diff := cmp.Diff([]string{"east"}, schedulable(pod)); diff != "" {
 		t.Error(diff)
 	}

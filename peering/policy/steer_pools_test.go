@@ -30,7 +30,8 @@ func podRequesting(cpu string) *corev1.Pod {
 func afterWebhook(set Set, pod *corev1.Pod) *corev1.Pod {
 	s, _ := set.Steer(pod)
 	out := pod.DeepCopy()
-	out.Spec.Tolerations, out.Spec.Affinity = s.Tolerations, s.Affinity
+	out.Spec.Tolerations = s.Tolerations
+	out.Spec.Affinity = s.Affinity
 	out.Annotations = map[string]string{v1alpha1.AnnotationPolicy: s.Policy}
 	maps.Copy(out.Annotations, s.Annotations)
 	return out
@@ -42,7 +43,8 @@ func schedulablePools(pod *corev1.Pod) (names []string) {
 	all := []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "worker"}}}
 	for pool, size := range map[string]string{"small": "4", "large": "16"} {
 		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: pool, Labels: nodepool.SizeLabels(cpus(size))}}
-		n.Labels[v1alpha1.LabelPeer], n.Labels[v1alpha1.LabelPool] = "west", pool
+		n.Labels[v1alpha1.LabelPeer] = "west"
+		n.Labels[v1alpha1.LabelPool] = pool
 		n.Spec.Taints = []corev1.Taint{
 			nodepool.ParseTaint(v1alpha1.TaintVirtualNode + "=west"), nodepool.ParseTaint(v1alpha1.TaintPool + "=" + pool),
 		}
@@ -68,7 +70,8 @@ func setWithPeers(when v1alpha1.OffloadWhen, peers ...string) Set {
 }
 
 func TestSteer_AllowsThePoolsThatFit(t *testing.T) {
-	always, allowed := setWithPeers(v1alpha1.OffloadAlways), setWithPeers(v1alpha1.OffloadAllowed)
+	always := setWithPeers(v1alpha1.OffloadAlways)
+	allowed := setWithPeers(v1alpha1.OffloadAllowed)
 	restricted := setWithPeers(v1alpha1.OffloadAllowed, "west", "east")
 	restricted.excluded = map[string]residency.Rule{"east": {}}
 	migrating := Set{placements: map[v1alpha1.WorkloadName]MigrationPlacement{

@@ -39,7 +39,9 @@ func (s *Steered) relaxSpread(pod *corev1.Pod, keys ...string) {
 	for _, c := range pod.Spec.TopologySpreadConstraints {
 		c = *c.DeepCopy()
 		if hard(c) {
-			c.WhenUnsatisfiable, c.MinDomains = corev1.ScheduleAnyway, nil // minDomains is valid only with DoNotSchedule
+			// minDomains is valid only with DoNotSchedule
+			c.WhenUnsatisfiable = corev1.ScheduleAnyway
+			c.MinDomains = nil
 		}
 		same := func(o corev1.TopologySpreadConstraint) bool {
 			return o.TopologyKey == c.TopologyKey && o.WhenUnsatisfiable == c.WhenUnsatisfiable

@@ -16,8 +16,12 @@ func spreadOver(key string, when corev1.UnsatisfiableConstraintAction) corev1.To
 // TestRelaxSpread checks that hard constraints on labels that virtual nodes lack become soft for pods that may be
 // offloaded.
 func TestRelaxSpread(t *testing.T) {
-	const hard, soft = corev1.DoNotSchedule, corev1.ScheduleAnyway
-	host, zone := corev1.LabelHostname, corev1.LabelTopologyZone
+	const (
+		hard = corev1.DoNotSchedule
+		soft = corev1.ScheduleAnyway
+	)
+	host := corev1.LabelHostname
+	zone := corev1.LabelTopologyZone
 	domains := spreadOver(host, hard)
 	domains.MinDomains = new(int32(2))
 	type constraints = []corev1.TopologySpreadConstraint

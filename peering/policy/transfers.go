@@ -19,10 +19,12 @@ import (
 // moved volumes. Those peers and the peers of transfers in progress are open for the pods of these volumes. The Set
 // retains the transfers, so the caller must not modify them.
 func (s Set) WithTransfers(transfers []*v1alpha1.VolumeTransfer, peers []string) Set {
-	s.transfers, s.volumePeers = nil, slices.Clone(peers)
+	s.transfers = nil
+	s.volumePeers = slices.Clone(peers)
 	for _, t := range transfers {
 		if t.Status.HasPods() {
-			s.transfers, s.volumePeers = append(s.transfers, t), append(s.volumePeers, t.Spec.From, t.Spec.To)
+			s.transfers = append(s.transfers, t)
+			s.volumePeers = append(s.volumePeers, t.Spec.From, t.Spec.To)
 		}
 	}
 	s.volumePeers = slices.DeleteFunc(s.volumePeers, func(peer string) bool { return peer == "" })
@@ -44,7 +46,8 @@ func (s Set) steerByVolumes(pod *corev1.Pod) (Steered, bool) {
 	if len(translate.Claims(&pod.Spec)) == 0 {
 		return Steered{}, false
 	}
-	v, out := s.Volumes(pod), unsteered(pod)
+	v := s.Volumes(pod)
+	out := unsteered(pod)
 	message := s.gateMessage(pod, v)
 	switch {
 	case message != "":
@@ -57,7 +60,8 @@ func (s Set) steerByVolumes(pod *corev1.Pod) (Steered, bool) {
 	case !v.Migrated:
 		return Steered{}, false
 	case v.Peer == "":
-		message, out.Affinity = v.Message, HomeAffinity(pod)
+		message = v.Message
+		out.Affinity = HomeAffinity(pod)
 	default:
 		message = v.Message
 		out.sendTo(pod, v.Peer)

@@ -24,7 +24,8 @@ func transferVolumes() *volumes.Snapshot {
 		pvc := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name},
 			Spec:   corev1.PersistentVolumeClaimSpec{StorageClassName: new("shared"), VolumeName: name},
 			Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound}}
-		s.PVs, s.PVCs = append(s.PVs, pv), append(s.PVCs, pvc)
+		s.PVs = append(s.PVs, pv)
+		s.PVCs = append(s.PVCs, pvc)
 		return pvc
 	}
 	add("copying", "", "")
@@ -42,13 +43,15 @@ func transferVolumes() *volumes.Snapshot {
 func withTransfer(s Set, phase v1alpha1.TransferPhase) Set {
 	t := &v1alpha1.VolumeTransfer{ObjectMeta: metav1.ObjectMeta{Name: "t"},
 		Spec: v1alpha1.VolumeTransferSpec{To: "west", PVCs: []v1alpha1.TransferPVC{{Name: "copying"}}}}
-	t.Status.Phase, t.Status.Volumes = phase, []v1alpha1.TransferVolume{{PVC: "copying", SourcePVC: "source", TargetPVC: "target"}}
+	t.Status.Phase = phase
+	t.Status.Volumes = []v1alpha1.TransferVolume{{PVC: "copying", SourcePVC: "source", TargetPVC: "target"}}
 	return s.WithVolumes(transferVolumes()).WithTransfers([]*v1alpha1.VolumeTransfer{t}, nil)
 }
 
 func withVolumesMigration(phase v1alpha1.MigrationPhase, rollback bool) Set {
 	m := migration("web", "", "west", phase, 100)
-	m.Spec.Volumes, m.Spec.Rollback = &v1alpha1.MigrationVolumes{}, rollback
+	m.Spec.Volumes = &v1alpha1.MigrationVolumes{}
+	m.Spec.Rollback = rollback
 	return withMigrations(m).WithVolumes(transferVolumes())
 }
 
@@ -164,7 +167,8 @@ func TestEvaluate_TransferredPodIsNotRecreated(t *testing.T) {
 }
 
 func TestTransfers_OpenOnlyTheirPeer(t *testing.T) {
-	set, ns := NewSet(nil, nil).WithVolumes(transferVolumes()).WithTransfers(nil, []string{"west"}), namespace("")
+	set := NewSet(nil, nil).WithVolumes(transferVolumes()).WithTransfers(nil, []string{"west"})
+	ns := namespace("")
 	peering := func(name string) *v1alpha1.Peering {
 		return &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 	}

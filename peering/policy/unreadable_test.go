@@ -28,8 +28,12 @@ func markUnreadable(t *testing.T, p *v1alpha1.OffloadPolicy, field string, wasRe
 // TestUnreadable checks the effect of an unreadable policy p, which selects all pods and precedes a policy z for
 // app=web.
 func TestUnreadable(t *testing.T) {
-	const durationField, selectorField = "spec.burst.after", "spec.podSelector.matchLabels.app"
-	always, never := v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways}, v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever}
+	const (
+		durationField = "spec.burst.after"
+		selectorField = "spec.podSelector.matchLabels.app"
+	)
+	always := v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadAlways}
+	never := v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadNever}
 	strict := v1alpha1.OffloadPolicySpec{FailurePolicy: v1alpha1.FailurePolicyFail}
 	const none = "no OffloadPolicy of namespace shop selects this pod: change a podSelector, or label the namespace spillway.dev/offload=enabled"
 	for name, row := range map[string]struct {

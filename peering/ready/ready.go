@@ -67,7 +67,10 @@ func newServices(mcsClient mcsclient.MulticlusterV1beta1Interface, client kubern
 		ListWatch: informer.ListWatch(client, client.DiscoveryV1().EndpointSlices(metav1.NamespaceAll),
 			func(o *metav1.ListOptions) { o.LabelSelector = "!" + v1alpha1.LabelExchange }),
 		Trim: func(o *discoveryv1.EndpointSlice) {
-			o.Annotations, o.ManagedFields, o.OwnerReferences, o.Ports = nil, nil, nil, nil
+			o.Annotations = nil
+			o.ManagedFields = nil
+			o.OwnerReferences = nil
+			o.Ports = nil
 			for i := range o.Endpoints {
 				o.Endpoints[i] = discoveryv1.Endpoint{Conditions: discoveryv1.EndpointConditions{Ready: o.Endpoints[i].Conditions.Ready}}
 			}

@@ -48,7 +48,8 @@ func TestServices(t *testing.T) {
 		return out
 	}
 	remote := slice("idle", true)
-	remote.Name, remote.Labels[v1alpha1.LabelExchange] = "joined", v1alpha1.ExchangeJoined
+	remote.Name = "joined"
+	remote.Labels[v1alpha1.LabelExchange] = v1alpha1.ExchangeJoined
 	synctest.Test(t, func(t *testing.T) {
 		core := informertest.NewClientset(slice("web", true, false, true), slice("idle", false), remote,
 			slice("private", true), slice("alone", true),

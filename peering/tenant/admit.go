@@ -52,7 +52,8 @@ func withoutPools(a amounts, selects func(label string) bool) amounts {
 	for key, n := range a {
 		label, name, found := strings.Cut(string(key), ":")
 		if !found {
-			label, name = "", label
+			name = label
+			label = ""
 		}
 		if selects(label) {
 			out[corev1.ResourceName(name)] += n
@@ -129,7 +130,8 @@ func (r *reservations) removePod(uid types.UID) {
 // setOccupant records which pod exists in a slot.
 func (r *reservations) setOccupant(name types.NamespacedName, slot *podSlot, uid types.UID, requests amounts) {
 	delete(r.slotByUID, slot.pod)
-	slot.pod, slot.requests = uid, requests
+	slot.pod = uid
+	slot.requests = requests
 	if uid != "" {
 		r.slotByUID[uid] = name
 	}
@@ -142,7 +144,8 @@ func (r *reservations) reserve(slot *podSlot, res reservation) {
 		slot.pending = map[types.UID]reservation{}
 	}
 	res.requests = maxAmounts(res.requests, slot.pending[res.uid].requests) // concurrent resizes may be stored in either order
-	slot.pending[res.uid], r.queue = res, append(r.queue, res)
+	slot.pending[res.uid] = res
+	r.queue = append(r.queue, res)
 	r.updateSlot(res.name, slot)
 }
 
@@ -259,11 +262,13 @@ func (l *ledger) admit(req admitRequest, now time.Time) (refusal string) {
 		slot = &podSlot{}
 	}
 	existing, resize := l.pods[req.pod.UID]
-	current, requests := slot.requests, inPool(ownerOf(req.pod).pool, podRequests(req.pod))
+	current := slot.requests
+	requests := inPool(ownerOf(req.pod).pool, podRequests(req.pod))
 	if resize {
 		current = inPool(existing.pool, existing.requests)
 	}
-	increase, used := excess(maxAmounts(requests, slot.maxPending()), current), amounts{}
+	increase := excess(maxAmounts(requests, slot.maxPending()), current)
+	used := amounts{}
 	used.add(slot.reserved, -1)
 	for namespace := range req.namespaces {
 		used.add(l.reservations.requests[namespace], 1)
@@ -292,7 +297,8 @@ func (req admitRequest) check(increase, used amounts) string {
 		}
 		pool := poolOf(ownerOf(req.pod).pool)
 		samePool := func(label string) bool { return poolOf(label).name == pool.name }
-		increase, limits := withoutPools(increase, samePool), maps.Clone(pool.limits)
+		increase := withoutPools(increase, samePool)
+		limits := maps.Clone(pool.limits)
 		for name := range increase {
 			if _, offered := limits[name]; !offered && isDevice(name) {
 				limits[name] = 0

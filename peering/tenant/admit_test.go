@@ -30,7 +30,9 @@ func tenantNamespaces(n int) map[string]bool {
 
 // The share is enforced even before the watch has delivered any pod.
 func TestAdmit_ManyNamespacesAtOnce(t *testing.T) {
-	l, now, tenant := ledgerOf(nil), time.Now(), tenantNamespaces(40)
+	l := ledgerOf(nil)
+	now := time.Now()
+	tenant := tenantNamespaces(40)
 	admitted := 0
 	for round := range 5 {
 		for namespace := range tenant {
@@ -143,7 +145,8 @@ func otherUID(p *corev1.Pod) *corev1.Pod {
 // terminating marks a pod as deleted at the given time, with a grace period of 30 s.
 func terminating(p *corev1.Pod, deletedAt time.Time) *corev1.Pod {
 	grace := int64(30)
-	p.DeletionTimestamp, p.DeletionGracePeriodSeconds = &metav1.Time{Time: deletedAt.Add(30 * time.Second)}, &grace
+	p.DeletionTimestamp = &metav1.Time{Time: deletedAt.Add(30 * time.Second)}
+	p.DeletionGracePeriodSeconds = &grace
 	return p
 }
 
@@ -168,7 +171,10 @@ func TestAdmit_RandomInterleavings(t *testing.T) {
 	}
 }
 
-const offeredCPU, offeredPods = 16, 9
+const (
+	offeredCPU  = 16
+	offeredPods = 9
+)
 
 // simulation holds the API server's pods, and the watch events that the ledger has not received yet.
 type simulation struct {
@@ -197,7 +203,10 @@ type watchEvent struct {
 }
 
 // Quota admission takes at most ten seconds. The watch takes less than the rest of reservationTTL.
-const maxQuotaDelay, maxWatchDelay = 10 * time.Second, reservationTTL - 11*time.Second
+const (
+	maxQuotaDelay = 10 * time.Second
+	maxWatchDelay = reservationTTL - 11*time.Second
+)
 
 func (w *simulation) requested() (cpu, pods int64) {
 	for _, p := range w.pods {
@@ -239,7 +248,8 @@ func (w *simulation) drain() {
 	for _, e := range w.events {
 		e.deliver()
 	}
-	res, counted := &w.ledger.reservations, int64(0)
+	res := &w.ledger.reservations
+	counted := int64(0)
 	res.expire(w.now.Add(reservationTTL + 1))
 	for _, space := range res.requests {
 		counted += space[corev1.ResourceCPU] / 1000

@@ -49,13 +49,15 @@ func (c *cursor) newFirst(missing, outdated []string, size int, budget time.Dura
 				return
 			}
 		}
-		start, batch := time.Now(), c.next(outdated, size)
+		start := time.Now()
+		batch := c.next(outdated, size)
 		for i, key := range batch {
 			if !yield(key) {
 				return
 			}
 			if i+1 < len(batch) && time.Since(start) >= budget {
-				c.last, c.more = key, true
+				c.last = key
+				c.more = true
 				return
 			}
 		}

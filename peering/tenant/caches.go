@@ -99,7 +99,8 @@ func NewCaches(client kubernetes.Interface, tenantChanged func(), nodeChanged fu
 			}
 		},
 	})
-	c.deviceClasses, c.budgets = newDeviceClassCache(client, c.ledger.markChanged), newBudgetCache(client, c.ledger.markChanged)
+	c.deviceClasses = newDeviceClassCache(client, c.ledger.markChanged)
+	c.budgets = newBudgetCache(client, c.ledger.markChanged)
 	c.initCredentialsAndQuotas(client, selectTenants, tenantChanged)
 	return c
 }

@@ -19,7 +19,8 @@ func (p poolOffer) capacity() v1alpha1.PoolCapacity {
 	if p.Grows != nil {
 		newNode = amountsOf(p.Grows.NodeSize)
 	}
-	names, largest := slices.Sorted(maps.Keys(p.total)), amounts{}
+	names := slices.Sorted(maps.Keys(p.total))
+	largest := amounts{}
 	for _, name := range names {
 		largest[name] = newNode[name]
 	}
@@ -85,11 +86,13 @@ func groupNodes(free []amounts) []v1alpha1.FreeNodes {
 	slices.SortFunc(vectors, func(a, b []int64) int { return slices.Compare(b, a) })
 	var groups []nodeGroup
 	for scale := vectorOf(largest); len(vectors) > 0; {
-		v, count := vectors[0], 1
+		v := vectors[0]
+		count := 1
 		for count < len(vectors) && slices.Equal(vectors[count], v) {
 			count++
 		}
-		groups, vectors = append(groups, nodeGroup{int32(count), v, slices.Clone(v)}), vectors[count:]
+		groups = append(groups, nodeGroup{int32(count), v, slices.Clone(v)})
+		vectors = vectors[count:]
 		if len(groups) > v1alpha1.MaxFreeNodes {
 			groups = mergeClosest(groups, scale)
 		}
@@ -109,22 +112,30 @@ func groupNodes(free []amounts) []v1alpha1.FreeNodes {
 // mergeClosest merges the two groups, other than the first, whose union hides the least capacity. The number of nodes
 // counts less than their differences, so that a few large nodes do not disappear among many small ones.
 func mergeClosest(groups []nodeGroup, scale []int64) []nodeGroup {
-	into, from, least := 0, 0, math.Inf(1)
+	into := 0
+	from := 0
+	least := math.Inf(1)
 	for i := 1; i < len(groups); i++ {
 		for j := i + 1; j < len(groups); j++ {
-			a, b, spread := groups[i], groups[j], 0.0
+			a := groups[i]
+			b := groups[j]
+			spread := 0.0
 			for k, n := range scale {
 				spread += float64(max(a.high[k], b.high[k])-min(a.low[k], b.low[k])) / float64(max(n, 1))
 			}
 			if cost := spread * math.Sqrt(float64(a.count+b.count)); cost < least {
-				into, from, least = i, j, cost
+				into = i
+				from = j
+				least = cost
 			}
 		}
 	}
-	a, b := &groups[into], groups[from]
+	a := &groups[into]
+	b := groups[from]
 	a.count += b.count
 	for k := range scale {
-		a.low[k], a.high[k] = min(a.low[k], b.low[k]), max(a.high[k], b.high[k])
+		a.low[k] = min(a.low[k], b.low[k])
+		a.high[k] = max(a.high[k], b.high[k])
 	}
 	return slices.Delete(groups, from, from+1)
 }
@@ -147,7 +158,8 @@ func (f *capacityFilter) filter(published *v1alpha1.PoolCapacity, exact v1alpha1
 		f.deadline = now.Add(maxCapacityAge)
 	}
 	if !apiequality.Semantic.DeepEqual(f.pending, &exact) {
-		f.pending, f.since = &exact, now
+		f.pending = &exact
+		f.since = now
 	}
 	if published == nil || apiequality.Semantic.DeepEqual(published, &exact) || capacityDiffersNotably(published, &exact) ||
 		f.requeueAfter(now) <= 0 {
@@ -171,7 +183,8 @@ func (f *capacityFilter) requeueAfter(now time.Time) time.Duration {
 func capacityDiffersNotably(a, b *v1alpha1.PoolCapacity) bool {
 	differ := func(a, b amounts) bool {
 		for name := range maxAmounts(a, b) {
-			low, high := min(a[name], b[name]), max(a[name], b[name])
+			low := min(a[name], b[name])
+			high := max(a[name], b[name])
 			if high-low > high/5 {
 				return true
 			}

@@ -49,14 +49,21 @@ func (t *Tenants) ensureCredentials(ctx context.Context, p *v1alpha1.Peering, wa
 	if versions == s.versions {
 		return nil
 	}
-	s.versions, s.revoked, s.lastRemoval, s.denied = "", s.revoked && want.share.Revoked, cmp.Or(s.lastRemoval, now), nil
+	s.versions = ""
+	s.revoked = s.revoked && want.share.Revoked
+	s.lastRemoval = cmp.Or(s.lastRemoval, now)
+	s.denied = nil
 	for range maxCredentialSteps {
 		in, ns, err := t.readCredentials(ctx, p, want)
 		if err != nil {
 			return err
 		}
-		s.annotations, s.created, s.invitation = ns.Annotations, ns.CreationTimestamp, in.invitation.Data
-		in.now, in.lastRemoval, in.lastCreation = now, s.lastRemoval, s.lastCreation
+		s.annotations = ns.Annotations
+		s.created = ns.CreationTimestamp
+		s.invitation = in.invitation.Data
+		in.now = now
+		in.lastRemoval = s.lastRemoval
+		in.lastCreation = s.lastCreation
 		step := planCredentials(in)
 		if step.action == actionBind {
 			if step.refusal, err = t.Bind(ctx, p, step.request.ClusterID); err != nil || step.refusal == "" {
@@ -142,7 +149,8 @@ func (c *Caches) credentialVersions(namespace string) []string {
 }
 
 func (t *Tenants) readCredentials(ctx context.Context, p *v1alpha1.Peering, want Tenant) (credentialInput, *corev1.Namespace, error) {
-	core, namespace := t.Client.CoreV1(), want.Namespace()
+	core := t.Client.CoreV1()
+	namespace := want.Namespace()
 	in := credentialInput{clusterID: p.Spec.ClusterID, revoked: want.share.Revoked, secrets: map[string]*corev1.Secret{}}
 	ns, err := core.Namespaces().Get(ctx, namespace, metav1.GetOptions{})
 	if err != nil {
@@ -181,7 +189,8 @@ func (t *Tenants) getConfigMap(ctx context.Context, namespace, name string) (*co
 }
 
 func (t *Tenants) applyCredentialStep(ctx context.Context, want Tenant, in credentialInput, step credentialStep, now time.Time) error {
-	secrets, secret := t.Client.CoreV1().Secrets(want.Namespace()), in.secrets[step.secret]
+	secrets := t.Client.CoreV1().Secrets(want.Namespace())
+	secret := in.secrets[step.secret]
 	switch step.action {
 	case actionCreate:
 		return t.createCredential(ctx, want, step.secret)

@@ -211,7 +211,8 @@ func planRotation(in credentialInput) credentialStep {
 		return step
 	}
 	response, _ := credentialdelivery.ParseResponse(in.rotation.Data)
-	token, wait := in.token(next), in.lastCreation.Add(rotationInterval).Sub(in.now)
+	token := in.token(next)
+	wait := in.lastCreation.Add(rotationInterval).Sub(in.now)
 	switch {
 	case in.secrets[next] == nil && wait > 0:
 		return credentialStep{after: wait}

@@ -13,11 +13,16 @@ import (
 )
 
 func TestPolicies_Credentials(t *testing.T) {
-	const notYours, once = "only an invitation may update", "may add one request"
+	const (
+		notYours = "only an invitation may update"
+		once     = "may add one request"
+	)
 	policies := chartPolicies(t)
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: identityNamespace, Labels: map[string]string{v1alpha1.LabelTenant: "id-1"}}}
 	type data = map[string]string
-	open, used, request := data{"id": "uid-1"}, data{"id": "uid-1", "request": "first"}, data{"request": "key"}
+	open := data{"id": "uid-1"}
+	used := data{"id": "uid-1", "request": "first"}
+	request := data{"request": "key"}
 	for name, row := range map[string]struct {
 		account, configMap string
 		before, change     data // a nil before is a create, and a nil change a delete

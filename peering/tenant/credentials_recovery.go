@@ -33,7 +33,8 @@ func (t *Tenants) handleDenial(ctx context.Context, in credentialInput, state *S
 	if in.token(currentCredential(in.annotations)) == "" {
 		return denial
 	}
-	state.credentials.denied, state.requeueAfter = denial, Soonest(state.requeueAfter, denialRetryInterval)
+	state.credentials.denied = denial
+	state.requeueAfter = Soonest(state.requeueAfter, denialRetryInterval)
 	return nil
 }
 
@@ -56,25 +57,36 @@ func (t *Tenants) forgetTunnelKeys(ctx context.Context, p *v1alpha1.Peering, wan
 // recordStep records an Event for a step that has changed who has access.
 func (t *Tenants) recordStep(p *v1alpha1.Peering, in credentialInput, step credentialStep) {
 	_, hadCredential := in.annotations[v1alpha1.AnnotationCredentialIssueTime]
-	eventType, reason, message := corev1.EventTypeNormal, "", ""
+	eventType := corev1.EventTypeNormal
+	reason := ""
+	message := ""
 	switch {
 	case step.action == actionJoin && step.discard:
-		eventType, reason = corev1.EventTypeWarning, "TakenOver"
+		eventType = corev1.EventTypeWarning
+		reason = "TakenOver"
 		message = "the holder of an invitation has taken over the tenant as cluster " + in.clusterID + ", and the previous credential is invalid"
 	case step.action == actionJoin:
-		reason, message = "Joined", "cluster "+in.clusterID+" has redeemed an invitation"
+		reason = "Joined"
+		message = "cluster " + in.clusterID + " has redeemed an invitation"
 	case step.action == actionCommit && step.discard:
-		reason, message = "CredentialDiscarded", "the tenant's credential was deleted, so it needs a new invitation"
+		reason = "CredentialDiscarded"
+		message = "the tenant's credential was deleted, so it needs a new invitation"
 	case step.action == actionCommit && hadCredential:
-		reason, message = "CredentialRotated", "the tenant has replaced its credential with "+step.secret
+		reason = "CredentialRotated"
+		message = "the tenant has replaced its credential with " + step.secret
 	case step.action == actionCommit:
-		reason, message = "CredentialIssued", "cluster "+in.clusterID+" has become a tenant"
+		reason = "CredentialIssued"
+		message = "cluster " + in.clusterID + " has become a tenant"
 	case step.action == actionDisable:
-		reason, message = v1alpha1.ReasonRevoked, "the tenant's credential "+step.secret+" is disabled"
+		reason = v1alpha1.ReasonRevoked
+		message = "the tenant's credential " + step.secret + " is disabled"
 	case step.action == actionEnable:
-		reason, message = "AccessRestored", "the tenant's credential "+step.secret+" is enabled"
+		reason = "AccessRestored"
+		message = "the tenant's credential " + step.secret + " is enabled"
 	case step.action == actionRefuse:
-		eventType, reason, message = corev1.EventTypeWarning, v1alpha1.ReasonInvitationRefused, step.refusal
+		eventType = corev1.EventTypeWarning
+		reason = v1alpha1.ReasonInvitationRefused
+		message = step.refusal
 	}
 	if reason != "" && t.Event != nil {
 		t.Event(p, eventType, reason, message)

@@ -70,7 +70,8 @@ func (f *credentialFixture) reconcile() {
 		want := Tenant{Peering: "home", consumer: consumerOf(f.peering), share: *f.peering.Spec.Share}
 		f.state = &State{credentials: credentialState{lastRemoval: f.now.Add(-authenticationCacheTime)}}
 		f.must(tenants.ensureIdentity(f.Context(), want, f.state, time.Now()))
-		f.writes, f.killed = 1, false
+		f.writes = 1
+		f.killed = false
 		err := tenants.ensureCredentials(f.Context(), f.peering, want, f.state, f.now)
 		idle := f.writes == 1 && want.consumer == consumerOf(f.peering)
 		f.writes = -1
@@ -226,7 +227,8 @@ func TestCredentials_Redemption(t *testing.T) {
 			if row.wantRefusal == "expired" {
 				f.now = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 			}
-			before, key := f.valid(), credentialdelivery.NewKey()
+			before := f.valid()
+			key := credentialdelivery.NewKey()
 			credential := f.request(v1alpha1.InvitationConfigMap, key, credentialdelivery.Request{PublicKey: key.Public(), ClusterID: row.claimed})
 			status := f.state.invitationStatus(time.Time{})
 			if row.wantRefusal != "" {
@@ -306,7 +308,8 @@ func TestPlanCredentials_LimitsRotations(t *testing.T) {
 }
 
 func TestCredentials_IgnoresForgedInvitation(t *testing.T) {
-	f, key := newCredentialFixture(t, "id-home"), credentialdelivery.NewKey()
+	f := newCredentialFixture(t, "id-home")
+	key := credentialdelivery.NewKey()
 	f.invite()
 	_, err := f.client.CoreV1().ConfigMaps(identityNamespace).Patch(t.Context(), v1alpha1.InvitationConfigMap, types.MergePatchType,
 		[]byte(`{"metadata":{"labels":null}}`), metav1.PatchOptions{})

@@ -45,7 +45,8 @@ func withholdDevices(o offer, classes []*resourcev1.DeviceClass) offer {
 	for _, class := range classes {
 		names := []corev1.ResourceName{corev1.ResourceName(resourcev1.ResourceDeviceClassPrefix + class.Name)}
 		if name := class.Spec.ExtendedResourceName; name != nil && !taken[*name] {
-			names, taken[*name] = append(names, corev1.ResourceName(*name)), true
+			names = append(names, corev1.ResourceName(*name))
+			taken[*name] = true
 		}
 		var limit int64
 		for _, name := range names {

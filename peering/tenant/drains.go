@@ -95,7 +95,9 @@ func (t *Tenants) overduePods(want Tenant, state *State, namespaces map[string]b
 // recorded as overdue: it may have none until its pods have left the node or it is uncordoned.
 func (t *Tenants) limitDrains(ctx context.Context, want Tenant, state *State, now time.Time) (err error) {
 	namespaces := t.Caches.NamespacesOf(want.consumer)
-	pods, overdue, writes := t.overduePods(want, state, namespaces, now), map[string]bool{}, map[string]func() error{}
+	pods := t.overduePods(want, state, namespaces, now)
+	overdue := map[string]bool{}
+	writes := map[string]func() error{}
 	maxGrace := max(want.holdLimit(), corev1.DefaultTerminationGracePeriodSeconds)
 	for uid, pod := range pods {
 		if state.overdue[pod.Namespace] || (!overdue[pod.Namespace] && len(t.Caches.budgets.Index(indexUnlimited, pod.Namespace)) > 0) {

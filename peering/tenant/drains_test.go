@@ -20,7 +20,8 @@ func TestCordonedNodes(t *testing.T) {
 	start := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	node := func(name string, cordoned bool) *corev1.Node {
 		n := &corev1.Node{}
-		n.Name, n.Spec.Unschedulable = name, cordoned
+		n.Name = name
+		n.Spec.Unschedulable = cordoned
 		return n
 	}
 	var c cordonedNodes
@@ -99,7 +100,8 @@ func TestEnsure_HoldLimitCapsGracePeriod(t *testing.T) {
 		p := newFakeProvider(t, 1)
 		p.peering.Spec.Share.HoldDrainsSeconds = new(int64(60))
 		twin := pod("twin", p.want.namespaceName("n0"), "node", "1", "0")
-		twin.DeletionTimestamp, twin.DeletionGracePeriodSeconds = new(metav1.Now()), new(int64(1e7))
+		twin.DeletionTimestamp = new(metav1.Now())
+		twin.DeletionGracePeriodSeconds = new(int64(1e7))
 		p.check(p.client.CoreV1().Pods(twin.Namespace).Create(t.Context(), twin, metav1.CreateOptions{}))
 		p.updateNode(func(n *corev1.Node) { n.Spec.Unschedulable = true })
 		p.now = p.now.Add(time.Minute)
@@ -129,7 +131,8 @@ func TestCaches_MarksTwinsOfDeletedNode(t *testing.T) {
 }
 
 func TestPolicies_Hold(t *testing.T) {
-	namespace, policies := tenantNamespace("shop", func(*Tenant) {}), chartPolicies(t)
+	namespace := tenantNamespace("shop", func(*Tenant) {})
+	policies := chartPolicies(t)
 	expired := func(change func(*corev1.Pod)) *corev1.Pod {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop",
 			Labels: map[string]string{v1alpha1.LabelHoldExpired: "true"}, Annotations: map[string]string{autoscaler.AnnotationSafeToEvict: "true"},
@@ -137,7 +140,8 @@ func TestPolicies_Hold(t *testing.T) {
 		change(pod)
 		return pod
 	}
-	unchanged, unlabeled := expired(func(*corev1.Pod) {}), expired(func(pod *corev1.Pod) { pod.Labels = nil })
+	unchanged := expired(func(*corev1.Pod) {})
+	unlabeled := expired(func(pod *corev1.Pod) { pod.Labels = nil })
 	held := expired(func(pod *corev1.Pod) { pod.Annotations[autoscaler.AnnotationDoNotDisrupt] = "true" })
 	for name, row := range map[string]struct {
 		request policyRequest

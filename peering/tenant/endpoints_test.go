@@ -69,7 +69,8 @@ func TestHomeEndpoints(t *testing.T) {
 				}
 			}
 		}
-		yes, no := [2]bool{true, true}, [2]bool{false, false}
+		yes := [2]bool{true, true}
+		no := [2]bool{false, false}
 		expect("all is well", map[string][2]bool{"web": yes, "db": yes}, 0)
 		f.Set("lost", true, nil)
 		expect("one is lost", map[string][2]bool{"web": no, "db": yes}, 1)

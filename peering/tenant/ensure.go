@@ -114,7 +114,9 @@ func (s *State) forget(homeName, name string) {
 // again, or 0 if no namespace is due.
 func (s *State) resync(want Tenant, now time.Time) time.Duration {
 	if now.Sub(s.lastResync) > resyncInterval {
-		s.lastResync, s.identityAppliedAt, s.terms = now, time.Time{}, termsState{}
+		s.lastResync = now
+		s.identityAppliedAt = time.Time{}
+		s.terms = termsState{}
 	}
 	oldest := ""
 	for homeName, ns := range s.namespaces {
@@ -126,7 +128,8 @@ func (s *State) resync(want Tenant, now time.Time) time.Duration {
 		return 0
 	}
 	if now.Sub(s.lastNamespaceResync) >= resyncSpacing {
-		s.lastNamespaceResync, s.namespaces[oldest] = now, appliedNamespace{appliedAt: now}
+		s.lastNamespaceResync = now
+		s.namespaces[oldest] = appliedNamespace{appliedAt: now}
 		delete(s.bound, oldest)
 		delete(s.quotas, want.namespaceName(oldest))
 	}
@@ -140,7 +143,8 @@ func isValidNamespace(name string) bool { return len(validation.IsDNS1123Label(n
 // should then requeue soon.
 func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alpha1.PeeringStatus,
 	now time.Time) (waiting bool, err error) {
-	state, previous := t.stateFor(p, now), p.Status.Tenant
+	state := t.stateFor(p, now)
+	previous := p.Status.Tenant
 	t.forgetDeletedNamespaces()
 	defer func() { status.Invitation = state.invitationStatus(now) }()
 	if p.Spec.ClusterID == "" {
@@ -173,7 +177,8 @@ func (t *Tenants) Ensure(ctx context.Context, p *v1alpha1.Peering, status *v1alp
 	state.ExchangeErr = err // does not block the other steps
 	termsErr := t.updateTerms(ctx, &want, state, &p.Status, now)
 
-	existing, limit := t.Caches.Namespaces.Index(indexTenant, want.consumer), namespaceLimit(want.share.MaxNamespaces, previous)
+	existing := t.Caches.Namespaces.Index(indexTenant, want.consumer)
+	limit := namespaceLimit(want.share.MaxNamespaces, previous)
 	maps.Copy(state.names, activeNames(existing))
 	var wanted []string
 	wanted, state.Over = applyNamespaceLimit(neededNamespaces(requests, existing), existing, limit)

@@ -17,7 +17,8 @@ func TestTenants_Identity(t *testing.T) {
 	other := &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "spillwayd"}}
 	client := informertest.NewClientset(other)
 	tenants := &Tenants{Client: client, Made: map[string]*State{}}
-	state, want := &State{}, Tenant{Peering: "home", consumer: "id-1"}
+	state := &State{}
+	want := Tenant{Peering: "home", consumer: "id-1"}
 	bindings := func() (names []string) {
 		list, err := client.RbacV1().RoleBindings(metav1.NamespaceAll).List(t.Context(), metav1.ListOptions{})
 		if err != nil {

@@ -24,7 +24,8 @@ func (t *Tenants) ensureExchange(ctx context.Context, want Tenant, state *State,
 	if wanted == state.exchange && (wanted || !previous) {
 		return wanted, nil
 	}
-	namespace, opts := want.Namespace(), metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
+	namespace := want.Namespace()
+	opts := metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
 	if wanted {
 		quota := coreac.ResourceQuota(exchangeName, namespace).WithSpec(coreac.ResourceQuotaSpec().
 			WithHard(corev1.ResourceList{"count/configmaps": objectCountLimits()["count/configmaps"]}))

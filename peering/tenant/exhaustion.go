@@ -26,7 +26,8 @@ func (e *exhaustion) update(p poolSurvey, now time.Time) (requeueAfter time.Dura
 		*e = exhaustion{}
 		return 0
 	}
-	nodeSize, spent := amountsOf(p.Grows.NodeSize), map[types.UID]bool{}
+	nodeSize := amountsOf(p.Grows.NodeSize)
+	spent := map[types.UID]bool{}
 	for _, pod := range p.waiting {
 		left := max(pod.since.Sub(now), p.lastJoin.Sub(now)) + p.Grows.Timeout()
 		switch {

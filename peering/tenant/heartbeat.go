@@ -31,7 +31,8 @@ func (h *heartbeat) update(p *v1alpha1.Peering, requests *corev1.ConfigMap, pods
 		*h = heartbeat{value: value, since: now}
 		return 0
 	case h.since.IsZero() && hasWarning(p.Status.Tenant, v1alpha1.ReasonConsumerSilent): // a restart does not end the warning
-		h.value, h.since = value, now.Add(-heartbeatTimeout)
+		h.value = value
+		h.since = now.Add(-heartbeatTimeout)
 	case value != h.value:
 		*h = heartbeat{value: value, since: now}
 	}

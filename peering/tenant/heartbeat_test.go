@@ -13,7 +13,8 @@ import (
 
 func TestHeartbeat(t *testing.T) {
 	var h heartbeat
-	p, now := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}}, time.Now()
+	p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"}}
+	now := time.Now()
 	for _, step := range []struct {
 		what            string
 		after           time.Duration

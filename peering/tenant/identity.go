@@ -27,8 +27,11 @@ func (t *Tenants) ensureIdentity(ctx context.Context, want Tenant, state *State,
 	if err := t.applyIdentityNamespace(ctx, want); err != nil {
 		return err
 	}
-	id, opts := want.identity(), applyOptions()
-	ns, core, rbac := want.Namespace(), t.Client.CoreV1(), t.Client.RbacV1()
+	id := want.identity()
+	opts := applyOptions()
+	ns := want.Namespace()
+	core := t.Client.CoreV1()
+	rbac := t.Client.RbacV1()
 	for _, name := range id.accounts {
 		if err := t.applyAccount(ctx, want, name); err != nil {
 			return err
@@ -50,7 +53,9 @@ func (t *Tenants) ensureIdentity(ctx context.Context, want Tenant, state *State,
 	if _, err := rbac.ClusterRoleBindings().Apply(ctx, id.clusterBinding, opts); err != nil {
 		return fmt.Errorf("apply ClusterRoleBinding %s: %w", want.clusterObjectName(), err)
 	}
-	state.identityAppliedAt, state.tokenRenewal, state.revoked = now, want.tokenRenewal, want.share.Revoked
+	state.identityAppliedAt = now
+	state.tokenRenewal = want.tokenRenewal
+	state.revoked = want.share.Revoked
 	state.exchange = false // the exchange RoleBinding may have been deleted with the namespace
 	return nil
 }

@@ -83,7 +83,8 @@ func (e *externalNameController) deleteIngresses(ctx context.Context, service ty
 	list := pager.New(func(ctx context.Context, opts metav1.ListOptions) (runtime.Object, error) {
 		return client.List(ctx, opts)
 	})
-	list.PageSize, list.PageBufferSize = pageSize, 0
+	list.PageSize = pageSize
+	list.PageBufferSize = 0
 	err := list.EachListItem(ctx, metav1.ListOptions{}, func(o runtime.Object) error {
 		ingress := o.(*networkingv1.Ingress)
 		if !hasBackend(ingress, service.Name) {

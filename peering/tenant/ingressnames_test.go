@@ -47,13 +47,19 @@ func serviceOfType(name string, kind corev1.ServiceType) *corev1.Service {
 }
 
 func ingressNamespace(names v1alpha1.ExternalNames) *corev1.Namespace {
-	return tenantNamespace("shop", func(want *Tenant) { want.share.IngressClassName, want.ingressNames = "nginx", names })
+	return tenantNamespace("shop", func(want *Tenant) {
+		want.share.IngressClassName = "nginx"
+		want.ingressNames = names
+	})
 }
 
 // No Ingress routes to an ExternalName Service, whichever is created first. Pods may still use such Services.
 func TestPolicies_IngressNames(t *testing.T) {
-	policies, externalName, clusterIP := chartPolicies(t), corev1.ServiceTypeExternalName, corev1.ServiceTypeClusterIP
-	strict, permissive := ingressNamespace(v1alpha1.ExternalNamesRefused), ingressNamespace(v1alpha1.ExternalNamesAllowed)
+	policies := chartPolicies(t)
+	externalName := corev1.ServiceTypeExternalName
+	clusterIP := corev1.ServiceTypeClusterIP
+	strict := ingressNamespace(v1alpha1.ExternalNamesRefused)
+	permissive := ingressNamespace(v1alpha1.ExternalNamesAllowed)
 	existing := []runtime.Object{serviceOfType("web", clusterIP), serviceOfType("db", externalName),
 		ingressTo("one", "web"), ingressTo("two", "web", "api")}
 	for label, row := range map[string]struct {

@@ -52,14 +52,16 @@ func (s *State) invitationStatus(now time.Time) *v1alpha1.InvitationStatus {
 	}
 	switch response, responded := credentialdelivery.ParseResponse(data); {
 	case response.Refusal != "":
-		out.State, out.Message = v1alpha1.InvitationRefused, response.Refusal
+		out.State = v1alpha1.InvitationRefused
+		out.Message = response.Refusal
 	case responded:
 		out.State = v1alpha1.InvitationRedeemed
 	case out.ExpirationTime == nil:
 	case now.Before(out.ExpirationTime.Time):
 		s.requeueAfter = Soonest(s.requeueAfter, out.ExpirationTime.Sub(now))
 	default:
-		out.State, out.Message = v1alpha1.InvitationExpired, "no cluster has redeemed the invitation in time"
+		out.State = v1alpha1.InvitationExpired
+		out.Message = "no cluster has redeemed the invitation in time"
 	}
 	return out
 }

@@ -143,7 +143,8 @@ func (l *ledger) setPod(uid types.UID, pod *corev1.Pod) {
 	if c, ok := unschedulableCondition(pod); !ok {
 		delete(l.unschedulable, uid)
 	} else if !l.unschedulable[uid].Equal(c.LastTransitionTime.Time) {
-		l.unschedulable[uid], l.changed = c.LastTransitionTime.Time, true
+		l.unschedulable[uid] = c.LastTransitionTime.Time
+		l.changed = true
 	}
 	if existed && old.podOwner == current.podOwner && old.node == current.node && maps.Equal(old.requests, current.requests) {
 		return

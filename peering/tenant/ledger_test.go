@@ -160,7 +160,8 @@ func TestLedger_IncrementalUpdates(t *testing.T) {
 
 // Only updates that can affect an offer mark the ledger as changed.
 func TestLedger_Changed(t *testing.T) {
-	p, n := pod("a", "default", "n1", "1", "1Gi"), peeringtest.Node("n1")
+	p := pod("a", "default", "n1", "1", "1Gi")
+	n := peeringtest.Node("n1")
 	l := ledgerOf([]*corev1.Node{n}, p)
 	if !l.takeChanged() || l.takeChanged() {
 		t.Error("a change must be reported exactly once")
@@ -274,7 +275,8 @@ func TestLedger_OffersCommonFeatures(t *testing.T) {
 	}
 	l.takeChanged()
 	l.setNode("n2", declaring("n2"))
-	changed, got := l.takeChanged(), l.offer(&v1alpha1.Share{}, nil).features
+	changed := l.takeChanged()
+	got := l.offer(&v1alpha1.Share{}, nil).features
 	if !changed || len(got) > 0 {
 		t.Errorf("after a node lost its features: changed is %v, features are %v", changed, got)
 	}
@@ -283,9 +285,11 @@ func TestLedger_OffersCommonFeatures(t *testing.T) {
 // Home allows or rejects the resize of a running pod by these features, so the pod's node counts even if it is
 // cordoned.
 func TestLedger_FeaturesOfNodesInUse(t *testing.T) {
-	open, cordoned := peeringtest.Node("open"), peeringtest.Node("cordoned")
+	open := peeringtest.Node("open")
+	cordoned := peeringtest.Node("cordoned")
 	open.Status.DeclaredFeatures = []string{"A", "B"}
-	cordoned.Status.DeclaredFeatures, cordoned.Spec.Unschedulable = []string{"A"}, true
+	cordoned.Status.DeclaredFeatures = []string{"A"}
+	cordoned.Spec.Unschedulable = true
 	for name, tc := range map[string]struct {
 		nodes []*corev1.Node
 		pod   *corev1.Pod

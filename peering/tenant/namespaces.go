@@ -33,7 +33,8 @@ func activeNames(existing []*corev1.Namespace) map[string]string {
 // applied. One that cannot be created, because its predecessor is terminating for example, does not hold up the others.
 func (t *Tenants) ensureNamespaces(ctx context.Context, want Tenant, state *State, homeNames []string,
 	now time.Time) (ensured []string, err error) {
-	active, terms := activeNames(t.Caches.Namespaces.Index(indexTenant, want.consumer)), want.terms()
+	active := activeNames(t.Caches.Namespaces.Index(indexTenant, want.consumer))
+	terms := want.terms()
 	var missing, outdated []string
 	for _, homeName := range homeNames {
 		switch applied, ok := state.namespaces[homeName]; {
@@ -85,7 +86,8 @@ func (t *Tenants) chooseName(ctx context.Context, want Tenant, homeName string) 
 }
 
 func (t *Tenants) ensureNamespace(ctx context.Context, want Tenant, homeName string) error {
-	objects, name := want.namespaceObjects(homeName), want.namespaceName(homeName)
+	objects := want.namespaceObjects(homeName)
+	name := want.namespaceName(homeName)
 	opts := metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
 	core := t.Client.CoreV1()
 	if err := t.applyNamespace(ctx, want, name, func() error {
@@ -140,7 +142,9 @@ func (t *Tenants) bindNamespaces(ctx context.Context, want Tenant, state *State,
 	for _, homeName := range slices.Concat(state.cursors.bind.next(unbound, namespaceBatch),
 		state.cursors.rebind.next(unchecked, namespaceBatch)) {
 		bound, bindErr := t.bindNamespace(ctx, want, homeName)
-		state.bound[homeName], allReady, err = bound, allReady && bound, cmp.Or(err, bindErr)
+		state.bound[homeName] = bound
+		allReady = allReady && bound
+		err = cmp.Or(err, bindErr)
 	}
 	usable = slices.DeleteFunc(existing, func(ns v1alpha1.TenantNamespace) bool { return !state.bound[ns.Name] && !published.Has(ns) })
 	slices.SortFunc(usable, func(a, b v1alpha1.TenantNamespace) int { return strings.Compare(a.Name, b.Name) })

@@ -42,7 +42,8 @@ func (c *Caches) storageLeft(t Tenant) func(namespace string) (left int64, bound
 	if !bounded {
 		return func(string) (int64, bool) { return 0, false }
 	}
-	free, used := milliBytes(share), map[string]int64{}
+	free := milliBytes(share)
+	used := map[string]int64{}
 	for namespace := range c.NamespacesOf(t.consumer) {
 		if quota, ok := c.quotas.Get(namespace, objectName); ok {
 			used[namespace] = usedStorage(quota)

@@ -19,9 +19,13 @@ import (
 func TestPolicies_Endpoints(t *testing.T) {
 	policies := chartPolicies(t)
 	with := func(cidrs ...string) func(*Tenant) {
-		return func(want *Tenant) { want.enforced, want.cidrs = true, cidrs }
+		return func(want *Tenant) {
+			want.enforced = true
+			want.cidrs = cidrs
+		}
 	}
-	tunneled, untunneled := tenantNamespace("shop", with("100.64.0.0/16", "fd42:1::/48")), tenantNamespace("shop", with())
+	tunneled := tenantNamespace("shop", with("100.64.0.0/16", "fd42:1::/48"))
+	untunneled := tenantNamespace("shop", with())
 	for name, row := range map[string]struct {
 		user      string
 		kind      discoveryv1.AddressType
@@ -70,7 +74,8 @@ func TestPolicies_Endpoints(t *testing.T) {
 
 // A tenant's Ingress may have only the allowed annotations.
 func TestPolicies_IngressAnnotations(t *testing.T) {
-	policies, class := chartPolicies(t), "public"
+	policies := chartPolicies(t)
+	class := "public"
 	for name, row := range map[string]struct {
 		allowed, has []string
 		want         bool
@@ -85,7 +90,10 @@ func TestPolicies_IngressAnnotations(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			namespace := tenantNamespace("shop",
-				func(want *Tenant) { want.share.IngressClassName, want.share.IngressAnnotations = class, row.allowed })
+				func(want *Tenant) {
+					want.share.IngressClassName = class
+					want.share.IngressAnnotations = row.allowed
+				})
 			ingress := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop",
 				Annotations: map[string]string{}},
 				Spec: networkingv1.IngressSpec{IngressClassName: ptr.To(class)}}
@@ -102,7 +110,8 @@ func TestPolicies_IngressAnnotations(t *testing.T) {
 
 // A tenant cannot add finalizers that would block the deletion of its namespace.
 func TestPolicies_Finalizers(t *testing.T) {
-	policies, namespace := chartPolicies(t), tenantNamespace("shop", func(*Tenant) {})
+	policies := chartPolicies(t)
+	namespace := tenantNamespace("shop", func(*Tenant) {})
 	object := func(finalizers ...string) *corev1.ConfigMap {
 		return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "shop", Finalizers: finalizers}}
 	}
@@ -139,7 +148,10 @@ func TestPolicies_Finalizers(t *testing.T) {
 // name.
 func TestPolicies_IngressEndpoints(t *testing.T) {
 	policies := chartPolicies(t)
-	const address, fqdn = "share.endpointCIDRs", "must not be of type FQDN"
+	const (
+		address = "share.endpointCIDRs"
+		fqdn    = "must not be of type FQDN"
+	)
 	for name, row := range map[string]struct {
 		class     string
 		endpoints v1alpha1.IngressEndpoints
@@ -158,7 +170,10 @@ func TestPolicies_IngressEndpoints(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			namespace := tenantNamespace("shop", func(want *Tenant) {
-				want.enforced, want.ingressEndpoints, want.share.IngressClassName, want.share.EndpointCIDRs = true, row.endpoints, row.class, row.cidrs
+				want.enforced = true
+				want.ingressEndpoints = row.endpoints
+				want.share.IngressClassName = row.class
+				want.share.EndpointCIDRs = row.cidrs
 			})
 			slice := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Name: "web-1", Namespace: "shop"},
 				AddressType: discoveryv1.AddressTypeIPv4,
@@ -203,7 +218,8 @@ func TestPolicies_TokenRenewal(t *testing.T) {
 
 // A tenant gets no token that never expires, and cannot fill the provider's caches.
 func TestPolicies_Data(t *testing.T) {
-	policies, namespace := chartPolicies(t), tenantNamespace("shop", func(*Tenant) {})
+	policies := chartPolicies(t)
+	namespace := tenantNamespace("shop", func(*Tenant) {})
 	plain := metav1.ObjectMeta{Name: v1alpha1.RequestsConfigMap, Namespace: "shop"}
 	labelled := *plain.DeepCopy()
 	labelled.Labels = map[string]string{v1alpha1.LabelTenant: "id-1"}

@@ -25,7 +25,8 @@ func TestQuota_Objects(t *testing.T) {
 			t.Errorf("%s: %s (%t)", name, limit.String(), bounded)
 		}
 	}
-	pods, secrets := hard["count/pods"], hard["count/secrets"]
+	pods := hard["count/pods"]
+	secrets := hard["count/secrets"]
 	if secrets.Value() < pods.Value()+5_000 {
 		t.Errorf("%s Secrets for %s pods", secrets.String(), pods.String())
 	}
@@ -58,7 +59,8 @@ func TestStorageLeft(t *testing.T) {
 			if share != "" {
 				tenant.share.Resources = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse(share)}
 			}
-			got, left := map[string]string{}, caches.storageLeft(tenant)
+			got := map[string]string{}
+			left := caches.storageLeft(tenant)
 			for _, namespace := range []string{"shop", "blog", "new"} {
 				if n, bounded := left(namespace); bounded {
 					q := (*tenant.quota(namespace, amounts{corev1.ResourceStorage: n}).Spec.Hard)[requestsStorage]

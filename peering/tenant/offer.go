@@ -93,7 +93,8 @@ func sumOfPools(share *v1alpha1.Share, pools []poolOffer) amounts {
 	if len(pools) == 1 {
 		return pools[0].total
 	}
-	total, scheduled := amounts{}, amounts{}
+	total := amounts{}
+	scheduled := amounts{}
 	for _, p := range pools {
 		total.add(p.total, 1)
 		scheduled.add(p.scheduled, 1)
@@ -133,7 +134,8 @@ func poolLabels(share *v1alpha1.Share, p poolSurvey, cluster map[string]string) 
 // namespaceQuotas divides an offer among a tenant's namespaces: each may use what the others leave. A ResourceQuota
 // covers only one namespace, so the limits are recomputed as pods come and go.
 func namespaceQuotas(o offer, namespaces map[string]bool) map[string]amounts {
-	out, all := make(map[string]amounts, len(namespaces)), o.totalUsed()
+	out := make(map[string]amounts, len(namespaces))
+	all := o.totalUsed()
 	for namespace := range namespaces {
 		hard := make(amounts, len(o.total))
 		for name, n := range o.total {

@@ -44,7 +44,8 @@ func policiesIn(t *testing.T, file string) []*admissionregistrationv1.Validating
 	var out []*admissionregistrationv1.ValidatingAdmissionPolicy
 	bound := map[string]bool{}
 	for part := range strings.SplitSeq(string(text), "\n---\n") {
-		policy, binding := &admissionregistrationv1.ValidatingAdmissionPolicy{}, &admissionregistrationv1.ValidatingAdmissionPolicyBinding{}
+		policy := &admissionregistrationv1.ValidatingAdmissionPolicy{}
+		binding := &admissionregistrationv1.ValidatingAdmissionPolicyBinding{}
 		switch {
 		case strings.Contains(part, "kind: ValidatingAdmissionPolicyBinding\n"):
 			err = yaml.UnmarshalStrict([]byte(part), binding)
@@ -89,10 +90,12 @@ type policyRequest struct {
 // attributes returns the request as the API server sees it.
 func (a policyRequest) attributes(t *testing.T) (admission.Attributes, schema.GroupVersionKind) {
 	t.Helper()
-	object, operation := a.object, admission.Create
+	object := a.object
+	operation := admission.Create
 	switch {
 	case a.object == nil:
-		object, operation = a.old, admission.Delete
+		object = a.old
+		operation = admission.Delete
 	case a.old != nil:
 		operation = admission.Update
 	}
@@ -103,7 +106,8 @@ func (a policyRequest) attributes(t *testing.T) (admission.Attributes, schema.Gr
 	resource, _ := meta.UnsafeGuessKindToResource(kinds[0])
 	subresource := a.subresource
 	if _, token := object.(*authenticationv1.TokenRequest); token {
-		resource, subresource = corev1.SchemeGroupVersion.WithResource("serviceaccounts"), "token"
+		resource = corev1.SchemeGroupVersion.WithResource("serviceaccounts")
+		subresource = "token"
 	}
 	plain := func(o metav1.Object) runtime.Object {
 		if o == nil {
@@ -122,7 +126,9 @@ func (a policyRequest) attributes(t *testing.T) (admission.Attributes, schema.Gr
 func matches(t *testing.T, p *admissionregistrationv1.ValidatingAdmissionPolicy, attr admission.Attributes,
 	namespace *corev1.Namespace) bool {
 	t.Helper()
-	rule, resource, name := p.Spec.MatchConstraints.ResourceRules[0], attr.GetResource(), attr.GetResource().Resource
+	rule := p.Spec.MatchConstraints.ResourceRules[0]
+	resource := attr.GetResource()
+	name := attr.GetResource().Resource
 	if sub := attr.GetSubresource(); sub != "" {
 		name += "/" + sub
 	}
@@ -300,11 +306,14 @@ func TestPolicies(t *testing.T) {
 // The rules also apply to the PVCs that Kubernetes creates for a tenant's pod, but do not keep Kubernetes from binding
 // them.
 func TestPolicies_PVCs(t *testing.T) {
-	policies, namespace, none := chartPolicies(t), tenantNamespace("shop", func(*Tenant) {}), ""
+	policies := chartPolicies(t)
+	namespace := tenantNamespace("shop", func(*Tenant) {})
+	none := ""
 	pvc := func(spec corev1.PersistentVolumeClaimSpec) metav1.Object {
 		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data", Namespace: "shop"}, Spec: spec}
 	}
-	plain, bound := pvc(corev1.PersistentVolumeClaimSpec{}), pvc(corev1.PersistentVolumeClaimSpec{VolumeName: "backups"})
+	plain := pvc(corev1.PersistentVolumeClaimSpec{})
+	bound := pvc(corev1.PersistentVolumeClaimSpec{VolumeName: "backups"})
 	for name, row := range map[string]struct {
 		request policyRequest
 		want    string
@@ -333,11 +342,13 @@ func TestPolicies_PVCs(t *testing.T) {
 
 // The provider's NetworkPolicies are protected from the tenant only.
 func TestPolicies_NetworkPolicies(t *testing.T) {
-	policies, namespace := chartPolicies(t), tenantNamespace("shop", func(*Tenant) {})
+	policies := chartPolicies(t)
+	namespace := tenantNamespace("shop", func(*Tenant) {})
 	networkPolicy := func(labels map[string]string) metav1.Object {
 		return &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: "spillway", Namespace: "shop", Labels: labels}}
 	}
-	provider, own := networkPolicy(map[string]string{v1alpha1.LabelTenant: "id-1"}), networkPolicy(nil)
+	provider := networkPolicy(map[string]string{v1alpha1.LabelTenant: "id-1"})
+	own := networkPolicy(nil)
 	for name, row := range map[string]struct {
 		request policyRequest
 		want    string
@@ -364,9 +375,11 @@ func TestPolicies_NetworkPolicies(t *testing.T) {
 
 // A tenant's tokens are short-lived, whatever it requests. Kubernetes' own requests are not restricted.
 func TestPolicies_Tokens(t *testing.T) {
-	policies, namespace := chartPolicies(t), tenantNamespace("spillway-tenant-home", func(*Tenant) {})
+	policies := chartPolicies(t)
+	namespace := tenantNamespace("spillway-tenant-home", func(*Tenant) {})
 	applied := Tenant{Peering: "home", consumer: "id-1", audiences: "https://kubernetes.default.svc other"}.identity().namespace
-	namespace.Labels, namespace.Annotations = applied.Labels, applied.Annotations
+	namespace.Labels = applied.Labels
+	namespace.Annotations = applied.Annotations
 	for name, row := range map[string]struct {
 		user      string
 		seconds   int64 // 0 leaves it unset
@@ -397,9 +410,11 @@ func TestPolicies_Tokens(t *testing.T) {
 
 // A tenant's Ingress may use only the allowed hosts.
 func TestPolicies_IngressHosts(t *testing.T) {
-	policies, class := chartPolicies(t), "public"
+	policies := chartPolicies(t)
+	class := "public"
 	namespace := tenantNamespace("shop", func(want *Tenant) {
-		want.share.IngressClassName, want.share.IngressHosts = class, []string{"*.shop.example.com", "shop.example.com"}
+		want.share.IngressClassName = class
+		want.share.IngressHosts = []string{"*.shop.example.com", "shop.example.com"}
 	})
 	for name, row := range map[string]struct {
 		hosts []string

@@ -54,7 +54,8 @@ func poolsOf(share *v1alpha1.Share) []pool {
 
 // growthWithDefaults returns the effective value of a valid PoolGrowth.
 func growthWithDefaults(g *v1alpha1.PoolGrowth) *v1alpha1.PoolGrowth {
-	upTo, nodeSize := amountsOf(g.UpTo), amountsOf(g.NodeSize)
+	upTo := amountsOf(g.UpTo)
+	nodeSize := amountsOf(g.NodeSize)
 	pods := min(max(upTo[corev1.ResourceCPU]*defaultPodsPerCPU, minDefaultPods*1000), v1alpha1.MaxPoolQuantity*1000)
 	defaults := amounts{corev1.ResourcePods: pods, corev1.ResourceEphemeralStorage: defaultEphemeralStorage * 1000}
 	for name, n := range defaults {

@@ -17,7 +17,8 @@ func withPools(want *Tenant) {
 	withAllTerms(want)
 	invalid := growingPool("wrong")
 	invalid.Grows.NodeSize = peeringtest.List("1", "1Ti")
-	want.scaleUpClass, want.share.NodeSelector = v1alpha1.ScaleUpPriorityClass, map[string]string{"lend": "yes"}
+	want.scaleUpClass = v1alpha1.ScaleUpPriorityClass
+	want.share.NodeSelector = map[string]string{"lend": "yes"}
 	want.share.Pools = []v1alpha1.SharedPool{growingPool("web"), fixedPool("gpu", testGPU, "model=a100", "empty="), invalid}
 }
 
@@ -34,7 +35,8 @@ func poolTwin(name string) *corev1.Pod {
 		pools := poolsOf(&want.share)
 		p := pools[poolIndex(pools, name)]
 		status := want.poolStatus(poolOffer{poolSurvey: poolSurvey{pool: p}}, v1alpha1.PoolStatus{})
-		env.Terms.PriorityClass, env.Terms.Nodes = status.PriorityClassName, status.NodeSelector
+		env.Terms.PriorityClass = status.PriorityClassName
+		env.Terms.Nodes = status.NodeSelector
 		env.Pool = translate.Pool{Name: name, Taints: status.Taints, Grows: p.Grows != nil}
 	}
 	local := compliantPod(func(s *corev1.PodSpec) { *s = corev1.PodSpec{NodeName: "cloud", Containers: s.Containers} })
@@ -46,9 +48,13 @@ func poolTwin(name string) *corev1.Pod {
 }
 
 func TestPolicies_PodsInPools(t *testing.T) {
-	const wrongPool, wrongTaint = "must be in a pool that the provider offers", "may only tolerate taints"
+	const (
+		wrongPool  = "must be in a pool that the provider offers"
+		wrongTaint = "may only tolerate taints"
+	)
 	anyGPU := corev1.Toleration{Key: testGPU, Operator: corev1.TolerationOpExists}
-	policies, namespace := chartPolicies(t), tenantNamespace("shop", withPools)
+	policies := chartPolicies(t)
+	namespace := tenantNamespace("shop", withPools)
 	for name, row := range map[string]struct {
 		pool   string
 		change func(*corev1.PodSpec)
@@ -97,7 +103,8 @@ func TestPolicies_PodUpdatesInPools(t *testing.T) {
 	tolerate := func(key string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.Tolerations = append(p.Spec.Tolerations, corev1.Toleration{Key: key}) }
 	}
-	policies, namespace := chartPolicies(t), tenantNamespace("shop", withPools)
+	policies := chartPolicies(t)
+	namespace := tenantNamespace("shop", withPools)
 	for name, row := range map[string]struct {
 		pool   string
 		change func(*corev1.Pod)

@@ -95,7 +95,8 @@ func TestOffer_Pools(t *testing.T) {
 				row.change(row.share)
 			}
 			s := ledgerOf(row.nodes, row.pods...).survey(row.share, map[string]bool{"shop": true})
-			o, got := newOffer(row.share, s, map[string]bool{row.share.Pools[0].Name: row.exhausted}), ""
+			o := newOffer(row.share, s, map[string]bool{row.share.Pools[0].Name: row.exhausted})
+			got := ""
 			for _, p := range o.pools {
 				got += formatAmounts(p.total)["cpu"] + " "
 			}
@@ -160,7 +161,8 @@ func TestAdmit_Pools(t *testing.T) {
 			want: "exceeded quota: spillway, requested: requests.cpu=4, used: requests.cpu=4, limited: requests.cpu=7"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l, now := ledgerOf(nil), time.Now()
+			l := ledgerOf(nil)
+			now := time.Now()
 			if row.cached != nil {
 				l.setPod(row.cached.UID, row.cached)
 			}
@@ -246,9 +248,11 @@ func TestCapacity(t *testing.T) {
 
 // The groups promise no capacity that does not exist, and hide neither much of it nor the rare large nodes.
 func TestGroupNodes_ManyKinds(t *testing.T) {
-	free, sum := []amounts{cpus(96), cpus(48), {"cpu": 1000, testGPU: 4000}}, int64(145_000)
+	free := []amounts{cpus(96), cpus(48), {"cpu": 1000, testGPU: 4000}}
+	sum := int64(145_000)
 	for i := range int64(2000) {
-		free, sum = append(free, amounts{"cpu": i * 4}), sum+i*4
+		free = append(free, amounts{"cpu": i * 4})
+		sum = sum + i*4
 	}
 	groups := groupNodes(free)
 	var promised int32

@@ -32,7 +32,8 @@ func (t *Tenants) updateOffer(want Tenant, state *State, p *v1alpha1.Peering, st
 
 	var pools []v1alpha1.PoolStatus
 	for i := range o.pools {
-		pool, filters := &o.pools[i], state.pools[o.pools[i].Name]
+		pool := &o.pools[i]
+		filters := state.pools[o.pools[i].Name]
 		var published v1alpha1.PoolStatus
 		if p.Status.ObservedGeneration == p.Generation {
 			published = publishedPool(&p.Status, pool.Name)
@@ -49,10 +50,14 @@ func (t *Tenants) updateOffer(want Tenant, state *State, p *v1alpha1.Peering, st
 		pools = append(pools, next)
 		state.requeueAfter = Soonest(state.requeueAfter, filters.offer.requeueAfter(now), filters.capacity.requeueAfter(now))
 	}
-	status.Offer, status.NodeLabels, status.NodeFeatures = pools[0].Offer, pools[0].NodeLabels, o.features
-	status.Pools, status.Capacity = pools, nil
+	status.Offer = pools[0].Offer
+	status.NodeLabels = pools[0].NodeLabels
+	status.NodeFeatures = o.features
+	status.Pools = pools
+	status.Capacity = nil
 	if len(want.share.Pools) == 0 {
-		status.Pools, status.Capacity = nil, &pools[0].Capacity
+		status.Pools = nil
+		status.Capacity = &pools[0].Capacity
 	}
 	o.total = sumOfPools(&want.share, o.pools)
 	return withholdDevices(o, classes)
@@ -60,7 +65,8 @@ func (t *Tenants) updateOffer(want Tenant, state *State, p *v1alpha1.Peering, st
 
 // updateExhaustion returns the names of the exhausted pools. It also keeps a poolState for exactly the current pools.
 func (s *State) updateExhaustion(pools []poolSurvey, status *v1alpha1.PeeringStatus, now time.Time) map[string]bool {
-	states, exhausted := make(map[string]*poolState, len(pools)), map[string]bool{}
+	states := make(map[string]*poolState, len(pools))
+	exhausted := map[string]bool{}
 	for _, p := range pools {
 		state := s.pools[p.Name]
 		if state == nil {
@@ -70,7 +76,8 @@ func (s *State) updateExhaustion(pools []poolSurvey, status *v1alpha1.PeeringSta
 			}
 		}
 		s.requeueAfter = Soonest(s.requeueAfter, state.exhaustion.update(p, now))
-		states[p.Name], exhausted[p.Name] = state, !state.exhaustion.until.IsZero()
+		states[p.Name] = state
+		exhausted[p.Name] = !state.exhaustion.until.IsZero()
 	}
 	s.pools = states
 	return exhausted
@@ -92,9 +99,11 @@ func publishedPool(status *v1alpha1.PeeringStatus, name string) v1alpha1.PoolSta
 func (s *poolState) publish(p *poolOffer, published v1alpha1.PoolStatus, used amounts, now time.Time) v1alpha1.PoolStatus {
 	exact := p.capacity()
 	if p.exhausted {
-		exact.ExhaustedUntil, exact.ExhaustedBy = &metav1.Time{Time: s.exhaustion.until}, published.Capacity.ExhaustedBy
+		exact.ExhaustedUntil = &metav1.Time{Time: s.exhaustion.until}
+		exact.ExhaustedBy = published.Capacity.ExhaustedBy
 	}
-	offered, capacity := amountsOf(published.Offer), &published.Capacity
+	offered := amountsOf(published.Offer)
+	capacity := &published.Capacity
 	p.total = s.offer.filter(offered, p.total, used, now)
 	if !maps.Equal(offered, amountsOf(p.total.list())) {
 		capacity = nil // the status is written anyway
@@ -104,8 +113,10 @@ func (s *poolState) publish(p *poolOffer, published v1alpha1.PoolStatus, used am
 
 // poolStatus adds the name, labels and terms of a pool to its status.
 func (t Tenant) poolStatus(p poolOffer, status v1alpha1.PoolStatus) v1alpha1.PoolStatus {
-	status.Name, status.NodeLabels = p.Name, p.labels
-	status.PriorityClassName, status.NodeSelector = t.priorityClassOf(p.pool), p.nodeSelector(&t.share)
+	status.Name = p.Name
+	status.NodeLabels = p.labels
+	status.PriorityClassName = t.priorityClassOf(p.pool)
+	status.NodeSelector = p.nodeSelector(&t.share)
 	if p.invalid == "" {
 		status.Taints = p.Taints
 	}

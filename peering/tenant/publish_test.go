@@ -53,7 +53,8 @@ func (p *fakeProvider) reconcileAt(now time.Time) {
 func TestEnsure_AddingPools(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPoolProvider(t)
-		status, namespace := &p.peering.Status, p.want.namespaceName("n0")
+		status := &p.peering.Status
+		namespace := p.want.namespaceName("n0")
 		isSole := func() bool {
 			return p.stored("namespaces", "", namespace).(*corev1.Namespace).Labels[v1alpha1.LabelSole] != ""
 		}
@@ -70,7 +71,8 @@ func TestEnsure_AddingPools(t *testing.T) {
 		for _, pool := range status.Pools {
 			got = append(got, fmt.Sprint(pool.Name, " ", pool.Offer.Cpu(), " ", pool.PriorityClassName, " ", pool.NodeSelector, pool.Taints))
 		}
-		first, terms := status.Pools[0], status.Tenant.Terms
+		first := status.Pools[0]
+		terms := status.Tenant.Terms
 		if diff := cmp.Diff([]string{
 			"web 64 spillway-tenant-scale-up map[pool:web] []", "gpu 10 spillway-tenant map[pool:gpu] [special]",
 			"wrong 0 spillway-tenant map[] []",
@@ -174,7 +176,8 @@ func TestEnsure_Exhaustion(t *testing.T) {
 		expect := func(what string, at time.Duration, by string, requeueAfter time.Duration) {
 			t.Helper()
 			p.reconcileAt(start.Add(at))
-			pool, state := p.peering.Status.Pools[1], p.tenants.Made["home"]
+			pool := p.peering.Status.Pools[1]
+			state := p.tenants.Made["home"]
 			if got := pool.Capacity.ExhaustedBy; got != by || pool.Capacity.CanGrow() != (by == "") || pool.Offer.Cpu().Value() != 64 ||
 				(requeueAfter > 0 && state.RequeueAfter() != requeueAfter) {
 				t.Errorf("%s: exhausted by %q until %v, requeue after %s; want %q and %s", what, got, pool.Capacity.ExhaustedUntil,
@@ -204,7 +207,10 @@ func TestEnsure_Exhaustion(t *testing.T) {
 }
 
 func TestLookUpClasses(t *testing.T) {
-	const standard, scaleUp = v1alpha1.TenantPriorityClass, v1alpha1.ScaleUpPriorityClass
+	const (
+		standard = v1alpha1.TenantPriorityClass
+		scaleUp  = v1alpha1.ScaleUpPriorityClass
+	)
 	for name, row := range map[string]struct {
 		requested     string
 		pools         []v1alpha1.SharedPool
@@ -234,7 +240,8 @@ func TestEnsure_ScaleUpClass(t *testing.T) {
 		p.peering.Spec.Share = shareOf(growingPool("web"), fixedPool("other"))
 		expect := func(what, class, warning string) {
 			t.Helper()
-			pools, warnings := p.peering.Status.Pools, p.peering.Status.Tenant.Warnings
+			pools := p.peering.Status.Pools
+			warnings := p.peering.Status.Tenant.Warnings
 			if pools[0].PriorityClassName != class || pools[1].PriorityClassName != v1alpha1.TenantPriorityClass ||
 				(len(warnings) == 0) != (warning == "") || !strings.Contains(fmt.Sprint(warnings), warning) {
 				t.Errorf("%s: classes %q and %q, warnings %v", what, pools[0].PriorityClassName, pools[1].PriorityClassName, warnings)

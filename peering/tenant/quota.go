@@ -27,7 +27,8 @@ type offerFilter struct {
 func (f *offerFilter) filter(published, total, used amounts, now time.Time) amounts {
 	exact := amountsOf(total.list()) // rounded as in the status
 	if !maps.Equal(f.pending, exact) {
-		f.pending, f.since = exact, now
+		f.pending = exact
+		f.since = now
 	}
 	if maps.Equal(published, exact) || differsNotably(published, exact, used) || now.Sub(f.since) >= offerSettleTime {
 		f.pending = nil
@@ -49,7 +50,8 @@ func (f *offerFilter) requeueAfter(now time.Time) time.Duration {
 func differsNotably(a, b, used amounts) bool {
 	for name, n := range a {
 		other, ok := b[name]
-		low, high := min(n, other), max(n, other)
+		low := min(n, other)
+		high := max(n, other)
 		if !ok || high-low > max(0, low-used[name])/50 {
 			return true
 		}
@@ -82,7 +84,8 @@ func (t *Tenants) ensureQuotas(ctx context.Context, want Tenant, state *State, o
 	for _, homeName := range homeNames {
 		names[want.namespaceName(homeName)] = true
 	}
-	limits, storage := namespaceQuotas(o, names), t.Caches.storageLeft(want)
+	limits := namespaceQuotas(o, names)
+	storage := t.Caches.storageLeft(want)
 	var missing, outdated []string
 	for namespace, hard := range limits {
 		current, applied := state.quotas[namespace]

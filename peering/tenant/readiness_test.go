@@ -20,7 +20,9 @@ func TestReadiness(t *testing.T) {
 		Spec: corev1.PodSpec{ReadinessGates: []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}},
 	}
 	plain := gated.DeepCopy()
-	plain.Name, plain.UID, plain.Spec.ReadinessGates = "plain", "2", nil
+	plain.Name = "plain"
+	plain.UID = "2"
+	plain.Spec.ReadinessGates = nil
 	client := informertest.NewClientset(gated, plain)
 	r := newReadinessController(client)
 	ctx, cancel := context.WithCancel(t.Context())

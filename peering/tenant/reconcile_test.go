@@ -122,7 +122,8 @@ func TestEnsure_PodsOfTheProviderCauseNoWrites(t *testing.T) {
 		p.settle()
 		expect := func(what, cpu string, statusWrites, quotaWrites int) {
 			t.Helper()
-			got, quotas := p.peering.Status.Offer.Cpu().String(), p.count("patch", "resourcequotas")
+			got := p.peering.Status.Offer.Cpu().String()
+			quotas := p.count("patch", "resourcequotas")
 			if got != cpu ||
 				p.statusWrites != statusWrites || quotas != quotaWrites {
 				t.Errorf("%s: %s CPUs after %d status and %d quota writes, want %s after %d and %d", what, got,
@@ -158,7 +159,8 @@ func TestEnsure_Batches(t *testing.T) {
 			t.Helper()
 			p.client.ClearActions()
 			p.check(p.reconcile())
-			got, open := p.count("patch", "limitranges"), len(p.peering.Status.Tenant.Namespaces)
+			got := p.count("patch", "limitranges")
+			open := len(p.peering.Status.Tenant.Namespaces)
 			if got != applied || open < listed {
 				t.Errorf("%s: %d namespaces applied and %d listed, want %d and %d", what, got, open, applied, listed)
 			}
@@ -272,14 +274,16 @@ func TestEnsure_KeepsNamespacesWithPVCs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newFakeProvider(t, 1)
 		p.settle()
-		core, name := p.client.CoreV1(), p.want.namespaceName("n0")
+		core := p.client.CoreV1()
+		name := p.want.namespaceName("n0")
 		ns := p.stored("namespaces", "", name).(*corev1.Namespace)
 		ns.UID = "uid-0"
 		p.check(core.Namespaces().Update(t.Context(), ns, metav1.UpdateOptions{}))
 		p.check(core.PersistentVolumeClaims(name).Create(t.Context(),
 			&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data"}}, metav1.CreateOptions{}))
 		p.changeRequests(func(cm *corev1.ConfigMap) {
-			cm.Data, cm.Annotations = map[string]string{"other": ""}, map[string]string{v1alpha1.AnnotationReleased: "uid-0"}
+			cm.Data = map[string]string{"other": ""}
+			cm.Annotations = map[string]string{v1alpha1.AnnotationReleased: "uid-0"}
 		})
 		unavailable := true
 		p.client.PrependReactor("list", "persistentvolumeclaims", func(ktesting.Action) (bool, runtime.Object, error) {

@@ -31,7 +31,8 @@ func (r *recounts) observe(namespace string, counted, actual int64, now time.Tim
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.since == nil {
-		r.since, r.requested = map[string]time.Time{}, map[string]int64{}
+		r.since = map[string]time.Time{}
+		r.requested = map[string]int64{}
 	}
 	since, overcounted := r.since[namespace]
 	switch {
@@ -69,7 +70,8 @@ func (c *Caches) NeedsQuotaRecount(now time.Time) bool {
 	if !c.Synced() {
 		return false
 	}
-	found, pods := false, c.ledger.podCounts()
+	found := false
+	pods := c.ledger.podCounts()
 	for _, quota := range c.quotas.List() {
 		if counted, ok := quota.Status.Used[corev1.ResourcePods]; ok {
 			found = c.recounts.observe(quota.Namespace, counted.Value(), pods[quota.Namespace], now) || found

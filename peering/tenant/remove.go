@@ -47,7 +47,8 @@ func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, sta
 			continue
 		}
 		if hasPVCs, listErr := t.hasPVCs(ctx, ns.Name); listErr != nil {
-			state.pvcsFound[ns.Name], err = time.Time{}, cmp.Or(err, listErr)
+			state.pvcsFound[ns.Name] = time.Time{}
+			err = cmp.Or(err, listErr)
 		} else if hasPVCs {
 			state.pvcsFound[ns.Name] = now
 		} else {
@@ -58,8 +59,10 @@ func (t *Tenants) deleteReleasedNamespaces(ctx context.Context, want Tenant, sta
 	state.Kept = nil
 	for homeName, name := range released {
 		if _, found := state.pvcsFound[name]; found {
-			kept, state.Kept, state.requeueAfter = append(kept, homeName), append(state.Kept,
-				name), Soonest(state.requeueAfter, recheckInterval)
+			kept = append(kept, homeName)
+			state.Kept = append(state.Kept,
+				name)
+			state.requeueAfter = Soonest(state.requeueAfter, recheckInterval)
 		}
 	}
 	slices.Sort(state.Kept)
@@ -90,7 +93,8 @@ func retainedMessage(kept []string) string {
 	if len(kept) == 0 {
 		return ""
 	}
-	named, others := kept[:min(len(kept), maxNamesInMessage)], ""
+	named := kept[:min(len(kept), maxNamesInMessage)]
+	others := ""
 	if more := len(kept) - len(named); more > 0 {
 		others = fmt.Sprintf(" and %d more", more)
 	}
@@ -139,7 +143,8 @@ func (t *Tenants) Remove(ctx context.Context, p *v1alpha1.Peering, hasOtherPeeri
 	if hasOtherPeering {
 		list.Items = slices.DeleteFunc(list.Items, func(ns corev1.Namespace) bool { return ns.Name != want.Namespace() })
 	}
-	grace, now := maxGracePeriod(p.Spec.Share), time.Now()
+	grace := maxGracePeriod(p.Spec.Share)
+	now := time.Now()
 	deletable, retained, listErr := t.splitByTransferredVolumes(ctx, p, want, list.Items)
 	err = errors.Join(listErr, t.removeNamespaces(ctx, want, deletable, grace, now), t.stopWorkloads(ctx, retained, grace, now))
 	if err != nil || len(list.Items) > 0 {
@@ -238,7 +243,8 @@ func (t *Tenants) capGracePeriods(ctx context.Context, ns *corev1.Namespace, lim
 	list := pager.New(func(ctx context.Context, opts metav1.ListOptions) (runtime.Object, error) {
 		return pods.List(ctx, opts)
 	})
-	list.PageSize, list.PageBufferSize = pageSize, 0
+	list.PageSize = pageSize
+	list.PageBufferSize = 0
 	err := list.EachListItem(ctx, metav1.ListOptions{}, func(o runtime.Object) error {
 		pod := o.(*corev1.Pod)
 		seconds := int64(limit / time.Second)

@@ -19,8 +19,9 @@ func TestDeletionBlocker(t *testing.T) {
 	condition := func(kind corev1.NamespaceConditionType, message string) corev1.NamespaceCondition {
 		return corev1.NamespaceCondition{Type: kind, Status: corev1.ConditionTrue, Message: message}
 	}
-	left, finalizers := condition(corev1.NamespaceContentRemaining,
-		"pods. has 1"), condition(corev1.NamespaceFinalizersRemaining, "example.com/hold in 1")
+	left := condition(corev1.NamespaceContentRemaining,
+		"pods. has 1")
+	finalizers := condition(corev1.NamespaceFinalizersRemaining, "example.com/hold in 1")
 	for name, row := range map[string]struct {
 		since time.Duration
 		said  []corev1.NamespaceCondition

@@ -43,7 +43,8 @@ func (t *Tenants) splitByTransferredVolumes(ctx context.Context, p *v1alpha1.Pee
 			return true
 		})
 	if err != nil {
-		withData, err = active, fmt.Errorf("list the PVCs of tenant %s: %w", p.Name, err)
+		withData = active
+		err = fmt.Errorf("list the PVCs of tenant %s: %w", p.Name, err)
 	}
 	slices.Sort(t.Transferred)
 	for _, ns := range namespaces {

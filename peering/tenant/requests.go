@@ -50,7 +50,8 @@ func requestedNamespaces(requests *corev1.ConfigMap) []string {
 // neededNamespaces returns the sorted home names of the namespaces that the tenant should have: the requested ones, and
 // existing ones that it has not released.
 func neededNamespaces(requests *corev1.ConfigMap, existing []*corev1.Namespace) []string {
-	needed, released := sets.New(requestedNamespaces(requests)...), sets.New[string]()
+	needed := sets.New(requestedNamespaces(requests)...)
+	released := sets.New[string]()
 	if requests != nil {
 		released.Insert(strings.Fields(requests.Annotations[v1alpha1.AnnotationReleased])...)
 	}
@@ -67,7 +68,8 @@ func neededNamespaces(requests *corev1.ConfigMap, existing []*corev1.Namespace) 
 // namespaces are always allowed. Terminating namespaces count only beyond the first limit of them, which bounds how
 // many a tenant can pile up with finalizers on pods.
 func applyNamespaceLimit(needed []string, existing []*corev1.Namespace, limit int32) (allowed, over []string) {
-	active, terminating := activeNames(existing), 0
+	active := activeNames(existing)
+	terminating := 0
 	for _, ns := range existing {
 		if ns.DeletionTimestamp != nil {
 			terminating++

@@ -72,7 +72,8 @@ func (l *ledger) survey(share *v1alpha1.Share, namespaces map[string]bool) surve
 		p.nodes = append(p.nodes, offerNode(node, l.byNode[name], func(owner podOwner) bool {
 			return namespaces[owner.namespace] && poolIndex(pools, owner.pool) == i
 		}))
-		p.labels, lent[name] = commonLabels(p.labels, node.labels), true
+		p.labels = commonLabels(p.labels, node.labels)
+		lent[name] = true
 		if node.created.After(p.lastJoin) {
 			p.lastJoin = node.created
 		}
@@ -111,7 +112,8 @@ func (l *ledger) surveyPodsLocked(s *survey, pools []pool, namespaces map[string
 
 // offerNode divides the requests on a node into the pool's own and those of others.
 func offerNode(node ledgerNode, byOwner map[podOwner]amounts, isOwn func(podOwner) bool) offeredNode {
-	own, others := amounts{}, amounts{}
+	own := amounts{}
+	others := amounts{}
 	for owner, requests := range byOwner {
 		if isOwn(owner) {
 			own.add(requests, 1)
@@ -132,7 +134,8 @@ func (l *ledger) commonFeaturesLocked(names map[string]bool) []string {
 			continue
 		}
 		if first {
-			common, first = slices.Clone(node.features), false
+			common = slices.Clone(node.features)
+			first = false
 		}
 		common = slices.DeleteFunc(common, func(f string) bool { return !slices.Contains(node.features, f) })
 	}

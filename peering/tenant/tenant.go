@@ -142,7 +142,8 @@ func (t Tenant) credential(name string) *coreac.SecretApplyConfiguration {
 }
 
 func (t Tenant) identity() identityObjects {
-	ns, labels := t.Namespace(), t.labels()
+	ns := t.Namespace()
+	labels := t.labels()
 	bind := func(name, role string) *rbacac.RoleBindingApplyConfiguration {
 		return rbacac.RoleBinding(name, ns).WithLabels(labels).WithSubjects(serviceAccountSubject(ns,
 			name)).WithRoleRef(clusterRoleRef(role))
@@ -203,11 +204,13 @@ type namespaceTerms struct {
 func (t Tenant) terms() namespaceTerms {
 	level := t.share.PodSecurity
 	level = cmp.Or(level, v1alpha1.PodSecurityBaseline)
-	requests, names := t.defaultRequests(), ""
+	requests := t.defaultRequests()
+	names := ""
 	if t.ingressNames == v1alpha1.ExternalNamesRefused {
 		names = string(t.ingressNames)
 	}
-	endpoints, cidrs := "", slices.Clone(t.cidrs)
+	endpoints := ""
+	cidrs := slices.Clone(t.cidrs)
 	if t.ingressEndpoints == v1alpha1.IngressEndpointsRestricted && t.share.IngressClassName != "" {
 		endpoints = string(t.ingressEndpoints)
 	}
@@ -237,8 +240,11 @@ type namespaceObjects struct {
 
 // namespaceObjects builds the tenant namespace for a home namespace.
 func (t Tenant) namespaceObjects(homeName string) namespaceObjects {
-	name, labels := t.namespaceName(homeName), t.labels()
-	nsLabels, annotations, terms := maps.Clone(labels), map[string]string{v1alpha1.AnnotationOriginNamespace: homeName}, t.terms()
+	name := t.namespaceName(homeName)
+	labels := t.labels()
+	nsLabels := maps.Clone(labels)
+	annotations := map[string]string{v1alpha1.AnnotationOriginNamespace: homeName}
+	terms := t.terms()
 	nsLabels[labelPodSecurity] = string(terms.podSecurity)
 	if terms.ingressClass != "" {
 		nsLabels[v1alpha1.LabelIngressClass] = terms.ingressClass

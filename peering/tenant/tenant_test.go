@@ -79,7 +79,8 @@ func TestTenant_RBAC(t *testing.T) {
 
 func TestTenant_AllObjectsAreLabeled(t *testing.T) {
 	one := Tenant{Peering: "home", consumer: "id-1"}
-	id, h := one.identity(), one.namespaceObjects("shop")
+	id := one.identity()
+	h := one.namespaceObjects("shop")
 	quota := one.quota("shop-x", amounts{corev1.ResourceCPU: 1000})
 	for what, labels := range map[string]map[string]string{
 		"the identity's namespace": id.namespace.Labels, "its Secret": one.credential("x").Labels,

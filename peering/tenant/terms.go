@@ -72,11 +72,17 @@ func (params podAdmissionParams) addTo(labels, annotations map[string]string) {
 // has resource limits. Then they are a tenth of the limit, within bounds, so that such containers count too. There is
 // always a default, because a quota on requests rejects pods without any.
 func (t Tenant) defaultRequests() corev1.ResourceList {
-	const maxCPU, maxMemory, mebi = 100, 128, 1 << 20 // millicores, Mi
+	// millicores, Mi
+	const (
+		maxCPU    = 100
+		maxMemory = 128
+		mebi      = 1 << 20
+	)
 	if len(t.share.Resources) == 0 {
 		return corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("0"), corev1.ResourceMemory: resource.MustParse("0")}
 	}
-	cpu, memory := int64(maxCPU), int64(maxMemory)
+	cpu := int64(maxCPU)
+	memory := int64(maxMemory)
 	if limit, ok := t.share.Resources[corev1.ResourceCPU]; ok {
 		cpu = min(cpu, max(1, limit.MilliValue()/10))
 	}
@@ -100,7 +106,8 @@ type termsState struct {
 func (t *Tenants) updateTerms(ctx context.Context, want *Tenant, state *State, status *v1alpha1.PeeringStatus, now time.Time) error {
 	terms := &state.terms
 	if !terms.retryAt.IsZero() && !now.Before(terms.retryAt) {
-		terms.classes, terms.retryAt = nil, time.Time{}
+		terms.classes = nil
+		terms.retryAt = time.Time{}
 	}
 	if err := t.resolveTerms(ctx, want, terms, status.Tenant); err != nil {
 		if len(status.Pools) > 0 { // status.tenant has only the class of the first pool
@@ -122,7 +129,8 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 	if previous != nil && previous.Terms != nil {
 		before = *previous.Terms
 	}
-	want.priorityClass, want.priority = before.PriorityClassName, before.Priority
+	want.priorityClass = before.PriorityClassName
+	want.priority = before.Priority
 	want.protection = effectiveSetting(want.share.DisruptionProtection, previous, before.DisruptionProtection,
 		v1alpha1.DisruptionProtectionGrowingPools, v1alpha1.DisruptionProtectionJobsOnly)
 	want.volumes = effectiveSetting(want.share.Volumes, previous, before.Volumes, v1alpha1.TenantVolumesPortable, v1alpha1.TenantVolumesAny)
@@ -142,7 +150,9 @@ func (t *Tenants) resolveTerms(ctx context.Context, want *Tenant, state *termsSt
 		}
 		state.classes = &classes
 	}
-	want.priorityClass, want.scaleUpClass, want.priority = state.classes.standard, state.classes.scaleUp, state.classes.priority
+	want.priorityClass = state.classes.standard
+	want.scaleUpClass = state.classes.scaleUp
+	want.priority = state.classes.priority
 	return nil
 }
 

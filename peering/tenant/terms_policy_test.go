@@ -14,7 +14,9 @@ import (
 
 // withAllTerms sets every term that a provider can impose on pods.
 func withAllTerms(want *Tenant) {
-	want.priorityClass, want.enforced, want.volumes = "spillway-tenant", true, v1alpha1.TenantVolumesPortable
+	want.priorityClass = "spillway-tenant"
+	want.enforced = true
+	want.volumes = v1alpha1.TenantVolumesPortable
 	want.share = v1alpha1.Share{
 		NodeSelector: map[string]string{"pool": "lend", "zone": ""}, MaxGracePeriodSeconds: ptr.To[int64](60),
 		TolerableTaints: []string{"guests", "dedicated=tenants"},
@@ -55,10 +57,13 @@ func withToken(audience string) func(*corev1.PodSpec) {
 
 func TestPolicies_Pods(t *testing.T) {
 	const (
-		wrongClass, wrongNodes = "have the PriorityClass spillway-tenant", "have the node selector pool=lend,zone="
-		wrongNode, wrongTaint  = "must not set nodeName", "may only tolerate taints that the provider allows"
-		wrongVolume            = "must not mount inline network volumes"
-		wrongGrace, wrongToken = "terminate within 60 seconds", "no token for this cluster's API server"
+		wrongClass  = "have the PriorityClass spillway-tenant"
+		wrongNodes  = "have the node selector pool=lend,zone="
+		wrongNode   = "must not set nodeName"
+		wrongTaint  = "may only tolerate taints that the provider allows"
+		wrongVolume = "must not mount inline network volumes"
+		wrongGrace  = "terminate within 60 seconds"
+		wrongToken  = "no token for this cluster's API server"
 	)
 	anyValue := func(key string) corev1.Toleration {
 		return corev1.Toleration{Key: key, Operator: corev1.TolerationOpExists}
@@ -126,8 +131,10 @@ func TestPolicies_Pods(t *testing.T) {
 
 // Pods that predate the terms can still be updated, but cannot gain forbidden tolerations.
 func TestPolicies_PodUpdates(t *testing.T) {
-	policies, namespace := chartPolicies(t), tenantNamespace("shop", withAllTerms)
-	all, unready := corev1.Toleration{Operator: corev1.TolerationOpExists}, corev1.Toleration{Key: corev1.TaintNodeNotReady,
+	policies := chartPolicies(t)
+	namespace := tenantNamespace("shop", withAllTerms)
+	all := corev1.Toleration{Operator: corev1.TolerationOpExists}
+	unready := corev1.Toleration{Key: corev1.TaintNodeNotReady,
 		Operator: corev1.TolerationOpExists}
 	database := corev1.Toleration{Key: "dedicated", Value: "database"}
 	old := func(list ...corev1.Toleration) *corev1.Pod {

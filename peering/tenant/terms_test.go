@@ -63,7 +63,8 @@ func TestTenant_PodAdmissionParams(t *testing.T) {
 			}
 		})
 	}
-	after, before := Tenant{}, Tenant{}
+	after := Tenant{}
+	before := Tenant{}
 	withAllTerms(&after)
 	if after.terms() == before.terms() {
 		t.Error("a namespace would not be written again when the terms change")
@@ -124,7 +125,8 @@ func TestTenants_ShouldEnforce(t *testing.T) {
 	pod := func(namespace string, labels map[string]string) runtime.Object {
 		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: namespace, Labels: labels}}
 	}
-	compliant, legacy := map[string]string{v1alpha1.LabelTerms: v1alpha1.TermsKept}, &v1alpha1.Tenant{}
+	compliant := map[string]string{v1alpha1.LabelTerms: v1alpha1.TermsKept}
+	legacy := &v1alpha1.Tenant{}
 	for name, row := range map[string]struct {
 		said     *bool
 		previous *v1alpha1.Tenant

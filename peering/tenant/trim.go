@@ -63,7 +63,8 @@ func trimRequests(cm *corev1.ConfigMap) {
 	case cm.Name == v1alpha1.NetworkConfigMap:
 		out.Data = onlyKeys(cm.Data, v1alpha1.NetworkKey)
 	case cm.Name == v1alpha1.RequestsConfigMap:
-		out.Data, out.Annotations = cm.Data, onlyKeys(cm.Annotations, v1alpha1.AnnotationReleased, v1alpha1.AnnotationTokenRenewal,
+		out.Data = cm.Data
+		out.Annotations = onlyKeys(cm.Annotations, v1alpha1.AnnotationReleased, v1alpha1.AnnotationTokenRenewal,
 			v1alpha1.AnnotationUnpeered, v1alpha1.AnnotationHeartbeat)
 		maps.DeleteFunc(out.Data, func(name, request string) bool { return !isValidNamespace(name) || len(request) > maxRequestLength })
 	}
@@ -96,12 +97,15 @@ func trimPod(pod *corev1.Pod) {
 		conditions = append(conditions, c)
 	}
 	meta := trimmedMeta(&pod.ObjectMeta, v1alpha1.LabelTerms, v1alpha1.LabelPool, v1alpha1.LabelHoldExpired)
-	meta.Annotations, meta.DeletionTimestamp, meta.DeletionGracePeriodSeconds = ready, pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds
+	meta.Annotations = ready
+	meta.DeletionTimestamp = pod.DeletionTimestamp
+	meta.DeletionGracePeriodSeconds = pod.DeletionGracePeriodSeconds
 	spec := corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, Overhead: summedRequests(pod)}
 	if ready != nil {
 		spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: v1alpha1.ConditionReadyAtHome}}
 	}
-	pod.ObjectMeta, pod.Spec = meta, spec
+	pod.ObjectMeta = meta
+	pod.Spec = spec
 	pod.Status = corev1.PodStatus{Phase: pod.Status.Phase, Conditions: conditions, PodIPs: pod.Status.PodIPs}
 }
 

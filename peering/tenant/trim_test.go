@@ -46,7 +46,8 @@ func TestCaches_KeepNothingLarge(t *testing.T) {
 			&corev1.ResourceQuota{ObjectMeta: meta("shop", "other")},
 			&discoveryv1.EndpointSlice{ObjectMeta: meta("shop", "web-1"), Endpoints: make([]discoveryv1.Endpoint, 1000)},
 		)
-		c, endpoints := runningCaches(t, client, func() {}), NewHomeEndpoints(client, zap.NewNop())
+		c := runningCaches(t, client, func() {})
+		endpoints := NewHomeEndpoints(client, zap.NewNop())
 		go endpoints.Run(t.Context())
 		synctest.Wait()
 		for kind, cached := range map[string]any{

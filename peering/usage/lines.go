@@ -82,7 +82,8 @@ func (r *pageBuilder) addComment(line []byte) {
 	switch {
 	case len(f.spans) > 0: // ignored after the family's first sample
 	case h.IsType && f.typeLine == nil:
-		f.typeLine, f.metricType = withNewline(line), string(h.Text)
+		f.typeLine = withNewline(line)
+		f.metricType = string(h.Text)
 	case !h.IsType && f.helpLine == nil:
 		f.helpLine = withNewline(line)
 	}
@@ -160,7 +161,8 @@ func parseSample(line []byte) (name, namespace []byte, ok bool) {
 			if ok {
 				return nil, nil, false
 			}
-			namespace, ok = labels.Value(), true
+			namespace = labels.Value()
+			ok = true
 		}
 	}
 	value, complete := labels.Rest()

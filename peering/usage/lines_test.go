@@ -141,7 +141,8 @@ func TestParseSample(t *testing.T) {
 func TestText_LikeExpfmt(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		wanted, want := set("shop-1", "blog-1"), map[string][]string{}
+		wanted := set("shop-1", "blog-1")
+		want := map[string][]string{}
 		var texts []string
 		for node := range 1 + r.IntN(3) {
 			families := randomFamilies(r, node)
@@ -298,7 +299,8 @@ func kubeletPage(families, pods int) string {
 
 // BenchmarkReadPage measures one kubelet with 100 pods, half of which belong to tenants.
 func BenchmarkReadPage(b *testing.B) {
-	text, wanted := kubeletPage(60, 100), set("shop-1", "shop-2")
+	text := kubeletPage(60, 100)
+	wanted := set("shop-1", "shop-2")
 	b.SetBytes(int64(len(text)))
 	b.ReportAllocs()
 	for b.Loop() {

@@ -63,8 +63,10 @@ func (s *Server) publish(ctx context.Context) {
 
 // ensureService applies the Service and its Endpoints if the fields that Spillway manages differ.
 func (s *Server) ensureService(ctx context.Context) error {
-	core, opts := s.cfg.Client.CoreV1(), metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
-	services, endpoints := core.Services(v1alpha1.SystemNamespace), core.Endpoints(v1alpha1.SystemNamespace)
+	core := s.cfg.Client.CoreV1()
+	opts := metav1.ApplyOptions{FieldManager: v1alpha1.FieldManager, Force: true}
+	services := core.Services(v1alpha1.SystemNamespace)
+	endpoints := core.Endpoints(v1alpha1.SystemNamespace)
 
 	service := desiredService()
 	live, err := services.Get(ctx, v1alpha1.UsageService, metav1.GetOptions{})

@@ -89,10 +89,14 @@ func kubeletClient(config *rest.Config, insecure bool) (*http.Client, error) {
 	c := rest.CopyConfig(config)
 	c.ServerName = "" // it names the API server
 	c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil }
-	c.Dial, c.WrapTransport = nil, nil // these count requests to the API server
-	c.DisableCompression = true        // not worth the CPU within a cluster
+	// these count requests to the API server
+	c.Dial = nil
+	c.WrapTransport = nil
+	c.DisableCompression = true // not worth the CPU within a cluster
 	if insecure {
-		c.Insecure, c.CAFile, c.CAData = true, "", nil
+		c.Insecure = true
+		c.CAFile = ""
+		c.CAData = nil
 	}
 	transport, err := rest.TransportFor(c)
 	if err != nil {

@@ -276,7 +276,8 @@ func TestServer_OneScrape(t *testing.T) {
 
 // The metrics of the other nodes are served, and a header counts the failed nodes.
 func TestServer_NodeFails(t *testing.T) {
-	k, unauthorized := newFakeKubelet(t, "own"), newFakeKubelet(t, "another")
+	k := newFakeKubelet(t, "own")
+	unauthorized := newFakeKubelet(t, "another")
 	silent := k.node("silent")
 	silent.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown}}
 	s := newServer(t, &fakeSource{nodes: []*corev1.Node{k.node("one"), unauthorized.node("two"), silent}}, k, time.Hour)

@@ -20,7 +20,8 @@ import (
 // TestDocs_ExamplesAreAccepted validates every manifest in the manual. The package charts validates the blocks of
 // chart values.
 func TestDocs_ExamplesAreAccepted(t *testing.T) {
-	schemas, seen := chartSchemas(t), map[string]bool{}
+	schemas := chartSchemas(t)
+	seen := map[string]bool{}
 	for _, file := range glob(t, "*.md", "docs/*.md", "docs/*/*.md", "docs/examples/*.yaml", "charts/spillway/README.md") {
 		text, err := os.ReadFile(file)
 		if err != nil {

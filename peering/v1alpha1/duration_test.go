@@ -34,7 +34,8 @@ func durationInputs() []string {
 // TestDurations checks that each duration field accepts exactly what time.ParseDuration does, down to the field's
 // minimum, and that the error gives an example.
 func TestDurations(t *testing.T) {
-	policies, migrations := newSchema(t, policyCRD), newSchema(t, migrationCRD)
+	policies := newSchema(t, policyCRD)
+	migrations := newSchema(t, migrationCRD)
 	policy := policies.defaulted(t, &OffloadPolicy{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: OffloadPolicySpec{
 		When: OffloadBurst, Burst: &Burst{}, OnPeerLost: PeerLost{Action: PeerLostRecreateAfter}}})
 	migration := migrations.defaulted(t, validMigration(func(m *MigrationSpec) { m.Gate.HTTP = &HTTPGate{URL: "http://web"} }))

@@ -20,8 +20,11 @@ func TestPeering_Create(t *testing.T) {
 		edit func(*Peering)
 		want []string
 	}{
-		"a consumer's Peering is accepted":       {edit: func(p *Peering) { p.Spec.Share = nil }},
-		"a provider's Peering is accepted":       {edit: func(p *Peering) { p.Spec.Borrow, p.Spec.API = nil, nil }},
+		"a consumer's Peering is accepted": {edit: func(p *Peering) { p.Spec.Share = nil }},
+		"a provider's Peering is accepted": {edit: func(p *Peering) {
+			p.Spec.Borrow = nil
+			p.Spec.API = nil
+		}},
 		"borrow together with share is accepted": {edit: func(*Peering) {}},
 		"a name of 40 characters is accepted": {
 			edit: func(p *Peering) { p.Name = strings.Repeat("a", 40) },
@@ -35,7 +38,10 @@ func TestPeering_Create(t *testing.T) {
 			want: []string{"name must not contain dots, because it becomes part of namespace names"},
 		},
 		"neither borrow nor share is rejected": {
-			edit: func(p *Peering) { p.Spec.Borrow, p.Spec.Share = nil, nil },
+			edit: func(p *Peering) {
+				p.Spec.Borrow = nil
+				p.Spec.Share = nil
+			},
 			want: []string{"spec: set borrow (run pods in the peer), share (let the peer run pods here), or both"},
 		},
 		"borrow without api is rejected": {
@@ -46,8 +52,12 @@ func TestPeering_Create(t *testing.T) {
 			edit: func(p *Peering) { p.Spec.ClusterID = "" },
 			want: []string{"spec.clusterID: borrow requires clusterID: the ID of the peer"},
 		},
-		"share without a cluster id is accepted": {edit: func(p *Peering) { p.Spec.ClusterID, p.Spec.Borrow, p.Spec.API = "", nil, nil }},
-		"rotation can be turned off":             {edit: func(p *Peering) { p.Spec.API.RotateAfterDays = new(int32(0)) }},
+		"share without a cluster id is accepted": {edit: func(p *Peering) {
+			p.Spec.ClusterID = ""
+			p.Spec.Borrow = nil
+			p.Spec.API = nil
+		}},
+		"rotation can be turned off": {edit: func(p *Peering) { p.Spec.API.RotateAfterDays = new(int32(0)) }},
 		"a negative rotation period is rejected": {
 			edit: func(p *Peering) { p.Spec.API.RotateAfterDays = new(int32(-1)) },
 			want: []string{"spec.api.rotateAfterDays: should be greater than or equal to 0"},
@@ -135,11 +145,17 @@ func TestPeering_Create(t *testing.T) {
 		},
 		"the API through the tunnel is accepted": {edit: func(p *Peering) { p.Spec.API.Via = APIViaTunnel }},
 		"the API through the tunnel without spec.tunnel is rejected": {
-			edit: func(p *Peering) { p.Spec.API.Via, p.Spec.Tunnel = APIViaTunnel, nil },
+			edit: func(p *Peering) {
+				p.Spec.API.Via = APIViaTunnel
+				p.Spec.Tunnel = nil
+			},
 			want: []string{"spec: api.via: Tunnel requires tunnel.mode: Tunnel"},
 		},
 		"the API through the tunnel with mode External is rejected": {
-			edit: func(p *Peering) { p.Spec.API.Via, p.Spec.Tunnel.Mode = APIViaTunnel, TunnelModeExternal },
+			edit: func(p *Peering) {
+				p.Spec.API.Via = APIViaTunnel
+				p.Spec.Tunnel.Mode = TunnelModeExternal
+			},
 			want: []string{"spec: api.via: Tunnel requires tunnel.mode: Tunnel"},
 		},
 		"an unknown api.via is rejected": {
@@ -170,11 +186,19 @@ func TestPeering_Update(t *testing.T) {
 			want:  []string{"spec.clusterID: clusterID is immutable: delete the Peering and peer again"},
 		},
 		"setting the cluster id is accepted": {
-			before: func(p *Peering) { p.Spec.ClusterID, p.Spec.Borrow, p.Spec.API = "", nil, nil },
-			after:  func(p *Peering) { p.Spec.ClusterID = "west" },
+			before: func(p *Peering) {
+				p.Spec.ClusterID = ""
+				p.Spec.Borrow = nil
+				p.Spec.API = nil
+			},
+			after: func(p *Peering) { p.Spec.ClusterID = "west" },
 		},
 		"removing the cluster id is rejected": {
-			after: func(p *Peering) { p.Spec.ClusterID, p.Spec.Borrow, p.Spec.API = "", nil, nil },
+			after: func(p *Peering) {
+				p.Spec.ClusterID = ""
+				p.Spec.Borrow = nil
+				p.Spec.API = nil
+			},
 			want: []string{"spec.clusterID: clusterID cannot be removed: add it to the manifest, or apply the manifest instead of " +
 				"replacing the object"},
 		},
@@ -194,8 +218,11 @@ func TestPeering_Update(t *testing.T) {
 		"other node labels are accepted": {after: func(p *Peering) { p.Spec.Borrow.Labels = map[string]string{"price": "low"} }},
 		"another server is accepted":     {after: func(p *Peering) { p.Spec.API.Server = "https://203.0.113.8:6443" }},
 		"another share is accepted":      {after: func(p *Peering) { p.Spec.Share.Percent = 10 }},
-		"removing borrow is accepted":    {after: func(p *Peering) { p.Spec.Borrow, p.Spec.API = nil, nil }},
-		"removing share is accepted":     {after: func(p *Peering) { p.Spec.Share = nil }},
+		"removing borrow is accepted": {after: func(p *Peering) {
+			p.Spec.Borrow = nil
+			p.Spec.API = nil
+		}},
+		"removing share is accepted": {after: func(p *Peering) { p.Spec.Share = nil }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			before := validPeering()

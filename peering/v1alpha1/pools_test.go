@@ -69,7 +69,8 @@ func TestSharedPool(t *testing.T) {
 			"from 1s to 1h", "from 1s to 1h"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, pool := validPeering(), validPool()
+			p := validPeering()
+			pool := validPool()
 			row.edit(&pool)
 			p.Spec.Share.Pools = []SharedPool{pool}
 			expectErrors(t, "ValidatePools", ValidatePools(p.Spec.Share.Pools), row.want)

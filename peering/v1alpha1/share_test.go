@@ -10,7 +10,8 @@ import (
 // TestShare_Terms has one case per validation rule of a provider's terms.
 func TestShare_Terms(t *testing.T) {
 	schema := newSchema(t, peeringCRD)
-	second, none := int64(1), int64(0)
+	second := int64(1)
+	none := int64(0)
 	const taints = "spec.share.tolerableTaints: tolerableTaints must have the form KEY or KEY=VALUE, without an effect, for example dedicated=tenants"
 	for name, row := range map[string]struct {
 		edit func(*Share)

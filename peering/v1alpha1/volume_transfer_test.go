@@ -21,9 +21,15 @@ func validTransfer(change func(*VolumeTransfer)) *VolumeTransfer {
 // TestVolumeTransfer has one case per validation rule. Cases with before are updates.
 func TestVolumeTransfer(t *testing.T) {
 	type vt = VolumeTransfer
-	schema, same := newSchema(t, transferCRD), func(*vt) {}
+	schema := newSchema(t, transferCRD)
+	same := func(*vt) {}
 	revert := func(method TransferMethod, name string) func(*vt) {
-		return func(t *vt) { t.Spec.From, t.Spec.To, t.Spec.Method, t.Spec.Reverts = "cloud", "", method, name }
+		return func(t *vt) {
+			t.Spec.From = "cloud"
+			t.Spec.To = ""
+			t.Spec.Method = method
+			t.Spec.Reverts = name
+		}
 	}
 	const (
 		direction = "spec: set exactly one of from and to: volumes move between home and a peer"
@@ -50,10 +56,13 @@ func TestVolumeTransfer(t *testing.T) {
 		"changing the direction is rejected":    {same, revert(TransferCopy, ""), immutable},
 		"changing the method is rejected":       {revert(TransferOverwriteRetained, "a"), revert(TransferDiscardWrites, "a"), immutable},
 		"changing what is reverted is rejected": {revert(TransferDiscardWrites, "a"), revert(TransferDiscardWrites, "b"), immutable},
-		"an abort and a pause are accepted":     {same, func(t *vt) { t.Spec.Abort, t.Spec.Paused = true, true }, ""},
-		"withdrawing a release is accepted":     {func(t *vt) { t.Spec.Release = true }, same, ""},
-		"unsetting abort is rejected":           {func(t *vt) { t.Spec.Abort = true }, same, "spec: abort cannot be unset: create another VolumeTransfer"},
-		"a CronJob is rejected":                 {nil, func(t *vt) { t.Spec.Workload.Kind = WorkloadCronJob }, "spec: workload must be a Deployment or a StatefulSet"},
+		"an abort and a pause are accepted": {same, func(t *vt) {
+			t.Spec.Abort = true
+			t.Spec.Paused = true
+		}, ""},
+		"withdrawing a release is accepted": {func(t *vt) { t.Spec.Release = true }, same, ""},
+		"unsetting abort is rejected":       {func(t *vt) { t.Spec.Abort = true }, same, "spec: abort cannot be unset: create another VolumeTransfer"},
+		"a CronJob is rejected":             {nil, func(t *vt) { t.Spec.Workload.Kind = WorkloadCronJob }, "spec: workload must be a Deployment or a StatefulSet"},
 		"a name that is no label value is rejected": {nil, func(t *vt) { t.Name = strings.Repeat("a", 64) },
 			"the name must have at most 63 characters, because it is used as a label value"},
 	} {

@@ -43,7 +43,8 @@ func allowedPods(p *v1alpha1.Peering, in input, s Snapshot) (anyPort []netip.Add
 		ports = openPorts
 	}
 	exported, exportedPorts := exportedEndpoints(p, in, s)
-	anyPort, ports = append(anyPort, exported...), append(ports, exportedPorts...)
+	anyPort = append(anyPort, exported...)
+	ports = append(ports, exportedPorts...)
 	slices.SortFunc(anyPort, netip.Addr.Compare)
 	return slices.Compact(anyPort), sortedPorts(ports)
 }

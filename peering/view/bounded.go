@@ -40,7 +40,8 @@ type budget struct {
 // longer counted.
 func (b *budget) set(key types.NamespacedName, size int) bool {
 	if b.sizes == nil {
-		b.sizes, b.namespaces = map[types.NamespacedName]int{}, map[string]int{}
+		b.sizes = map[types.NamespacedName]int{}
+		b.namespaces = map[string]int{}
 	}
 	before := b.sizes[key]
 	used := b.namespaces[key.Namespace] - before
@@ -48,7 +49,9 @@ func (b *budget) set(key types.NamespacedName, size int) bool {
 	delete(b.sizes, key)
 	fits := size <= before || used+size <= reservedBytes || (used+size <= maxNamespaceBytes && b.total+size <= maxCacheBytes)
 	if fits && size > 0 {
-		b.sizes[key], b.total, used = size, b.total+size, used+size
+		b.sizes[key] = size
+		b.total = b.total + size
+		used = used + size
 	}
 	b.namespaces[key.Namespace] = used
 	if used == 0 {
@@ -152,7 +155,8 @@ func (c *boundedCache[T]) admit(b *budget, o T, size int) bool {
 
 // store keeps or removes an object and reports whether the cache changed. The caller holds mu.
 func (c *boundedCache[T]) store(o T, size int) bool {
-	namespace, name := o.GetNamespace(), o.GetName()
+	namespace := o.GetNamespace()
+	name := o.GetName()
 	before, had := c.objects[namespace][name]
 	if !c.admit(&c.stored, o, size) {
 		delete(c.objects[namespace], name)
@@ -187,7 +191,10 @@ func (c *boundedCache[T]) Resync() error        { return nil }
 
 func (c *boundedCache[T]) Replace(objs []any, _ string) error {
 	c.mu.Lock()
-	c.objects, c.stored, c.listing, c.synced = map[string]map[string]T{}, budget{}, budget{}, true
+	c.objects = map[string]map[string]T{}
+	c.stored = budget{}
+	c.listing = budget{}
+	c.synced = true
 	for _, obj := range objs {
 		c.store(obj.(T), c.trim(obj.(T)))
 	}

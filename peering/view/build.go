@@ -168,7 +168,8 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 		peer.Namespaces, peer.Twins = tenantPods(p, in.pods)
 		peer.Services = serviceAddresses(peer.Namespaces, in.tenantServices)
 	}
-	local, remote := p.Status.Tunnel.Local, p.Spec.Tunnel.Remote
+	local := p.Status.Tunnel.Local
+	remote := p.Spec.Tunnel.Remote
 	if remote == nil {
 		return peer
 	}
@@ -190,9 +191,11 @@ func buildPeer(p *v1alpha1.Peering, in input, s Snapshot) Peer {
 		return !slices.ContainsFunc(local.Ranges, func(r v1alpha1.NetworkRange) bool { return r.CIDR == a.Range.String() })
 	})
 	peer.Reachable, peer.Ports = allowedPods(p, in, s)
-	peer.Shortcuts, peer.Opened = outboundShortcuts(p, in.peerings), inboundShortcuts(p, in, s)
+	peer.Shortcuts = outboundShortcuts(p, in.peerings)
+	peer.Opened = inboundShortcuts(p, in, s)
 	peer.Doors = externalPorts(p, in, peer.Local, s.Nodes)
-	peer.Networks, peer.Zones = homeNetworks(p), local.DNSZones
+	peer.Networks = homeNetworks(p)
+	peer.Zones = local.DNSZones
 	peer.setTenantNetworks(p, in)
 	for _, path := range p.Status.Tunnel.Paths {
 		if path.Up && path.MTU > 0 && (peer.MTU == 0 || int(path.MTU) < peer.MTU) {

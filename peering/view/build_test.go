@@ -34,7 +34,8 @@ func TestBuild(t *testing.T) {
 		"a CIDR that is not accepted is dropped": {func(in *input) { in.peerings[0].Status.Tunnel.Local.SeenRanges = nil },
 			func(s *Snapshot) { s.Peers[0].Remote = nil }},
 		"a namespace that is open towards this peer": {func(in *input) {
-			in.peerings[0].Status.OpenServices, in.peerings[0].Status.OpenNamespaces = v1alpha1.OpenServicesAllowed, []string{in.slices[0].Namespace}
+			in.peerings[0].Status.OpenServices = v1alpha1.OpenServicesAllowed
+			in.peerings[0].Status.OpenNamespaces = []string{in.slices[0].Namespace}
 		}, func(*Snapshot) {}},
 		"a namespace that is open towards other peers only": {
 			func(in *input) { in.peerings[0].Status.OpenServices = v1alpha1.OpenServicesAllowed },
@@ -54,12 +55,14 @@ func TestBuild(t *testing.T) {
 		"a peer that reuses an older peer's key has no slot": {
 			func(in *input) {
 				newer := in.peerings[0].DeepCopy()
-				newer.Name, newer.CreationTimestamp = "copy", metav1.Now()
+				newer.Name = "copy"
+				newer.CreationTimestamp = metav1.Now()
 				in.peerings = append(in.peerings, newer)
 			},
 			func(s *Snapshot) {
 				newer := s.Peers[0]
-				newer.Name, newer.Slots = "copy", nil
+				newer.Name = "copy"
+				newer.Slots = nil
 				s.Peers = []Peer{newer, s.Peers[0]}
 			},
 		},
@@ -107,7 +110,10 @@ func TestBuild(t *testing.T) {
 		},
 		"a cluster that does not borrow allows no endpoints": {
 			func(in *input) { in.peerings[0].Spec.Borrow = nil },
-			func(s *Snapshot) { s.Peers[0].Reachable, s.Peers[0].Guarded = s.Peers[0].Reachable[:1], true },
+			func(s *Snapshot) {
+				s.Peers[0].Reachable = s.Peers[0].Reachable[:1]
+				s.Peers[0].Guarded = true
+			},
 		},
 		"a virtual node is skipped": {
 			func(in *input) { in.nodes[1].Labels = map[string]string{v1alpha1.LabelPeer: "west"} },
@@ -116,7 +122,10 @@ func TestBuild(t *testing.T) {
 		"a node without an address is skipped": {
 			func(in *input) { in.nodes[1].Status.Addresses = nil }, func(s *Snapshot) { s.Nodes = s.Nodes[:1] },
 		},
-		"no keys yet": {func(in *input) { in.secrets = nil }, func(s *Snapshot) { s.Keys, s.Gossip = nil, nil }},
+		"no keys yet": {func(in *input) { in.secrets = nil }, func(s *Snapshot) {
+			s.Keys = nil
+			s.Gossip = nil
+		}},
 		"keys in the shared Secret take precedence": {
 			func(in *input) { in.secrets[v1alpha1.TunnelSecret]["slot-0"] = []byte("older") }, func(s *Snapshot) { s.Keys[0] = "older" },
 		},
@@ -125,11 +134,15 @@ func TestBuild(t *testing.T) {
 				in.secrets[v1alpha1.TunnelSecret]["slot-0"] = []byte("older")
 				in.nodes[0].Labels = nil
 			},
-			func(s *Snapshot) { s.Keys, s.Nodes[0].Gateway = nil, false },
+			func(s *Snapshot) {
+				s.Keys = nil
+				s.Nodes[0].Gateway = false
+			},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in, want := exampleInput(), exampleSnapshot()
+			in := exampleInput()
+			want := exampleSnapshot()
 			row.edit(&in)
 			row.want(&want)
 			compare := []cmp.Option{cmpopts.EquateEmpty(), cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
@@ -150,7 +163,8 @@ func onlyNodes(s *Snapshot) { *s = Snapshot{Nodes: s.Nodes} }
 // restrictToPort limits the peer to Service ports, and gives the example slice one port and the labels.
 func restrictToPort(in *input, port *int32, labels map[string]string) {
 	in.peerings[0].Status.Tunnel.OpenPorts = v1alpha1.OpenPortsService
-	in.slices[0].Labels, in.slices[0].Ports = labels, []discoveryv1.EndpointPort{{Port: port}}
+	in.slices[0].Labels = labels
+	in.slices[0].Ports = []discoveryv1.EndpointPort{{Port: port}}
 }
 
 func exampleInput() input {
@@ -214,7 +228,8 @@ func exampleInput() input {
 }
 
 func exampleSnapshot() Snapshot {
-	pods, api := netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("10.96.0.1/32")
+	pods := netip.MustParsePrefix("10.1.0.0/16")
+	api := netip.MustParsePrefix("10.96.0.1/32")
 	return Snapshot{
 		ClusterID: "id-east",
 		Nodes: []Node{
@@ -240,12 +255,16 @@ func exampleSnapshot() Snapshot {
 // TestBuild_Shortcuts checks that a tenant's pods reach another peer directly, under the alias that led through their
 // home cluster, and that an inbound shortcut allows the endpoints of the tenant's Services.
 func TestBuild_Shortcuts(t *testing.T) {
-	pods, alias := netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("100.90.0.0/16")
+	pods := netip.MustParsePrefix("10.1.0.0/16")
+	alias := netip.MustParsePrefix("100.90.0.0/16")
 	in := exampleInput()
 	far := in.peerings[0]
-	far.Name, far.Spec.ClusterID = "far", "id-far"
+	far.Name = "far"
+	far.Spec.ClusterID = "id-far"
 	home := far.DeepCopy()
-	home.Name, home.Spec.ClusterID, home.Spec.Borrow = "home", "id-home", nil
+	home.Name = "home"
+	home.Spec.ClusterID = "id-home"
+	home.Spec.Borrow = nil
 	home.Spec.Tunnel.Aliases = []v1alpha1.Alias{{Range: "10.1.0.0/16", As: "100.70.0.0/16"}, {Range: "100.80.0.0/16", As: alias.String()}}
 	home.Spec.Tunnel.Remote.Gateways[0].PublicKey = "home-0"
 	home.Spec.Tunnel.Remote.Ranges = append(home.Spec.Tunnel.Remote.Ranges, v1alpha1.NetworkRange{
@@ -254,7 +273,8 @@ func TestBuild_Shortcuts(t *testing.T) {
 	home.Status.Tunnel.Local.SeenRanges = []string{"10.1.0.0/16", "100.80.0.0/16"}
 	home.Status.Tenant = &v1alpha1.Tenant{Namespaces: []v1alpha1.TenantNamespace{{Name: "shop", RemoteName: "shop-1f2e"}}}
 	in.peerings = append(in.peerings, home)
-	in.pods[0].Namespace, in.pods[0].Labels = "shop-1f2e", map[string]string{v1alpha1.LabelOrigin: "id-home"}
+	in.pods[0].Namespace = "shop-1f2e"
+	in.pods[0].Labels = map[string]string{v1alpha1.LabelOrigin: "id-home"}
 	endpoint := func(a string) discoveryv1.Endpoint {
 		return discoveryv1.Endpoint{Addresses: []string{a}, NodeName: &in.self}
 	}
@@ -275,7 +295,8 @@ func TestBuild_Shortcuts(t *testing.T) {
 		t.Errorf("through home, before far accepts the shortcut: %d CIDRs, want 2", got)
 	}
 	requested := v1alpha1.Shortcut{Range: "10.1.0.0/16", As: "100.91.0.0/16", Tenant: network.CIDRDigest("id-home", pods)}
-	far.Spec.Tunnel.Remote.OpenShortcuts, far.Spec.Tunnel.Remote.Shortcuts = []string{alias.String()}, []v1alpha1.Shortcut{requested}
+	far.Spec.Tunnel.Remote.OpenShortcuts = []string{alias.String()}
+	far.Spec.Tunnel.Remote.Shortcuts = []v1alpha1.Shortcut{requested}
 	far.Status.Tunnel.Local.OpenShortcuts = []string{requested.As}
 	if got := len(find("home").Remote); got != 1 {
 		t.Errorf("through home: %d CIDRs, want 1", got)

@@ -16,9 +16,11 @@ func TestBuild_ConflictingAliases(t *testing.T) {
 	local := older.Status.Tunnel.Local
 	local.Ranges = append(local.Ranges, v1alpha1.NetworkRange{CIDR: "10.2.0.0/16", Kind: v1alpha1.RangePods})
 	newer := older.DeepCopy()
-	newer.Name, newer.CreationTimestamp = "east", metav1.Now()
+	newer.Name = "east"
+	newer.CreationTimestamp = metav1.Now()
 	remote := newer.Spec.Tunnel.Remote
-	remote.Aliases[0].Range, remote.SeenRanges = "10.2.0.0/16", []string{"10.2.0.0/16"}
+	remote.Aliases[0].Range = "10.2.0.0/16"
+	remote.SeenRanges = []string{"10.2.0.0/16"}
 	in.peerings = append(in.peerings, newer)
 	if peers := build(in).Peers; len(peers[0].Local) != 0 || len(peers[1].Local) != 2 {
 		t.Errorf("the newer peer has the aliases %v, the older %v", peers[0].Local, peers[1].Local)

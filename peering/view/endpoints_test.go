@@ -31,9 +31,11 @@ func TestBuild_EndpointsWithoutNodeName(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			in := exampleInput()
 			restrictToPort(&in, new(int32(5432)), nil)
-			in.self, in.slices[0].Endpoints = row.node, []discoveryv1.Endpoint{{Addresses: []string{row.address}}}
+			in.self = row.node
+			in.slices[0].Endpoints = []discoveryv1.Endpoint{{Addresses: []string{row.address}}}
 			if row.fromCNI {
-				in.peerings[0].Status.Tunnel.PodSource, in.podCIDRs = string(podnet.Calico), map[string]string{"worker-2": "10.1.7.0/26"}
+				in.peerings[0].Status.Tunnel.PodSource = string(podnet.Calico)
+				in.podCIDRs = map[string]string{"worker-2": "10.1.7.0/26"}
 			}
 			got := build(trimmed(in)).Peers[0]
 			if fmt.Sprint(got.Ports) != row.ports || fmt.Sprint(got.Doors) != row.external {
@@ -47,10 +49,14 @@ func TestBuild_EndpointsWithoutNodeName(t *testing.T) {
 // selector, and no other pod.
 func TestBuild_ShortcutToCustomEndpoints(t *testing.T) {
 	in := exampleInput()
-	far, pods := in.peerings[0], exampleSnapshot().Pods[0]
-	far.Name, far.Spec.ClusterID = "far", "id-far"
+	far := in.peerings[0]
+	pods := exampleSnapshot().Pods[0]
+	far.Name = "far"
+	far.Spec.ClusterID = "id-far"
 	home := far.DeepCopy()
-	home.Name, home.Spec.ClusterID, home.Spec.Borrow = "home", "id-home", nil
+	home.Name = "home"
+	home.Spec.ClusterID = "id-home"
+	home.Spec.Borrow = nil
 	home.Spec.Tunnel.Aliases = []v1alpha1.Alias{{Range: "100.80.0.0/16", As: "100.90.0.0/16"},
 		{Range: "100.99.0.0/16", As: "100.92.0.0/16"}}
 	home.Spec.Tunnel.Remote.Ranges = []v1alpha1.NetworkRange{

@@ -51,7 +51,9 @@ func TestBuild_OwnExportDecidesPorts(t *testing.T) {
 			written := merged.EndpointSlices(merged.ServiceImport(nil), "id-east", "west")
 			for _, offloaded := range []bool{false, true} {
 				in := exampleInput()
-				in.pods, in.slices, in.exchangeSlices = nil, nil, written
+				in.pods = nil
+				in.slices = nil
+				in.exchangeSlices = written
 				in.peerings[0].Spec.Services = &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
 				in.peerings[0].Status.Tunnel.OpenPorts = v1alpha1.OpenPortsService
 				if offloaded {

@@ -24,7 +24,8 @@ func TestHostnames(t *testing.T) {
 				Endpoints: []discoveryv1.Endpoint{{Hostname: ptr.To("db-0")}, {}},
 			}
 		}
-		client, h := informertest.NewClientset(slice("east"), slice("west"), slice("no.label")), NewHostnames(nil)
+		client := informertest.NewClientset(slice("east"), slice("west"), slice("no.label"))
+		h := NewHostnames(nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		defer running.Wait()

@@ -164,6 +164,7 @@ func (r *keyReader) gatewayClient(ctx context.Context) (kubernetes.Interface, er
 	if err != nil {
 		return nil, fmt.Errorf("create client for the gateway keys: %w", err)
 	}
-	r.gateway, r.renewAt = client, now.Add(token.Status.ExpirationTimestamp.Sub(now)*4/5)
+	r.gateway = client
+	r.renewAt = now.Add(token.Status.ExpirationTimestamp.Sub(now) * 4 / 5)
 	return r.gateway, nil
 }

@@ -86,7 +86,8 @@ func nonTenantPodIPs(p *v1alpha1.Peering, in input) []netip.Addr {
 		found := false
 		for _, ns := range in.ingressNamespaces {
 			if ns.Labels[v1alpha1.LabelIngressController] == class {
-				allowedNamespaces[ns.Name], found = true, true
+				allowedNamespaces[ns.Name] = true
+				found = true
 			}
 		}
 		if !found {

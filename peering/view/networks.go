@@ -44,7 +44,8 @@ func (peer *Peer) setTenantNetworks(p *v1alpha1.Peering, in input) {
 		}
 	}
 	if api, err := netip.ParseAddrPort(network.APIAddress(&p.Spec)); err == nil && len(local.SeenDNSZones) > 0 {
-		peer.TenantZones, peer.TenantDNS = local.SeenDNSZones, api.Addr()
+		peer.TenantZones = local.SeenDNSZones
+		peer.TenantDNS = api.Addr()
 	}
 	if len(peer.TenantNetworks)+len(peer.TenantZones) == 0 {
 		return

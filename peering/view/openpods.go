@@ -20,7 +20,8 @@ const referencesKey = " references"
 // trimLocalPod trims a pod that is not a twin, and returns its size in the cache. In addition to what trimPod keeps,
 // it keeps the labels and the digests of the pod's Secrets and ConfigMaps, because openPodIPs needs them.
 func trimLocalPod(p *corev1.Pod) int {
-	podLabels, digests := p.Labels, p.Annotations[referencesKey]
+	podLabels := p.Labels
+	digests := p.Annotations[referencesKey]
 	for _, r := range translate.ListReferences(&p.Spec) {
 		kind := residency.ConfigMap
 		if r.Secret {
@@ -32,7 +33,8 @@ func trimLocalPod(p *corev1.Pod) int {
 	if size == 0 {
 		return 0
 	}
-	p.Labels, p.Annotations = podLabels, map[string]string{referencesKey: digests}
+	p.Labels = podLabels
+	p.Annotations = map[string]string{referencesKey: digests}
 	for key, value := range podLabels {
 		size += len(key) + len(value)
 	}

@@ -83,7 +83,9 @@ func (v *View) TakeLease(ctx context.Context, slot int, node string) (epoch uint
 	if err != nil {
 		return 0, fmt.Errorf("get Lease %s: %w", LeaseName(slot), err)
 	}
-	lease.Spec.HolderIdentity, lease.Spec.AcquireTime, lease.Spec.RenewTime = &node, &now, &now
+	lease.Spec.HolderIdentity = &node
+	lease.Spec.AcquireTime = &now
+	lease.Spec.RenewTime = &now
 	lease.Spec.LeaseTransitions = ptr.To(ptr.Deref(lease.Spec.LeaseTransitions, 0) + 1)
 	if lease, err = leases.Update(ctx, lease, metav1.UpdateOptions{}); err != nil {
 		return 0, fmt.Errorf("take Lease %s: %w", LeaseName(slot), err)

@@ -36,7 +36,8 @@ func withUniqueKeys(slots []PeerSlot, p *v1alpha1.Peering, all []*v1alpha1.Peeri
 
 const (
 	// the Service CIDR is assumed to have this size, around the API server's cluster IP
-	serviceBits4, serviceBits6 = 16, 108
+	serviceBits4 = 16
+	serviceBits6 = 108
 )
 
 // InternalCIDRs returns the CIDRs of this cluster's pods and Services. No endpoint of a peer may be in them.

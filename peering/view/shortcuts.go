@@ -67,7 +67,8 @@ func inboundShortcuts(p *v1alpha1.Peering, in input, snapshot Snapshot) []Allowe
 		o := AllowedCIDR{Alias: s.Alias}
 		o.Reachable, o.Ports = exportedEndpoints(s.Tenant, in, snapshot)
 		namespaces, twins := tenantPods(s.Tenant, in.pods)
-		tenantNamespaces, hairpins := slices.Collect(maps.Values(namespaces)), hairpinAliases(s.Tenant)
+		tenantNamespaces := slices.Collect(maps.Values(namespaces))
+		hairpins := hairpinAliases(s.Tenant)
 		for _, slice := range in.tenantSlices {
 			if !slices.Contains(tenantNamespaces, slice.Namespace) {
 				continue
@@ -84,7 +85,8 @@ func inboundShortcuts(p *v1alpha1.Peering, in input, snapshot Snapshot) []Allowe
 			}
 		}
 		slices.SortFunc(o.Reachable, netip.Addr.Compare)
-		o.Reachable, o.Ports = slices.Compact(o.Reachable), sortedPorts(o.Ports)
+		o.Reachable = slices.Compact(o.Reachable)
+		o.Ports = sortedPorts(o.Ports)
 		out = append(out, o)
 	}
 	return out

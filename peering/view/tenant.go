@@ -53,7 +53,8 @@ func tenantPods(p *v1alpha1.Peering, pods []*corev1.Pod) (namespaces map[string]
 	namespaces = map[string]string{}
 	isTenantNamespace := map[string]bool{}
 	for _, ns := range p.Status.Tenant.Namespaces {
-		namespaces[ns.Name], isTenantNamespace[ns.RemoteName] = ns.RemoteName, true
+		namespaces[ns.Name] = ns.RemoteName
+		isTenantNamespace[ns.RemoteName] = true
 	}
 	for addr, pod := range podsByIP(pods) {
 		if isTenantNamespace[pod.Namespace] {

@@ -88,7 +88,8 @@ func TestDropConflictingServices(t *testing.T) {
 // TestExternalPorts checks that external hosts are allowed on the ports of the Services that a peer may use, if the
 // peer has accepted their CIDR.
 func TestExternalPorts(t *testing.T) {
-	node, udp := "a", corev1.ProtocolUDP
+	node := "a"
+	udp := corev1.ProtocolUDP
 	slice := func(edit func(*discoveryv1.EndpointSlice)) *discoveryv1.EndpointSlice {
 		s := &discoveryv1.EndpointSlice{
 			ObjectMeta:  metav1.ObjectMeta{Namespace: "shop", Labels: map[string]string{discoveryv1.LabelServiceName: "legacy"}},
@@ -118,7 +119,8 @@ func TestExternalPorts(t *testing.T) {
 		"a peer that borrows": {&v1alpha1.Peering{}, slice(nil), nil},
 		"a tenant's slice":    {borrows, slice(func(s *discoveryv1.EndpointSlice) { s.Labels[v1alpha1.LabelOrigin] = "x" }), nil},
 		"the API server": {borrows, slice(func(s *discoveryv1.EndpointSlice) {
-			s.Namespace, s.Labels[discoveryv1.LabelServiceName] = "default", "kubernetes"
+			s.Namespace = "default"
+			s.Labels[discoveryv1.LabelServiceName] = "kubernetes"
 		}), nil},
 	} {
 		t.Run(name, func(t *testing.T) {

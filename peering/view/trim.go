@@ -49,8 +49,11 @@ func pick(from map[string]string, keys ...string) map[string]string {
 
 func trimPeering(p *v1alpha1.Peering) {
 	annotations := pick(p.Annotations, v1alpha1.AnnotationClusterIDUnverified)
-	p.ObjectMeta, p.Spec.API = trimMeta(&p.ObjectMeta), nil
-	p.Annotations, p.Status.Invitation, p.Status.Credential = annotations, nil, nil
+	p.ObjectMeta = trimMeta(&p.ObjectMeta)
+	p.Spec.API = nil
+	p.Annotations = annotations
+	p.Status.Invitation = nil
+	p.Status.Credential = nil
 	if p.Spec.Borrow != nil {
 		p.Spec.Borrow = &v1alpha1.Borrow{Networks: p.Spec.Borrow.Networks}
 	}
@@ -62,8 +65,14 @@ func trimPeering(p *v1alpha1.Peering) {
 	}
 	status := &p.Status
 	up := meta.FindStatusCondition(status.Conditions, v1alpha1.ConditionTunnelUp)
-	status.ObservedGeneration, status.Conditions, status.Offer, status.NodeLabels = 0, nil, nil, nil
-	status.Violations, status.NodeFeatures, status.Capacity, status.Pools = nil, nil, nil, nil
+	status.ObservedGeneration = 0
+	status.Conditions = nil
+	status.Offer = nil
+	status.NodeLabels = nil
+	status.Violations = nil
+	status.NodeFeatures = nil
+	status.Capacity = nil
+	status.Pools = nil
 	if up != nil {
 		status.Conditions = []metav1.Condition{{Type: up.Type, Status: up.Status, Reason: up.Reason}}
 	}
@@ -79,7 +88,8 @@ func trimPeering(p *v1alpha1.Peering) {
 		}
 		tunnel.KeyRotation = nil
 		if tunnel.Local != nil {
-			tunnel.Local.SampleNodes, tunnel.Local.SamplePods = nil, nil
+			tunnel.Local.SampleNodes = nil
+			tunnel.Local.SamplePods = nil
 		}
 	}
 }
@@ -164,7 +174,8 @@ func trimSlice(s *discoveryv1.EndpointSlice, self string, isReal func(node strin
 		if local && e.TargetRef != nil && e.TargetRef.Kind == "Pod" {
 			kept.TargetRef = &corev1.ObjectReference{Kind: "Pod"}
 		}
-		endpoints, addresses = append(endpoints, kept), addresses+len(e.Addresses)
+		endpoints = append(endpoints, kept)
+		addresses = addresses + len(e.Addresses)
 	}
 	s.Endpoints = endpoints
 	if len(endpoints) == 0 {

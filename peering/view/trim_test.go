@@ -34,12 +34,19 @@ func trimmed(in input) input {
 		return slices.ContainsFunc(in.nodes, func(n *corev1.Node) bool { return n.Name == name && n.Labels[v1alpha1.LabelPeer] == "" })
 	}
 	slice := func(s *discoveryv1.EndpointSlice) int { return trimSlice(s, in.self, isReal) }
-	in.peerings, in.nodes, in.ingressNamespaces = trimAll(in.peerings, alwaysKeep(trimPeering)), trimAll(in.nodes,
-		alwaysKeep(trimNode)), trimAll(in.ingressNamespaces, alwaysKeep(trimNamespace))
-	in.pods, in.localPods, in.tenantServices = trimAll(in.pods, trimPod), trimAll(in.localPods,
-		trimPod), trimAll(in.tenantServices, trimTenantService)
-	in.slices, in.apiSlices, in.exchangeSlices, in.tenantSlices = trimAll(in.slices, slice), trimAll(in.apiSlices,
-		slice), trimAll(in.exchangeSlices, slice), trimAll(in.tenantSlices, slice)
+	in.peerings = trimAll(in.peerings, alwaysKeep(trimPeering))
+	in.nodes = trimAll(in.nodes,
+		alwaysKeep(trimNode))
+	in.ingressNamespaces = trimAll(in.ingressNamespaces, alwaysKeep(trimNamespace))
+	in.pods = trimAll(in.pods, trimPod)
+	in.localPods = trimAll(in.localPods,
+		trimPod)
+	in.tenantServices = trimAll(in.tenantServices, trimTenantService)
+	in.slices = trimAll(in.slices, slice)
+	in.apiSlices = trimAll(in.apiSlices,
+		slice)
+	in.exchangeSlices = trimAll(in.exchangeSlices, slice)
+	in.tenantSlices = trimAll(in.tenantSlices, slice)
 	return in
 }
 
@@ -103,10 +110,14 @@ func TestView_KeepsOnlyWhatItReads(t *testing.T) {
 		slice(meta("default", "kubernetes", discoveryv1.LabelServiceName, "kubernetes")),
 		slice(meta("shop", "web", mcs.LabelSourceCluster, "id-east")), elsewhere,
 	)
-	borrows, shares := exampleInput().peerings[0], exampleInput().peerings[0]
-	borrows.Spec.API, borrows.Status.Offer = &v1alpha1.APIEndpoint{Server: unread}, corev1.ResourceList{unread: resource.MustParse("1")}
-	shares.ObjectMeta, shares.Spec.Borrow, shares.Spec.Services = meta("",
-		"north"), nil, &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
+	borrows := exampleInput().peerings[0]
+	shares := exampleInput().peerings[0]
+	borrows.Spec.API = &v1alpha1.APIEndpoint{Server: unread}
+	borrows.Status.Offer = corev1.ResourceList{unread: resource.MustParse("1")}
+	shares.ObjectMeta = meta("",
+		"north")
+	shares.Spec.Borrow = nil
+	shares.Spec.Services = &v1alpha1.ServiceExchange{Namespaces: []string{"shop"}}
 	v := runView(t, Config{Client: client, Node: "worker-1", DNS: true, Changed: func() {}}, borrows, shares)
 	for name, objects := range map[string]any{
 		"peerings": v.peerings.List(), "nodes": v.nodes.List(), "secrets": v.secrets.List(),
@@ -174,7 +185,8 @@ func TestTrimPeering_Changes(t *testing.T) {
 		"the capacity by node": {func(p *v1alpha1.Peering) { p.Status.Capacity = &v1alpha1.PoolCapacity{Nodes: 7} }, true},
 		"the offered pools":    {func(p *v1alpha1.Peering) { p.Status.Pools = []v1alpha1.PoolStatus{{Name: "gpu"}} }, true},
 		"the share": {func(p *v1alpha1.Peering) {
-			p.Generation, p.Spec.Share.Resources = 2, corev1.ResourceList{"pods": resource.MustParse("7")}
+			p.Generation = 2
+			p.Spec.Share.Resources = corev1.ResourceList{"pods": resource.MustParse("7")}
 		}, true},
 		"traffic counters": {func(p *v1alpha1.Peering) { p.Status.Tunnel.Paths[0].SentBytes = 7 }, true},
 		"condition Ready":  {func(p *v1alpha1.Peering) { p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady}} }, true},
@@ -185,7 +197,8 @@ func TestTrimPeering_Changes(t *testing.T) {
 		"open namespaces": {func(p *v1alpha1.Peering) { p.Status.OpenNamespaces = []string{"shop"} }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			before, now := exampleInput().peerings[0], exampleInput().peerings[0]
+			before := exampleInput().peerings[0]
+			now := exampleInput().peerings[0]
 			now.ResourceVersion = "2"
 			row.edit(now)
 			trimPeering(before)
@@ -226,7 +239,8 @@ func TestBoundedCache_Limits(t *testing.T) {
 			total := 0
 			for _, o := range objects {
 				o, _ = c.Transformer()(o)
-				collected, total = append(collected, o), total+bySize(o.(*corev1.Service))
+				collected = append(collected, o)
+				total = total + bySize(o.(*corev1.Service))
 			}
 			if total > maxCacheBytes+reservedBytes {
 				t.Errorf("the Reflector collects %d bytes", total)

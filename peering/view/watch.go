@@ -66,7 +66,9 @@ func New(cfg Config) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, podCIDRs, changed := newSlotKeys(cfg), newPodCIDRCache(cfg), cfg.Changed
+	keys := newSlotKeys(cfg)
+	podCIDRs := newPodCIDRCache(cfg)
+	changed := cfg.Changed
 	cfg.Changed = func() {
 		keys.wake()
 		podCIDRs.wake()
@@ -74,7 +76,8 @@ func New(cfg Config) (*View, error) {
 	}
 	v := &View{cfg: cfg, keys: keys, podCIDRs: podCIDRs, client: client, startSlices: make(chan struct{}), startDNS: make(chan struct{}), localPods: newLocalPodCache(cfg)}
 	v.exchangeSlices = newExchangeSliceCache(cfg, v.trimSlice)
-	core, discovery := cfg.Client.CoreV1(), cfg.Client.DiscoveryV1()
+	core := cfg.Client.CoreV1()
+	discovery := cfg.Client.DiscoveryV1()
 	v.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings", ListWatch: informer.ListWatch(client, client, nil), Trim: trimPeering,
 		Changed: func(before, after *v1alpha1.Peering) {
@@ -220,7 +223,8 @@ func (v *View) Snapshot() (Snapshot, bool) {
 		localPods: v.localPods.pods.list(), ingressNamespaces: v.localPods.ingressNamespaces.List(),
 		exchangeSlices: v.exchangeSlices.slices.list(),
 	}
-	in.secrets, in.podCIDRs = v.keySecrets(), v.podCIDRs.byNode()
+	in.secrets = v.keySecrets()
+	in.podCIDRs = v.podCIDRs.byNode()
 	for name := range openNamespaces(v.namespaces.List(), in.peerings) {
 		in.slices = append(in.slices, v.slices.inNamespace(name)...)
 	}

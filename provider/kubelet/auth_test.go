@@ -200,7 +200,8 @@ func TestAuth_AttributesMatchKubelet(t *testing.T) {
 }
 
 func TestAuth_Decisions(t *testing.T) {
-	ca, other := newTestCA(t), newTestCA(t)
+	ca := newTestCA(t)
+	other := newTestCA(t)
 	v := &fakeReviewServer{permissions: map[string]string{"narrow": "get pods", "wide": "get proxy", "scraper": "get metrics"}}
 	s := newServerWithAuth(t, v, ca)
 	for name, row := range map[string]struct {

@@ -13,7 +13,10 @@ import (
 // BenchmarkLog compares reading a log directly from the peer and through the node, in small chunks as an API server
 // writes them.
 func BenchmarkLog(b *testing.B) {
-	const size, chunkSize = 64 << 20, 1 << 10
+	const (
+		size      = 64 << 20
+		chunkSize = 1 << 10
+	)
 	f := newFixture(b)
 	f.peer.log = func(rw http.ResponseWriter, _ *http.Request) {
 		line := make([]byte, chunkSize)

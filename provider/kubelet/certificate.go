@@ -142,7 +142,9 @@ func (c *Certificate) parse(cert, key []byte) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("parse the certificate of the kubelet API: %w", err)
 	}
-	c.cert, c.key, c.parsed = cert, key, &parsed
+	c.cert = cert
+	c.key = key
+	c.parsed = &parsed
 	return c.parsed, nil
 }
 
@@ -206,7 +208,8 @@ func (c *Certificate) pendingReason(ctx context.Context) string {
 
 // describePendingCSR explains why a CSR has not resulted in a valid certificate.
 func describePendingCSR(r *certificatesv1.CertificateSigningRequest) string {
-	subject, approved := "certificate signing request "+r.Name, false
+	subject := "certificate signing request " + r.Name
+	approved := false
 	for _, condition := range r.Status.Conditions {
 		switch condition.Type {
 		case certificatesv1.CertificateDenied:

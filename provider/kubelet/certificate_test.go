@@ -82,7 +82,8 @@ func sign(request []byte, validity time.Duration) ([]byte, error) {
 // newCSRClient returns a fake client that implements generateName. It keeps only the latest CSR, because it ignores
 // field selectors.
 func newCSRClient() *fake.Clientset {
-	client, created := fake.NewClientset(), atomic.Int32{}
+	client := fake.NewClientset()
+	created := atomic.Int32{}
 	client.PrependReactor("create", "certificatesigningrequests", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		o := a.(clienttesting.CreateAction).GetObject().(*certificatesv1.CertificateSigningRequest)
 		n := created.Add(1)
@@ -120,7 +121,8 @@ func runCertificate(t *testing.T, client *fake.Clientset, approve bool, timeout 
 }
 
 func TestCertificate_FromSigner(t *testing.T) {
-	client, s := newCSRClient(), &fakeSigner{validity: time.Hour}
+	client := newCSRClient()
+	s := &fakeSigner{validity: time.Hour}
 	client.PrependReactor("update", "certificatesigningrequests", s.react)
 	c := runCertificate(t, client, true, 0)
 	eventually(t, func() bool {
@@ -143,7 +145,8 @@ func TestCertificate_FromSigner(t *testing.T) {
 // The certificate is renewed before it expires. The signer backdates certificates, and they are valid for seconds.
 func TestCertificate_IsRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client, s := newCSRClient(), &fakeSigner{validity: 8 * time.Second}
+		client := newCSRClient()
+		s := &fakeSigner{validity: 8 * time.Second}
 		client.PrependReactor("update", "certificatesigningrequests", s.react)
 		c := runCertificate(t, client, true, 0)
 		eventually(t, func() bool {
@@ -212,7 +215,8 @@ func TestCertificate_SelfSignedFallback(t *testing.T) {
 		"denied": certificatesv1.CertificateDenied, "failed": certificatesv1.CertificateFailed, "pending": "",
 	} {
 		t.Run(name, func(t *testing.T) {
-			client, s := newCSRClient(), &fakeSigner{validity: time.Hour}
+			client := newCSRClient()
+			s := &fakeSigner{validity: time.Hour}
 			var signing atomic.Bool
 			client.PrependReactor("update", "certificatesigningrequests", func(a clienttesting.Action) (bool, runtime.Object, error) {
 				if signing.Load() {
@@ -278,7 +282,8 @@ func TestDescribePendingCSR(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := &certificatesv1.CertificateSigningRequest{Status: row.status}
-			r.Name, r.Spec.SignerName = "csr-1", certificatesv1.KubeletServingSignerName
+			r.Name = "csr-1"
+			r.Spec.SignerName = certificatesv1.KubeletServingSignerName
 			if got := describePendingCSR(r); got != row.want {
 				t.Errorf("got  %s\nwant %s", got, row.want)
 			}
@@ -288,7 +293,8 @@ func TestDescribePendingCSR(t *testing.T) {
 
 func TestCertificate_FromFiles(t *testing.T) {
 	dir := t.TempDir()
-	certFile, keyFile := filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key")
+	certFile := filepath.Join(dir, "tls.crt")
+	keyFile := filepath.Join(dir, "tls.key")
 	write := func() {
 		cert, key, err := certutil.GenerateSelfSignedCertKey("127.0.0.1", []net.IP{net.IPv4(127, 0, 0, 1)}, nil)
 		if err := errors.Join(err, os.WriteFile(certFile, cert, 0o600), os.WriteFile(keyFile, key, 0o600)); err != nil {

@@ -38,7 +38,8 @@ func NewHandler(config HandlerConfig) http.Handler {
 		mux.HandleFunc("GET "+pattern, h)
 		mux.HandleFunc("POST "+pattern, h)
 	}
-	exec, attach := s.upgradeHandler("exec", execQuery), s.upgradeHandler("attach", attachQuery)
+	exec := s.upgradeHandler("exec", execQuery)
+	attach := s.upgradeHandler("attach", attachQuery)
 	forward := s.upgradeHandler("portforward", portForwardQuery)
 	handleGetAndPost("/exec/{namespace}/{pod}/{container}", exec)
 	handleGetAndPost("/exec/{namespace}/{pod}/{uid}/{container}", exec)

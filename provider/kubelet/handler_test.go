@@ -31,7 +31,8 @@ func (u fakeUsage) Summary(_ context.Context, n Node) (*statsv1alpha1.Summary, e
 // respond sends a request to the handler of a node with one running and one pending pod.
 func respond(usage Usage, method, path string) *httptest.ResponseRecorder {
 	waiting := webPod()
-	waiting.Name, waiting.Status.Phase = "waiting", corev1.PodPending
+	waiting.Name = "waiting"
+	waiting.Status.Phase = corev1.PodPending
 	node := &fakeNode{pods: []*corev1.Pod{webPod(), waiting}}
 	w := httptest.NewRecorder()
 	NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Usage: usage, Log: zap.NewNop()}).ServeHTTP(w,

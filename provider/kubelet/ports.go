@@ -56,7 +56,8 @@ func (p *portAllocator) listen(node string, bind func(port uint16) (net.Listener
 // candidatePorts yields the ports to try for a node: its previous port, then all unassigned ports from first upwards.
 func candidatePorts(first uint16, byNode map[string]uint16, node string) iter.Seq[uint16] {
 	return func(yield func(uint16) bool) {
-		previous, taken := byNode[node], make(map[uint16]bool, len(byNode))
+		previous := byNode[node]
+		taken := make(map[uint16]bool, len(byNode))
 		for _, port := range byNode {
 			taken[port] = true
 		}

@@ -82,7 +82,8 @@ func testServer(t *testing.T) *Server {
 func startNode(t *testing.T, s *Server, name string) (port uint16, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	listening, done := make(chan uint16, 1), make(chan error, 1)
+	listening := make(chan uint16, 1)
+	done := make(chan error, 1)
 	go func() { done <- s.Serve(ctx, namedNode{name: name}, func(port uint16) { listening <- port }) }()
 	select {
 	case port = <-listening:
@@ -125,7 +126,8 @@ func expectNodeName(t *testing.T, client *http.Client, port uint16, name string)
 }
 
 func TestServer_NodesHaveTheirOwnPorts(t *testing.T) {
-	s, client := testServer(t), newHTTPClient(t)
+	s := testServer(t)
+	client := newHTTPClient(t)
 	east, stopEast := startNode(t, s, "east")
 	west, stopWest := startNode(t, s, "west")
 	defer stopWest()
@@ -147,13 +149,15 @@ func TestServer_NodesHaveTheirOwnPorts(t *testing.T) {
 
 // Hundreds of nodes fit into one process, and all of them stop.
 func TestServer_ManyNodes(t *testing.T) {
-	s, client := testServer(t), newHTTPClient(t)
+	s := testServer(t)
+	client := newHTTPClient(t)
 	before := runtime.NumGoroutine()
 	seen := map[uint16]bool{}
 	var stops []func()
 	for i := range 300 {
 		port, stop := startNode(t, s, fmt.Sprint("node-", i))
-		seen[port], stops = true, append(stops, stop)
+		seen[port] = true
+		stops = append(stops, stop)
 		if i == 299 {
 			expectNodeName(t, client, port, "node-299")
 		}
@@ -172,7 +176,8 @@ func TestServer_ManyNodes(t *testing.T) {
 
 // Stopping closes in-flight requests, hijacked streams, idle connections and connections without a handshake.
 func TestServer_StopClosesAllConnections(t *testing.T) {
-	s, client := testServer(t), newHTTPClient(t)
+	s := testServer(t)
+	client := newHTTPClient(t)
 	before := runtime.NumGoroutine()
 	port, stop := startNode(t, s, "east")
 	expectNodeName(t, client, port, "east")
@@ -215,7 +220,8 @@ func TestServer_StopClosesAllConnections(t *testing.T) {
 
 // The handshake fails without a certificate, and succeeds once there is one.
 func TestServer_NoCertificate(t *testing.T) {
-	s, client := testServer(t), newHTTPClient(t)
+	s := testServer(t)
+	client := newHTTPClient(t)
 	certificate, err := NewCertificate(CertificateConfig{})
 	if err != nil {
 		t.Fatal(err)

@@ -72,7 +72,8 @@ func (s *Shared) removeKnown(node string) {
 func (s *Shared) serve(ctx context.Context, node Node, handler http.Handler, listening func(port uint16)) {
 	n := &sharedNode{node: node, handler: handler, requests: map[*inFlightRequest]bool{}}
 	s.mu.Lock()
-	s.known[node.Name()], s.served[node.Name()] = true, n
+	s.known[node.Name()] = true
+	s.served[node.Name()] = n
 	s.mu.Unlock()
 	listening(s.port)
 	<-ctx.Done()
@@ -139,7 +140,8 @@ func (s *Shared) nodeForPodLocked(namespace, name string) (found *sharedNode) {
 	for _, node := range s.served {
 		pod, ok := node.node.Pod(namespace, name)
 		if ok && (newest == nil || newest.CreationTimestamp.Before(&pod.CreationTimestamp)) {
-			found, newest = node, pod
+			found = node
+			newest = pod
 		}
 	}
 	return found

@@ -83,7 +83,8 @@ func newSharedFixture(t *testing.T) sharedFixture {
 func (f sharedFixture) startNode(t *testing.T, name string, pods map[string]int64) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	listening, done := make(chan uint16, 1), make(chan error, 1)
+	listening := make(chan uint16, 1)
+	done := make(chan error, 1)
 	go func() {
 		done <- f.Serve(ctx, podNode{namedNode{name: name}, pods}, func(port uint16) { listening <- port })
 	}()
@@ -178,7 +179,8 @@ func TestShared_StopAbortsRequests(t *testing.T) {
 			client.Transport.(*http.Transport).ForceAttemptHTTP2 = protocol == "HTTP/2.0"
 			stopEast := f.startNode(t, "east", nil)
 			defer f.startNode(t, "west", nil)()
-			east, west := f.get(t, client, "/nodes/east/hang", "alice"), f.get(t, client, "/nodes/west/hang", "alice")
+			east := f.get(t, client, "/nodes/east/hang", "alice")
+			west := f.get(t, client, "/nodes/west/hang", "alice")
 			defer east.Body.Close()
 			ended := make(chan struct{})
 			go func() {

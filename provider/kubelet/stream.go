@@ -52,7 +52,9 @@ type streamTarget struct {
 
 // findTarget resolves a request's path to the twin of one of the node's pods.
 func (s *streamProxy) findTarget(r *http.Request) (streamTarget, error) {
-	namespace, name, container := r.PathValue("namespace"), r.PathValue("pod"), r.PathValue("container")
+	namespace := r.PathValue("namespace")
+	name := r.PathValue("pod")
+	container := r.PathValue("container")
 	pod, ok := s.node.Pod(namespace, name)
 	if !ok {
 		return streamTarget{}, httpError{http.StatusNotFound, fmt.Sprintf("pod %q does not exist", name)}
@@ -165,7 +167,8 @@ func (s *streamProxy) proxyUpgrade(w http.ResponseWriter, r *http.Request, p *pe
 		out.Header.Del("Connection")
 	}
 	handler := proxy.NewUpgradeAwareHandler(location, p.upgrade, false, true, s)
-	handler.UpgradeTransport, handler.UseLocationHost = p.upgrade, true
+	handler.UpgradeTransport = p.upgrade
+	handler.UseLocationHost = true
 	handler.ServeHTTP(hijackWriter{w, timeout.Stop}, out)
 }
 

@@ -122,7 +122,9 @@ func TestStreams_PeerReceivesAllData(t *testing.T) {
 		_ = client.(*tls.Conn).CloseWrite()
 	}()
 	_ = peer.SetDeadline(time.Now().Add(time.Minute))
-	received, buffer := 0, make([]byte, 512) // read slowly, so that data is still in flight when the caller closes
+	// read slowly, so that data is still in flight when the caller closes
+	received := 0
+	buffer := make([]byte, 512)
 	var err error
 	for err == nil {
 		var n int
@@ -198,11 +200,13 @@ func TestStreams_SilentPeer(t *testing.T) {
 			if got := fmt.Sprintf("%d %s", w.Code, w.Body.String()); w.Code < 502 || !strings.Contains(got, "peer west does not answer: ") {
 				t.Errorf("%s: %s", name, got)
 			}
-			s.peer, s.responseTimeout = nil, time.Hour
+			s.peer = nil
+			s.responseTimeout = time.Hour
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 			h(httptest.NewRecorder(), r.WithContext(ctx)) // must not block
 			cancel()
-			s.peer, s.responseTimeout = nil, 100*time.Millisecond
+			s.peer = nil
+			s.responseTimeout = 100 * time.Millisecond
 		})
 	}
 }

@@ -33,9 +33,11 @@ func (s *streamProxy) serveLogs(w http.ResponseWriter, r *http.Request) {
 	location := p.location(t.namespace, t.pod, "log", logQuery(r.URL.Query(), t.container))
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(pr *httputil.ProxyRequest) {
-			pr.Out.URL, pr.Out.Host = location, location.Host
+			pr.Out.URL = location
+			pr.Out.Host = location.Host
 			pr.Out.Header = http.Header{} // the transport adds the credential
-			pr.Out.Body, pr.Out.ContentLength = http.NoBody, 0
+			pr.Out.Body = http.NoBody
+			pr.Out.ContentLength = 0
 		},
 		Transport: p.logs, FlushInterval: -1, BufferPool: s,
 		ModifyResponse: s.toKubeletResponse,

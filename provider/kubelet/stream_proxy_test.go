@@ -43,7 +43,8 @@ func TestStreams_PortForward(t *testing.T) {
 		"WebSocket": socket,
 	} {
 		t.Run(name, func(t *testing.T) {
-			stop, ready := make(chan struct{}), make(chan struct{})
+			stop := make(chan struct{})
+			ready := make(chan struct{})
 			f, err := portforward.NewOnAddressesForStreaming(dialer, []string{"127.0.0.1"}, []string{"0:8080"}, stop,
 				ready, io.Discard, io.Discard)
 			if err != nil {
@@ -165,8 +166,10 @@ func TestStreams_RejectsUnknownTargetsLocally(t *testing.T) {
 	} {
 		t.Run(path, func(t *testing.T) {
 			f := newFixture(t)
-			alone, early := webPod(), webPod()
-			alone.Namespace, early.Name = "alone", "early"
+			alone := webPod()
+			early := webPod()
+			alone.Namespace = "alone"
+			early.Name = "early"
 			f.node.pods = append(f.node.pods, alone, early)
 			code, body := f.get(t, path, upgradeRequest())
 			if got := fmt.Sprintf("%d %s", code, body); got != want {
@@ -243,7 +246,8 @@ func TestStreams_UnreachablePeer(t *testing.T) {
 				node := &fakeNode{pods: []*corev1.Pod{webPod()}, remote: row.remote, lost: row.lost}
 				handler := NewHandler(HandlerConfig{Node: node, Auth: allowAll{}, Log: zap.NewNop()})
 				expectUnreachable(t, row.want, func(path string) (int, string) {
-					w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
+					w := httptest.NewRecorder()
+					r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
 					r.Header = upgradeRequest()
 					start := time.Now()
 					handler.ServeHTTP(w, r)
@@ -287,7 +291,8 @@ func TestStreams_LogOptions(t *testing.T) {
 // request.
 func TestStreams_FollowLog(t *testing.T) {
 	f := newFixture(t)
-	lines, gone := make(chan string), make(chan struct{})
+	lines := make(chan string)
+	gone := make(chan struct{})
 	f.peer.log = func(rw http.ResponseWriter, r *http.Request) {
 		defer close(gone)
 		rw.WriteHeader(http.StatusOK)

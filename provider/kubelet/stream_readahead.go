@@ -55,7 +55,8 @@ func (a *readAheadReader) put(chunk []byte, err error) (more bool) {
 	if a.err != nil {
 		return false
 	}
-	a.buffered, a.err = append(a.buffered, chunk...), err
+	a.buffered = append(a.buffered, chunk...)
+	a.err = err
 	a.changed.Signal()
 	return err == nil
 }

@@ -25,7 +25,10 @@ import (
 const statusPrefix = `{"message":"the connection to the pod was lost before the command ended",`
 
 // frameHeaderSize is the size of the header of every SPDY frame. In a SYN_REPLY, the stream ID follows it.
-const frameHeaderSize, streamIDSize = 8, 4
+const (
+	frameHeaderSize = 8
+	streamIDSize    = 4
+)
 
 // statusConn is a caller's hijacked connection that sends statusPrefix if the peer agrees to a protocol with a Status.
 // The first Write must be the peer's response, and precede the first Read.
@@ -79,7 +82,8 @@ func readErrorStreamID(r io.Reader) uint32 {
 // Write passes on what the peer sends, with statusPrefix in place of the first byte of its Status.
 func (c *statusConn) Write(p []byte) (int, error) {
 	if !c.responded {
-		c.responded, c.active = true, agreesToStatus(p)
+		c.responded = true
+		c.active = agreesToStatus(p)
 		return c.Conn.Write(p)
 	}
 	if !c.active {
@@ -94,9 +98,11 @@ func (c *statusConn) Write(p []byte) (int, error) {
 			continue
 		}
 		if isFirstData && c.prefixSent && out[at] == '{' {
-			out, c.prefixSent = slices.Concat(out[:at], []byte{' '}, out[at+1:]), false
+			out = slices.Concat(out[:at], []byte{' '}, out[at+1:])
+			c.prefixSent = false
 		} else if isEnd && c.frames.isReply() {
-			out, c.prefixSent = slices.Concat(out[:at+n], dataFrame(c.frames.streamID(), statusPrefix), rest), true
+			out = slices.Concat(out[:at+n], dataFrame(c.frames.streamID(), statusPrefix), rest)
+			c.prefixSent = true
 		}
 	}
 	if _, err := c.Conn.Write(out); err != nil {
@@ -136,7 +142,8 @@ func (s *frameScanner) scan(p []byte) (n int, isFirstData, isEnd bool) {
 	}
 	n = frameHeaderSize - s.read
 	if n <= 0 {
-		n, isFirstData = s.size()-s.read, s.read == frameHeaderSize && s.start[0]&0x80 == 0
+		n = s.size() - s.read
+		isFirstData = s.read == frameHeaderSize && s.start[0]&0x80 == 0
 	}
 	n = min(n, len(p))
 	copy(s.start[min(s.read, len(s.start)):], p[:n])

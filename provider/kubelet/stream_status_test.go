@@ -56,7 +56,8 @@ func (c *bufferConn) Write(p []byte) (int, error) { return c.written.Write(p) }
 // The result does not depend on how the peer's bytes are split into writes.
 func TestStatusConn_Write(t *testing.T) {
 	reply := func(stream byte) []byte { return []byte{0x80, 3, 0, 2, 0, 0, 0, 6, 0, 0, 0, stream, '{', '{'} }
-	before, output := slices.Concat(reply(3), reply(1)), slices.Concat(dataFrame(3, `{"a":1}`), dataFrame(1, ""))
+	before := slices.Concat(reply(3), reply(1))
+	output := slices.Concat(dataFrame(3, `{"a":1}`), dataFrame(1, ""))
 	sent := slices.Concat(before, output, dataFrame(1, `{"status":`), dataFrame(1, `{}}`))
 	changed := slices.Concat(before, dataFrame(1, statusPrefix), output, dataFrame(1, ` "status":`), dataFrame(1, `{}}`))
 	for protocol, want := range map[string][]byte{"v4.channel.k8s.io": changed, "v3.channel.k8s.io": sent, "portforward.k8s.io": sent} {
@@ -84,7 +85,9 @@ func TestStatusConn_Write(t *testing.T) {
 func TestDrain(t *testing.T) {
 	for name, ends := range map[string]bool{"the stream ends": true, "the deadline passes": false} {
 		t.Run(name, func(t *testing.T) {
-			s, client, terminating := testServer(t), newHTTPClient(t), make(chan struct{})
+			s := testServer(t)
+			client := newHTTPClient(t)
+			terminating := make(chan struct{})
 			s.cfg.Drain = NewDrain(terminating)
 			port, stop := startNode(t, s, "east")
 			stream, err := get(t, client, port, "/hang")

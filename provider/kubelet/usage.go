@@ -116,7 +116,8 @@ func (u *usageCache) scraperFor(node Node) (*peerScraper, error) {
 	if err != nil {
 		return nil, err
 	}
-	scraper.cfg, scraper.nextSeq = u.cfg, u.nextSeq
+	scraper.cfg = u.cfg
+	scraper.nextSeq = u.nextSeq
 	if existing != nil {
 		existing.close()
 	}

@@ -130,7 +130,8 @@ func TestUsage_NodeCPUIsMonotonic(t *testing.T) {
 		if got < lastText || sum < lastSummary {
 			t.Fatalf("round %d: fell from %g to %g, or from %g to %g", round, lastText, got, lastSummary, sum)
 		}
-		lastText, lastSummary = got, sum
+		lastText = got
+		lastSummary = sum
 		now = now.Add(10 * time.Second)
 	}
 	if lastText == 0 || lastSummary == 0 {

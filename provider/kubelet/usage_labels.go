@@ -19,7 +19,9 @@ func parseLabelBlock(text string) (b labelBlock, pod podName, ok bool) {
 		value := text[from:to]
 		switch string(labels.Name()) {
 		case "namespace":
-			pod.namespace, b.namespace, b.namespaceEnd = value, int32(from), int32(to)
+			pod.namespace = value
+			b.namespace = int32(from)
+			b.namespaceEnd = int32(to)
 		case "pod":
 			pod.name = value
 		case "id":

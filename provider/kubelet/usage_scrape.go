@@ -41,7 +41,9 @@ const (
 	scrapeRetryInterval = 2 * time.Second
 	// The limit on a decompressed response grows with the number of pods in the peer, up to maxResponseSize. A pod has
 	// about 40 KB of cAdvisor metrics, which take about 65 KB of memory in the provider, and at home during a scrape.
-	baseResponseSize, responseSizePerPod, maxResponseSize = 16 << 20, 256 << 10, 512 << 20
+	baseResponseSize   = 16 << 20
+	responseSizePerPod = 256 << 10
+	maxResponseSize    = 512 << 20
 )
 
 // usageKind is an endpoint of the usage service: the last segment of its path.

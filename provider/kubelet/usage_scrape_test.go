@@ -56,12 +56,15 @@ func TestUsage_RepeatsTheToken(t *testing.T) {
 			var seen http.Header
 			var path string
 			server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				seen, path = r.Header.Clone(), r.URL.Path
+				seen = r.Header.Clone()
+				path = r.URL.Path
 				_, _ = io.WriteString(w, onePod)
 			}))
 			defer server.Close()
 			config := row.config
-			config.Host, config.CAData, config.DisableCompression = server.URL, certificateOf(server), true
+			config.Host = server.URL
+			config.CAData = certificateOf(server)
+			config.DisableCompression = true
 			node := onePodNode("west", &config)
 			u := NewUsage(UsageConfig{}).(*usageCache)
 			defer func() { u.peers["west"].close() }()
@@ -311,7 +314,8 @@ func TestUsage_Lost(t *testing.T) {
 	if _, err := u.Summary(t.Context(), node); fmt.Sprint(err) != "peer west does not answer: no answer since 12:00" {
 		t.Error(err)
 	}
-	node.lost, node.remote = nil, nil
+	node.lost = nil
+	node.remote = nil
 	if _, err := u.Cadvisor(t.Context(), node); fmt.Sprint(err) != "peer west is not connected yet" {
 		t.Error(err)
 	}

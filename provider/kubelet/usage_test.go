@@ -312,8 +312,14 @@ func TestUsage_SummaryUsesNewestPod(t *testing.T) {
 }
 
 func TestLabelBlock_RewritesUID(t *testing.T) {
-	const twin, home = "0d9a4c1e-5b1f-4f0e-9b39-5a2f5f1f7a01", "aaaaaaaa-0000-4000-8000-000000000001"
-	const twin_, home_ = "0d9a4c1e_5b1f_4f0e_9b39_5a2f5f1f7a01", "aaaaaaaa_0000_4000_8000_000000000001"
+	const (
+		twin = "0d9a4c1e-5b1f-4f0e-9b39-5a2f5f1f7a01"
+		home = "aaaaaaaa-0000-4000-8000-000000000001"
+	)
+	const (
+		twin_ = "0d9a4c1e_5b1f_4f0e_9b39_5a2f5f1f7a01"
+		home_ = "aaaaaaaa_0000_4000_8000_000000000001"
+	)
 	for name, row := range map[string]struct{ id, want string }{
 		"cgroupfs":             {"/kubepods/burstable/pod" + twin + "/abc", "/kubepods/burstable/pod" + home + "/abc"},
 		"cgroupfs, guaranteed": {"/kubepods/pod" + twin, "/kubepods/pod" + home},

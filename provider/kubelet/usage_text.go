@@ -158,7 +158,8 @@ func (p *metricParser) addLine(sample, index int32, tail []byte) {
 	} else {
 		p.lines[c.last].next = lineIndex
 	}
-	c.last, b.last = lineIndex, lineIndex
+	c.last = lineIndex
+	b.last = lineIndex
 }
 
 // storeTail stores a tail and returns its offsets.
@@ -194,7 +195,8 @@ func (p *metricParser) parseComment(text []byte) {
 	case !h.IsType && f.helpLine == "":
 		f.helpLine = string(text) + "\n"
 	case h.IsType && f.typeLine == "":
-		f.typeLine, f.metricType = string(text)+"\n", string(h.Text)
+		f.typeLine = string(text) + "\n"
+		f.metricType = string(h.Text)
 	}
 }
 
@@ -232,7 +234,8 @@ func (p *metricParser) internBlock(text []byte) (int32, bool) {
 	if !ok {
 		return 0, false
 	}
-	b.pod, b.last = -1, -1
+	b.pod = -1
+	b.last = -1
 	if pod.namespace != "" && pod.name != "" {
 		b.pod = p.internPod(pod)
 	}

@@ -62,7 +62,8 @@ func (d *deduplicator) record(timestamp int64) {
 	}
 	sp := &d.spans[d.current]
 	if timestamp != sp.To {
-		sp.To, sp.Last = timestamp, 0
+		sp.To = timestamp
+		sp.Last = 0
 	}
 	sp.Last++
 }

@@ -27,7 +27,9 @@ func (s *sender) deliver(ctx context.Context, batch []*chunk) {
 	sendCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(shutdownTimeout, cancel) })()
-	pending, backoff, acceptedProbes := [][]*chunk{batch}, newBackoff(), 0
+	pending := [][]*chunk{batch}
+	backoff := newBackoff()
+	acceptedProbes := 0
 	for attempt := 1; ; attempt++ {
 		var err error
 		if pending, err = s.sendParts(sendCtx, pending, acceptedProbes > 0); err == nil {
@@ -72,7 +74,8 @@ func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) 
 		parts = parts[1:]
 		switch outcome {
 		case Failed:
-			retry, lastErr = append(retry, part), err
+			retry = append(retry, part)
+			lastErr = err
 			continue
 		case TooLarge:
 			outcome = Refused
@@ -91,7 +94,8 @@ func (s *sender) sendParts(ctx context.Context, parts [][]*chunk, isolate bool) 
 // real container's stream.
 func (s *sender) probe(ctx context.Context, src *source) bool {
 	probe := *src
-	probe.container, probe.labels = probeContainer, nil
+	probe.container = probeContainer
+	probe.labels = nil
 	outcome, err := s.send(ctx, []*chunk{{source: &probe, lines: []line{{timestamp: time.Now().UnixNano(), text: probeText}}}})
 	return outcome == Taken && err == nil
 }

@@ -239,7 +239,8 @@ func (k fakeKubelet) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	k.f.mu.Lock()
 	defer k.f.mu.Unlock()
-	parts, q := strings.Split(r.URL.Path, "/"), r.URL.Query()
+	parts := strings.Split(r.URL.Path, "/")
+	q := r.URL.Query()
 	response := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Request: r}
 	c := k.f.containers[parts[6]+"/"+q.Get("container")]
 	i := len(c.instances) - 1
@@ -247,7 +248,8 @@ func (k fakeKubelet) RoundTrip(r *http.Request) (*http.Response, error) {
 		i--
 	}
 	if i < 0 || q.Get("timestamps") != "true" {
-		response.StatusCode, response.Body = http.StatusBadRequest, io.NopCloser(strings.NewReader("previous terminated container not found"))
+		response.StatusCode = http.StatusBadRequest
+		response.Body = io.NopCloser(strings.NewReader("previous terminated container not found"))
 		return response, nil
 	}
 	since, _ := time.Parse(time.RFC3339, q.Get("sinceTime")) // zero if absent

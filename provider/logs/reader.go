@@ -23,7 +23,8 @@ const maxTime = int64(math.MaxInt64)
 
 const (
 	// minRetryDelay and maxRetryDelay bound the backoff between retries.
-	minRetryDelay, maxRetryDelay = 500 * time.Millisecond, 30 * time.Second
+	minRetryDelay = 500 * time.Millisecond
+	maxRetryDelay = 30 * time.Second
 	// staleStreamTimeout is how long a stream may continue after the status shows that its container was replaced,
 	// since it may have a backlog.
 	staleStreamTimeout = 5 * time.Second
@@ -296,7 +297,8 @@ func (f *streamForwarder) flush(ctx context.Context) error {
 	f.chunk.spans = f.dedup.latestSpans()
 	select {
 	case f.reader.collector.chunks <- f.chunk:
-		f.reader.checkpoint.read, f.chunk = f.chunk.spans, nil
+		f.reader.checkpoint.read = f.chunk.spans
+		f.chunk = nil
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

@@ -29,18 +29,24 @@ func nextRequest(s *corev1.ContainerStatus, done completedLogs) (logRequest, boo
 	last := s.LastTerminationState.Terminated
 	switch state := s.State; {
 	case state.Running != nil:
-		r.follow, r.startedAt = true, state.Running.StartedAt.UnixNano()
+		r.follow = true
+		r.startedAt = state.Running.StartedAt.UnixNano()
 	case state.Terminated != nil && state.Terminated.ContainerID != "":
-		r.containerID, r.startedAt = state.Terminated.ContainerID, state.Terminated.StartedAt.UnixNano()
+		r.containerID = state.Terminated.ContainerID
+		r.startedAt = state.Terminated.StartedAt.UnixNano()
 	default: // waiting: read the last terminated instance
 		if last == nil || last.ContainerID == "" || last.ContainerID == done.previous {
 			return logRequest{}, false
 		}
-		r.containerID, r.previous = last.ContainerID, true
+		r.containerID = last.ContainerID
+		r.previous = true
 		return r, true
 	}
 	if last != nil && last.ContainerID != "" && last.ContainerID != done.previous {
-		r.containerID, r.previous, r.follow, r.restarts = last.ContainerID, true, false, max(0, r.restarts-1)
+		r.containerID = last.ContainerID
+		r.previous = true
+		r.follow = false
+		r.restarts = max(0, r.restarts-1)
 		return r, true
 	}
 	return r, r.containerID != "" && r.containerID != done.current

@@ -31,7 +31,8 @@ func (s *sender) run(ctx context.Context) {
 // nextBatch waits for a chunk, and then collects more until the batch is full or batchTimeout has passed.
 func (s *sender) nextBatch(ctx context.Context) (batch []*chunk) {
 	var timeout <-chan time.Time
-	size, records := 0, 0
+	size := 0
+	records := 0
 	for size < maxBatchSize && records < maxBatchLines {
 		select {
 		case <-ctx.Done():
@@ -45,7 +46,8 @@ func (s *sender) nextBatch(ctx context.Context) (batch []*chunk) {
 				defer timer.Stop()
 				timeout = timer.C
 			}
-			size, records = size+c.size, records+len(c.lines)
+			size = size + c.size
+			records = records + len(c.lines)
 		}
 	}
 	return batch
@@ -103,8 +105,10 @@ func splitBatch(batch []*chunk) (left, right []*chunk) {
 	if half == 0 {
 		return batch, nil
 	}
-	first, second := *c, *c
-	first.lines, second.lines = c.lines[:half], c.lines[half:]
+	first := *c
+	second := *c
+	first.lines = c.lines[:half]
+	second.lines = c.lines[half:]
 	first.spans = nil
 	return []*chunk{&first}, []*chunk{&second}
 }

@@ -83,7 +83,8 @@ const (
 	requestTimeout = 30 * time.Second
 	// maxResponseSize limits how much of a response is read, and maxErrorTextSize how much of it goes into an error:
 	// some proxies return a whole HTML page.
-	maxResponseSize, maxErrorTextSize = 4 << 10, 300
+	maxResponseSize  = 4 << 10
+	maxErrorTextSize = 300
 )
 
 // NewStore validates the configuration. It does not contact the store.

@@ -167,7 +167,8 @@ func TestSender_TooLarge(t *testing.T) {
 	}
 	s := &sender{store: store, checkpoints: newCheckpointStore(Config{}), log: zap.NewNop()}
 	cp := s.checkpoints.claim("web")
-	src, spans := &source{}, []span{{1, 9, 1}}
+	src := &source{}
+	spans := []span{{1, 9, 1}}
 	s.deliver(t.Context(), []*chunk{
 		{source: src, lines: []line{{text: "aaaa"}, {text: "bbbb"}, {text: strings.Repeat("x", 11)}, {text: "cccc"}},
 			checkpoint: cp, spans: spans},

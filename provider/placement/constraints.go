@@ -81,7 +81,8 @@ func (p *pass) conflictsEverywhere(b *batch) string {
 		if i < 0 {
 			return ""
 		}
-		conflicts, advice = append(conflicts, o.node.place+" "+p.conflict(b.pods[i], o.node)), spreadAdvice(b.pods[i])
+		conflicts = append(conflicts, o.node.place+" "+p.conflict(b.pods[i], o.node))
+		advice = spreadAdvice(b.pods[i])
 	}
 	return joinRefusals(conflicts, len(conflicts)) + advice
 }
@@ -120,14 +121,16 @@ func (p *pass) pinToPeer(c *candidatePod, why string) {
 		p.decide(c, Wait, nil, ReasonNoPeerHasRoom, why+". That peer has no capacity, is not Ready, or is not allowed for this pod")
 		return
 	}
-	c.location, c.peer = sentToPeer, n.peer
+	c.location = sentToPeer
+	c.peer = n.peer
 	p.decide(c, Admit, n, ReasonRequiresPeer, why+". Sent to "+n.peer).Pool = "" // the scheduler chooses the pool
 }
 
 // reportVolumes explains a pod that may run in peers only and is not scheduled, and reports whether one of its PVCs can be
 // the cause.
 func (p *pass) reportVolumes(c *candidatePod) bool {
-	v, ineligible := c.Volumes, ""
+	v := c.Volumes
+	ineligible := ""
 	if v.Peer != "" {
 		ineligible = p.snapshot.peerIneligibleReason(c.shape.podClass, v.Peer)
 	}
@@ -224,6 +227,7 @@ func (p *pass) bind(c *candidatePod) bool {
 	c.node = n
 	d := p.decide(c, Bind, n, ReasonPodAffinity,
 		fmt.Sprintf("bound to %s: no node at home fits, and its required pod affinity can be satisfied in %s", n.Name, n.place))
-	d.Node, d.Unbound = n.Name, c.Volumes.Unbound
+	d.Node = n.Name
+	d.Unbound = c.Volumes.Unbound
 	return true
 }

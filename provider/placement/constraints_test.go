@@ -12,7 +12,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-const inWest, inEast = "spillway-west", "spillway-east"
+const (
+	inWest = "spillway-west"
+	inEast = "spillway-east"
+)
 
 // summarize decides for a cluster with the peers east and west, whose nodes have a region but no host name, and returns
 // "Action pod peer Reason" for each decision.
@@ -20,7 +23,8 @@ func summarize(burst v1alpha1.Burst, pods ...Pod) string {
 	nodes := []*corev1.Node{localNode("home", "100"), virtualNode("east", "4"), virtualNode("west", "4")}
 	delete(nodes[1].Labels, corev1.LabelHostname)
 	delete(nodes[2].Labels, corev1.LabelHostname)
-	nodes[1].Labels[corev1.LabelTopologyRegion], nodes[2].Labels[corev1.LabelTopologyRegion] = "east", "west"
+	nodes[1].Labels[corev1.LabelTopologyRegion] = "east"
+	nodes[2].Labels[corev1.LabelTopologyRegion] = "west"
 	policy := newPolicy(burst, "east", "west")
 	policy.Repatriate = noon()
 	var out []string
@@ -40,7 +44,8 @@ func appPod(name string, options ...podOption) Pod {
 
 func partnerOn(name, node string, options ...podOption) Pod {
 	p := appPod(name, append(options, on(node))...)
-	p.Policy, p.Steered = -1, false
+	p.Policy = -1
+	p.Steered = false
 	return p
 }
 
@@ -51,7 +56,8 @@ func tolerating(peer string) podOption {
 }
 
 func whenAllowed(p *Pod) {
-	p.Policy, p.Spec.Tolerations = -1, []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
+	p.Policy = -1
+	p.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 }
 
 func whenAlways(p *Pod) {
@@ -118,8 +124,10 @@ func threshold(pods int32) v1alpha1.Burst {
 func TestDecide_Volumes(t *testing.T) {
 	pending := unschedulableFor(time.Minute)
 	one := func(options ...podOption) []Pod { return []Pod{appPod("db-0", options...)} }
-	ordinary, unknown, clone := withVolume(volumes.CannotFollow, ""), withVolume(volumes.Unknown,
-		""), withVolume(volumes.CloneInPeer, "west")
+	ordinary := withVolume(volumes.CannotFollow, "")
+	unknown := withVolume(volumes.Unknown,
+		"")
+	clone := withVolume(volumes.CloneInPeer, "west")
 	runConstraintRows(t, map[string]constraintRow{
 		"Burst, an ordinary PVC": {pods: one(ordinary, pending), want: "Wait db-0 KeptAtHome"},
 		"Burst, a missing PVC":   {pods: one(unknown, pending)},
@@ -154,8 +162,13 @@ func TestDecide_Volumes(t *testing.T) {
 }
 
 func TestDecide_PodAffinity(t *testing.T) {
-	const host, bound = corev1.LabelHostname, "Bind web-0 west PodAffinity"
-	pending, toCache, cache := unschedulableFor(time.Minute), withAffinity("cache", host), partnerOn("cache-0", inWest)
+	const (
+		host  = corev1.LabelHostname
+		bound = "Bind web-0 west PodAffinity"
+	)
+	pending := unschedulableFor(time.Minute)
+	toCache := withAffinity("cache", host)
+	cache := partnerOn("cache-0", inWest)
 	web := func(options ...podOption) Pod {
 		return appPod("web-0", append([]podOption{whenAllowed, toCache, pending}, options...)...)
 	}
@@ -212,7 +225,8 @@ func TestDecide_PodAffinity(t *testing.T) {
 }
 
 func TestDecide_SelfAffineGroup(t *testing.T) {
-	self, pending := withAffinity("web", corev1.LabelHostname), unschedulableFor(time.Minute)
+	self := withAffinity("web", corev1.LabelHostname)
+	pending := unschedulableFor(time.Minute)
 	runConstraintRows(t, map[string]constraintRow{
 		"the first pod is left to the scheduler": {pods: []Pod{appPod("web-0", whenAllowed, self, withGate)},
 			want: "Admit web-0 NoThreshold"},

@@ -34,7 +34,9 @@ func Decide(in Input) Outcome {
 	p.takeBack(p.reserveForPending())
 	p.preempt()
 	p.comeHome()
-	p.out.History.Failing, p.out.History.TakenBack, p.out.History.Preempted = p.failing, p.takeBackHistory(), p.preempted
+	p.out.History.Failing = p.failing
+	p.out.History.TakenBack = p.takeBackHistory()
+	p.out.History.Preempted = p.preempted
 	for _, r := range p.policies {
 		p.out.Policies = append(p.out.Policies, r.finalState())
 	}
@@ -160,7 +162,8 @@ func (p *pass) newCandidate(pod Pod) *candidatePod {
 	}
 	switch {
 	case known && p.snapshot.nodes[i].peer != Home:
-		c.location, c.peer = atPeer, p.snapshot.nodes[i].peer
+		c.location = atPeer
+		c.peer = p.snapshot.nodes[i].peer
 	case known:
 		c.location = atHome
 	case pod.Spec.NodeName != "":
@@ -235,7 +238,8 @@ func (p *pass) requeueAt(at time.Time) {
 func (p *pass) decide(c *candidatePod, action Action, n *node, reason, message string) *Decision {
 	d := Decision{Pod: c.Pod.Pod, Action: action, Reason: reason, Message: message}
 	if n != nil {
-		d.Peer, d.Pool = n.peer, n.pool
+		d.Peer = n.peer
+		d.Pool = n.pool
 	}
 	p.out.Decisions = append(p.out.Decisions, d)
 	return &p.out.Decisions[len(p.out.Decisions)-1]

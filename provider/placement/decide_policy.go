@@ -80,7 +80,9 @@ func newPolicyStates(p *pass) []*policyState {
 
 func (r *policyState) addPlaces(b *nodeSnapshot) {
 	for i, peer := range r.Peers {
-		limits, usage, before := b.resources.limits(peer.MaxPods, peer.MaxRequests), b.resources.toVector(nil), len(r.places)
+		limits := b.resources.limits(peer.MaxPods, peer.MaxRequests)
+		usage := b.resources.toVector(nil)
+		before := len(r.places)
 		r.peerUsage[peer.Name] = usage
 		for _, n := range b.peers[peer.Name] {
 			if peer.Nodes == nil || slices.Contains(peer.Nodes, n.Name) {

@@ -58,7 +58,8 @@ func randomInput(seed uint64) Input {
 
 // randomInputWithPools adds pools, groups and pending twins to randomInput.
 func randomInputWithPools(seed uint64) Input {
-	in, rng := randomInput(seed), rand.New(rand.NewPCG(seed, 11))
+	in := randomInput(seed)
+	rng := rand.New(rand.NewPCG(seed, 11))
 	for i := range 3 {
 		capacity := withFree(int32(rng.IntN(4)), fmt.Sprint(1+rng.IntN(4)))
 		if rng.IntN(2) == 0 {
@@ -122,7 +123,10 @@ func (m *inputGenerator) pod(name string) Pod {
 	p := newPod(name, createdAgo(time.Duration(m.IntN(20))*time.Minute),
 		requesting("cpu", fmt.Sprintf("%dm", m.IntN(3000)), "memory", fmt.Sprintf("%dMi", m.IntN(4000))))
 	p.Policy = m.IntN(len(m.in.Policies)+1) - 1
-	p.Movable, p.Settled, p.Migrating, p.ScaleUpRefused = m.IntN(8) > 0, m.IntN(8) > 0, m.IntN(20) == 0, m.IntN(2) == 0
+	p.Movable = m.IntN(8) > 0
+	p.Settled = m.IntN(8) > 0
+	p.Migrating = m.IntN(20) == 0
+	p.ScaleUpRefused = m.IntN(2) == 0
 	if m.IntN(3) == 0 {
 		withPriority(int32(m.IntN(3)))(&p)
 	}
@@ -198,15 +202,19 @@ func TestDecide_RespectsLimitsAndSelectors(t *testing.T) {
 			}
 			decided[d.Pod] = d
 		}
-		nodes, limits := ledger{}, ledger{}
-		byPeer, byNode := map[string]*corev1.Node{}, map[string]string{}
+		nodes := ledger{}
+		limits := ledger{}
+		byPeer := map[string]*corev1.Node{}
+		byNode := map[string]string{}
 		for _, n := range in.Nodes {
 			if peer := n.Labels[v1alpha1.LabelPeer]; peer != "" {
-				byPeer[peer], byNode[n.Name] = n, peer
+				byPeer[peer] = n
+				byNode[n.Name] = peer
 			}
 		}
 		for _, p := range in.Pods {
-			peer, counts := byNode[p.Spec.NodeName], map[string]bool{}
+			peer := byNode[p.Spec.NodeName]
+			counts := map[string]bool{}
 			for _, s := range ParseBurst(p.Annotations[v1alpha1.AnnotationBurst]) {
 				counts[s.Peer] = p.Spec.NodeName == ""
 			}
@@ -285,20 +293,24 @@ func TestDecide_IndependentOfInputOrder(t *testing.T) {
 			t.Fatalf("seed %d: the input was changed (-before +after):\n%s", seed+round, diff)
 		}
 		rng := rand.New(rand.NewPCG(seed, round))
-		in.Nodes, in.Pods = append([]*corev1.Node{}, in.Nodes...), append([]Pod{}, in.Pods...)
+		in.Nodes = append([]*corev1.Node{}, in.Nodes...)
+		in.Pods = append([]Pod{}, in.Pods...)
 		rng.Shuffle(len(in.Nodes), reflect.Swapper(in.Nodes))
 		rng.Shuffle(len(in.Pods), reflect.Swapper(in.Pods))
 		order := rng.Perm(len(in.Policies))
-		policies, states := make([]Policy, len(order)), make([]State, len(order))
+		policies := make([]Policy, len(order))
+		states := make([]State, len(order))
 		for before, after := range order {
-			policies[after], states[after] = in.Policies[before], want.Policies[before]
+			policies[after] = in.Policies[before]
+			states[after] = want.Policies[before]
 		}
 		for i := range in.Pods {
 			if in.Pods[i].Policy >= 0 {
 				in.Pods[i].Policy = order[in.Pods[i].Policy]
 			}
 		}
-		in.Policies, want.Policies = policies, states
+		in.Policies = policies
+		want.Policies = states
 		if diff := cmp.Diff(want, Decide(in)); diff != "" {
 			t.Fatalf("seed %d (-first +shuffled):\n%s", seed+round, diff)
 		}
@@ -315,7 +327,8 @@ func TestDecide_RespectsMaxConcurrent(t *testing.T) {
 		for _, n := range in.Nodes {
 			virtual[n.Name] = n.Labels[v1alpha1.LabelPeer] != ""
 		}
-		coming, leaving := map[int]int{}, map[int]int{}
+		coming := map[int]int{}
+		leaving := map[int]int{}
 		for _, p := range in.Pods {
 			for _, d := range out.Decisions {
 				if d.Pod == p.Pod && d.Action == ComeHome {
@@ -360,7 +373,8 @@ func largeInput() Input {
 	}
 	for i := range 20 {
 		p := newPolicy(v1alpha1.Burst{}, peers...)
-		p.Name, p.Burst.Choose = fmt.Sprintf("policy-%d", i), []v1alpha1.BurstChoice{v1alpha1.BurstWeighted, v1alpha1.BurstInOrder}[i%2]
+		p.Name = fmt.Sprintf("policy-%d", i)
+		p.Burst.Choose = []v1alpha1.BurstChoice{v1alpha1.BurstWeighted, v1alpha1.BurstInOrder}[i%2]
 		for k := range p.Peers {
 			p.Peers[k].MaxPods = new(int32(100))
 		}

@@ -95,8 +95,10 @@ func (s *simulation) scale(set *replicaSet) {
 	for range set.replicas - len(owned) {
 		s.serial++
 		p := newPod(fmt.Sprintf("%s-%04d", set.name, s.serial), requesting("cpu", fmt.Sprint(max(1, set.cpu))))
-		p.CreationTimestamp, p.Policy = metav1.NewTime(s.now), set.policy
-		s.pods, s.changed = append(s.pods, &p), true
+		p.CreationTimestamp = metav1.NewTime(s.now)
+		p.Policy = set.policy
+		s.pods = append(s.pods, &p)
+		s.changed = true
 	}
 	slices.SortFunc(owned, func(a, b *Pod) int {
 		return cmp.Or(cmp.Compare(deletionCost(a), deletionCost(b)), strings.Compare(b.Name, a.Name))
@@ -117,7 +119,8 @@ func deletionCost(p *Pod) int {
 }
 
 func (s *simulation) remove(p *Pod) {
-	s.pods, s.changed = slices.DeleteFunc(s.pods, func(o *Pod) bool { return o == p }), true
+	s.pods = slices.DeleteFunc(s.pods, func(o *Pod) bool { return o == p })
+	s.changed = true
 }
 
 // schedule binds each pod to the tolerated node with the most free capacity.
@@ -162,7 +165,8 @@ func cpuOf(p *Pod) int64 { return p.Requests.Cpu().Value() }
 
 // wasSentTo reports whether a pod tolerates the peer and the pool of a virtual node.
 func wasSentTo(p *Pod, n *corev1.Node) bool {
-	attempts, pool := ParseBurst(p.Annotations[v1alpha1.AnnotationBurst]), n.Labels[v1alpha1.LabelPool]
+	attempts := ParseBurst(p.Annotations[v1alpha1.AnnotationBurst])
+	pool := n.Labels[v1alpha1.LabelPool]
 	return slices.ContainsFunc(attempts, func(a BurstAttempt) bool { return a.Peer == n.Labels[v1alpha1.LabelPeer] }) &&
 		(pool == "" || slices.ContainsFunc(attempts, func(a BurstAttempt) bool { return a.Pool == pool }))
 }
@@ -217,7 +221,8 @@ func (s *simulation) decide() {
 		in.Pods = append(in.Pods, *p)
 	}
 	out := Decide(in)
-	s.history, s.next = out.History, out.Next
+	s.history = out.History
+	s.next = out.Next
 	for _, d := range out.Decisions {
 		p := s.pods[slices.IndexFunc(s.pods, func(p *Pod) bool { return p.Pod == d.Pod })]
 		switch d.Action {
@@ -263,15 +268,18 @@ func TestSimulation_OscillatingLoad(t *testing.T) {
 				continue // capacity lasts longer than the stabilization window, so coming home is correct
 			}
 			t.Run(fmt.Sprintf("%s, every %v", name, period), func(t *testing.T) {
-				web, other := &replicaSet{name: "web", replicas: 55}, &replicaSet{name: "other", policy: -1, replicas: 45}
+				web := &replicaSet{name: "web", replicas: 55}
+				other := &replicaSet{name: "other", policy: -1, replicas: 45}
 				s := newSimulation(t, "50", other, web)
-				oscillating, maxInPeers := web, 0
+				oscillating := web
+				maxInPeers := 0
 				if foreign {
 					oscillating = other
 				}
 				middle := oscillating.replicas
 				if foreign { // the other workload starts first, at its peak
-					s.sets, other.replicas = []*replicaSet{other}, middle+10
+					s.sets = []*replicaSet{other}
+					other.replicas = middle + 10
 					s.run(5*time.Second, nil)
 					s.sets = append(s.sets, web)
 					s.run(20*time.Second, nil)
@@ -300,7 +308,8 @@ func TestSimulation_OscillatingLoad(t *testing.T) {
 }
 
 func TestSimulation_HomeIsFreed(t *testing.T) {
-	web, other := &replicaSet{name: "web", replicas: 20}, &replicaSet{name: "other", policy: -1, replicas: 24}
+	web := &replicaSet{name: "web", replicas: 20}
+	other := &replicaSet{name: "other", policy: -1, replicas: 24}
 	s := newSimulation(t, "12", other) // 24 CPUs fit 20 pods and the headroom once other is gone
 	s.run(10*time.Second, nil)
 	s.sets = append(s.sets, web)
@@ -323,7 +332,8 @@ func TestSimulation_HomeIsFreed(t *testing.T) {
 	if len(s.cameHome) > 0 {
 		t.Errorf("too early: %s", s.cameHome[0])
 	}
-	minReady, serving := 20, 0
+	minReady := 20
+	serving := 0
 	s.run(time.Minute, func() {
 		serving = 0
 		for _, p := range s.pods {
@@ -365,20 +375,23 @@ func TestSimulation_SchedulerRejectsHome(t *testing.T) {
 
 // A restart loses the history. Pods come home later, but none moves twice.
 func TestSimulation_Restart(t *testing.T) {
-	web, other := &replicaSet{name: "web", replicas: 10}, &replicaSet{name: "other", policy: -1, replicas: 24}
+	web := &replicaSet{name: "web", replicas: 10}
+	other := &replicaSet{name: "other", policy: -1, replicas: 24}
 	s := newSimulation(t, "12", other)
 	s.run(10*time.Second, nil)
 	s.sets = append(s.sets, web)
 	s.run(time.Minute, nil)
 	other.replicas = 0
 	s.run(defaultStabilization-time.Minute, nil)
-	s.history, s.changed = History{}, true
+	s.history = History{}
+	s.changed = true
 	s.run(defaultStabilization-time.Second, nil)
 	if len(s.cameHome) > 0 {
 		t.Errorf("too early after a restart: %s", s.cameHome[0])
 	}
 	s.run(6*time.Second, nil)
-	s.history, s.changed = History{}, true
+	s.history = History{}
+	s.changed = true
 	s.run(defaultStabilization+time.Minute, nil)
 	if home, _ := s.countPods(web); home != 10 || len(s.cameHome) != 10 || len(s.pods) != 10 {
 		t.Errorf("%d at home after %d moves, %d pods: want 10 after 10\n%s", home, len(s.cameHome), len(s.pods),

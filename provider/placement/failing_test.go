@@ -54,7 +54,8 @@ func TestDecide_NextPeer(t *testing.T) {
 			history: History{Failing: map[string]time.Time{"shop/burst west": noon().Add(-failingPeerBackoff)}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			west, status := virtualNode("west", "8"), corev1.ConditionTrue
+			west := virtualNode("west", "8")
+			status := corev1.ConditionTrue
 			if row.unreachable {
 				status = corev1.ConditionUnknown
 			}

@@ -113,13 +113,16 @@ func newNodeSnapshot(in Input) *nodeSnapshot {
 	}
 	slices.SortStableFunc(b.virtual, func(a, c *node) int { return cmp.Or(cmp.Compare(a.peer, c.peer), cmp.Compare(a.order(), c.order())) })
 	for i, n := range b.virtual {
-		n.ordinal, b.peers[n.peer] = i, append(b.peers[n.peer], n)
+		n.ordinal = i
+		b.peers[n.peer] = append(b.peers[n.peer], n)
 	}
 	return b
 }
 
 func (b *nodeSnapshot) addVirtual(n *node) {
-	n.place, n.price, n.info = nodepool.PlaceName(n.Node), priceOf(n.Node), nodepool.InfoOf(n.Node)
+	n.place = nodepool.PlaceName(n.Node)
+	n.price = priceOf(n.Node)
+	n.info = nodepool.InfoOf(n.Node)
 	for _, t := range n.Spec.Taints {
 		if t.Key == v1alpha1.TaintPool {
 			n.pool = t.Value

@@ -192,7 +192,8 @@ func (r *freeCapacity) fitAtHome(s *podShape) int {
 
 // fitAllAtHome reports whether reserveAtHome would find a node for each of the pods in turn.
 func (r *freeCapacity) fitAllAtHome(pods []*candidatePod) bool {
-	left, searchFrom := map[int]vector{}, map[*podShape]int{}
+	left := map[int]vector{}
+	searchFrom := map[*podShape]int{}
 	free := func(i int) vector {
 		if v, used := left[i]; used {
 			return v
@@ -211,7 +212,8 @@ func (r *freeCapacity) fitAllAtHome(pods []*candidatePod) bool {
 		}
 		v := slices.Clone(free(s.home[k]))
 		v.add(s.requests, -1)
-		left[s.home[k]], searchFrom[s] = v, k
+		left[s.home[k]] = v
+		searchFrom[s] = k
 	}
 	return true
 }
@@ -219,7 +221,8 @@ func (r *freeCapacity) fitAllAtHome(pods []*candidatePod) bool {
 // firstBelowHeadroom returns the index of the first resource of which less than percent would stay free on a shape's
 // local nodes after placing it, or -1.
 func (r *freeCapacity) firstBelowHeadroom(s *podShape, percent int64) int {
-	free, all := r.sums[s.podClass], s.podClass.total
+	free := r.sums[s.podClass]
+	all := s.podClass.total
 	if free == nil {
 		free = make(vector, len(r.resources))
 		for _, i := range s.podClass.home {

@@ -172,7 +172,8 @@ func (b *nodeSnapshot) sizeGap(n *node, requests vector) string {
 	if unit < 0 {
 		return ""
 	}
-	needs, has := b.resources.format(unit, requests[unit]), b.resources.quantity(unit, max(0, n.largest[unit]))
+	needs := b.resources.format(unit, requests[unit])
+	has := b.resources.quantity(unit, max(0, n.largest[unit]))
 	if n.info == nil {
 		return fmt.Sprintf("it needs %s, and %s offers %s", needs, n.place, has)
 	}
@@ -181,7 +182,8 @@ func (b *nodeSnapshot) sizeGap(n *node, requests vector) string {
 
 // insufficientReason explains why a virtual node has no capacity for a batch.
 func (p *pass) insufficientReason(n *node, b *batch) string {
-	resources, free := p.snapshot.resources, p.capacity.free[n.index]
+	resources := p.snapshot.resources
+	free := p.capacity.free[n.index]
 	name := n.place
 	if n.isHeldFrom(b.pods[0]) {
 		return name + " keeps its capacity for a pod with a higher priority"

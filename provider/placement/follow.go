@@ -13,7 +13,8 @@ import (
 
 // follow decides for a pod that goes where its volumes are. Capacity does not matter, because it can run nowhere else.
 func (p *pass) follow(c *candidatePod) {
-	v, bound := c.Volumes, c.Spec.NodeName != ""
+	v := c.Volumes
+	bound := c.Spec.NodeName != ""
 	switch {
 	case v.Constraint == volumes.Held:
 		if !bound {

@@ -29,7 +29,8 @@ func (p *pass) collectGroups() {
 			groups[key] = &podGroup{}
 		}
 		g := groups[key]
-		c.group, g.members = g, append(g.members, c)
+		c.group = g
+		g.members = append(g.members, c)
 		g.size = max(g.size, c.GroupSize)
 		if c.GroupSize < 0 {
 			g.unknown = true

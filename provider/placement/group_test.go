@@ -13,7 +13,9 @@ func TestDecide_Groups(t *testing.T) {
 	placed := func(n int, options ...podOption) []Pod {
 		return replicas("first", n, append(options, inGroup("train", 2))...)
 	}
-	large, two, hangs := cloud(withFree(2, "6")), cloud(withFree(1, "6"), withFree(2, "6")), hanging("cloud", "a", time.Minute)
+	large := cloud(withFree(2, "6"))
+	two := cloud(withFree(1, "6"), withFree(2, "6"))
+	hangs := hanging("cloud", "a", time.Minute)
 	runPoolRows(t, map[string]poolRow{
 		"incomplete":         {home: "9", nodes: large, pods: gang(3, 8), want: "3 Wait", says: "its group train has 3 of 8 pods"},
 		"just being created": {home: "9", nodes: large, pods: gang(3, 8, createdAgo(time.Second)), next: unscheduledGrace - time.Second},

@@ -48,7 +48,8 @@ type podOption func(*Pod)
 // newPod returns an unbound pod of policy 0 that requests 1 CPU. Its ReplicaSet is named after the pod, up to the last
 // dash.
 func newPod(name string, options ...podOption) Pod {
-	owner, controller := name[:max(0, strings.LastIndex(name, "-"))], true
+	owner := name[:max(0, strings.LastIndex(name, "-"))]
+	controller := true
 	p := Pod{
 		Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: name, UID: types.UID("uid-" + name), CreationTimestamp: metav1.NewTime(noon().Add(-time.Hour)),

@@ -188,14 +188,16 @@ func (p *pass) countReturnable(r *policyState, candidates []*candidatePod, rejec
 		return fitting, why
 	}
 	// The default headroom only delays a return. Otherwise one pod could keep a node in the peer for ever.
-	tight, window := fitting, headroomWindows*r.stabilization
+	tight := fitting
+	window := headroomWindows * r.stabilization
 	if rejected == nil && fitting < len(candidates) {
 		tight, _ = p.countFitting(r, candidates, observed, 0)
 	}
 	stable, next = p.recordFitting(r.key()+" without headroom", window, tight)
 	stable = min(tight, stable)
 	if stable > r.state.Returnable {
-		r.state.Returnable, r.headroom = stable, 0
+		r.state.Returnable = stable
+		r.headroom = 0
 		return tight, why
 	}
 	if tight > fitting {
@@ -329,7 +331,8 @@ func (r *policyState) placeRanks() func(*node) int {
 
 // countFitting returns how many of the pods fit at home together, and why the first that does not fit fails.
 func (p *pass) countFitting(r *policyState, candidates []*candidatePod, observed *freeCapacity, headroom int64) (n int, why string) {
-	sim, used := observed.clone(), slices.Clone(r.homeUsage)
+	sim := observed.clone()
+	used := slices.Clone(r.homeUsage)
 	for _, c := range candidates {
 		nodeIndex, reason := p.fitReplacement(sim, used, c, headroom)
 		if nodeIndex < 0 {
@@ -362,7 +365,8 @@ func (p *pass) recentlyUnschedulable(r *policyState) (c *candidatePod, until tim
 
 // fitReplacement returns the local node that fits a pod's replacement, or -1 and the reason.
 func (p *pass) fitReplacement(capacity *freeCapacity, used vector, c *candidatePod, headroom int64) (nodeIndex int, why string) {
-	r, s := c.policy, p.replacementShape(c)
+	r := c.policy
+	s := p.replacementShape(c)
 	if !p.hasPartnerAtHome(c) {
 		return -1, "no pod that the required affinity of " + c.Name + " selects is at home"
 	}

@@ -41,7 +41,8 @@ func (p *pass) updateReturnBackoff(r *policyState, rejected *candidatePod) {
 	if last != (Return{}) {
 		p.out.History.Returned[r.key()] = last
 	}
-	r.failedReturns, r.stabilization = last.Failed, r.stabilization<<last.Failed
+	r.failedReturns = last.Failed
+	r.stabilization = r.stabilization << last.Failed
 }
 
 // addSample returns samples with one more, without modifying its argument. Samples with an equal or higher count merge

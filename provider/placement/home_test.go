@@ -115,7 +115,8 @@ func TestDecide_ComeHome(t *testing.T) {
 		"the most expensive peer first": {
 			burst:   v1alpha1.Burst{Choose: v1alpha1.BurstCheapest, ComeHome: v1alpha1.ComeHome{MaxConcurrent: new(int32(1))}},
 			history: stable, change: func(in *Input) {
-				in.Nodes[1].Labels[v1alpha1.LabelPrice], in.Nodes[2].Labels[v1alpha1.LabelPrice] = "2", "1"
+				in.Nodes[1].Labels[v1alpha1.LabelPrice] = "2"
+				in.Nodes[2].Labels[v1alpha1.LabelPrice] = "1"
 			},
 			pods:  []Pod{newPod("web-1", on("spillway-west")), newPod("web-2", on("spillway-east"))},
 			want:  "ComeHome web-1 west\n",
@@ -210,7 +211,9 @@ func TestDecide_ComeHome(t *testing.T) {
 				t.Errorf("decisions (-want +got):\n%s", diff)
 			}
 			state := out.Policies[0]
-			state.Home, state.Peers, state.Pending = 0, nil, 0
+			state.Home = 0
+			state.Peers = nil
+			state.Pending = 0
 			if diff := cmp.Diff(row.state, state); diff != "" {
 				t.Errorf("state (-want +got):\n%s", diff)
 			}

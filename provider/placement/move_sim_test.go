@@ -15,7 +15,8 @@ import (
 func TestNext_RandomInterleaving(t *testing.T) {
 	for seed := range uint64(300) {
 		for _, kind := range []string{"Deployment", string(v1alpha1.WorkloadStatefulSet)} {
-			replicas, atOnce := 1+int(seed%7), 1+int(seed%3)
+			replicas := 1 + int(seed%7)
+			atOnce := 1 + int(seed%3)
 			t.Run(fmt.Sprintf("%s of %d, seed %d", kind, replicas, seed), func(t *testing.T) {
 				c := movetest.New(t, seed, kind, replicas)
 				for _, share := range []int{(replicas + 1) / 2, replicas} {
@@ -24,7 +25,8 @@ func TestNext_RandomInterleaving(t *testing.T) {
 					}
 				}
 				c.ExpectMovedOnce(replicas)
-				c.Moved, c.Created = map[types.UID]int{}, 0
+				c.Moved = map[types.UID]int{}
+				c.Created = 0
 				back := placement.DesiredPlacement{To: placement.Home, Count: replicas, AtOnce: atOnce}
 				if !c.Until(back, 5000) || c.ReadyAt(placement.Home) != replicas {
 					t.Fatalf("%d of %d moved back:\n%s", c.ReadyAt(placement.Home), replicas, c)
@@ -72,7 +74,8 @@ func TestNext_WithFaults(t *testing.T) {
 			}{{"west", 50}, {"west", 100}, {placement.Home, 100}} {
 				desired := func() placement.DesiredPlacement {
 					w := placement.DesiredPlacement{To: goal.to, Count: (c.Replicas*goal.share + 99) / 100, AtOnce: 1 + int(seed%3)}
-					c.To, c.Share = w.To, w.Count
+					c.To = w.To
+					c.Share = w.Count
 					return w
 				}
 				for range c.Rand.IntN(200) {
@@ -81,7 +84,9 @@ func TestNext_WithFaults(t *testing.T) {
 					}
 					c.Step(desired())
 				}
-				c.QuotaExceeded, c.Broken, c.Created = false, "none", 0
+				c.QuotaExceeded = false
+				c.Broken = "none"
+				c.Created = 0
 				if now := desired(); !c.Until(now, 5000) || c.ReadyAt(goal.to) < now.Count || c.ReadyPods() != c.Replicas {
 					t.Fatalf("%d of %d are at %q:\n%s", c.ReadyAt(goal.to), now.Count, goal.to, c)
 				}

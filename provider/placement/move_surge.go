@@ -126,9 +126,11 @@ func (v *moveView) evictReleased() []Move {
 // incoming pod until the replacement is Ready. The two overlap, so the number of moves in progress is the larger count.
 func (v *moveView) startMoves() []Move {
 	_, ready := v.owned()
-	remaining, atOnce := v.remaining(), max(1, v.desired.AtOnce)
+	remaining := v.remaining()
+	atOnce := max(1, v.desired.AtOnce)
 	incoming := int(v.Replicas) - ready
-	outgoing, terminating := len(v.released)+v.terminating, v.terminating
+	outgoing := len(v.released) + v.terminating
+	terminating := v.terminating
 	var moves []Move
 	for _, m := range v.leaving {
 		switch {

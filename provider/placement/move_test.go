@@ -48,7 +48,8 @@ func applyTrait(pod *corev1.Pod, trait string) {
 	case "starting":
 		pod.Status.Conditions = nil
 	case "gated":
-		pod.Status.Conditions, pod.Spec.NodeName = nil, ""
+		pod.Status.Conditions = nil
+		pod.Spec.NodeName = ""
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
 	case "ending", "stuck":
 		at := moveTime().Add(30 * time.Second)

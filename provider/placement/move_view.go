@@ -63,7 +63,8 @@ func newMoveView(w Workload, desired DesiredPlacement, now time.Time) *moveView 
 
 // compareLeaving orders the pods that may move: not Ready first, then as in DesiredPlacement.Only, then newest first.
 func (v *moveView) compareLeaving(a, b Member) int {
-	ra, rb := Ready(a.Pod), Ready(b.Pod)
+	ra := Ready(a.Pod)
+	rb := Ready(b.Pod)
 	if ra != rb {
 		if rb {
 			return -1
@@ -198,13 +199,15 @@ func placeByAffinity(pod *corev1.Pod) (string, bool) {
 		return "", false
 	}
 	terms := affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms
-	place, known := "", false
+	place := ""
+	known := false
 	for i, term := range terms { // terms are ORed
 		p, ok := placeByTerm(term)
 		if !ok || (i > 0 && p != place) {
 			return "", false
 		}
-		place, known = p, true
+		place = p
+		known = true
 	}
 	return place, known
 }

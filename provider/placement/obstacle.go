@@ -58,7 +58,8 @@ func QuotaShortfall(quotas []corev1.ResourceQuota, spec *corev1.PodSpec) string 
 			if need.IsZero() {
 				continue
 			}
-			used, hard := q.Status.Used[name].DeepCopy(), q.Status.Hard[name]
+			used := q.Status.Used[name].DeepCopy()
+			hard := q.Status.Hard[name]
 			used.Add(need)
 			if used.Cmp(hard) > 0 {
 				current := q.Status.Used[name]

@@ -117,7 +117,8 @@ func (p *pass) decideGated(c *candidatePod) {
 }
 
 func (p *pass) admit(c *candidatePod, reason, message string) {
-	c.location, c.peer = unscheduled, ""
+	c.location = unscheduled
+	c.peer = ""
 	if c.policy != nil {
 		c.policy.homeUsage.add(c.shape.requests, 1)
 	}
@@ -147,7 +148,8 @@ func (p *pass) overflow(c *candidatePod) {
 		p.decide(c, Wait, nil, ReasonKeptAtHome, "no capacity at home, and "+c.KeptAtHome)
 		return
 	}
-	b, detail := newBatch(c), trimSchedulerMessage(cond.Message)
+	b := newBatch(c)
+	detail := trimSchedulerMessage(cond.Message)
 	b.stranded = true
 	n, message := p.choose(b)
 	if n == nil && c.reserved != nil && len(c.attempts) > 0 {
@@ -253,5 +255,6 @@ func (r *policyState) accountSent(c *candidatePod, peer string) {
 		r.state.Pending--
 	}
 	r.state.Peers[peer]++
-	c.location, c.peer = sentToPeer, peer
+	c.location = sentToPeer
+	c.peer = peer
 }

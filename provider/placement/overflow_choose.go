@@ -44,7 +44,8 @@ func (p *pass) choose(b *batch) (*node, string) {
 	if why, refused := r.refused[key]; refused && cacheable {
 		return nil, why
 	}
-	options, lastChoice := p.options(b), ""
+	options := p.options(b)
+	lastChoice := ""
 	if len(options) == 0 && b.stranded {
 		options, lastChoice = p.lastChoices(b)
 	}

@@ -30,7 +30,8 @@ func TestDecide_Preempts(t *testing.T) {
 		return slices.Concat(replicas("batch", batch, runningIn("a")), pods)
 	}
 	pay := func(options ...podOption) Pod { return newPod("pay-0", append(options, withPriority(10))...) }
-	pending, refused := unschedulableFor(time.Minute), func(p *Pod) {
+	pending := unschedulableFor(time.Minute)
+	refused := func(p *Pod) {
 		hanging("cloud", "a", time.Minute)(p)
 		p.Status.Conditions[0].Message = string(autoscaler.ScaleUpRefused) + "0/2 nodes are available: 2 Insufficient cpu."
 	}
@@ -73,7 +74,8 @@ func TestDecide_Preempts(t *testing.T) {
 }
 
 func TestDecide_SkipsWait(t *testing.T) {
-	burst, pool := v1alpha1.Burst{Wait: v1alpha1.BurstWaitIfCapacityExpected}, cloud(growing("4"), growing("4"))
+	burst := v1alpha1.Burst{Wait: v1alpha1.BurstWaitIfCapacityExpected}
+	pool := cloud(growing("4"), growing("4"))
 	first := burst
 	first.ClusterAutoscaler = v1alpha1.AutoscalerFirst
 	web := func(n int, options ...podOption) []Pod {
@@ -81,7 +83,8 @@ func TestDecide_SkipsWait(t *testing.T) {
 	}
 	notReady := func(age time.Duration) []*corev1.Node {
 		n := localNode("new", "8")
-		n.CreationTimestamp, n.Status.Conditions = metav1.NewTime(noon().Add(-age)), nil
+		n.CreationTimestamp = metav1.NewTime(noon().Add(-age))
+		n.Status.Conditions = nil
 		return append(slices.Clone(pool), n)
 	}
 	runPoolRows(t, map[string]poolRow{
@@ -100,7 +103,8 @@ func TestDecide_SkipsWait(t *testing.T) {
 // A pod that fits at home only without the headroom returns late, unless the policy sets the headroom.
 func TestSimulation_HeadroomEnds(t *testing.T) {
 	for want, percent := range []*int32{new(int32(defaultHeadroomPercent)), nil} {
-		web, other := &replicaSet{name: "web", replicas: 1}, &replicaSet{name: "other", policy: -1, replicas: 20}
+		web := &replicaSet{name: "web", replicas: 1}
+		other := &replicaSet{name: "other", policy: -1, replicas: 20}
 		s := newSimulation(t, "10", other)
 		s.policies[0].Burst.ComeHome.HeadroomPercent = percent
 		s.run(10*time.Second, nil)

@@ -32,7 +32,8 @@ func newBatch(pods ...*candidatePod) *batch {
 		b.total.add(c.shape.requests, 1)
 		i := slices.IndexFunc(b.shares, func(s share) bool { return s.policy == c.policy })
 		if i < 0 {
-			i, b.shares = len(b.shares), append(b.shares, share{c.policy, make(vector, len(b.total))})
+			i = len(b.shares)
+			b.shares = append(b.shares, share{c.policy, make(vector, len(b.total))})
 		}
 		b.shares[i].requests.add(c.shape.requests, 1)
 	}
@@ -143,7 +144,8 @@ func (c *candidatePod) triedAmong(places []*place) func(*node) bool {
 // pools these are the ones that the user can do something about.
 func (p *pass) explainRefusals(b *batch) string {
 	c := b.pods[0]
-	r, allowed := c.policy, p.allowed(b)
+	r := c.policy
+	allowed := p.allowed(b)
 	if len(r.Peers) == 0 && r.Excluded == "" {
 		return "This cluster borrows from no peer that the policy allows"
 	}

@@ -42,9 +42,12 @@ type simulatedPool struct {
 }
 
 func (s *simulation) addPool(pool *simulatedPool) {
-	pool.twins, pool.waiting, pool.triggered = map[*Pod]int{}, map[*Pod]time.Time{}, map[*Pod]bool{}
+	pool.twins = map[*Pod]int{}
+	pool.waiting = map[*Pod]time.Time{}
+	pool.triggered = map[*Pod]bool{}
 	pool.node = poolNode(pool.peer, pool.name, "0", pool.order, v1alpha1.PoolCapacity{})
-	s.pools, s.nodes = append(s.pools, pool), append(s.nodes, pool.node)
+	s.pools = append(s.pools, pool)
+	s.nodes = append(s.nodes, pool.node)
 }
 
 // provide runs a pool for one second.
@@ -71,7 +74,8 @@ func (s *simulation) provide(pool *simulatedPool) {
 	}
 	if s.now.Unix()%int64(pool.lag) == 0 {
 		if n := pool.publish(s.now); n.Annotations[v1alpha1.AnnotationCapacity] != pool.node.Annotations[v1alpha1.AnnotationCapacity] {
-			*pool.node, s.changed = *n, true
+			*pool.node = *n
+			s.changed = true
 		}
 	}
 }
@@ -113,7 +117,8 @@ func (s *simulation) scheduleTwin(pool *simulatedPool, p *Pod) {
 		pool.twins[p] = slices.Index(free, slices.Max(free))
 		delete(pool.waiting, p)
 		s.updatePod(p, func(p *corev1.Pod) {
-			p.Status.Conditions, p.Status.StartTime = p.Status.Conditions[:1], &metav1.Time{Time: s.now}
+			p.Status.Conditions = p.Status.Conditions[:1]
+			p.Status.StartTime = &metav1.Time{Time: s.now}
 			delete(p.Annotations, v1alpha1.AnnotationTakeBack)
 		})
 	} else if _, known := pool.waiting[p]; !known {
@@ -126,22 +131,27 @@ func (s *simulation) scheduleTwin(pool *simulatedPool, p *Pod) {
 func (pool *simulatedPool) autoscale(now time.Time) {
 	switch {
 	case len(pool.waiting)+len(pool.twins) == 0:
-		pool.hosts, pool.ready = 0, time.Time{}
+		pool.hosts = 0
+		pool.ready = time.Time{}
 	case pool.ready.IsZero() && len(pool.waiting) > 0 && pool.hosts < pool.stock:
 		pool.ready = now.Add(pool.boot)
 	case !pool.ready.IsZero() && !now.Before(pool.ready):
-		pool.hosts, pool.ready, pool.joined = min(pool.stock, pool.hosts+len(pool.waiting)), time.Time{}, now
+		pool.hosts = min(pool.stock, pool.hosts+len(pool.waiting))
+		pool.ready = time.Time{}
+		pool.joined = now
 	}
 	for p, since := range pool.waiting {
 		if !pool.triggered[p] && now.Sub(later(since, pool.joined)) >= simulatedStartsWithin {
-			pool.triggered[p], pool.exhaustedUntil = true, now.Add(simulatedExhaustion)
+			pool.triggered[p] = true
+			pool.exhaustedUntil = now.Add(simulatedExhaustion)
 		}
 	}
 }
 
 func (pool *simulatedPool) publish(now time.Time) *corev1.Node {
 	size := resourceList("cpu", fmt.Sprint(simulatedNodeCPU))
-	c, offer := v1alpha1.PoolCapacity{Nodes: int32(pool.hosts), LargestNode: size}, int64(pool.hosts*simulatedNodeCPU)
+	c := v1alpha1.PoolCapacity{Nodes: int32(pool.hosts), LargestNode: size}
+	offer := int64(pool.hosts * simulatedNodeCPU)
 	if pool.upTo > 0 {
 		c.Grows = &v1alpha1.PoolGrowth{NodeSize: size, StartsWithin: durationOf(simulatedStartsWithin)}
 		if now.Before(pool.exhaustedUntil) {
@@ -151,7 +161,8 @@ func (pool *simulatedPool) publish(now time.Time) *corev1.Node {
 	if c.CanGrow() {
 		return poolNode(pool.peer, pool.name, fmt.Sprint(pool.upTo), pool.order, c)
 	}
-	c.ScheduledPods, offer = int32(len(pool.twins)), cmp.Or(pool.upTo, offer)
+	c.ScheduledPods = int32(len(pool.twins))
+	offer = cmp.Or(pool.upTo, offer)
 	for _, free := range slices.Backward(slices.Sorted(slices.Values(pool.free()))) {
 		c.FreeNodes = append(c.FreeNodes, v1alpha1.FreeNodes{Count: 1, Free: resourceList("cpu", fmt.Sprint(free))})
 	}
@@ -166,12 +177,15 @@ func TestSimulation_Pools(t *testing.T) {
 	for seed := start; seed < start+24; seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 3))
-			other, huge := &replicaSet{name: "other", policy: -1, replicas: 8, cpu: 10}, &replicaSet{name: "huge", replicas: 2, cpu: 5}
+			other := &replicaSet{name: "other", policy: -1, replicas: 8, cpu: 10}
+			huge := &replicaSet{name: "huge", replicas: 2, cpu: 5}
 			sets := []*replicaSet{{name: "small", replicas: 4 + rng.IntN(12)}, {name: "large", replicas: 1 + rng.IntN(6), cpu: 3}}
 			s := newSimulation(t, "40", other)
 			burst := v1alpha1.Burst{After: durationOf(time.Duration(rng.IntN(2)) * defaultAfter)}
-			s.nodes, s.policies = s.nodes[:2], []Policy{newPolicy(burst, "cloud", "west")}
-			silent, within := rng.IntN(3) == 0, 6*time.Minute
+			s.nodes = s.nodes[:2]
+			s.policies = []Policy{newPolicy(burst, "cloud", "west")}
+			silent := rng.IntN(3) == 0
+			within := 6 * time.Minute
 			if silent {
 				within = 20 * time.Minute
 			}
@@ -213,7 +227,9 @@ func TestSimulation_Pools(t *testing.T) {
 // If home only seems to have capacity and no twin ever gets a node, attempts back off.
 func TestSimulation_TakeBackBacksOff(t *testing.T) {
 	s := newSimulation(t, "8", &replicaSet{name: "web", replicas: 1})
-	s.nodes, s.policies, s.rejectHome = s.nodes[:2], []Policy{newPolicy(v1alpha1.Burst{}, "cloud")}, true
+	s.nodes = s.nodes[:2]
+	s.policies = []Policy{newPolicy(v1alpha1.Burst{}, "cloud")}
+	s.rejectHome = true
 	for i, name := range []string{"a", "b"} {
 		pool := &simulatedPool{peer: "cloud", name: name, lag: 1 << 40} // without nodes, and never corrects its offer
 		s.addPool(pool)

@@ -22,7 +22,8 @@ func poolNode(peer, pool, cpu string, order int, capacity v1alpha1.PoolCapacity,
 	n := virtualNode(peer, cpu)
 	n.Name += "." + pool
 	n.Labels = nodepool.SizeLabels(capacity.LargestNode)
-	n.Labels[v1alpha1.LabelPeer], n.Labels[v1alpha1.LabelPool] = peer, pool
+	n.Labels[v1alpha1.LabelPeer] = peer
+	n.Labels[v1alpha1.LabelPool] = pool
 	for pair := range slices.Chunk(labels, 2) {
 		n.Labels[pair[0]] = pair[1]
 	}
@@ -73,7 +74,8 @@ func runningIn(pool string) podOption {
 func hanging(peer, pool string, ago time.Duration) podOption {
 	return func(p *Pod) {
 		sentTo(peer+"/"+pool, ago)(p)
-		p.Spec.NodeName, p.Status.Conditions = "spillway-"+peer+"."+pool, []corev1.PodCondition{twinUnschedulable(noon().Add(-ago))}
+		p.Spec.NodeName = "spillway-" + peer + "." + pool
+		p.Status.Conditions = []corev1.PodCondition{twinUnschedulable(noon().Add(-ago))}
 	}
 }
 
@@ -82,14 +84,20 @@ func nodeStarting(p *Pod) { p.Status.Conditions[0].Message = string(autoscaler.S
 func noNewNode(p *Pod)    { p.Status.Conditions[0].Message = string(autoscaler.ScaleUpRefused) }
 
 func inGroup(name string, size int) podOption {
-	return func(p *Pod) { p.Group, p.GroupSize = name, size }
+	return func(p *Pod) {
+		p.Group = name
+		p.GroupSize = size
+	}
 }
 
 // steered turns a pod into one of a policy with when: Allowed, or Always, as the webhook leaves it.
 func steered(peersOnly bool) podOption {
 	return func(p *Pod) {
 		delete(p.Annotations, v1alpha1.AnnotationBurst)
-		p.Policy, p.Steered, p.PeersOnly, p.Movable = -1, true, peersOnly, false
+		p.Policy = -1
+		p.Steered = true
+		p.PeersOnly = peersOnly
+		p.Movable = false
 		p.Spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists},
 			{Key: v1alpha1.TaintPool, Operator: corev1.TolerationOpExists}}
 		terms := []corev1.NodeSelectorTerm{{MatchExpressions: nodepool.SizeRequirements(p.Requests)}}
@@ -126,7 +134,8 @@ func runPoolRows(t *testing.T, rows map[string]poolRow) {
 	for name, row := range rows {
 		t.Run(name, func(t *testing.T) {
 			policy := newPolicy(row.burst, "cloud")
-			row.peer.Name, row.peer.Weight = "cloud", 1
+			row.peer.Name = "cloud"
+			row.peer.Weight = 1
 			policy.Peers[0] = row.peer
 			if slices.ContainsFunc(row.nodes, func(n *corev1.Node) bool { return n.Labels[v1alpha1.LabelPeer] == "west" }) {
 				policy.Peers = append(policy.Peers, Peer{Name: "west", Weight: 1})
@@ -151,14 +160,16 @@ func countRuns(decisions []Decision) string {
 	var runs []string
 	for i, n := 0, 1; i < len(decisions); i, n = i+1, n+1 {
 		if i+1 == len(decisions) || describe(decisions[i+1]) != describe(decisions[i]) {
-			runs, n = append(runs, fmt.Sprint(n, " ", describe(decisions[i]))), 0
+			runs = append(runs, fmt.Sprint(n, " ", describe(decisions[i])))
+			n = 0
 		}
 	}
 	return strings.Join(runs, ", ")
 }
 
 func TestDecide_ChoosesPool(t *testing.T) {
-	pending, price := unschedulableFor(time.Minute), v1alpha1.LabelPrice
+	pending := unschedulableFor(time.Minute)
+	price := v1alpha1.LabelPrice
 	nodes := []*corev1.Node{
 		poolNode("cloud", "spot", "2", 1, growing("4"), price, "0.3", "capacity", "spot"),
 		poolNode("cloud", "tier1", "2", 0, growing("4"), price, "1"),
@@ -207,10 +218,16 @@ func TestDecide_SendsOnlyWhatFits(t *testing.T) {
 	pending := unschedulableFor(time.Minute)
 	cpu := func(n string) podOption { return requesting("cpu", n) }
 	claim := func(p *Pod) { p.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "gpu"}} }
-	daemon := func(p *Pod) { p.OwnerReferences[0].Kind, p.Policy = "DaemonSet", -1 }
-	reported, named := withFree(2, "3"), cloud(withFree(6, "8"))
-	reported.ScheduledPods, named[0].Labels[corev1.LabelHostname] = 1, "cloud"
-	many, selectsE := cloud(slices.Repeat([]v1alpha1.PoolCapacity{growing("8")}, 5)...), func(p *Pod) {
+	daemon := func(p *Pod) {
+		p.OwnerReferences[0].Kind = "DaemonSet"
+		p.Policy = -1
+	}
+	reported := withFree(2, "3")
+	named := cloud(withFree(6, "8"))
+	reported.ScheduledPods = 1
+	named[0].Labels[corev1.LabelHostname] = "cloud"
+	many := cloud(slices.Repeat([]v1alpha1.PoolCapacity{growing("8")}, 5)...)
+	selectsE := func(p *Pod) {
 		p.Spec.NodeSelector = map[string]string{v1alpha1.LabelPool: "e"}
 	}
 	const gap = "it needs cpu 20, and the largest node of pool a of cloud has 8"

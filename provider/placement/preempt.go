@@ -154,7 +154,8 @@ func (p *pass) preempt() {
 
 func (p *pass) decidePreempt(c, victim *candidatePod) {
 	p.preempted[c.UID] = Return{Last: p.in.Now, Failed: p.preempted[c.UID].Failed + 1}
-	p.preempted[victim.UID], victim.leaving = Return{Last: p.in.Now}, true
+	p.preempted[victim.UID] = Return{Last: p.in.Now}
+	victim.leaving = true
 	p.requeueAt(p.in.Now.Add(preemptionTimeout))
 	p.decide(victim, Preempt, c.node, ReasonPreempted, fmt.Sprintf("preempted by pod %s, for which %s has no node", c.UID, c.node.place))
 }

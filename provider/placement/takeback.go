@@ -132,7 +132,9 @@ func (p *pass) wasTakenBack(c *candidatePod, n *node) bool {
 
 // loadTakeBacks expires the records of earlier take-backs, and restores those of pods that are still being deleted.
 func (p *pass) loadTakeBacks() {
-	p.takenBack, p.takenNow, p.overdue = map[string]Return{}, map[string]Return{}, map[string]bool{}
+	p.takenBack = map[string]Return{}
+	p.takenNow = map[string]Return{}
+	p.overdue = map[string]bool{}
 	for _, c := range p.pods {
 		if c.location != atPeer || (c.pendingTwin() == nil && !c.isTakenBack()) {
 			continue
@@ -273,7 +275,8 @@ func (p *pass) decideTakeBack(pods []*candidatePod, why string) {
 		if c.scaleUp() == autoscaler.ScaleUpRefused {
 			problem = "cannot add a node for it"
 		}
-		key, repeats := takeBackKey(c, c.node), p.repeats(c)
+		key := takeBackKey(c, c.node)
+		repeats := p.repeats(c)
 		p.takenNow[key] = Return{Last: p.in.Now, Failed: max(repeats, p.takenNow[key].Failed)}
 		p.decide(c, TakeBack, c.node, ReasonNoNodeInPeer, fmt.Sprintf("taken back: %s %s, and %s", c.node.place, problem, why))
 	}

@@ -14,7 +14,9 @@ func markedForTakeBack(p *Pod) { p.Annotations[v1alpha1.AnnotationTakeBack] = "t
 func TestDecide_TakeBack(t *testing.T) {
 	const taken = "1 TakeBack cloud/a"
 	job := func(p *Pod) {
-		p.OwnerReferences[0].APIVersion, p.OwnerReferences[0].Kind, p.Movable = "batch/v1", "Job", false
+		p.OwnerReferences[0].APIVersion = "batch/v1"
+		p.OwnerReferences[0].Kind = "Job"
+		p.Movable = false
 	}
 	hangs := func(n int, ago time.Duration, options ...podOption) []Pod {
 		return replicas("job", n, append([]podOption{hanging("cloud", "a", ago), job}, options...)...)
@@ -28,7 +30,9 @@ func TestDecide_TakeBack(t *testing.T) {
 		p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{}}}}
 	}
 	none := withFree(0, "4")
-	full, second, unreachable := cloud(none), cloud(none, withFree(2, "1")), cloud(none)
+	full := cloud(none)
+	second := cloud(none, withFree(2, "1"))
+	unreachable := cloud(none)
 	unreachable[0].Status.Conditions = nil
 	runPoolRows(t, map[string]poolRow{
 		"to home": {home: "1", nodes: full, pods: hangs(2, 30*time.Second), want: taken,

@@ -36,7 +36,8 @@ func WhyNotReady(pod *corev1.Pod) string {
 		}
 	}
 	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
-		waiting, terminated := status.State.Waiting, status.LastTerminationState.Terminated
+		waiting := status.State.Waiting
+		terminated := status.LastTerminationState.Terminated
 		switch {
 		case waiting != nil && waiting.Reason != "" && waiting.Reason != "ContainerCreating" && waiting.Reason != "PodInitializing":
 			return formatReason(waiting.Reason, waiting.Message)

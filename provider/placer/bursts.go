@@ -136,7 +136,8 @@ func (b *burstController) reconcile(ctx context.Context) (requeueAt time.Time) {
 	if !b.cfg.Policies.Synced() || !b.caches.Synced() {
 		return now.Add(pollInterval)
 	}
-	w, pods := newRequeue(now), b.caches.Pods()
+	w := newRequeue(now)
+	pods := b.caches.Pods()
 	b.prune(pods, now)
 	pods, moving := b.assume(pods)
 	busy := b.cfg.Clock.Since(now)
@@ -183,7 +184,8 @@ func (b *burstController) assume(cached []*corev1.Pod) (pods []*corev1.Pod, movi
 	pods = make([]*corev1.Pod, len(cached))
 	for i, pod := range cached {
 		e := b.expectations[pod.UID]
-		pods[i], moving = cmp.Or(e.assumed, pod), moving || e.move
+		pods[i] = cmp.Or(e.assumed, pod)
+		moving = moving || e.move
 	}
 	return pods, moving
 }

@@ -135,7 +135,8 @@ func (g *burstInput) interleave(decisions []placement.Decision) []podWrite {
 		namespace string
 		policy    int
 	}
-	turns, writes := map[queue]int{}, make([]podWrite, len(decisions))
+	turns := map[queue]int{}
+	writes := make([]podWrite, len(decisions))
 	for i, d := range decisions {
 		pod := pods[d.Pod.UID]
 		q := queue{pod.Namespace, pod.Policy}
@@ -154,7 +155,9 @@ func (g *burstInput) interleave(decisions []placement.Decision) []podWrite {
 func (b *burstController) writeAll(ctx context.Context, writes []podWrite, budget time.Duration, w *requeue) (all bool) {
 	var wg sync.WaitGroup
 	var started []*podWrite
-	start, slots, begun := b.cfg.Clock.Now(), make(chan struct{}, maxConcurrentWrites), map[types.NamespacedName]bool{}
+	start := b.cfg.Clock.Now()
+	slots := make(chan struct{}, maxConcurrentWrites)
+	begun := map[types.NamespacedName]bool{}
 	for i := range writes {
 		write := &writes[i]
 		slots <- struct{}{}
@@ -162,7 +165,8 @@ func (b *burstController) writeAll(ctx context.Context, writes []podWrite, budge
 			<-slots
 			continue
 		}
-		started, begun[write.group] = append(started, write), write.group.Name != ""
+		started = append(started, write)
+		begun[write.group] = write.group.Name != ""
 		wg.Go(func() {
 			write.written, write.err = b.write(ctx, write.Decision, w.now)
 			<-slots
@@ -200,7 +204,8 @@ func (b *burstController) write(ctx context.Context, d placement.Decision, now t
 	default:
 		change = overflowPatch(d, now)
 	}
-	change.Metadata.UID, change.Metadata.ResourceVersion = d.Pod.UID, d.Pod.ResourceVersion
+	change.Metadata.UID = d.Pod.UID
+	change.Metadata.ResourceVersion = d.Pod.ResourceVersion
 	body, err := json.Marshal(change)
 	if err != nil {
 		return nil, err

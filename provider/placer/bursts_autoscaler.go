@@ -43,7 +43,8 @@ func (r *scaleUpRefusals) poll(ctx context.Context, cfg Config, g *burstInput, w
 		return
 	}
 	if w.now.Sub(r.at) >= autoscalerPollInterval {
-		r.at, r.pods = w.now, sets.New[types.UID]()
+		r.at = w.now
+		r.pods = sets.New[types.UID]()
 		for _, namespace := range sets.List(namespaces) {
 			r.listEvents(ctx, cfg, namespace)
 		}

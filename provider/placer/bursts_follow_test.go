@@ -34,7 +34,8 @@ func followVolumes() *volumes.Snapshot {
 		case "aborted":
 			pv.Annotations = nil
 		}
-		s.PVCs, s.PVs = append(s.PVCs, pvc), append(s.PVs, pv)
+		s.PVCs = append(s.PVCs, pvc)
+		s.PVs = append(s.PVs, pv)
 	}
 	return s
 }
@@ -43,13 +44,16 @@ func followVolumes() *volumes.Snapshot {
 func followOutcome(t *testing.T, set policy.Set, pvc string, changes ...func(*corev1.Pod)) string {
 	t.Helper()
 	pod := webPod("db-0", append([]func(*corev1.Pod){func(p *corev1.Pod) {
-		p.CreationTimestamp, p.Status.Phase = metav1.Unix(900, 0), corev1.PodPending
+		p.CreationTimestamp = metav1.Unix(900, 0)
+		p.Status.Phase = corev1.PodPending
 		p.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "db", Controller: new(true)}}
 		p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: pvc}}}}
 	}}, changes...)...)
-	w, evicted := newBurstFixture(t, nil, pod), false
-	w.decide, w.policies.sets["shop"] = placement.Decide, set.WithVolumes(followVolumes())
+	w := newBurstFixture(t, nil, pod)
+	evicted := false
+	w.decide = placement.Decide
+	w.policies.sets["shop"] = set.WithVolumes(followVolumes())
 	w.client.PrependReactor("create", "pods", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		evicted = a.GetSubresource() == "eviction"
 		return true, nil, nil

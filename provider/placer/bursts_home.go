@@ -36,7 +36,8 @@ func (b *burstController) comeHome(ctx context.Context, g *burstInput, decisions
 // groupByWorkload groups decisions by workload, keeping their order.
 func (b *burstController) groupByWorkload(g *burstInput, decisions []placement.Decision) []*workloadReturn {
 	var out []*workloadReturn
-	byName, limits := map[string]*workloadReturn{}, g.maxConcurrentByPod(decisions)
+	byName := map[string]*workloadReturn{}
+	limits := g.maxConcurrentByPod(decisions)
 	for _, d := range decisions {
 		workload, ok := b.caches.Of(d.Pod)
 		if !ok {
@@ -96,7 +97,8 @@ func (b *burstController) move(ctx context.Context, m placement.Move, d placemen
 	m.Why = d.Message
 	if m.Moving != nil {
 		moving := *m.Moving
-		moving.Why, m.Moving = d.Message, &moving
+		moving.Why = d.Message
+		m.Moving = &moving
 	}
 	refused, err := b.mover.Move(ctx, m)
 	recordMove(m.Kind, causeComeHome, refused, err)

@@ -43,7 +43,8 @@ func (b *burstController) collectInput(pods []*corev1.Pod, now time.Time) *burst
 	var virtual []*corev1.Node
 	for _, n := range nodes {
 		if peer := n.Labels[v1alpha1.LabelPeer]; peer != "" {
-			g.peers[n.Name], virtual = peer, append(virtual, n)
+			g.peers[n.Name] = peer
+			virtual = append(virtual, n)
 		}
 	}
 	places := peerPlaces(nodes)
@@ -97,7 +98,8 @@ func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen 
 	for _, c := range chosen {
 		peer := placement.Peer{Name: c.Peer, Weight: 1}
 		if c.Choice != nil {
-			peer.MaxPods, peer.MaxRequests = c.Choice.MaxPods, c.Choice.MaxRequests
+			peer.MaxPods = c.Choice.MaxPods
+			peer.MaxRequests = c.Choice.MaxRequests
 			if c.Choice.Weight != nil {
 				peer.Weight = max(1, *c.Choice.Weight)
 			}
@@ -105,13 +107,15 @@ func (g *burstInput) addPolicy(p *v1alpha1.OffloadPolicy, closed string, chosen 
 		out.Peers = append(out.Peers, peer)
 	}
 	g.index[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}] = len(g.policies)
-	g.policies, g.closed = append(g.policies, p), append(g.closed, closed)
+	g.policies = append(g.policies, p)
+	g.closed = append(g.closed, closed)
 	g.input.Policies = append(g.input.Policies, out)
 }
 
 // restrictToNodes names the allowed virtual nodes of the peers that a policy's selectors match only in part.
 func restrictToNodes(p *placement.Policy, set policy.Set, virtual []*corev1.Node) {
-	allowed, partly := map[string][]string{}, map[string]bool{}
+	allowed := map[string][]string{}
+	partly := map[string]bool{}
 	for _, n := range virtual {
 		peer := n.Labels[v1alpha1.LabelPeer]
 		if allowsNode(set, p.Name, n) {
@@ -143,12 +147,15 @@ func (b *burstController) addPod(g *burstInput, pod *corev1.Pod, set policy.Set)
 	}
 	if p := set.For(pod.Labels); p != nil && !isPinnedToNode(pod) {
 		if i, ok := g.index[types.NamespacedName{Namespace: p.Namespace, Name: p.Name}]; ok {
-			out.Policy, out.KeptAtHome = i, set.KeptAtHome(&pod.Spec)
+			out.Policy = i
+			out.KeptAtHome = set.KeptAtHome(&pod.Spec)
 		}
 	}
-	unbound, waitsInPeer := pod.Spec.NodeName == "", conditionOf(pod, v1alpha1.PodConditionOffloaded).Status == corev1.ConditionFalse
+	unbound := pod.Spec.NodeName == ""
+	waitsInPeer := conditionOf(pod, v1alpha1.PodConditionOffloaded).Status == corev1.ConditionFalse
 	if (unbound || waitsInPeer) && isSteered(set, pod) && b.cfg.Closed(pod.Namespace) == "" {
-		out.Steered, out.PeersOnly = true, set.PeersOnly(pod)
+		out.Steered = true
+		out.PeersOnly = set.PeersOnly(pod)
 		if unbound {
 			out.Volumes = set.Volumes(pod)
 		}
@@ -169,7 +176,9 @@ func (b *burstController) setFollows(pod *placement.Pod, set policy.Set) bool {
 	if !follows || (v.Peer != "" && b.cfg.Closed(pod.Namespace) != "") {
 		return false
 	}
-	pod.Follows, pod.Steered, pod.Volumes = true, true, v
+	pod.Follows = true
+	pod.Steered = true
+	pod.Volumes = v
 	return true
 }
 

@@ -64,7 +64,8 @@ func overflowPatch(d placement.Decision, now time.Time) podPatch {
 // followPatch allows a pod where its volumes are. A pod that is no longer gated can only get tolerations; the node
 // affinity of its volume does the rest.
 func followPatch(d placement.Decision) podPatch {
-	p, gated := podPatch{Spec: map[string]any{}}, placement.Gated(d.Pod)
+	p := podPatch{Spec: map[string]any{}}
+	gated := placement.Gated(d.Pod)
 	if gated {
 		p = admitPatch(d)
 	}

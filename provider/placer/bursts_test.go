@@ -48,7 +48,8 @@ func TestBursts_OverflowOnceWithEvent(t *testing.T) {
 	}
 	seen := pod.DeepCopy()
 	seen.ResourceVersion = "8"
-	w.caches.pods, w.outcome.Decisions = []*corev1.Pod{seen}, nil
+	w.caches.pods = []*corev1.Pod{seen}
+	w.outcome.Decisions = nil
 	w.lastInput = placement.Input{}
 	w.reconcile(t.Context())
 	if len(w.lastInput.Pods) != 1 || len(w.patches()) != 0 {
@@ -165,7 +166,8 @@ func TestBursts_ComeHome(t *testing.T) {
 }
 
 func TestBursts_CollectInput(t *testing.T) {
-	limit, weight := int32(4), int32(3)
+	limit := int32(4)
+	weight := int32(3)
 	home := webPod("home", runsOn("home-1"))
 	home.Spec.Containers = []corev1.Container{{Resources: corev1.ResourceRequirements{
 		Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("500m")}}}}

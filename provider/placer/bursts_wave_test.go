@@ -54,7 +54,8 @@ func (c slowCore) Pods(string) typedcore.PodInterface { return c.api }
 func (a *slowAPI) Patch(_ context.Context, name string, _ types.PatchType, _ []byte, _ metav1.PatchOptions, _ ...string) (*corev1.Pod, error) {
 	a.mu.Lock()
 	a.inFlight++
-	a.patched, a.peak = append(a.patched, name), max(a.peak, a.inFlight)
+	a.patched = append(a.patched, name)
+	a.peak = max(a.peak, a.inFlight)
 	a.mu.Unlock()
 	<-time.After(patchLatency)
 	a.mu.Lock()
@@ -81,12 +82,19 @@ func ofOtherPolicy(pod *corev1.Pod) { pod.Labels["app"] = "other" }
 // newWaveFixture returns a controller with two policies that sends every pod that was not sent yet. Its caches never show
 // a write. Call it inside a synctest bubble.
 func newWaveFixture(t *testing.T, pods []*corev1.Pod) (*burstFixture, *slowAPI) {
-	w, api := newBurstFixture(t, nil), &slowAPI{}
-	web, other := burstPolicy(), burstPolicy()
+	w := newBurstFixture(t, nil)
+	api := &slowAPI{}
+	web := burstPolicy()
+	other := burstPolicy()
 	web.Spec.Burst = &v1alpha1.Burst{Together: &v1alpha1.BurstTogether{Label: "group"}}
-	other.Name, other.UID, other.Spec.PodSelector.MatchLabels["app"] = "other", "other", "other"
+	other.Name = "other"
+	other.UID = "other"
+	other.Spec.PodSelector.MatchLabels["app"] = "other"
 	w.policies.sets["shop"] = policy.NewSet([]*v1alpha1.OffloadPolicy{web, other}, nil)
-	w.caches.pods, w.cfg.Client, w.cfg.Clock, w.cfg.Events = pods, api, clock.RealClock{}, &record.FakeRecorder{}
+	w.caches.pods = pods
+	w.cfg.Client = api
+	w.cfg.Clock = clock.RealClock{}
+	w.cfg.Events = &record.FakeRecorder{}
 	w.decide = func(in placement.Input) (out placement.Outcome) {
 		for _, pod := range in.Pods {
 			if pod.Annotations[v1alpha1.AnnotationBurst] == "" {
@@ -173,11 +181,13 @@ func TestBursts_StaleCachesDoNotOverbook(t *testing.T) {
 			pod.Spec.Priority = &priority
 		}
 	}
-	first, second := wave("first", 2, pending(0)), wave("second", 2, pending(1))
+	first := wave("first", 2, pending(0))
+	second := wave("second", 2, pending(1))
 	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) {
 		p.Spec.Peers = []v1alpha1.PeerChoice{{Name: "west", MaxPods: new(int32(3))}}
 	}, slices.Concat(first, second)...)
-	w.decide, w.caches.pods = placement.Decide, first
+	w.decide = placement.Decide
+	w.caches.pods = first
 	w.caches.nodes[1].Status = corev1.NodeStatus{
 		Allocatable: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("100")},
 		Conditions:  []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
@@ -206,7 +216,8 @@ func TestBursts_ConflictRequeues(t *testing.T) {
 }
 
 func TestBursts_PendingMoveHoldsOnlyMoves(t *testing.T) {
-	away, pending := wave("away", 2, ownedBy("ReplicaSet", "web"), runsOn("spillway-west")), webPod("pending")
+	away := wave("away", 2, ownedBy("ReplicaSet", "web"), runsOn("spillway-west"))
+	pending := webPod("pending")
 	w := newBurstFixture(t, nil, away[0], away[1], pending)
 	w.caches.workloads["web"] = placement.Workload{Replicas: 2}
 	w.next = func(placement.Workload, placement.DesiredPlacement, time.Time) ([]placement.Move, bool) {

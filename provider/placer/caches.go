@@ -36,7 +36,8 @@ type Caches struct {
 // NewCaches returns caches that are empty until Run. changed is called for every change that affects placement, and
 // must not block.
 func NewCaches(client kubernetes.Interface, changed func()) *Caches {
-	core, apps := client.CoreV1(), client.AppsV1()
+	core := client.CoreV1()
+	apps := client.AppsV1()
 	all := metav1.NamespaceAll
 	return &Caches{
 		pods: informer.New(informer.Options[*corev1.Pod]{

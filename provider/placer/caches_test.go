@@ -28,7 +28,8 @@ import (
 func cachedMeta(name string, owner *metav1.OwnerReference) metav1.ObjectMeta {
 	meta := metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}
 	if owner != nil {
-		owner.UID, owner.Controller = types.UID(owner.Name), new(true)
+		owner.UID = types.UID(owner.Name)
+		owner.Controller = new(true)
 		meta.OwnerReferences = []metav1.OwnerReference{*owner}
 	}
 	return meta
@@ -41,7 +42,8 @@ func ownerOf(apiVersion, kind, name string) *metav1.OwnerReference {
 // cachedPod returns a Ready pod on a node.
 func cachedPod(name, node string, owner *metav1.OwnerReference) *corev1.Pod {
 	pod := &corev1.Pod{ObjectMeta: cachedMeta(name, owner)}
-	pod.Spec.NodeName, pod.Status.Phase = node, corev1.PodRunning
+	pod.Spec.NodeName = node
+	pod.Status.Phase = corev1.PodRunning
 	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 	return pod
 }
@@ -61,7 +63,8 @@ func releasedFrom(pod *corev1.Pod, ownerUID string) *corev1.Pod {
 
 func cachedReplicaSet(name, hash string, replicas int32, owner *metav1.OwnerReference) *appsv1.ReplicaSet {
 	rs := &appsv1.ReplicaSet{ObjectMeta: cachedMeta(name, owner)}
-	rs.Spec.Replicas, rs.Spec.Selector = &replicas, &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}
+	rs.Spec.Replicas = &replicas
+	rs.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}
 	if hash != "" {
 		rs.Spec.Selector.MatchLabels["pod-template-hash"] = hash
 	}
@@ -251,7 +254,8 @@ func TestTrimPod(t *testing.T) {
 	pod.Spec.Tolerations = []corev1.Toleration{{Key: "k"}}
 	pod.Spec.Volumes = []corev1.Volume{{Name: "v"}}
 	want := pod.DeepCopy()
-	want.ManagedFields, want.Annotations = nil, map[string]string{"keep": "1"}
+	want.ManagedFields = nil
+	want.Annotations = map[string]string{"keep": "1"}
 	want.Spec.Containers[0].Env = nil
 	want.Spec.Containers[0].Ports = want.Spec.Containers[0].Ports[:1]
 	trimPod(pod)
@@ -267,7 +271,8 @@ func TestTrim_KeepsNothingLarge(t *testing.T) {
 	pod.Annotations = map[string]string{"text": large, "spillway.dev/text": large, v1alpha1.AnnotationBurst: "cloud",
 		corev1.PodDeletionCost: "1"}
 	template := corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Args: []string{large}}}}}
-	deployment, set := &appsv1.Deployment{Spec: appsv1.DeploymentSpec{Template: template}}, &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Template: template}}
+	deployment := &appsv1.Deployment{Spec: appsv1.DeploymentSpec{Template: template}}
+	set := &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Template: template}}
 	trimPod(pod)
 	trimDeployment(deployment)
 	trimStatefulSet(set)

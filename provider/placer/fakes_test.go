@@ -145,7 +145,8 @@ func newBurstFixture(t testing.TB, change func(*v1alpha1.OffloadPolicy), pods ..
 		Closed: func(string) string { return "" },
 	}
 	w.burstController = newBurstController(cfg, func(string) client.Policies { return w.status })
-	w.burstController.caches, w.burstController.mover = w.caches, w.mover
+	w.burstController.caches = w.caches
+	w.burstController.mover = w.mover
 	w.burstController.sweep = func(context.Context) (bool, error) {
 		w.swept++
 		return false, nil
@@ -214,7 +215,8 @@ func ownedBy(kind, name string) func(*corev1.Pod) {
 // runsOn binds a pod to a node and marks it Ready.
 func runsOn(node string) func(*corev1.Pod) {
 	return func(p *corev1.Pod) {
-		p.Spec.NodeName, p.Status.Phase = node, corev1.PodRunning
+		p.Spec.NodeName = node
+		p.Status.Phase = corev1.PodRunning
 		p.Status.Conditions = append(p.Status.Conditions, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
 	}
 }

@@ -141,7 +141,8 @@ func TestGate_Probe(t *testing.T) {
 			t.Errorf("%q is missing from: %s", want, got)
 		}
 	}
-	mg.Spec.Gate.HTTP.URL, mg.Spec.Gate.Prometheus = bad.URL, nil
+	mg.Spec.Gate.HTTP.URL = bad.URL
+	mg.Spec.Gate.Prometheus = nil
 	if got := newTestGateRunner(t).probe(t.Context(), mg); got != nil {
 		t.Errorf("a 404 must count as reachable, got: %s", got)
 	}
@@ -233,7 +234,8 @@ func TestGateJobName(t *testing.T) {
 		for _, query := range []string{"errors", `sum(rate(http_requests{code=~"5.."}[1m]))`} {
 			mg := gatingMigration(v1alpha1.MigrationGate{Job: &v1alpha1.JobGate{FromCronJob: "smoke"},
 				Prometheus: &v1alpha1.PrometheusGate{Query: query}})
-			mg.Name, mg.Status.Step = name, 100
+			mg.Name = name
+			mg.Status.Step = 100
 			job := gateJobName(mg)
 			if why := slices.Concat(validation.IsDNS1123Subdomain(job), validation.IsValidLabelValue(job)); len(why) > 0 || seen[job] {
 				t.Errorf("%s is invalid or a duplicate: %v", job, why)

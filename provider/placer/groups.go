@@ -127,7 +127,8 @@ func (c *groupCaches) sizeByJobs(members []*placement.Pod) (size int, ending boo
 			return unknownSize, false
 		}
 		now := parallelPods(job)
-		size, counted[owner.UID] = size+now, true
+		size = size + now
+		counted[owner.UID] = true
 		ending = ending || now < parallelPods(&batchv1.Job{Spec: job.Spec})
 	}
 	return max(1, size), ending

@@ -22,7 +22,8 @@ func groupObjects() []runtime.Object {
 		return &batchv1.Job{ObjectMeta: cachedMeta(name, nil), Status: batchv1.JobStatus{Succeeded: succeeded},
 			Spec: batchv1.JobSpec{Parallelism: &parallelism, Completions: completions}}
 	}
-	gang, basic := &schedulingv1beta1.PodGroup{ObjectMeta: cachedMeta("gang", nil)}, &schedulingv1beta1.PodGroup{ObjectMeta: cachedMeta("basic", nil)}
+	gang := &schedulingv1beta1.PodGroup{ObjectMeta: cachedMeta("gang", nil)}
+	basic := &schedulingv1beta1.PodGroup{ObjectMeta: cachedMeta("basic", nil)}
 	gang.Spec.SchedulingPolicy.Gang = &schedulingv1beta1.GangSchedulingPolicy{MinCount: 6}
 	failing := job("failing", 8, new(int32(8)), 2)
 	failing.Status.FailedIndexes = new("0,3-5")

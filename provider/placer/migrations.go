@@ -91,7 +91,10 @@ func newMigrationController(cfg Config, caches migrationCaches, mover Mover) *mi
 	if m.clientErr != nil {
 		return m
 	}
-	m.client, m.policies, m.peerings, m.transfers = migrations, policies, peerings, newTransferState(transfers, m.wake)
+	m.client = migrations
+	m.policies = policies
+	m.peerings = peerings
+	m.transfers = newTransferState(transfers, m.wake)
 	all := m.client("")
 	m.cache = informer.New(informer.Options[*v1alpha1.Migration]{
 		Name: "migrations", ListWatch: informer.ListWatch(all, all, nil), Changed: func(_, _ *v1alpha1.Migration) { m.wake() },
@@ -125,7 +128,8 @@ func (m *migrationController) run(ctx context.Context) {
 		case <-tick:
 		}
 		if m.cache.HasSynced() && m.caches.Synced() && m.cfg.Policies.Synced() {
-			start, all := m.cfg.Clock.Now(), m.cache.List()
+			start := m.cfg.Clock.Now()
+			all := m.cache.List()
 			if m.needsTransferWatch(ctx, all) {
 				m.transfers.watching = true
 				wg.Go(func() { m.transfers.cache.Run(ctx) })
@@ -257,7 +261,9 @@ func (m *migrationController) reconcile(ctx context.Context, mg *v1alpha1.Migrat
 		}
 		m.recordEvents(mg, updated, view)
 		if !policy.SameMigrationPlacement(mg, updated) {
-			placements, propagated = nil, false // admission must see the new status first
+			// admission must see the new status first
+			placements = nil
+			propagated = false
 		}
 		mg = updated
 	}
@@ -294,7 +300,9 @@ func (m *migrationController) view(ctx context.Context, mg *v1alpha1.Migration, 
 	v := migration.View{Unpeered: m.unpeered(mg), Residency: migrationRules{set, mg.Namespace}, PodVolumes: set.Volumes}
 	idle := mg.Status.Phase == v1alpha1.MigrationRolledBack || (mg.Status.Phase == v1alpha1.MigrationCompleted && !mg.Spec.Rollback)
 	if mg.Spec.Volumes != nil { // its PVCs can follow, and those that stay behind are reported even after the end
-		v.Residency, v.Volumes, idle = set, m.volumeView(mg, pass), false
+		v.Residency = set
+		v.Volumes = m.volumeView(mg, pass)
+		idle = false
 	}
 	for _, w := range mg.Status.Workloads {
 		if owner := pass.owners[workloadKey(mg.Namespace, w.WorkloadName)]; owner != nil && owner.UID != mg.UID {

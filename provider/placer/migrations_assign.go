@@ -58,7 +58,8 @@ func setAffinity(spec map[string]any, pod *corev1.Pod, affinity *corev1.Affinity
 // assignPatch returns the merge patch that sends a gated pod to its place and removes the gate. The API server allows
 // only narrowing a gated pod's constraints, so the pod's own constraints stay in force.
 func assignPatch(a migration.Assignment) ([]byte, error) {
-	spec, annotations := map[string]any{"schedulingGates": otherGates(a.Pod)}, map[string]string{v1alpha1.AnnotationPlacement: a.Why}
+	spec := map[string]any{"schedulingGates": otherGates(a.Pod)}
+	annotations := map[string]string{v1alpha1.AnnotationPlacement: a.Why}
 	if a.To == placement.Home {
 		keepAtHome(spec, a.Pod)
 	} else {

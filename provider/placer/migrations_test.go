@@ -111,7 +111,9 @@ func (c *migrationFixture) restart() {
 		Events: c.events, Log: zap.NewNop(), Clock: c.clock}, c, c)
 	c.m.client = func(string) client.Migrations { return fakeMigrationClient{c: c} }
 	c.m.policies = func(string) client.Policies { return noPolicies{} }
-	c.m.peerings, c.m.transfers.client, c.m.loadNetwork = noPeerings{}, noTransfers{}, c.network.Load
+	c.m.peerings = noPeerings{}
+	c.m.transfers.client = noTransfers{}
+	c.m.loadNetwork = c.network.Load
 	c.t.Cleanup(c.m.gates.shutdown)
 }
 
@@ -213,8 +215,10 @@ func (c *migrationFixture) Move(_ context.Context, move placement.Move) (refused
 		if err != nil {
 			return false, err
 		}
-		pod.Labels[v1alpha1.LabelMoving], pod.Labels["pod-template-hash"] = "rs", "x-moving"
-		pod.Annotations, pod.OwnerReferences = map[string]string{v1alpha1.AnnotationMoving: string(text)}, nil
+		pod.Labels[v1alpha1.LabelMoving] = "rs"
+		pod.Labels["pod-template-hash"] = "x-moving"
+		pod.Annotations = map[string]string{v1alpha1.AnnotationMoving: string(text)}
+		pod.OwnerReferences = nil
 		pod.ResourceVersion += "1"
 		c.pods[i] = pod
 		c.create()
@@ -569,7 +573,10 @@ func TestMigrations_Run(t *testing.T) {
 	m := newMigrationController(Config{Client: c.client, REST: &rest.Config{Host: server.URL},
 		Policies: fixturePolicies{c}, Events: c.events, Log: zap.NewNop(),
 		Clock: clock.RealClock{}}, c, c)
-	m.policies, m.peerings, m.transfers.client, m.loadNetwork = c.m.policies, noPeerings{}, noTransfers{}, c.network.Load
+	m.policies = c.m.policies
+	m.peerings = noPeerings{}
+	m.transfers.client = noTransfers{}
+	m.loadNetwork = c.network.Load
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	done := make(chan struct{})
 	go func() {

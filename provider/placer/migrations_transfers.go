@@ -123,7 +123,8 @@ func (m *migrationController) abortOrphans(ctx context.Context, pass migrationPa
 			// A restored transfer has the UID of its Migration from before the backup.
 			if migration.CanAbort(t) && !metav1.HasAnnotation(t.ObjectMeta, v1alpha1.AnnotationFinalStatus) {
 				spec := t.Spec
-				spec.Abort, s.unfinished = true, true
+				spec.Abort = true
+				s.unfinished = true
 				m.updateTransfer(ctx, migration.TransferUpdate{Transfer: t, Spec: spec})
 			}
 		}

@@ -55,7 +55,8 @@ func (f *fakeTransferClient) Create(_ context.Context, t *v1alpha1.VolumeTransfe
 
 func (f *fakeTransferClient) Patch(_ context.Context, name string, _ types.PatchType, patch []byte, _ metav1.PatchOptions,
 	_ ...string) (*v1alpha1.VolumeTransfer, error) {
-	i, patched := slices.IndexFunc(f.items, func(t v1alpha1.VolumeTransfer) bool { return t.Name == name }), v1alpha1.VolumeTransfer{}
+	i := slices.IndexFunc(f.items, func(t v1alpha1.VolumeTransfer) bool { return t.Name == name })
+	patched := v1alpha1.VolumeTransfer{}
 	err := merge(f.items[i], patch, &patched)
 	f.items[i] = patched
 	return &patched, err
@@ -122,8 +123,11 @@ func newTransferFixture(t *testing.T) *transferFixture {
 
 func (c *transferFixture) restart() {
 	c.migrationFixture.restart()
-	c.m.cfg.Transfers, c.m.cfg.Storage, c.m.peerings = true, c.cached, noPeerings{}
-	c.m.transfers.client, c.m.transfers.cache = c.api, c.cached
+	c.m.cfg.Transfers = true
+	c.m.cfg.Storage = c.cached
+	c.m.peerings = noPeerings{}
+	c.m.transfers.client = c.api
+	c.m.transfers.cache = c.cached
 }
 
 func (c *transferFixture) syncCaches() {
@@ -139,13 +143,15 @@ func (c *transferFixture) run(seconds int) {
 
 // stopPod holds the PVC, and replaces the pod with a gated one.
 func (c *transferFixture) stopPod() {
-	c.pvc.Annotations, c.pods = map[string]string{v1alpha1.AnnotationTransferHold: c.api.items[0].Name}, nil
+	c.pvc.Annotations = map[string]string{v1alpha1.AnnotationTransferHold: c.api.items[0].Name}
+	c.pods = nil
 	c.create()
 	c.pods[0].Spec = corev1.PodSpec{Volumes: uploads(), SchedulingGates: []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}}
 }
 
 func (c *transferFixture) completeTransfer() {
-	c.pvc.Annotations, c.pv.Labels = nil, map[string]string{v1alpha1.LabelPeer: "west"}
+	c.pvc.Annotations = nil
+	c.pv.Labels = map[string]string{v1alpha1.LabelPeer: "west"}
 	c.api.items[0].Status.Phase = v1alpha1.TransferCompleted
 }
 
@@ -186,7 +192,8 @@ func TestMigrations_RollbackWaitsForTransferThatIsNotCached(t *testing.T) {
 		if c.mg.Status.Phase != v1alpha1.MigrationRollingBack || !c.api.items[0].Spec.Abort {
 			t.Fatalf("is %s with transfer %+v", c.mg.Status.Phase, c.api.items[0].Spec)
 		}
-		c.api.items[0].Status.Phase, c.api.listErr = v1alpha1.TransferAborted, errors.New("timeout")
+		c.api.items[0].Status.Phase = v1alpha1.TransferAborted
+		c.api.listErr = errors.New("timeout")
 		c.run(10)
 		if c.mg.Status.Phase != v1alpha1.MigrationRollingBack {
 			t.Fatalf("is %s without a live read", c.mg.Status.Phase)

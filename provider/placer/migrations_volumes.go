@@ -165,7 +165,8 @@ func (m *migrationController) readRoutes(ctx context.Context, s *migration.Stora
 	if err != nil {
 		return fmt.Errorf("list peerings: %w", err)
 	}
-	s.Classes, s.Peerings = classes.Items, peerings.Items
+	s.Classes = classes.Items
+	s.Peerings = peerings.Items
 	s.Disabled = !m.cfg.Transfers
 	if s.Disabled {
 		return nil
@@ -184,7 +185,8 @@ func (m *migrationController) readRoutes(ctx context.Context, s *migration.Stora
 
 // assignments returns the places of a Migration's gated pods. A pod with PVCs gets one only if live reads agree.
 func (m *migrationController) assignments(ctx context.Context, mg *v1alpha1.Migration, workloads []placement.Workload) []migration.Assignment {
-	set, live := m.cfg.Policies.Set(mg.Namespace), map[types.UID]volumes.Verdict{}
+	set := m.cfg.Policies.Set(mg.Namespace)
+	live := map[types.UID]volumes.Verdict{}
 	cached := migration.AssignWithVolumes(mg, workloads, set, set.Volumes)
 	for _, a := range cached {
 		if m.cfg.Transfers && len(translate.Claims(&a.Pod.Spec)) > 0 {

@@ -46,9 +46,11 @@ func (m *migrationController) recordEvents(before, after *v1alpha1.Migration, vi
 	gate := meta.FindStatusCondition(after.Status.Conditions, v1alpha1.ConditionGateHolds)
 	old := meta.FindStatusCondition(before.Status.Conditions, v1alpha1.ConditionGateHolds)
 	if gate != nil && gate.Status != metav1.ConditionUnknown && (old == nil || old.Message != gate.Message) {
-		kind, reason := corev1.EventTypeNormal, "GateHolds"
+		kind := corev1.EventTypeNormal
+		reason := "GateHolds"
 		if gate.Status == metav1.ConditionFalse {
-			kind, reason = corev1.EventTypeWarning, "GateFailed"
+			kind = corev1.EventTypeWarning
+			reason = "GateFailed"
 		}
 		migrationGatesTotal.WithLabelValues(gateVerdictLabel(gate.Status)).Inc()
 		m.cfg.Events.Event(ref, kind, reason, gate.Message)

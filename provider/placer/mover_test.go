@@ -129,7 +129,8 @@ func TestMover_Move(t *testing.T) {
 				stored = row.current.DeepCopy()
 			}
 			stored.ResourceVersion = "8"
-			client, events := informertest.NewClientset(stored), record.NewFakeRecorder(10)
+			client := informertest.NewClientset(stored)
+			events := record.NewFakeRecorder(10)
 			writes := recordPodWrites(client, nil)
 			if refused, err := NewMover(client, events).Move(t.Context(), row.move); err != nil || refused {
 				t.Fatalf("refused %v, %v", refused, err)
@@ -146,7 +147,8 @@ func TestMover_Move(t *testing.T) {
 
 // API errors that mean that the pod is gone count as success.
 func TestMover_APIErrors(t *testing.T) {
-	pods, kind := schema.GroupResource{Resource: "pods"}, schema.GroupKind{Kind: "Pod"}
+	pods := schema.GroupResource{Resource: "pods"}
+	kind := schema.GroupKind{Kind: "Pod"}
 	invalid := func(path string) error {
 		return apierrors.NewInvalid(kind, "web-0",
 			field.ErrorList{field.Invalid(field.NewPath("metadata", path), "x", "field is immutable")})
@@ -170,7 +172,8 @@ func TestMover_APIErrors(t *testing.T) {
 				{Kind: placement.Release, Pod: cachedPod("web-0", "node-1", ownerOf("apps/v1", "ReplicaSet", "web")),
 					Moving: &placement.Moving{}},
 			} {
-				client, events := informertest.NewClientset(move.Pod), record.NewFakeRecorder(10)
+				client := informertest.NewClientset(move.Pod)
+				events := record.NewFakeRecorder(10)
 				recordPodWrites(client, row.apiErr)
 				refused, err := NewMover(client, events).Move(t.Context(), move)
 				if (row.patch && move.Kind == placement.Evict) || (apierrors.IsTooManyRequests(row.apiErr) && move.Kind != placement.Evict) {
@@ -194,7 +197,8 @@ func TestMover_APIErrors(t *testing.T) {
 // Sweep evicts released pods, except those of workloads that a Migration is moving.
 func TestSweep(t *testing.T) {
 	terminating := releasedFrom(withHash(cachedPod("web-ending", "node-1", nil), "1a"), "web-9x")
-	terminating.DeletionTimestamp, terminating.Finalizers = new(metav1.Now()), []string{"x/y"}
+	terminating.DeletionTimestamp = new(metav1.Now())
+	terminating.Finalizers = []string{"x/y"}
 	for name, row := range map[string]struct {
 		replicas  int32
 		isManaged func(placement.Workload) bool

@@ -20,7 +20,9 @@ func TestCheckedMover(t *testing.T) {
 		Hard: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("4")},
 		Used: corev1.ResourceList{corev1.ResourcePods: resource.MustParse("4")},
 	}}
-	client, clock, mover := informertest.NewClientset(quota), clocktesting.NewFakeClock(time.Unix(1000, 0)), &fakeMover{}
+	client := informertest.NewClientset(quota)
+	clock := clocktesting.NewFakeClock(time.Unix(1000, 0))
+	mover := &fakeMover{}
 	o := newCheckedMover(Config{Client: client, Clock: clock, Log: zap.NewNop()}, mover)
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-1", UID: "1"}, Status: corev1.PodStatus{
 		Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}},

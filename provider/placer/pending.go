@@ -126,7 +126,8 @@ func (p *Placer) canHelp(ctx context.Context, waiting []*corev1.Pod) bool {
 	for _, pod := range waiting {
 		set := p.cfg.Policies.Set(pod.Namespace)
 		for i := range nodes.Items {
-			n, rule := &nodes.Items[i], set.For(pod.Labels)
+			n := &nodes.Items[i]
+			rule := set.For(pod.Labels)
 			if rule != nil && n.Name != pod.Spec.NodeName && allowsNode(set, rule.Name, n) {
 				return true
 			}

@@ -103,7 +103,9 @@ func (p *Placer) Run(ctx context.Context) {
 	b := newBurstController(p.cfg, p.client)
 	caches := NewCaches(p.cfg.Client, b.changed.notify)
 	mover := newCheckedMover(p.cfg, NewMover(p.cfg.Client, p.cfg.Events))
-	b.caches, b.mover, b.obstacles = caches, mover, mover
+	b.caches = caches
+	b.mover = mover
+	b.obstacles = mover
 	m := newMigrationController(p.cfg, caches, mover)
 	m.obstacleFor = mover.reasonFor
 	if p.cfg.OnVolumeChange != nil {
@@ -113,7 +115,8 @@ func (p *Placer) Run(ctx context.Context) {
 		})
 	}
 	monitor := &reachabilityMonitor{cfg: p.cfg, caches: caches, load: m.loadNetwork, changed: b.changed.notify}
-	m.reachability, b.statuses.reachability = monitor, monitor
+	m.reachability = monitor
+	b.statuses.reachability = monitor
 	b.sweep = func(ctx context.Context) (bool, error) {
 		return Sweep(ctx, caches, sweepMover{b}, m.isMoving, p.cfg.Clock.Now())
 	}

@@ -41,8 +41,10 @@ func TestPatches_Pools(t *testing.T) {
 	const selector = `{"spillway.dev/peer":"west","spillway.dev/pool":"gpu"}`
 	now := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 	d := placement.Decision{Pod: webPod("p", withGate), Peer: "west", Pool: "gpu"}
-	restricted, overThreshold := d, d
-	restricted.Restrict, overThreshold.Reason = true, placement.ReasonOverThreshold
+	restricted := d
+	overThreshold := d
+	restricted.Restrict = true
+	overThreshold.Reason = placement.ReasonOverThreshold
 	for name, row := range map[string]struct {
 		patch    podPatch
 		selector string
@@ -99,7 +101,8 @@ func TestBursts_TakeBack(t *testing.T) {
 	w := newBurstFixture(t, func(p *v1alpha1.OffloadPolicy) { p.Spec.When = v1alpha1.OffloadAlways }, pod, webPod("runs", runsOn("spillway-west")))
 	w.outcome.Decisions = []placement.Decision{{Pod: pod, Action: placement.TakeBack, Peer: "west", Message: "east has capacity"}}
 	w.reconcile(t.Context())
-	waits, runs := w.lastInput.Pods[0], w.lastInput.Pods[1]
+	waits := w.lastInput.Pods[0]
+	runs := w.lastInput.Pods[1]
 	if !waits.Steered || !waits.PeersOnly || runs.Steered {
 		t.Errorf("the waiting pod: steered %t, peers only %t; the running pod: steered %t", waits.Steered, waits.PeersOnly, runs.Steered)
 	}
@@ -108,8 +111,10 @@ func TestBursts_TakeBack(t *testing.T) {
 		t.Errorf("patches and Events (-want +got):\n%s", diff)
 	}
 	seen := pod.DeepCopy()
-	seen.ResourceVersion, seen.Annotations = "8", map[string]string{v1alpha1.AnnotationTakeBack: "East has capacity"}
-	w.caches.pods[0], w.outcome.Decisions[0].Pod = seen, seen
+	seen.ResourceVersion = "8"
+	seen.Annotations = map[string]string{v1alpha1.AnnotationTakeBack: "East has capacity"}
+	w.caches.pods[0] = seen
+	w.outcome.Decisions[0].Pod = seen
 	w.reconcile(t.Context())
 	if len(w.patches()) != 0 {
 		t.Error("the request was repeated")
@@ -126,7 +131,8 @@ func TestTrim_KeepsWhatPoolsNeed(t *testing.T) {
 	}
 	pod := webPod("p", waitsInPeer(v1alpha1.ReasonTwinRefused))
 	pod.Annotations = map[string]string{v1alpha1.AnnotationTakeBack: "why"}
-	pod.Status.StartTime, pod.Status.Conditions[0].LastTransitionTime = new(metav1.Now()), metav1.Now()
+	pod.Status.StartTime = new(metav1.Now())
+	pod.Status.Conditions[0].LastTransitionTime = metav1.Now()
 	pod.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: "gpu"}}
 	pod.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{{TopologyKey: corev1.LabelTopologyZone}}
 	pod.Spec.SchedulingGroup = &corev1.PodSchedulingGroup{PodGroupName: new("train")}
@@ -145,7 +151,8 @@ func TestTrim_KeepsWhatPoolsNeed(t *testing.T) {
 }
 
 func TestPlacer_StartsForPodsThatKeepWaiting(t *testing.T) {
-	always, allowed := v1alpha1.OffloadAlways, v1alpha1.OffloadAllowed
+	always := v1alpha1.OffloadAlways
+	allowed := v1alpha1.OffloadAllowed
 	stuck := waitsInPeer(v1alpha1.ReasonTwinUnschedulable)
 	for name, row := range map[string]struct {
 		when            v1alpha1.OffloadWhen
@@ -165,8 +172,10 @@ func TestPlacer_StartsForPodsThatKeepWaiting(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				rule, pod := burstPolicy(), webPod("web", row.change)
-				rule.Spec.When, rule.Spec.Peers = row.when, []v1alpha1.PeerChoice{{Name: "west"}}
+				rule := burstPolicy()
+				pod := webPod("web", row.change)
+				rule.Spec.When = row.when
+				rule.Spec.Peers = []v1alpha1.PeerChoice{{Name: "west"}}
 				pod.Status.Conditions[0].LastTransitionTime = metav1.Now()
 				client := informertest.NewClientset(pod, node("spillway-west", "west"), node("home-1", ""))
 				p, err := New(Config{Client: client, REST: &rest.Config{}, Log: zap.NewNop(),

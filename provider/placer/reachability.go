@@ -81,11 +81,13 @@ func (r *reachabilityMonitor) run(ctx context.Context) {
 
 func (r *reachabilityMonitor) sync(ctx context.Context) {
 	groups := groupPods(r.cfg.Policies.Governed(), r.caches.Pods(), r.caches.Nodes())
-	owners, namespaces := sets.KeySet(groups), sets.New[string]()
+	owners := sets.KeySet(groups)
+	namespaces := sets.New[string]()
 	if owners.Equal(r.checked) && r.cfg.Clock.Since(r.checkedAt) < reachabilityResyncInterval {
 		return
 	}
-	r.checked, r.checkedAt = owners, r.cfg.Clock.Now()
+	r.checked = owners
+	r.checkedAt = r.cfg.Clock.Now()
 	for _, g := range groups {
 		namespaces.Insert(g.owner.Namespace)
 	}
@@ -148,7 +150,8 @@ func (r *reachabilityMonitor) updateCondition(conditions *[]metav1.Condition, ow
 
 // groupPods groups pods by the UID of the Migration or burst policy that may send them to a peer.
 func groupPods(governed map[string]policy.Set, pods []*corev1.Pod, nodes []*corev1.Node) map[types.UID]*podGroup {
-	groups, places := map[types.UID]*podGroup{}, peerPlaces(nodes)
+	groups := map[types.UID]*podGroup{}
+	places := peerPlaces(nodes)
 	add := func(kind string, owner metav1.Object, pod *corev1.Pod) *podGroup {
 		g := groups[owner.GetUID()]
 		if g == nil {

@@ -18,7 +18,8 @@ import (
 const servicesPath = "/api/v1/namespaces/shop/services"
 
 func TestMigrations_UnreachableBeforeStart(t *testing.T) {
-	allowed, home := toWest(), v1alpha1.MigrationSpec{To: v1alpha1.Destination{Home: true}}
+	allowed := toWest()
+	home := v1alpha1.MigrationSpec{To: v1alpha1.Destination{Home: true}}
 	allowed.AllowUnreachable = true
 	for name, row := range map[string]struct {
 		spec  v1alpha1.MigrationSpec
@@ -90,7 +91,8 @@ func TestBursts_Unreachable(t *testing.T) {
 		w.reconcile(t.Context())
 		return meta.FindStatusCondition(w.status.applied[len(w.status.applied)-1], v1alpha1.ConditionReachable)
 	}
-	c, events := resync(), w.drainEvents()
+	c := resync()
+	events := w.drainEvents()
 	if c == nil || !strings.Contains(c.Message, "Service web") || len(events) != 1 {
 		t.Fatalf("before the burst: condition %v, Events %q", c, events)
 	}

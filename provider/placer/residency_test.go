@@ -67,7 +67,8 @@ func TestBursts_Residency(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newBurstFixture(t, row.policy, row.pod)
-			w.burstController.decide, w.policies.sets["shop"] = placement.Decide, restricted(w.policies.sets["shop"], row.selector)
+			w.burstController.decide = placement.Decide
+			w.policies.sets["shop"] = restricted(w.policies.sets["shop"], row.selector)
 			for _, n := range w.caches.nodes {
 				n.Status.Allocatable = corev1.ResourceList{corev1.ResourcePods: resource.MustParse("110")}
 				n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
@@ -154,7 +155,8 @@ func TestMigrations_AwayFromExcludedPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newMigrationFixture(t, 2, v1alpha1.MigrationSpec{To: v1alpha1.Destination{Home: true}, Steps: []int32{50, 99, 100}})
 		for _, pod := range c.pods {
-			pod.Spec.NodeName, pod.Spec.NodeSelector = "node-west", map[string]string{v1alpha1.LabelPeer: "west"}
+			pod.Spec.NodeName = "node-west"
+			pod.Spec.NodeSelector = map[string]string{v1alpha1.LabelPeer: "west"}
 		}
 		c.restrict("region=eu")
 		c.until(v1alpha1.MigrationCompleted)

@@ -60,7 +60,8 @@ func (s *statusWriter) write(ctx context.Context, p *v1alpha1.OffloadPolicy, des
 	}
 	next := slices.Clone(last.conditions)
 	for _, c := range desired {
-		c.ObservedGeneration, c.LastTransitionTime = p.Generation, metav1.NewTime(now.Truncate(time.Second))
+		c.ObservedGeneration = p.Generation
+		c.LastTransitionTime = metav1.NewTime(now.Truncate(time.Second))
 		meta.SetStatusCondition(&next, c)
 	}
 	if meta.FindStatusCondition(desired, v1alpha1.ConditionPodsPlaced) == nil {
@@ -153,7 +154,8 @@ func burstConditions(s placement.State, closed string) []metav1.Condition {
 		}
 	}
 	if inPeers > 0 {
-		bursting.Status, bursting.Reason = metav1.ConditionTrue, v1alpha1.ReasonOverflowed
+		bursting.Status = metav1.ConditionTrue
+		bursting.Reason = v1alpha1.ReasonOverflowed
 		bursting.Message = fmt.Sprintf("%s at home, %d in peers (%s)", formatPodCount(s.Home), inPeers, strings.Join(perPeer, ", "))
 	}
 	if s.Pending > 0 {
@@ -178,17 +180,23 @@ func comingHomeCondition(s placement.State, inPeers int) metav1.Condition {
 	}
 	switch {
 	case s.Returning > 0:
-		c.Status, c.Reason, c.Message = metav1.ConditionTrue, v1alpha1.ReasonReturning, fmt.Sprintf("%s moving home",
+		c.Status = metav1.ConditionTrue
+		c.Reason = v1alpha1.ReasonReturning
+		c.Message = fmt.Sprintf("%s moving home",
 			formatPodCount(s.Returning))
 	case s.Returnable > 0 && s.Held != "":
 		c.Message = fmt.Sprintf("there is capacity for %s, but %s", formatPodCount(s.Returnable), s.Held)
 	case s.Returnable > 0:
-		c.Status, c.Reason, c.Message = metav1.ConditionTrue, v1alpha1.ReasonReturning, fmt.Sprintf("%s can come home",
+		c.Status = metav1.ConditionTrue
+		c.Reason = v1alpha1.ReasonReturning
+		c.Message = fmt.Sprintf("%s can come home",
 			formatPodCount(s.Returnable))
 	case inPeers == 0:
-		c.Reason, c.Message = v1alpha1.ReasonNothingToReturn, "no pod of this policy is in a peer"
+		c.Reason = v1alpha1.ReasonNothingToReturn
+		c.Message = "no pod of this policy is in a peer"
 	case s.Held == "":
-		c.Reason, c.Message = v1alpha1.ReasonNothingToReturn, "none of the pods in peers can come home: a pod must have overflowed, be running, have no PVC, and belong to a ReplicaSet or StatefulSet"
+		c.Reason = v1alpha1.ReasonNothingToReturn
+		c.Message = "none of the pods in peers can come home: a pod must have overflowed, be running, have no PVC, and belong to a ReplicaSet or StatefulSet"
 	}
 	return c
 }

@@ -42,12 +42,14 @@ func trimMeta[T metav1.Object](o T) {
 
 // placementAnnotations returns the annotations that placement reads, as far as they fit into maxAnnotationBytes.
 func placementAnnotations(all map[string]string) map[string]string {
-	kept, remaining := map[string]string{}, maxAnnotationBytes
+	kept := map[string]string{}
+	remaining := maxAnnotationBytes
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		read := key == corev1.PodDeletionCost || key == corev1.MirrorPodAnnotationKey ||
 			strings.HasPrefix(key, v1alpha1.GroupVersion.Group+"/")
 		if size := len(key) + len(all[key]); read && size <= remaining {
-			kept[key], remaining = all[key], remaining-size
+			kept[key] = all[key]
+			remaining = remaining - size
 		}
 	}
 	return kept
@@ -68,7 +70,9 @@ func trimPod(pod *corev1.Pod) {
 	if len(pod.Spec.Containers) > 0 {
 		pod.Spec.Containers[0].EnvFrom = references
 	}
-	pod.Spec.EphemeralContainers, pod.Spec.HostAliases, pod.Spec.DNSConfig = nil, nil, nil
+	pod.Spec.EphemeralContainers = nil
+	pod.Spec.HostAliases = nil
+	pod.Spec.DNSConfig = nil
 	pod.Status = corev1.PodStatus{
 		Phase: pod.Status.Phase, Conditions: pod.Status.Conditions, Reason: pod.Status.Reason,
 		Message:           cmp.Or(placement.WhyNotReady(pod), pod.Status.Message),
@@ -109,7 +113,10 @@ func trimContainer(c corev1.Container) corev1.Container {
 		RestartPolicyRules: c.RestartPolicyRules, VolumeMounts: mounts, SecurityContext: c.SecurityContext,
 	}
 	if hasHandlerWithHost(&c) {
-		out.LivenessProbe, out.ReadinessProbe, out.StartupProbe, out.Lifecycle = c.LivenessProbe, c.ReadinessProbe, c.StartupProbe, c.Lifecycle
+		out.LivenessProbe = c.LivenessProbe
+		out.ReadinessProbe = c.ReadinessProbe
+		out.StartupProbe = c.StartupProbe
+		out.Lifecycle = c.Lifecycle
 	}
 	return out
 }
@@ -202,7 +209,8 @@ func samePod(a, b *corev1.Pod) bool {
 }
 
 func sameOwner(a, b metav1.Object) bool {
-	x, y := metav1.GetControllerOfNoCopy(a), metav1.GetControllerOfNoCopy(b)
+	x := metav1.GetControllerOfNoCopy(a)
+	y := metav1.GetControllerOfNoCopy(b)
 	return x == y || (x != nil && y != nil && x.UID == y.UID)
 }
 

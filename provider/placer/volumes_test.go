@@ -39,7 +39,8 @@ func TestPlacer_StartsForPendingPods(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				rule, client := burstPolicy(), informertest.NewClientset()
+				rule := burstPolicy()
+				client := informertest.NewClientset()
 				rule.Spec.When = row.when
 				set := policy.NewSet([]*v1alpha1.OffloadPolicy{rule}, nil).WithVolumes(&volumes.Snapshot{})
 				p, err := New(Config{Client: client, REST: &rest.Config{},

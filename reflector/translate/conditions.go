@@ -101,7 +101,8 @@ func mirroredCondition(local, twin *corev1.Pod, kind corev1.PodConditionType, ob
 	}
 	if (kind == corev1.PodReady || kind == corev1.ContainersReady) && c.Status == corev1.ConditionTrue && podstatus.IsTerminal(twin) {
 		// Only a kubelet clears them with the phase. A PodDisruptionBudget would count the pod as healthy.
-		c.Status, c.Reason = corev1.ConditionFalse, "Pod"+string(twin.Status.Phase)
+		c.Status = corev1.ConditionFalse
+		c.Reason = "Pod" + string(twin.Status.Phase)
 	}
 	c.ObservedGeneration = conditionGeneration(local, kind, remote.ObservedGeneration, observed)
 	return &c

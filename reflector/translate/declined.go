@@ -23,7 +23,8 @@ type declinedChanges struct {
 // returned for a write to the given subresources; for a create, pass "" (the pod itself) and SubresourceResize. The
 // patch is nil if the record is up to date.
 func Declined(local, stored *corev1.Pod, subresources ...string) ([]byte, error) {
-	changes, recorded := parseDeclined(stored), stored.Annotations[v1alpha1.AnnotationDeclined]
+	changes := parseDeclined(stored)
+	recorded := stored.Annotations[v1alpha1.AnnotationDeclined]
 	if slices.Contains(subresources, "") {
 		changes.Pod = declinablePodDrift(local, stored, slices.Contains(subresources, SubresourceResize))
 	}

@@ -80,7 +80,8 @@ func TestDeclined(t *testing.T) {
 		t.Errorf("new value at home: %s, want %s", got, want)
 	}
 	local.Spec.Containers[0].Resources.Requests[corev1.ResourceMemory] = resource.MustParse("1Gi")
-	twin.Labels["team"], twin.Labels["version"] = "red", "2"
+	twin.Labels["team"] = "red"
+	twin.Labels["version"] = "2"
 	if got, want := driftString(t, local,
 		twin), `resize{"spec":{"containers":[{"name":"web","resources":{"requests":{"memory":"1Gi"}}}]}}`; got != want {
 		t.Errorf("more memory: %s, want %s", got, want)

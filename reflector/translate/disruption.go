@@ -29,7 +29,8 @@ func DeletionCause(twin *corev1.Pod, localNamespace string) corev1.PodCondition 
 func StatusWithCondition(local *corev1.Pod, c corev1.PodCondition, now metav1.Time) corev1.PodStatus {
 	s := local.Status
 	if old := Condition(s.Conditions, c.Type); old == nil || old.Status != c.Status {
-		c.LastTransitionTime, c.ObservedGeneration = now.Rfc3339Copy(), conditionGeneration(local, c.Type, 0, 0)
+		c.LastTransitionTime = now.Rfc3339Copy()
+		c.ObservedGeneration = conditionGeneration(local, c.Type, 0, 0)
 		s.Conditions = setCondition(slices.Clone(s.Conditions), c)
 	}
 	return s

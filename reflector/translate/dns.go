@@ -52,7 +52,8 @@ func configureDNS(spec *corev1.PodSpec, namespace string, env Env) {
 	searches := append([]string{namespace + "." + services, services, env.DNS.Domain}, podConfig.Searches...)
 	config.Searches = truncateSearches(uniquePrefix(searches, maxSearches))
 	config.Options = dnsOptions(podConfig.Options)
-	spec.DNSPolicy, spec.DNSConfig = corev1.DNSNone, config
+	spec.DNSPolicy = corev1.DNSNone
+	spec.DNSConfig = config
 }
 
 // replaceNameservers substitutes the peer's nameservers for home's cluster DNS in a pod that lists the latter by
@@ -96,7 +97,8 @@ func truncateSearches(searches []string) []string {
 
 // dnsOptions adds the kubelet's default for ClusterFirst, ndots:5, unless the pod sets ndots itself.
 func dnsOptions(podConfig []corev1.PodDNSConfigOption) []corev1.PodDNSConfigOption {
-	dots, value := "ndots", "5"
+	dots := "ndots"
+	value := "5"
 	if slices.ContainsFunc(podConfig, func(o corev1.PodDNSConfigOption) bool { return o.Name == dots }) {
 		return podConfig
 	}

@@ -210,11 +210,13 @@ func isStale(want map[string]string, key string, isSynced func(string) bool) boo
 // specDrift returns the patch for the spec, excluding images, or nil.
 func specDrift(local, twin *corev1.PodSpec) patchMap {
 	var spec patchMap
-	wantDeadline, haveDeadline := local.ActiveDeadlineSeconds, twin.ActiveDeadlineSeconds
+	wantDeadline := local.ActiveDeadlineSeconds
+	haveDeadline := twin.ActiveDeadlineSeconds
 	if wantDeadline != nil && (haveDeadline == nil || *wantDeadline < *haveDeadline) {
 		spec = setKey(spec, "activeDeadlineSeconds", *wantDeadline)
 	}
-	want, have := local.TerminationGracePeriodSeconds, twin.TerminationGracePeriodSeconds
+	want := local.TerminationGracePeriodSeconds
+	have := twin.TerminationGracePeriodSeconds
 	if want != nil && have != nil && *want == 1 && *have < 0 {
 		spec = setKey(spec, "terminationGracePeriodSeconds", *want)
 	}
@@ -233,7 +235,8 @@ func imageDrift(local, twin *corev1.Pod, env Env, spec *patchMap) string {
 		return ""
 	}
 	hashes := imageHashes(&local.Spec)
-	current, previous := strings.Split(hashes, "-"), strings.Split(twin.Annotations[v1alpha1.AnnotationImages], "-")
+	current := strings.Split(hashes, "-")
+	previous := strings.Split(twin.Annotations[v1alpha1.AnnotationImages], "-")
 	changed := func(i int) bool { return len(current) != len(previous) || current[i] != previous[i] }
 	var initPatch, mainPatch []patchMap
 	for _, i := range inits {

@@ -46,7 +46,8 @@ func resources(cpu, memory string) corev1.ResourceRequirements {
 func admittedTwin(local *corev1.Pod) *corev1.Pod {
 	twin := Twin(local, testEnv())
 	twin.ManagedFields = managedFieldsFor(local)
-	grace, seconds := int64(30), int64(300)
+	grace := int64(30)
+	seconds := int64(300)
 	twin.Labels["provider/team"] = "blue"
 	twin.Annotations["cni/ip"] = "10.0.0.7"
 	twin.Spec.ServiceAccountName = "default"
@@ -125,11 +126,18 @@ func TestDrift(t *testing.T) {
 			patch: `{"metadata":{"annotations":{"note":"bye"},"labels":{"tier":"front"}}}`,
 		},
 		"a label and an annotation are removed": {
-			change: func(p pods) { p.local.Labels, p.local.Annotations = nil, nil },
-			patch:  `{"metadata":{"annotations":{"note":null},"labels":{"app":null}}}`,
+			change: func(p pods) {
+				p.local.Labels = nil
+				p.local.Annotations = nil
+			},
+			patch: `{"metadata":{"annotations":{"note":null},"labels":{"app":null}}}`,
 		},
 		"nothing is removed without managedFields": {
-			change: func(p pods) { p.local.Labels, p.local.Annotations, p.twin.ManagedFields = nil, nil, nil },
+			change: func(p pods) {
+				p.local.Labels = nil
+				p.local.Annotations = nil
+				p.twin.ManagedFields = nil
+			},
 		},
 		"nothing is removed with malformed managedFields": {
 			change: func(p pods) {
@@ -155,12 +163,14 @@ func TestDrift(t *testing.T) {
 		},
 		"a longer deadline is refused by the API": {
 			change: func(p pods) {
-				p.local.Spec.ActiveDeadlineSeconds, p.twin.Spec.ActiveDeadlineSeconds = ptr.To[int64](60), ptr.To[int64](30)
+				p.local.Spec.ActiveDeadlineSeconds = ptr.To[int64](60)
+				p.twin.Spec.ActiveDeadlineSeconds = ptr.To[int64](30)
 			},
 		},
 		"a negative grace period becomes 1": {
 			change: func(p pods) {
-				p.local.Spec.TerminationGracePeriodSeconds, p.twin.Spec.TerminationGracePeriodSeconds = ptr.To[int64](1), ptr.To[int64](-1)
+				p.local.Spec.TerminationGracePeriodSeconds = ptr.To[int64](1)
+				p.twin.Spec.TerminationGracePeriodSeconds = ptr.To[int64](-1)
 			},
 			patch: `{"spec":{"terminationGracePeriodSeconds":1}}`,
 		},
@@ -181,13 +191,15 @@ func TestDrift(t *testing.T) {
 		"a twin from an older version has all local tolerations": {
 			change: func(p pods) {
 				all := corev1.Toleration{Operator: corev1.TolerationOpExists}
-				p.local.Spec.Tolerations, p.twin.Spec.Tolerations = []corev1.Toleration{all}, []corev1.Toleration{all}
+				p.local.Spec.Tolerations = []corev1.Toleration{all}
+				p.twin.Spec.Tolerations = []corev1.Toleration{all}
 			},
 		},
 		"a twin from an older version has autoscaler annotations": {
 			change: func(p pods) {
 				annotations := map[string]string{autoscaler.AnnotationSafeToEvict: "false", "karpenter.sh/do-not-disrupt": "true", "note": "hello"}
-				p.local.Annotations, p.twin.Annotations = annotations, map[string]string{v1alpha1.AnnotationImages: imageHashes(&p.local.Spec)}
+				p.local.Annotations = annotations
+				p.twin.Annotations = map[string]string{v1alpha1.AnnotationImages: imageHashes(&p.local.Spec)}
 				for key, value := range annotations {
 					p.twin.Annotations[key] = value
 				}
@@ -327,7 +339,8 @@ func TestDrift_RandomPodsConverge(t *testing.T) {
 		var local, other corev1.Pod
 		fill.Fill(&local)
 		fill.Fill(&other)
-		local.Status, local.DeletionTimestamp = corev1.PodStatus{}, nil
+		local.Status = corev1.PodStatus{}
+		local.DeletionTimestamp = nil
 		local.Spec.EphemeralContainers = nil
 		twin := Twin(&local, testEnv())
 		if patch, _, err := Drift(&local, twin, testEnv()); patch != nil || err != nil {
@@ -335,8 +348,10 @@ func TestDrift_RandomPodsConverge(t *testing.T) {
 		}
 		nameContainers(&local)
 		twin = Twin(&local, testEnv())
-		local.Labels, local.Annotations = other.Labels, other.Annotations
-		local.Spec.Tolerations, local.Spec.ActiveDeadlineSeconds = other.Spec.Tolerations, other.Spec.ActiveDeadlineSeconds
+		local.Labels = other.Labels
+		local.Annotations = other.Annotations
+		local.Spec.Tolerations = other.Spec.Tolerations
+		local.Spec.ActiveDeadlineSeconds = other.Spec.ActiveDeadlineSeconds
 		for i := range local.Spec.Containers {
 			local.Spec.Containers[i].Image = "other"
 			local.Spec.Containers[i].Resources = resources("1", "1Gi")

@@ -15,7 +15,8 @@ import (
 // them, and of those that refer to objects that stay at home. It omits fields that only select the virtual node, and
 // the defaults that every pod gets: the token volume and the grace period.
 func UnsupportedFields(local *corev1.Pod, env Env) []string {
-	spec, paths := &local.Spec, sets.New[string]()
+	spec := &local.Spec
+	paths := sets.New[string]()
 	add := func(path string, unsupported bool) {
 		if unsupported {
 			paths.Insert("spec." + path)

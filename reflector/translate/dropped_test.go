@@ -61,8 +61,10 @@ func TestUnsupportedFields(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local, env := webPod(), testEnv()
-			local.Spec, env.Terms.Grace = *parseSpec(t, tc.spec), tc.maxGrace
+			local := webPod()
+			env := testEnv()
+			local.Spec = *parseSpec(t, tc.spec)
+			env.Terms.Grace = tc.maxGrace
 			if tc.tokens {
 				env.HomeAPI = netip.MustParseAddrPort("192.0.2.1:443")
 			}

@@ -62,7 +62,8 @@ func WantsAllEvents(local *corev1.Pod) bool {
 
 // EventSeen returns when an Event was first and last observed, truncated to seconds.
 func EventSeen(e *corev1.Event) (first, last metav1.Time) {
-	first, last = e.FirstTimestamp, e.LastTimestamp
+	first = e.FirstTimestamp
+	last = e.LastTimestamp
 	if first.IsZero() {
 		first = metav1.Time(e.EventTime)
 	}

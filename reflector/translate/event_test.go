@@ -44,30 +44,48 @@ func TestEvent(t *testing.T) {
 		"by the kubelet": {},
 		"by the scheduler, once": {
 			remote: func(e *corev1.Event) {
-				e.Count, e.FirstTimestamp, e.LastTimestamp = 0, metav1.Time{}, metav1.Time{}
+				e.Count = 0
+				e.FirstTimestamp = metav1.Time{}
+				e.LastTimestamp = metav1.Time{}
 				e.EventTime = metav1.NewMicroTime(at(20).Add(300 * time.Millisecond))
 			},
-			want: func(e *corev1.Event) { e.Count, e.FirstTimestamp, e.LastTimestamp = 1, at(20), at(20) },
+			want: func(e *corev1.Event) {
+				e.Count = 1
+				e.FirstTimestamp = at(20)
+				e.LastTimestamp = at(20)
+			},
 		},
 		"by the scheduler, as a series": {
 			remote: func(e *corev1.Event) {
-				e.Count, e.FirstTimestamp, e.LastTimestamp = 0, metav1.Time{}, metav1.Time{}
+				e.Count = 0
+				e.FirstTimestamp = metav1.Time{}
+				e.LastTimestamp = metav1.Time{}
 				e.EventTime = metav1.NewMicroTime(at(20).Time)
 				e.Series = &corev1.EventSeries{Count: 7, LastObservedTime: metav1.NewMicroTime(at(80).Time)}
 			},
-			want: func(e *corev1.Event) { e.Count, e.FirstTimestamp, e.LastTimestamp = 7, at(20), at(80) },
+			want: func(e *corev1.Event) {
+				e.Count = 7
+				e.FirstTimestamp = at(20)
+				e.LastTimestamp = at(80)
+			},
 		},
 		"without times": {
 			remote: func(e *corev1.Event) {
-				e.FirstTimestamp, e.LastTimestamp, e.CreationTimestamp = metav1.Time{}, metav1.Time{}, at(5)
+				e.FirstTimestamp = metav1.Time{}
+				e.LastTimestamp = metav1.Time{}
+				e.CreationTimestamp = at(5)
 			},
-			want: func(e *corev1.Event) { e.FirstTimestamp, e.LastTimestamp = at(5), at(5) },
+			want: func(e *corev1.Event) {
+				e.FirstTimestamp = at(5)
+				e.LastTimestamp = at(5)
+			},
 		},
 		"Normal type":        {remote: func(e *corev1.Event) { e.Type = corev1.EventTypeNormal }, none: true},
 		"about another kind": {remote: func(e *corev1.Event) { e.InvolvedObject.Kind = "Service" }, none: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			remote, want := backOffEvent(), base.DeepCopy()
+			remote := backOffEvent()
+			want := base.DeepCopy()
 			if row.remote != nil {
 				row.remote(remote)
 			}
@@ -94,7 +112,8 @@ func TestEvent(t *testing.T) {
 // TestEvent_Name checks that the name depends only on the pod, the reason and the message.
 func TestEvent_Name(t *testing.T) {
 	name := func(change func(remote *corev1.Event, local *corev1.Pod)) string {
-		remote, local := backOffEvent(), boundPod()
+		remote := backOffEvent()
+		local := boundPod()
 		change(remote, local)
 		return Event(remote, local, testEnv()).Name
 	}
@@ -103,7 +122,11 @@ func TestEvent_Name(t *testing.T) {
 		change func(*corev1.Event, *corev1.Pod)
 		same   bool
 	}{
-		"another object, count and time": {func(e *corev1.Event, _ *corev1.Pod) { e.Name, e.Count, e.LastTimestamp = "web.19", 9, at(99) }, true},
+		"another object, count and time": {func(e *corev1.Event, _ *corev1.Pod) {
+			e.Name = "web.19"
+			e.Count = 9
+			e.LastTimestamp = at(99)
+		}, true},
 		"another message":                {func(e *corev1.Event, _ *corev1.Pod) { e.Message += "." }, false},
 		"another reason":                 {func(e *corev1.Event, _ *corev1.Pod) { e.Reason = "Failed" }, false},
 		"another pod with the same name": {func(_ *corev1.Event, local *corev1.Pod) { local.UID += "2" }, false},

@@ -31,7 +31,8 @@ func fieldTable(t *testing.T, text string) map[string]string {
 		if len(cells) < 5 || !strings.Contains(cells[1], ".") {
 			continue
 		}
-		field, action := strings.TrimSpace(cells[1]), strings.TrimSpace(cells[2])
+		field := strings.TrimSpace(cells[1])
+		action := strings.TrimSpace(cells[2])
 		switch action {
 		case "copied", "follows", "dropped", "changed", "inside", "twin", "home":
 		default:

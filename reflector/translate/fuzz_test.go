@@ -33,7 +33,8 @@ func TestInvalidPods(t *testing.T) {
 			twin = *Twin(&local, testEnv())
 			fill.Fill(&twin.Status)
 			twin.Spec.Containers = twin.Spec.Containers[:len(twin.Spec.Containers)/2]
-			twin.Labels, twin.Annotations = nil, nil
+			twin.Labels = nil
+			twin.Annotations = nil
 		}
 		if err := callAll(&local, &twin); err != "" {
 			t.Fatalf("pod %d of seed %d: %s", i, seed, err)
@@ -49,7 +50,8 @@ func callAll(local, twin *corev1.Pod) (failure string) {
 			failure = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
 		}
 	}()
-	env, now := testEnv(), metav1.Unix(1.7e9, 0)
+	env := testEnv()
+	now := metav1.Unix(1.7e9, 0)
 	created := Twin(local, env)
 	if created.ResourceVersion != "" || created.UID != "" || len(created.Spec.EphemeralContainers) > 0 {
 		return "the twin cannot be created"

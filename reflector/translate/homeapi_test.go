@@ -106,8 +106,10 @@ func TestTwin_FitsHostname(t *testing.T) {
 	env := serviceEnv
 	env.RemoteNamespace = "messaging-1f2e3d4c"
 	local := podWithToken()
-	local.Name, local.Namespace = "broker-server-0", "messaging"
-	local.Spec.Subdomain, local.Spec.SetHostnameAsFQDN = "broker-nodes-01", ptr.To(true)
+	local.Name = "broker-server-0"
+	local.Namespace = "messaging"
+	local.Spec.Subdomain = "broker-nodes-01"
+	local.Spec.SetHostnameAsFQDN = ptr.To(true)
 	spec := translate.Twin(local, env).Spec
 	if got := ptr.Deref(spec.HostnameOverride, ""); got != "broker-server-0.broker-nodes-01.messaging.svc.cluster.local" ||
 		spec.SetHostnameAsFQDN != nil {

@@ -78,7 +78,8 @@ func translateDownwardAPIEnv(env []corev1.EnvVar, local *corev1.Pod) {
 		}
 		ref := env[i].ValueFrom.FieldRef
 		if ref.FieldPath == "spec.serviceAccountName" {
-			env[i].ValueFrom, env[i].Value = nil, local.Spec.ServiceAccountName
+			env[i].ValueFrom = nil
+			env[i].Value = local.Spec.ServiceAccountName
 			continue
 		}
 		ref.FieldPath = twinFieldPath(ref.FieldPath)
@@ -140,10 +141,12 @@ func fitHostname(spec *corev1.PodSpec, local *corev1.Pod, env Env) {
 	if spec.SetHostnameAsFQDN == nil || !*spec.SetHostnameAsFQDN || spec.Subdomain == "" {
 		return
 	}
-	host, domain := cmp.Or(spec.Hostname, local.Name), env.DNS.domain()
+	host := cmp.Or(spec.Hostname, local.Name)
+	domain := env.DNS.domain()
 	fqdn := func(namespace string) string { return host + "." + spec.Subdomain + "." + namespace + ".svc." + domain }
 	override := (env.HostnameOverride && env.RemoteNamespace != local.Namespace) || len(fqdn(env.RemoteNamespace)) > maxHostnameLength
 	if localFQDN := fqdn(local.Namespace); override && len(localFQDN) <= maxHostnameLength && !spec.HostNetwork {
-		spec.SetHostnameAsFQDN, spec.HostnameOverride = nil, &localFQDN
+		spec.SetHostnameAsFQDN = nil
+		spec.HostnameOverride = &localFQDN
 	}
 }

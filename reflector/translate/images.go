@@ -12,14 +12,17 @@ import (
 // image itself if none matches.
 func MirrorImage(image string, lists ...[]v1alpha1.ImageMirror) string {
 	for _, mirrors := range lists {
-		name, longest, out := fullImageName(image), 0, ""
+		name := fullImageName(image)
+		longest := 0
+		out := ""
 		for _, m := range mirrors {
 			rest, matches := strings.CutPrefix(name, m.Prefix)
 			atTagOrDigest := strings.HasPrefix(rest, ":") || strings.HasPrefix(rest, "@")
 			hasRepository := strings.Contains(m.Prefix, "/") // after a bare registry, a colon would start a port and not a tag
 			atBoundary := rest == "" || rest[0] == '/' || (atTagOrDigest && hasRepository)
 			if matches && atBoundary && len(m.Prefix) > longest {
-				longest, out = len(m.Prefix), m.Replacement+rest
+				longest = len(m.Prefix)
+				out = m.Replacement + rest
 			}
 		}
 		if out != "" {
@@ -34,7 +37,8 @@ func fullImageName(image string) string {
 	const hub = "docker.io"
 	registry, path, found := strings.Cut(image, "/")
 	if !found || (!strings.ContainsAny(registry, ".:") && registry != "localhost") {
-		registry, path = hub, image
+		registry = hub
+		path = image
 	}
 	if registry != hub && registry != "index."+hub {
 		return image

@@ -118,7 +118,8 @@ func IngressSecrets(ingress *networkingv1.Ingress) []string {
 	seen := map[string]bool{"": true}
 	add := func(name string) {
 		if !seen[name] {
-			names, seen[name] = append(names, name), true
+			names = append(names, name)
+			seen[name] = true
 		}
 	}
 	for _, tls := range ingress.Spec.TLS {
@@ -141,7 +142,8 @@ func annotatedSecret(key, value, namespace string) (name string, ok bool) {
 	}
 	secretNamespace, name, found := strings.Cut(value, "/")
 	if !found {
-		secretNamespace, name = namespace, value
+		secretNamespace = namespace
+		name = value
 	}
 	return name, secretNamespace == namespace && len(validation.IsDNS1123Subdomain(name)) == 0
 }

@@ -92,10 +92,12 @@ func TestIngress(t *testing.T) {
 		},
 		"rule with only a host": {
 			local: func(in *networkingv1.Ingress) {
-				in.Spec.DefaultBackend, in.Spec.Rules = new(serviceBackend("rest")), []networkingv1.IngressRule{{Host: "shop.example.org"}}
+				in.Spec.DefaultBackend = new(serviceBackend("rest"))
+				in.Spec.Rules = []networkingv1.IngressRule{{Host: "shop.example.org"}}
 			},
 			want: func(in *networkingv1.Ingress) {
-				in.Spec.DefaultBackend, in.Spec.Rules = new(serviceBackend("rest")), []networkingv1.IngressRule{{Host: "shop.example.org"}}
+				in.Spec.DefaultBackend = new(serviceBackend("rest"))
+				in.Spec.Rules = []networkingv1.IngressRule{{Host: "shop.example.org"}}
 			},
 		},
 		"only resource backends": {
@@ -114,7 +116,8 @@ func TestIngress(t *testing.T) {
 				Annotations: withArgoIgnore(map[string]string{v1alpha1.AnnotationOriginUID: "ingress-1",
 					v1alpha1.AnnotationOriginNamespace: "shop"}),
 			}
-			want.Spec.IngressClassName, want.Status = new("tenants"), networkingv1.IngressStatus{}
+			want.Spec.IngressClassName = new("tenants")
+			want.Status = networkingv1.IngressStatus{}
 			if row.want != nil {
 				row.want(want)
 			}

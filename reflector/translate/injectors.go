@@ -47,5 +47,6 @@ func skipInjectors(twin *corev1.Pod) {
 		twin.Labels[istioInject] = "false"
 	}
 	twin.Labels[kumaInject] = "disabled"
-	twin.Annotations[linkerdInject], twin.Annotations[consulInject] = "disabled", "false"
+	twin.Annotations[linkerdInject] = "disabled"
+	twin.Annotations[consulInject] = "false"
 }

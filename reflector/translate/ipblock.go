@@ -76,7 +76,9 @@ func (b ipBlock) translate(v View) (ipBlock, bool) {
 
 // translatePrefix maps a subnet of v.Home to the corresponding subnet of v.Peer.
 func translatePrefix(p netip.Prefix, v View) netip.Prefix {
-	out, host, base := v.Peer.Addr().AsSlice(), p.Addr().AsSlice(), v.Home.Addr().AsSlice()
+	out := v.Peer.Addr().AsSlice()
+	host := p.Addr().AsSlice()
+	base := v.Home.Addr().AsSlice()
 	for i := range out {
 		out[i] |= host[i] &^ base[i]
 	}
@@ -89,7 +91,9 @@ func translatePrefix(p netip.Prefix, v View) netip.Prefix {
 // matching address in the peer. Addresses outside the views are the same in both clusters.
 func translateIPBlock(b ipBlock, views []View) []ipBlock {
 	var translated []ipBlock
-	rest, insideView := b, false // insideView: no address of b is the same in both clusters
+	// insideView: no address of b is the same in both clusters
+	rest := b
+	insideView := false
 	for _, v := range views {
 		if v.Home == v.Peer {
 			continue

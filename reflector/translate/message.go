@@ -49,7 +49,8 @@ func LocalizeMessage(message, remote, home string) string {
 		} else {
 			out.WriteString(home)
 		}
-		before, message = message[end-1], message[end:]
+		before = message[end-1]
+		message = message[end:]
 	}
 }
 
@@ -65,14 +66,17 @@ func isNameChar(c byte) bool {
 func localizeStatuses(list []corev1.ContainerStatus, remote, home string) []corev1.ContainerStatus {
 	copied := false
 	for i := range list {
-		state, last := localizeState(list[i].State, remote, home), localizeState(list[i].LastTerminationState, remote, home)
+		state := localizeState(list[i].State, remote, home)
+		last := localizeState(list[i].LastTerminationState, remote, home)
 		if state == list[i].State && last == list[i].LastTerminationState {
 			continue
 		}
 		if !copied {
-			list, copied = append([]corev1.ContainerStatus(nil), list...), true
+			list = append([]corev1.ContainerStatus(nil), list...)
+			copied = true
 		}
-		list[i].State, list[i].LastTerminationState = state, last
+		list[i].State = state
+		list[i].LastTerminationState = last
 	}
 	return list
 }
@@ -82,7 +86,8 @@ func localizeState(s corev1.ContainerState, remote, home string) corev1.Containe
 	if s.Waiting != nil {
 		if message := LocalizeMessage(s.Waiting.Message, remote, home); message != s.Waiting.Message {
 			waiting := *s.Waiting
-			waiting.Message, s.Waiting = message, &waiting
+			waiting.Message = message
+			s.Waiting = &waiting
 		}
 	}
 	if s.Terminated != nil {
@@ -92,7 +97,8 @@ func localizeState(s corev1.ContainerState, remote, home string) corev1.Containe
 		}
 		if message != s.Terminated.Message {
 			terminated := *s.Terminated
-			terminated.Message, s.Terminated = message, &terminated
+			terminated.Message = message
+			s.Terminated = &terminated
 		}
 	}
 	return s

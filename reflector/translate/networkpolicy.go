@@ -26,7 +26,8 @@ import (
 // denies.
 func NetworkPolicy(local *networkingv1.NetworkPolicy, env Env) *networkingv1.NetworkPolicy {
 	twin := &networkingv1.NetworkPolicy{ObjectMeta: twinMeta(&local.ObjectMeta, env)}
-	twin.Spec.PodSelector, twin.Spec.PolicyTypes = *local.Spec.PodSelector.DeepCopy(), policyTypes(&local.Spec)
+	twin.Spec.PodSelector = *local.Spec.PodSelector.DeepCopy()
+	twin.Spec.PolicyTypes = policyTypes(&local.Spec)
 	if !isReflectedSelector(&local.Spec.PodSelector) {
 		dropUnreflectedLabels(&twin.Spec.PodSelector)
 		return twin
@@ -292,7 +293,8 @@ func NetworkPolicyEqual(want, have *networkingv1.NetworkPolicy) bool {
 func withDefaults(spec *networkingv1.NetworkPolicySpec) *networkingv1.NetworkPolicySpec {
 	out := *spec
 	out.PolicyTypes = policyTypes(spec)
-	out.Ingress, out.Egress = slices.Clone(spec.Ingress), slices.Clone(spec.Egress)
+	out.Ingress = slices.Clone(spec.Ingress)
+	out.Egress = slices.Clone(spec.Egress)
 	for i := range out.Ingress {
 		out.Ingress[i].Ports = portsWithDefaults(out.Ingress[i].Ports)
 	}
@@ -303,7 +305,8 @@ func withDefaults(spec *networkingv1.NetworkPolicySpec) *networkingv1.NetworkPol
 }
 
 func portsWithDefaults(ports []networkingv1.NetworkPolicyPort) []networkingv1.NetworkPolicyPort {
-	out, tcp := slices.Clone(ports), corev1.ProtocolTCP
+	out := slices.Clone(ports)
+	tcp := corev1.ProtocolTCP
 	for i := range out {
 		if out[i].Protocol == nil {
 			out[i].Protocol = &tcp

@@ -198,7 +198,9 @@ func (w *clusterPair) addTwin(i int) {
 
 func (w *clusterPair) env(namespace string) Env {
 	env := testEnv()
-	env.RemoteNamespace, env.MapOwn, env.Views = w.tenant[namespace], w.atPeer, func() []View { return w.views }
+	env.RemoteNamespace = w.tenant[namespace]
+	env.MapOwn = w.atPeer
+	env.Views = func() []View { return w.views }
 	env.TenantNamespace = func(local string) (string, bool) {
 		remote, ok := w.tenant[local]
 		return remote, ok
@@ -272,8 +274,9 @@ func (w *clusterPair) peers() (peers []networkingv1.NetworkPolicyPeer) {
 			p.NamespaceSelector = anyOf(w.random, &metav1.LabelSelector{}, withLabel("team", "red"),
 				namespaceNamed("kube-system", "private"))
 		case 2:
-			p.NamespaceSelector, p.PodSelector = anyOf(w.random, withLabel("team", "blue"),
-				namespaceNamed("kube-system", "shop")), w.selector()
+			p.NamespaceSelector = anyOf(w.random, withLabel("team", "blue"),
+				namespaceNamed("kube-system", "shop"))
+			p.PodSelector = w.selector()
 		case 3:
 			p.IPBlock = w.block()
 		}

@@ -184,7 +184,9 @@ func TestNetworkPolicy_AllPods(t *testing.T) {
 
 // TestNetworkPolicy_Spec covers the fields other than peers.
 func TestNetworkPolicy_Spec(t *testing.T) {
-	udp, port, end := corev1.ProtocolUDP, intstr.FromString("dns"), int32(60)
+	udp := corev1.ProtocolUDP
+	port := intstr.FromString("dns")
+	end := int32(60)
 	local := &networkingv1.NetworkPolicy{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "np-1", Labels: map[string]string{"team": "blue"}},
 		Spec: networkingv1.NetworkPolicySpec{PodSelector: *withLabel("app", "web"), Ingress: []networkingv1.NetworkPolicyIngressRule{
@@ -217,10 +219,13 @@ func TestNetworkPolicyEqual(t *testing.T) {
 			Egress:  []networkingv1.NetworkPolicyEgressRule{{Ports: []networkingv1.NetworkPolicyPort{{}}}},
 		}}
 	want := NetworkPolicy(local, policyEnv())
-	stored, tcp := want.DeepCopy(), corev1.ProtocolTCP
-	stored.Spec.Ingress[0].Ports[0].Protocol, stored.Spec.Egress[0].Ports[0].Protocol = &tcp, &tcp
+	stored := want.DeepCopy()
+	tcp := corev1.ProtocolTCP
+	stored.Spec.Ingress[0].Ports[0].Protocol = &tcp
+	stored.Spec.Egress[0].Ports[0].Protocol = &tcp
 	stored.Spec.Ingress[0].From = []networkingv1.NetworkPolicyPeer{}
-	stored.UID, stored.Labels["provider/team"] = "made-1", "red"
+	stored.UID = "made-1"
+	stored.Labels["provider/team"] = "red"
 	if !NetworkPolicyEqual(want, stored) {
 		t.Error("API defaults count as a difference")
 	}
@@ -284,7 +289,8 @@ func TestTranslateIPBlock(t *testing.T) {
 
 // TestDrift_Isolated checks that the label tracks the policies at home.
 func TestDrift_Isolated(t *testing.T) {
-	yes, no := testEnv(), testEnv()
+	yes := testEnv()
+	no := testEnv()
 	yes.Isolated = func(l map[string]string) bool { return l["app"] == "web" }
 	for name, row := range map[string]struct {
 		before, now Env

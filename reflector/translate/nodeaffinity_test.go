@@ -13,7 +13,10 @@ import (
 )
 
 func TestTwin_NodeRequirements(t *testing.T) {
-	const capacityType, instanceType = "karpenter.sh/capacity-type", corev1.LabelInstanceTypeStable
+	const (
+		capacityType = "karpenter.sh/capacity-type"
+		instanceType = corev1.LabelInstanceTypeStable
+	)
 	nodes := []map[string]string{
 		{"pool": "a", capacityType: "spot", instanceType: "c4", "env": "cloud"},
 		{"pool": "a", capacityType: "on-demand", instanceType: "c8", "env": "cloud", "disk": "nvme"},
@@ -48,7 +51,8 @@ func TestTwin_NodeRequirements(t *testing.T) {
 			if err := yaml.UnmarshalStrict([]byte("{"+row.spec+"}"), &local.Spec); err != nil {
 				t.Fatal(err)
 			}
-			twin, got := Twin(&local, env), ""
+			twin := Twin(&local, env)
+			got := ""
 			for i, labels := range nodes {
 				if ok, _ := nodeaffinity.GetRequiredNodeAffinity(twin).Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: labels}}); ok {
 					got += string(rune('0' + i))

@@ -52,7 +52,8 @@ func TestConfigMap(t *testing.T) {
 	if diff := gocmp.Diff(want, got); diff != "" {
 		t.Errorf("twin (-want +got):\n%s", diff)
 	}
-	got.BinaryData["b"][0], got.Data["a"] = 9, "9"
+	got.BinaryData["b"][0] = 9
+	got.Data["a"] = "9"
 	if local.BinaryData["b"][0] != 2 || local.Data["a"] != "1" {
 		t.Error("the twin shares data with the local object")
 	}
@@ -74,11 +75,13 @@ func TestConfigMapEqual(t *testing.T) {
 		"recreated at home":        {change: func(local, _ *corev1.ConfigMap) { local.UID = "2222" }},
 		"becomes immutable":        {change: func(local, _ *corev1.ConfigMap) { local.Immutable = &yes }},
 		"was immutable, other data": {change: func(local, have *corev1.ConfigMap) {
-			local.Immutable, have.Immutable = &yes, &yes
+			local.Immutable = &yes
+			have.Immutable = &yes
 			local.Data["a"] = "2"
 		}, replace: true},
 		"was immutable, label": {change: func(local, have *corev1.ConfigMap) {
-			local.Immutable, have.Immutable = &yes, &yes
+			local.Immutable = &yes
+			have.Immutable = &yes
 			local.Labels["new"] = "x"
 		}},
 		"is mutable again": {change: func(_, have *corev1.ConfigMap) { have.Immutable = &yes }, replace: true},

@@ -25,7 +25,8 @@ func ClearAllocatedLevel(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bo
 			!slices.Equal(levelParts(options.Level), levelParts(ns.Annotations[AnnotationSCCLevel])) {
 			return options
 		}
-		options.Level, changed = "", true
+		options.Level = ""
+		changed = true
 		if *options == (corev1.SELinuxOptions{}) {
 			return nil // OpenShift does not default empty options
 		}
@@ -57,15 +58,19 @@ func ClearAllocatedIDs(spec *corev1.PodSpec, ns *corev1.Namespace) (changed bool
 	eachContainer(spec, func(c *corev1.Container) {
 		sc := cmp.Or(c.SecurityContext, &corev1.SecurityContext{})
 		if inIDBlocks(cmp.Or(sc.RunAsUser, pod.RunAsUser), users) {
-			sc.RunAsUser, sc.RunAsNonRoot = nil, new(true)
-			c.SecurityContext, changed = sc, true
+			sc.RunAsUser = nil
+			sc.RunAsNonRoot = new(true)
+			c.SecurityContext = sc
+			changed = true
 		}
 	})
 	if inIDBlocks(pod.RunAsUser, users) {
-		pod.RunAsUser, changed = nil, true
+		pod.RunAsUser = nil
+		changed = true
 	}
 	if inIDBlocks(pod.FSGroup, groups) {
-		pod.FSGroup, changed = nil, true
+		pod.FSGroup = nil
+		changed = true
 	}
 	before := len(pod.SupplementalGroups)
 	pod.SupplementalGroups = slices.DeleteFunc(pod.SupplementalGroups, func(id int64) bool { return inIDBlocks(&id, groups) })

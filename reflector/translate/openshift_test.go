@@ -48,11 +48,13 @@ func TestClearAllocated(t *testing.T) {
 			ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{
 				AnnotationSCCUsers: tc.users, AnnotationSCCGroups: tc.groups, AnnotationSCCLevel: "s0:c26,c5",
 			}}}
-			spec, want := parseSpec(t, tc.spec), parseSpec(t, tc.spec)
+			spec := parseSpec(t, tc.spec)
+			want := parseSpec(t, tc.spec)
 			if tc.want != "" {
 				want = parseSpec(t, tc.want)
 			}
-			level, ids := ClearAllocatedLevel(spec, ns), ClearAllocatedIDs(spec, ns)
+			level := ClearAllocatedLevel(spec, ns)
+			ids := ClearAllocatedIDs(spec, ns)
 			if (level || ids) != (tc.want != "") {
 				t.Errorf("reported changes: level %t, IDs %t", level, ids)
 			}

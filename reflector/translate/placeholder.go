@@ -17,7 +17,9 @@ func PlaceholderStatus(local *corev1.Pod, reason, message string, now metav1.Tim
 	now = now.Rfc3339Copy()
 	s := local.Status
 	s.ObservedGeneration = local.Generation
-	s.Phase, s.Reason, s.Message = corev1.PodRunning, "", ""
+	s.Phase = corev1.PodRunning
+	s.Reason = ""
+	s.Message = ""
 	if s.StartTime == nil {
 		s.StartTime = &now
 	}

@@ -22,7 +22,8 @@ func TestTwin_PodLevelRequests(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local, want := webPod(), parseSpec(t, tc.want)
+			local := webPod()
+			want := parseSpec(t, tc.want)
 			local.Spec = *parseSpec(t, tc.spec)
 			twin := Twin(local, testEnv())
 			if diff := gocmp.Diff(append(want.InitContainers, want.Containers...),

@@ -81,7 +81,10 @@ func TestEvent_ScaleUpPrevented(t *testing.T) {
 }
 
 func TestTwin_Kueue(t *testing.T) {
-	const queue, parent = "kueue.x-k8s.io/queue-name", "kueue.x-k8s.io/pod-suspending-parent"
+	const (
+		queue  = "kueue.x-k8s.io/queue-name"
+		parent = "kueue.x-k8s.io/pod-suspending-parent"
+	)
 	local := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		Labels: map[string]string{queue: "team"}, Annotations: map[string]string{parent: "deployment"},
 	}}
@@ -102,7 +105,8 @@ func TestTwin_Kueue(t *testing.T) {
 // A pod that was delayed for long has not been refused for long.
 func TestRejectedStatus_NewReasonRestartsTime(t *testing.T) {
 	first := metav1.NewTime(time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC))
-	later, local := metav1.NewTime(first.Add(time.Hour)), &corev1.Pod{}
+	later := metav1.NewTime(first.Add(time.Hour))
+	local := &corev1.Pod{}
 	local.Status = RejectedStatus(local, "DelayedByProvider", "slow", first)
 	if got := RejectedStatus(local, v1alpha1.ReasonTwinRefused, "quota", later).Conditions[0].LastTransitionTime; !got.Equal(&later) {
 		t.Errorf("since %s, want %s", got, later)

@@ -14,12 +14,14 @@ type protectionAnnotation struct{ key, value string }
 // protectionAnnotations returns the annotations that tell the provider's autoscalers whether they may evict a twin.
 // The tenant's terms decide whether the twin keeps the local pod's protection, or is always evictable.
 func protectionAnnotations(local *corev1.Pod, env Env) [2]protectionAnnotation {
-	safeToEvict, doNotDisrupt := "true", ""
+	safeToEvict := "true"
+	doNotDisrupt := ""
 	switch env.Terms.Protection {
 	case v1alpha1.DisruptionProtectionNone:
 	case v1alpha1.DisruptionProtectionAll, v1alpha1.DisruptionProtectionGrowingPools:
 		if env.Pool.Grows || env.Terms.Protection == v1alpha1.DisruptionProtectionAll {
-			safeToEvict, doNotDisrupt = autoscaler.SafeToEvict(local), local.Annotations[autoscaler.AnnotationDoNotDisrupt]
+			safeToEvict = autoscaler.SafeToEvict(local)
+			doNotDisrupt = local.Annotations[autoscaler.AnnotationDoNotDisrupt]
 		}
 	default:
 		if owner := metav1.GetControllerOfNoCopy(local); env.Pool.Grows && owner != nil && owner.Kind == "Job" {

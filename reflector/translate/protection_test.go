@@ -21,8 +21,12 @@ func protectedPod(owner string) *corev1.Pod {
 }
 
 func TestTwin_Protection(t *testing.T) {
-	const kept, dropped = "true/false", "/true"
-	growing, fixed := Pool{Name: "a", Grows: true}, Pool{Name: "a"}
+	const (
+		kept    = "true/false"
+		dropped = "/true"
+	)
+	growing := Pool{Name: "a", Grows: true}
+	fixed := Pool{Name: "a"}
 	for name, row := range map[string]struct {
 		protection v1alpha1.DisruptionProtection
 		owner      string
@@ -50,9 +54,11 @@ func TestTwin_Protection(t *testing.T) {
 }
 
 func TestDrift_Protection(t *testing.T) {
-	all, none := Env{Terms: Terms{Protection: v1alpha1.DisruptionProtectionAll}}, Env{Terms: Terms{Protection: v1alpha1.DisruptionProtectionNone}}
+	all := Env{Terms: Terms{Protection: v1alpha1.DisruptionProtectionAll}}
+	none := Env{Terms: Terms{Protection: v1alpha1.DisruptionProtectionNone}}
 	local := protectedPod("ReplicaSet")
-	expired, written := Twin(local, none), Twin(local, all)
+	expired := Twin(local, none)
+	written := Twin(local, all)
 	expired.Labels[v1alpha1.LabelHoldExpired] = "true"
 	written.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: v1alpha1.FieldManager, FieldsV1: metav1.NewFieldsV1(
 		`{"f:metadata":{"f:annotations":{"f:karpenter.sh/do-not-disrupt":{}}}}`)}}

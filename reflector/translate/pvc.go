@@ -50,7 +50,8 @@ func isVolumeControllerAnnotation(key string) bool {
 // PersistentVolumeClaimEqual reports whether have already matches want, a result of PersistentVolumeClaim. It compares
 // only mutable fields: the storage request, labels and annotations.
 func PersistentVolumeClaimEqual(want, have *corev1.PersistentVolumeClaim) bool {
-	wantSize, haveSize := want.Spec.Resources.Requests[corev1.ResourceStorage], have.Spec.Resources.Requests[corev1.ResourceStorage]
+	wantSize := want.Spec.Resources.Requests[corev1.ResourceStorage]
+	haveSize := have.Spec.Resources.Requests[corev1.ResourceStorage]
 	return sameMeta(&want.ObjectMeta, &have.ObjectMeta) && wantSize.Cmp(haveSize) == 0
 }
 
@@ -63,7 +64,8 @@ func KeepPersistentVolumeClaim(want, have *corev1.PersistentVolumeClaim) {
 	requests := want.Spec.Resources.Requests
 	want.Spec = *have.Spec.DeepCopy()
 	want.Spec.Resources.Requests = requests
-	want.Finalizers, want.OwnerReferences = have.Finalizers, have.OwnerReferences
+	want.Finalizers = have.Finalizers
+	want.OwnerReferences = have.OwnerReferences
 	for key, value := range have.Annotations {
 		if isVolumeControllerAnnotation(key) {
 			want.Annotations[key] = value
@@ -84,8 +86,10 @@ func PersistentVolumeClaimConditions(local, twin *corev1.PersistentVolumeClaim, 
 		sameType := func(c corev1.PersistentVolumeClaimCondition) bool { return c.Type == kind }
 		if i := slices.IndexFunc(pending, sameType); i >= 0 {
 			c := pending[i]
-			c.Reason, c.Message = truncateMessage(c.Reason), LocalizeMessage(c.Message, remote, local.Namespace)
-			conditions, pending = append(conditions, c), slices.DeleteFunc(pending, sameType)
+			c.Reason = truncateMessage(c.Reason)
+			c.Message = LocalizeMessage(c.Message, remote, local.Namespace)
+			conditions = append(conditions, c)
+			pending = slices.DeleteFunc(pending, sameType)
 		}
 	}
 	for _, c := range local.Status.Conditions { // keep the order, so that equal conditions cause no write

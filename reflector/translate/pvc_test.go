@@ -12,7 +12,9 @@ import (
 )
 
 func dataPVC(change ...func(*corev1.PersistentVolumeClaim)) *corev1.PersistentVolumeClaim {
-	class, block, group := "spillway", corev1.PersistentVolumeFilesystem, "snapshot.storage.k8s.io"
+	class := "spillway"
+	block := corev1.PersistentVolumeFilesystem
+	group := "snapshot.storage.k8s.io"
 	pvc := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: "data", Namespace: "shop", UID: "claim-1", Labels: map[string]string{"app": "db"},
@@ -37,7 +39,8 @@ func dataPVC(change ...func(*corev1.PersistentVolumeClaim)) *corev1.PersistentVo
 
 func TestPersistentVolumeClaim(t *testing.T) {
 	env := Env{Origin: "consumer-1", RemoteNamespace: "shop-1f2e"}
-	mode, fast := corev1.PersistentVolumeFilesystem, "fast"
+	mode := corev1.PersistentVolumeFilesystem
+	fast := "fast"
 	for name, row := range map[string]struct {
 		class string
 		want  *string
@@ -75,7 +78,8 @@ func TestPersistentVolumeClaim_Update(t *testing.T) {
 	class := "standard"
 	have.Finalizers = []string{"kubernetes.io/pvc-protection"}
 	have.Annotations["pv.kubernetes.io/bind-completed"] = "yes"
-	have.Spec.VolumeName, have.Spec.StorageClassName = "pvc-there", &class
+	have.Spec.VolumeName = "pvc-there"
+	have.Spec.StorageClassName = &class
 	grow := func(c *corev1.PersistentVolumeClaim) {
 		c.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("2Gi")
 	}

@@ -44,7 +44,9 @@ func readyIgnoringGate(twin *corev1.Pod, ready corev1.PodCondition) corev1.PodCo
 	if !hasReadyAtHomeGate(twin) || containers == nil || ready.Reason != reasonReadinessGatesNotReady {
 		return ready
 	}
-	ready.Status, ready.Reason, ready.Message = containers.Status, containers.Reason, containers.Message
+	ready.Status = containers.Status
+	ready.Reason = containers.Reason
+	ready.Message = containers.Message
 	ready.LastTransitionTime = containers.LastTransitionTime
 	return ready
 }

@@ -172,7 +172,8 @@ func translateAffinityTerm(local *corev1.Pod, term *corev1.PodAffinityTerm) bool
 	term.Namespaces = nil
 	mergeLabelKeys(term.LabelSelector, term.MatchLabelKeys, metav1.LabelSelectorOpIn, local.Labels)
 	mergeLabelKeys(term.LabelSelector, term.MismatchLabelKeys, metav1.LabelSelectorOpNotIn, local.Labels)
-	term.MatchLabelKeys, term.MismatchLabelKeys = nil, nil
+	term.MatchLabelKeys = nil
+	term.MismatchLabelKeys = nil
 	return true
 }
 

@@ -54,7 +54,8 @@ func twinServiceSpec(local *corev1.ServiceSpec) corev1.ServiceSpec {
 	}
 	switch {
 	case local.Type == corev1.ServiceTypeExternalName:
-		spec.Type, spec.ExternalName = local.Type, local.ExternalName
+		spec.Type = local.Type
+		spec.ExternalName = local.ExternalName
 	case isHeadless(local):
 		spec.ClusterIP = corev1.ClusterIPNone
 	}
@@ -95,7 +96,8 @@ func RequestHomeClusterIP(twin, local *corev1.Service) bool {
 func SetOriginAddress(twin, local *corev1.Service) { setOriginAddress(twin, local.Spec.ClusterIP) }
 
 func setOriginAddress(twin *corev1.Service, address string) {
-	twin.Labels[v1alpha1.LabelByAddress], twin.Annotations[v1alpha1.AnnotationOriginAddress] = "true", address
+	twin.Labels[v1alpha1.LabelByAddress] = "true"
+	twin.Annotations[v1alpha1.AnnotationOriginAddress] = address
 }
 
 // KeepOriginAddress copies the origin address recorded on have to want. If the local Service has been recreated, it
@@ -118,8 +120,10 @@ func KeepService(want, have *corev1.Service) {
 	if want.Spec.Type != have.Spec.Type || want.Spec.Type == corev1.ServiceTypeExternalName {
 		return
 	}
-	want.Spec.ClusterIP, want.Spec.ClusterIPs = have.Spec.ClusterIP, have.Spec.ClusterIPs
-	want.Spec.IPFamilies, want.Spec.InternalTrafficPolicy = have.Spec.IPFamilies, have.Spec.InternalTrafficPolicy
+	want.Spec.ClusterIP = have.Spec.ClusterIP
+	want.Spec.ClusterIPs = have.Spec.ClusterIPs
+	want.Spec.IPFamilies = have.Spec.IPFamilies
+	want.Spec.InternalTrafficPolicy = have.Spec.InternalTrafficPolicy
 	if want.Spec.IPFamilyPolicy == nil {
 		want.Spec.IPFamilyPolicy = have.Spec.IPFamilyPolicy
 	}

@@ -20,7 +20,8 @@ var serviceEnv = translate.Env{
 	Origin: "consumer-1", NodeName: "far", RemoteNamespace: "shop-1f2e",
 	MapOwn: func(a netip.Addr) netip.Addr {
 		if b := a.As4(); a.Is4() && b[0] == 10 && (b[1] == 1 || b[1] == 3) { // pods at home and in another peer
-			b[0], b[1] = 100, b[1]+70
+			b[0] = 100
+			b[1] = b[1] + 70
 			return netip.AddrFrom4(b)
 		}
 		return netip.Addr{}
@@ -57,14 +58,23 @@ func TestService(t *testing.T) {
 	}{
 		"cluster IP": {},
 		"load balancer": {local: func(s *corev1.ServiceSpec) {
-			s.Type, s.ExternalIPs, s.LoadBalancerSourceRanges = corev1.ServiceTypeLoadBalancer, []string{"192.0.2.1"}, []string{"0.0.0.0/0"}
-			s.Ports[0].NodePort, s.ExternalTrafficPolicy, s.HealthCheckNodePort = 30080, corev1.ServiceExternalTrafficPolicyLocal, 30081
+			s.Type = corev1.ServiceTypeLoadBalancer
+			s.ExternalIPs = []string{"192.0.2.1"}
+			s.LoadBalancerSourceRanges = []string{"0.0.0.0/0"}
+			s.Ports[0].NodePort = 30080
+			s.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+			s.HealthCheckNodePort = 30081
 		}},
 		"headless": {
 			func(s *corev1.ServiceSpec) {
-				s.ClusterIP, s.ClusterIPs, s.PublishNotReadyAddresses = "None", []string{"None"}, true
+				s.ClusterIP = "None"
+				s.ClusterIPs = []string{"None"}
+				s.PublishNotReadyAddresses = true
 			},
-			func(s *corev1.ServiceSpec) { s.ClusterIP, s.PublishNotReadyAddresses = "None", true },
+			func(s *corev1.ServiceSpec) {
+				s.ClusterIP = "None"
+				s.PublishNotReadyAddresses = true
+			},
 		},
 		"external name": {
 			func(s *corev1.ServiceSpec) {
@@ -111,13 +121,18 @@ func TestServiceEqual(t *testing.T) {
 	stored := func(change func(*corev1.ServiceSpec)) *corev1.Service {
 		twin := translate.Service(localService(change), serviceEnv)
 		if twin.Spec.ClusterIP == "" {
-			twin.Spec.ClusterIP, twin.Spec.ClusterIPs = "10.9.0.1", []string{"10.9.0.1"}
+			twin.Spec.ClusterIP = "10.9.0.1"
+			twin.Spec.ClusterIPs = []string{"10.9.0.1"}
 		}
-		twin.Spec.IPFamilies, twin.Spec.IPFamilyPolicy = []corev1.IPFamily{corev1.IPv4Protocol}, ptr.To(corev1.IPFamilyPolicySingleStack)
+		twin.Spec.IPFamilies = []corev1.IPFamily{corev1.IPv4Protocol}
+		twin.Spec.IPFamilyPolicy = ptr.To(corev1.IPFamilyPolicySingleStack)
 		twin.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyCluster)
 		return twin
 	}
-	headless := func(s *corev1.ServiceSpec) { s.ClusterIP, s.ClusterIPs = "None", []string{"None"} }
+	headless := func(s *corev1.ServiceSpec) {
+		s.ClusterIP = "None"
+		s.ClusterIPs = []string{"None"}
+	}
 	changePort := func(s *corev1.ServiceSpec) { s.Ports[0].Port = 81 }
 	for name, row := range map[string]struct {
 		want, have     func(*corev1.ServiceSpec)
@@ -130,7 +145,8 @@ func TestServiceEqual(t *testing.T) {
 		"no longer headless": {nil, headless, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			want, have := translate.Service(localService(row.want), serviceEnv), stored(row.have)
+			want := translate.Service(localService(row.want), serviceEnv)
+			have := stored(row.have)
 			if got := translate.ServiceEqual(want, have); got != row.equal {
 				t.Errorf("equal %v, want %v", got, row.equal)
 			}
@@ -139,7 +155,8 @@ func TestServiceEqual(t *testing.T) {
 			}
 		})
 	}
-	want, have := translate.Service(localService(changePort), serviceEnv), stored(nil)
+	want := translate.Service(localService(changePort), serviceEnv)
+	have := stored(nil)
 	translate.KeepService(want, have)
 	if want.Spec.ClusterIP != "10.9.0.1" || want.Spec.Ports[0].Port != 81 || len(want.Spec.IPFamilies) != 1 {
 		t.Errorf("kept %+v", want.Spec)
@@ -210,7 +227,8 @@ func TestEndpointSlice(t *testing.T) {
 // imported Service has no selector. The peer reaches them through home.
 func TestEndpointSlice_Exported(t *testing.T) {
 	slice := localSlice(endpoint("home-1", "10.1.2.3"), endpoint("far", "10.3.2.4"), endpoint("", "10.3.2.5"), endpoint("", "8.8.8.8"))
-	slice.Labels[v1alpha1.LabelExchange], slice.Labels["multicluster.kubernetes.io/service-name"] = "import", "web"
+	slice.Labels[v1alpha1.LabelExchange] = "import"
+	slice.Labels["multicluster.kubernetes.io/service-name"] = "web"
 	twin := translate.EndpointSlice(slice, serviceEnv)
 	var got []string
 	for _, e := range twin.Endpoints {

@@ -28,7 +28,8 @@ func PodStatus(local, twin *corev1.Pod, env Env) corev1.PodStatus {
 	s := local.Status // home owns the fields that are not set below; see fields.md
 	s.ObservedGeneration = observedGeneration(local, twin, env)
 	s.Phase = desiredPhase(local, twin)
-	s.Message, s.Reason = LocalizeMessage(from.Message, twin.Namespace, local.Namespace), truncateMessage(from.Reason)
+	s.Message = LocalizeMessage(from.Message, twin.Namespace, local.Namespace)
+	s.Reason = truncateMessage(from.Reason)
 	s.StartTime = from.StartTime
 	s.PodIP, s.PodIPs = podIPs(from, env)
 	s.HostIP, s.HostIPs = hostIPs(from, env)
@@ -149,7 +150,9 @@ func hostIPs(from *corev1.PodStatus, env Env) (string, []corev1.HostIP) {
 
 // copyContainerStatuses copies to s the twin's statuses for the containers in local's spec.
 func copyContainerStatuses(s *corev1.PodStatus, local, twin *corev1.Pod) {
-	from, remote, home := &twin.Status, twin.Namespace, local.Namespace
+	from := &twin.Status
+	remote := twin.Namespace
+	home := local.Namespace
 	s.InitContainerStatuses = localizeStatuses(knownStatuses(from.InitContainerStatuses, local.Spec.InitContainers), remote, home)
 	s.ContainerStatuses = localizeStatuses(knownStatuses(from.ContainerStatuses, local.Spec.Containers), remote, home)
 	s.EphemeralContainerStatuses = localizeStatuses(
@@ -226,7 +229,8 @@ func markStatusUnknown(c *corev1.ContainerStatus, now metav1.Time) {
 	if c.State.Terminated != nil || neverStarted {
 		return
 	}
-	started, no := metav1.Time{}, false
+	started := metav1.Time{}
+	no := false
 	if c.State.Running != nil {
 		started = c.State.Running.StartedAt
 	}
@@ -234,7 +238,8 @@ func markStatusUnknown(c *corev1.ContainerStatus, now metav1.Time) {
 		ExitCode: 137, Reason: "ContainerStatusUnknown", ContainerID: c.ContainerID, StartedAt: started, FinishedAt: now,
 		Message: "the container was terminated because its pod was deleted in the cluster that ran it",
 	}}
-	c.Ready, c.Started = false, &no
+	c.Ready = false
+	c.Started = &no
 }
 
 // RejectedStatus returns the status of a local pod whose twin the peer rejects. The pod is Pending, as if it had never

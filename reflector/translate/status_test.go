@@ -32,7 +32,8 @@ func boundPod() *corev1.Pod {
 
 // runningTwin returns the twin of local as the peer's kubelet reports it, with a container that the provider injected.
 func runningTwin(local *corev1.Pod) *corev1.Pod {
-	start, yes := at(3), true
+	start := at(3)
+	yes := true
 	twin := admittedTwin(local)
 	twin.Generation = 1
 	status := func(name string) corev1.ContainerStatus {
@@ -112,7 +113,8 @@ func TestPodStatus_Phase(t *testing.T) {
 		},
 		"a twin evicted by its kubelet": {
 			change: func(_, twin *corev1.Pod) {
-				twin.Status.Phase, twin.Status.Reason = corev1.PodFailed, "Evicted"
+				twin.Status.Phase = corev1.PodFailed
+				twin.Status.Reason = "Evicted"
 				c := podCondition(corev1.DisruptionTarget, corev1.ConditionTrue, 6)
 				c.Reason = corev1.PodReasonTerminationByKubelet
 				twin.Status.Conditions = append(twin.Status.Conditions, c)
@@ -129,7 +131,8 @@ func TestPodStatus_Phase(t *testing.T) {
 			change: func(local, twin *corev1.Pod) {
 				local.Status.Phase = corev1.PodRunning
 				end := at(40)
-				twin.DeletionTimestamp, twin.Status.Phase = &end, corev1.PodFailed
+				twin.DeletionTimestamp = &end
+				twin.Status.Phase = corev1.PodFailed
 			},
 			phase: corev1.PodRunning,
 		},
@@ -137,7 +140,9 @@ func TestPodStatus_Phase(t *testing.T) {
 			change: func(local, twin *corev1.Pod) {
 				end := at(40)
 				local.Spec.RestartPolicy = corev1.RestartPolicyNever
-				twin.DeletionTimestamp, twin.DeletionGracePeriodSeconds, twin.Status.Phase = &end, ptr.To[int64](30), corev1.PodFailed
+				twin.DeletionTimestamp = &end
+				twin.DeletionGracePeriodSeconds = ptr.To[int64](30)
+				twin.Status.Phase = corev1.PodFailed
 			},
 			phase: corev1.PodFailed, disruption: ReasonDeletionByProvider,
 		},
@@ -145,7 +150,9 @@ func TestPodStatus_Phase(t *testing.T) {
 			change: func(local, twin *corev1.Pod) {
 				end := at(40)
 				local.Spec.RestartPolicy = corev1.RestartPolicyNever
-				local.DeletionTimestamp, twin.DeletionTimestamp, twin.Status.Phase = &end, &end, corev1.PodFailed
+				local.DeletionTimestamp = &end
+				twin.DeletionTimestamp = &end
+				twin.Status.Phase = corev1.PodFailed
 			},
 			phase: corev1.PodFailed,
 		},
@@ -191,7 +198,8 @@ func TestPodStatus_UnschedulableIsSetAndCleared(t *testing.T) {
 	local := boundPod()
 	twin := admittedTwin(local)
 	c := podCondition(corev1.PodScheduled, corev1.ConditionFalse, 2)
-	c.Reason, c.Message = corev1.PodReasonUnschedulable, "0/3 nodes are available: 3 Insufficient cpu."
+	c.Reason = corev1.PodReasonUnschedulable
+	c.Message = "0/3 nodes are available: 3 Insufficient cpu."
 	twin.Status = corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{c}}
 
 	local.Status = PodStatus(local, twin, testEnv())
@@ -283,7 +291,8 @@ func TestPodStatus_ObservedGeneration(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			local := boundPod()
-			local.Generation, local.Status.ObservedGeneration = 4, 3
+			local.Generation = 4
+			local.Status.ObservedGeneration = 3
 			twin := runningTwin(local)
 			for i := range twin.Status.Conditions {
 				twin.Status.Conditions[i].ObservedGeneration = 1
@@ -315,7 +324,8 @@ func TestTwinDeletedStatus(t *testing.T) {
 	if diff := gocmp.Diff(want, formatConditions(got.Conditions)); diff != "" || got.Phase != corev1.PodFailed {
 		t.Errorf("phase %s, conditions (-want +got):\n%s", got.Phase, diff)
 	}
-	done, lost := got.ContainerStatuses[0].State.Terminated, got.ContainerStatuses[1].State.Terminated
+	done := got.ContainerStatuses[0].State.Terminated
+	lost := got.ContainerStatuses[1].State.Terminated
 	if done.ExitCode != 3 || lost == nil || lost.ExitCode != 137 || lost.Reason != "ContainerStatusUnknown" ||
 		got.ContainerStatuses[1].Ready {
 		t.Errorf("containers %v and %v", done, got.ContainerStatuses[1])
@@ -353,7 +363,8 @@ func TestPodStatus_RandomPodsConverge(t *testing.T) {
 		var local, twin corev1.Pod
 		fill.Fill(&local)
 		fill.Fill(&twin)
-		local.Status.Phase, twin.Status.Phase = corev1.PodRunning, corev1.PodRunning
+		local.Status.Phase = corev1.PodRunning
+		twin.Status.Phase = corev1.PodRunning
 		before := local.DeepCopy()
 		want := PodStatus(&local, &twin, testEnv())
 		if !equality.Semantic.DeepEqual(before.Status, local.Status) {

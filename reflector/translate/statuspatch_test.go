@@ -77,7 +77,8 @@ func TestStatusPatch_RandomStatuses(t *testing.T) {
 		var want corev1.PodStatus
 		fill.Fill(&local.Status)
 		fill.Fill(&want)
-		local.Status, want = roundTrip(t, local.Status), roundTrip(t, want)
+		local.Status = roundTrip(t, local.Status)
+		want = roundTrip(t, want)
 		checkStatusPatch(t, local, want)
 		checkStatusPatch(t, local, corev1.PodStatus{})
 		checkStatusPatch(t, &corev1.Pod{}, want)

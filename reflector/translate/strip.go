@@ -80,7 +80,8 @@ func metadataFields(fields *metav1.FieldsV1) json.RawMessage {
 // compared, so a TokenSecret keeps no data. It modifies the Secret in place.
 func StripSecret(s *corev1.Secret) {
 	if _, renewed := s.Annotations[v1alpha1.AnnotationRenewAt]; renewed && IsTokenSecret(s.Name) {
-		s.Data, s.ManagedFields = nil, nil
+		s.Data = nil
+		s.ManagedFields = nil
 	}
 	TrimMeta(&s.ObjectMeta)
 }

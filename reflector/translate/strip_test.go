@@ -31,8 +31,10 @@ func checkStripped(t *testing.T, local, twin *corev1.Pod, env Env) {
 }
 
 func TestStripTwin_RandomPods(t *testing.T) {
-	fill, env := validFiller(5), testEnv()
-	env.Terms.Readiness, env.HomeAPI = true, netip.MustParseAddrPort("10.96.0.1:443")
+	fill := validFiller(5)
+	env := testEnv()
+	env.Terms.Readiness = true
+	env.HomeAPI = netip.MustParseAddrPort("10.96.0.1:443")
 	for range 100 {
 		var local, other corev1.Pod
 		fill.Fill(&local)

@@ -31,7 +31,8 @@ func isAutoscalerAnnotation(key string) bool {
 // applyTerms applies the provider's terms to a new twin. They override policies at home, because the provider rejects
 // pods that violate them.
 func applyTerms(twin *corev1.Pod, env Env) {
-	terms, spec := env.Terms, &twin.Spec
+	terms := env.Terms
+	spec := &twin.Spec
 	spec.PriorityClassName = terms.PriorityClass
 	if len(terms.Nodes) > 0 {
 		if spec.NodeSelector == nil {
@@ -68,7 +69,8 @@ func isAllowedToleration(t *corev1.Toleration, taints []string) bool {
 // to evict the twin and autoscalers keep its node. It does not block owner deletion, because deleting a namespace
 // terminates its pods anyway.
 func namespaceOwner(env Env) metav1.OwnerReference {
-	controller, block := true, false
+	controller := true
+	block := false
 	return metav1.OwnerReference{
 		APIVersion: "v1", Kind: "Namespace", Name: env.RemoteNamespace, UID: env.Terms.Namespace,
 		Controller: &controller, BlockOwnerDeletion: &block,

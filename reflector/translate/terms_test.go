@@ -26,7 +26,8 @@ func TestTwin_Terms(t *testing.T) {
 	local.Annotations["karpenter.sh/do-not-disrupt"] = "true"
 	local.Spec.PriorityClassName = "critical-at-home"
 	local.Spec.NodeSelector = map[string]string{corev1.LabelArchStable: "arm64", "pool": "home", "disk": "ssd"}
-	yes, no := true, false
+	yes := true
+	no := false
 	owner := []metav1.OwnerReference{{APIVersion: "v1", Kind: "Namespace", Name: "tenant-shop", UID: "ns-uid",
 		Controller: &yes, BlockOwnerDeletion: &no}}
 
@@ -89,8 +90,10 @@ func TestTwin_Grace(t *testing.T) {
 		"no limit":                        {ptr.To[int64](3600), 0, ptr.To[int64](3600)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			local, env := webPod(), testEnv()
-			local.Spec.TerminationGracePeriodSeconds, env.Terms.Grace = row.requested, row.limit
+			local := webPod()
+			env := testEnv()
+			local.Spec.TerminationGracePeriodSeconds = row.requested
+			env.Terms.Grace = row.limit
 			if diff := gocmp.Diff(row.has, Twin(local, env).Spec.TerminationGracePeriodSeconds); diff != "" {
 				t.Errorf("grace period (-want +got):\n%s", diff)
 			}

@@ -20,7 +20,8 @@ const (
 
 	// minTokenSeconds is the shortest token lifetime that the API allows. maxTokenSeconds stays below the 3607 seconds
 	// of the default token volume, which the API server would extend to a year.
-	minTokenSeconds, maxTokenSeconds = 600, 3600
+	minTokenSeconds = 600
+	maxTokenSeconds = 3600
 )
 
 // Token describes a projected ServiceAccount token of a pod.
@@ -87,7 +88,8 @@ func RenewAt(s *corev1.Secret) time.Time {
 // redirectTokenVolumes makes projected volumes read their tokens from the pod's token Secret. It modifies spec in
 // place.
 func redirectTokenVolumes(spec *corev1.PodSpec, uid types.UID) {
-	mode, count := tokenMode(spec), 0
+	mode := tokenMode(spec)
+	count := 0
 	for i := range spec.Volumes {
 		projected := spec.Volumes[i].Projected
 		if projected == nil || !slices.ContainsFunc(projected.Sources, projectsToken) {
@@ -152,7 +154,8 @@ func dropShadowedPaths(sources []corev1.VolumeProjection) []corev1.VolumeProject
 		return duplicate
 	}
 	for i := len(sources) - 1; i >= 0; i-- {
-		s, shadowed := &sources[i], false
+		s := &sources[i]
+		shadowed := false
 		switch {
 		case s.Secret != nil && len(s.Secret.Items) > 0:
 			s.Secret.Items = slices.DeleteFunc(s.Secret.Items, func(k corev1.KeyToPath) bool { return isDuplicate(k.Path) })

@@ -148,7 +148,8 @@ func TestTwin_TokenForOneUser(t *testing.T) {
 }
 
 func TestTwin_TokenKeepsItsOwner(t *testing.T) {
-	local, env := podWithToken(), serviceEnv
+	local := podWithToken()
+	env := serviceEnv
 	env.HomeAPI = netip.MustParseAddrPort("192.0.2.1:443")
 	local.Spec.Volumes[1].Projected.Sources[0].ServiceAccountToken.User = new(int64(1000))
 	file := translate.Twin(local, env).Spec.Volumes[1].Projected.Sources[0].Secret.Items[0]

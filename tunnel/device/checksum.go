@@ -24,7 +24,12 @@ func (t *countingTUN) Read(bufs [][]byte, sizes []int, offset int) (int, error) 
 // fixZeroChecksum rewrites a zero checksum of UDP over IPv6 only if zero is the correct sum: some tunnels omit the
 // checksum on purpose.
 func fixZeroChecksum(packet []byte) {
-	const nextHeader, addresses, udp, checksum = 6, 8, 40, 46
+	const (
+		nextHeader = 6
+		addresses  = 8
+		udp        = 40
+		checksum   = 46
+	)
 	if len(packet) < checksum+2 || packet[0]>>4 != 6 || packet[nextHeader] != unix.IPPROTO_UDP ||
 		binary.BigEndian.Uint16(packet[checksum:]) != 0 {
 		return

@@ -43,7 +43,8 @@ func TestRead_ZeroChecksum(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			const offset = 16
-			bufs, sizes := [][]byte{make([]byte, 200)}, []int{0}
+			bufs := [][]byte{make([]byte, 200)}
+			sizes := []int{0}
 			if _, err := (&countingTUN{Device: fakeTUN{packet: row.packet}}).Read(bufs, sizes, offset); err != nil {
 				t.Fatal(err)
 			}

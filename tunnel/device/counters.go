@@ -85,7 +85,8 @@ func (r *dropCounters) dataDrops(now time.Time) uint64 {
 func (r *dropCounters) restart() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.base, r.windowStart = r.data, time.Time{}
+	r.base = r.data
+	r.windowStart = time.Time{}
 	r.minGap.Store(0)
 }
 

@@ -203,9 +203,11 @@ func TestDevice_BulkTransferAtAnyPathMTU(t *testing.T) {
 		"path MTU is too small":  {1280, 1440},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sa, sb := newNamespace(t), newNamespace(t)
+			sa := newNamespace(t)
+			sb := newNamespace(t)
 			connectVeth(t, sa, sb, row.outer)
-			a, b := newGateway(t, sa, "swa", "10.5.0.1/24", row.inner), newGateway(t, sb, "swb", "10.5.0.2/24", row.inner)
+			a := newGateway(t, sa, "swa", "10.5.0.1/24", row.inner)
+			b := newGateway(t, sb, "swb", "10.5.0.2/24", row.inner)
 			configurePeers(t, a, b)
 			transfer(t, sa, sb, "10.5.0.2:5001", 64<<20)
 			if mtu, err := a.PathMTU(netip.MustParseAddrPort("192.0.2.2:51820")); err != nil || mtu != row.outer-60 {
@@ -270,14 +272,16 @@ func TestDevice_Lifecycle(t *testing.T) {
 }
 
 func TestDevice_RetriesPortInUse(t *testing.T) {
-	sa, sb := newNamespace(t), newNamespace(t)
+	sa := newNamespace(t)
+	sb := newNamespace(t)
 	connectVeth(t, sa, sb, 1500)
 	var holder *net.UDPConn
 	sb.must(func() (err error) {
 		holder, err = net.ListenUDP("udp4", &net.UDPAddr{Port: 51820})
 		return err
 	})
-	a, b := newGateway(t, sa, "swd", "10.5.0.1/24", 1420), newGateway(t, sb, "swe", "10.5.0.2/24", 1420)
+	a := newGateway(t, sa, "swd", "10.5.0.1/24", 1420)
+	b := newGateway(t, sb, "swe", "10.5.0.2/24", 1420)
 	client, err := wgctrl.New()
 	if err != nil {
 		t.Fatal(err)

@@ -46,9 +46,11 @@ func outerMTU(to netip.AddrPort) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	level, option := unix.IPPROTO_IP, unix.IP_MTU
+	level := unix.IPPROTO_IP
+	option := unix.IP_MTU
 	if to.Addr().Is6() {
-		level, option = unix.IPPROTO_IPV6, unix.IPV6_MTU
+		level = unix.IPPROTO_IPV6
+		option = unix.IPV6_MTU
 	}
 	var mtu int
 	var optionErr error

@@ -237,7 +237,8 @@ func TestRefused_EachReasonIsCounted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+			a := newTestDevice(t, "10.0.0.1")
+			b := newTestDevice(t, "10.0.0.2")
 			w := newUDPProxy(t, b.port)
 			a.setPeer(b.key.PublicKey(), w.addr(), "10.0.0.2/32")
 			b.setPeer(a.key.PublicKey(), netip.AddrPort{}, "10.0.0.1/32")

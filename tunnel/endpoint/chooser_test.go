@@ -104,7 +104,8 @@ func (w *fixture) advance(key Key, d time.Duration) {
 }
 
 func TestChooser_NotifiesAndRemovesPaths(t *testing.T) {
-	key, other := Key{Peer: "berlin"}, Key{Peer: "berlin", Slot: 1}
+	key := Key{Peer: "berlin"}
+	other := Key{Peer: "berlin", Slot: 1}
 	w := newFixture(t, 51820)
 	want := Selection{Addr: netip.MustParseAddrPort("192.0.2.1:51820"), Transport: UDP, Name: "192.0.2.1:51820"}
 	paths := map[Key]Candidates{key: {UDP: []string{"nonsense", "192.0.2.1:51820", "[2001:db8::1]:51820", "192.0.2.1:0"}}, other: {}}
@@ -167,7 +168,8 @@ func TestChooser_SkipsLocalAddresses(t *testing.T) {
 // TestChooser_ExcludedCIDRs: an address in an excluded CIDR is not used although a name resolves to it, also when the
 // CIDR is learned later.
 func TestChooser_ExcludedCIDRs(t *testing.T) {
-	key, public := Key{Peer: "berlin"}, netip.MustParseAddr("198.51.100.1")
+	key := Key{Peer: "berlin"}
+	public := netip.MustParseAddr("198.51.100.1")
 	c := New(Options{Port: 51820})
 	c.hosts["peer.example"] = &hostEntry{addrs: []netip.Addr{
 		netip.MustParseAddr("10.244.1.7"), netip.MustParseAddr("::ffff:10.244.1.8"), netip.MustParseAddr("fd00:10::7%eth0"), public,
@@ -348,7 +350,8 @@ func startServer(t *testing.T, target netip.AddrPort) string {
 // TestChooser_FallsBackToTLSAndRecovers checks that a path uses TLS while UDP is blocked, and returns to UDP when it
 // works.
 func TestChooser_FallsBackToTLSAndRecovers(t *testing.T) {
-	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	a := newTestDevice(t, "10.0.0.1")
+	b := newTestDevice(t, "10.0.0.2")
 	blackhole, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
@@ -401,7 +404,8 @@ func TestChooser_FallsBackToTLSAndRecovers(t *testing.T) {
 // TestCurrent_BeforeRun: a gateway that takes a slot configures its device with the endpoint at once, so that its
 // handshake does not wait for the rest of the takeover.
 func TestCurrent_BeforeRun(t *testing.T) {
-	c, key := New(Options{}), Key{Peer: "west"}
+	c := New(Options{})
+	key := Key{Peer: "west"}
 	c.Set(map[Key]Candidates{key: {UDP: []string{"192.0.2.1:51820", "192.0.2.2:51820"}}})
 	if got := c.Current(key); got.Addr.String() != "192.0.2.1:51820" || got.Transport != UDP {
 		t.Errorf("got %+v, want the first candidate", got)

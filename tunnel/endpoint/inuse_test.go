@@ -9,7 +9,12 @@ import (
 
 // TestInUse checks that the reported endpoint follows WireGuard when it roams.
 func TestInUse(t *testing.T) {
-	const first, second, nat, relay = "192.0.2.1:51840", "192.0.2.2:51840", "198.51.100.7:4711", "127.0.0.1:4001"
+	const (
+		first  = "192.0.2.1:51840"
+		second = "192.0.2.2:51840"
+		nat    = "198.51.100.7:4711"
+		relay  = "127.0.0.1:4001"
+	)
 	udp := []target{{first, netip.MustParseAddrPort(first)}, {"gw.example.org:51840", netip.MustParseAddrPort(second)}}
 	onUDP := Selection{Addr: udp[0].addr, Transport: UDP, Name: first}
 	onTLS := Selection{Addr: netip.MustParseAddrPort(relay), Transport: TLS, Name: first}

@@ -125,7 +125,8 @@ func (c *Chooser) resolveHost(ctx context.Context, host string) {
 	if l == nil || ctx.Err() != nil {
 		return
 	}
-	l.running, l.next = false, now.Add(resolveInterval)
+	l.running = false
+	l.next = now.Add(resolveInterval)
 	if err != nil {
 		l.next = now.Add(resolveRetryInterval)
 		if !l.failing {

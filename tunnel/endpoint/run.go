@@ -110,7 +110,8 @@ func (r *runner) syncSelection(ctx context.Context, now time.Time, e *entry) Sel
 		if !state.up && active.attemptStart != state.attemptStart {
 			active.client.Renew()
 		}
-		active.attemptStart, active.stopAt = state.attemptStart, time.Time{}
+		active.attemptStart = state.attemptStart
+		active.stopAt = time.Time{}
 	default:
 		active = r.startRelay(ctx, e)
 		if active == nil {

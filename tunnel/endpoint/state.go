@@ -49,7 +49,9 @@ type pathState struct {
 // setCandidates replaces the candidates. An endpoint that is up stays in use until it goes down, even if it is
 // withdrawn.
 func (s *pathState) setCandidates(now time.Time, udp []target, tls []string, hasUDP bool) {
-	s.udp, s.tls, s.hasUDP = udp, tls, hasUDP
+	s.udp = udp
+	s.tls = tls
+	s.hasUDP = hasUDP
 	if s.up && (s.peerInitiated || s.onTLS || s.udpTarget.addr.IsValid()) {
 		return
 	}
@@ -72,10 +74,12 @@ func (s *pathState) setUp(now time.Time, up bool) {
 	if s.up == up {
 		return
 	}
-	s.up, s.peerInitiated = up, up && !s.hasUDP && len(s.tls) == 0
+	s.up = up
+	s.peerInitiated = up && !s.hasUDP && len(s.tls) == 0
 	switch {
 	case !up:
-		s.attemptStart, s.udpStart = now, now
+		s.attemptStart = now
+		s.udpStart = now
 		s.reselect(now)
 	case s.onTLS:
 		s.nextProbe = now.Add(udpProbeInitialDelay)
@@ -96,7 +100,8 @@ func (s *pathState) udpSelection() Selection {
 // restartAttempt gives the current candidate its full time again, unless the path is up.
 func (s *pathState) restartAttempt(now time.Time) {
 	if !s.up {
-		s.attemptStart, s.udpStart = now, now
+		s.attemptStart = now
+		s.udpStart = now
 	}
 }
 
@@ -128,7 +133,8 @@ func (s *pathState) step(now time.Time) (probeUDP bool) {
 		if !s.onTLS || len(s.udp) == 0 || s.nextProbe.IsZero() || now.Before(s.nextProbe) {
 			return false
 		}
-		s.nextProbe, s.lastProbe = time.Time{}, now
+		s.nextProbe = time.Time{}
+		s.lastProbe = now
 		return true
 	case s.onTLS:
 		if now.Before(s.attemptStart.Add(tlsAttemptTimeout)) {
@@ -149,7 +155,9 @@ func (s *pathState) step(now time.Time) (probeUDP bool) {
 
 // startUDP starts a round of UDP attempts with the candidate after the one tried last.
 func (s *pathState) startUDP(now time.Time) {
-	s.onTLS, s.relay, s.udpStart = false, "", now
+	s.onTLS = false
+	s.relay = ""
+	s.udpStart = now
 	s.selectUDP(now, s.udp, slices.Index(s.udp, s.udpTarget)+1)
 }
 
@@ -157,11 +165,14 @@ func (s *pathState) startTLS(now time.Time, i int) {
 	if i >= len(s.tls) {
 		return
 	}
-	s.onTLS, s.relay, s.attemptStart = true, s.tls[i], now
+	s.onTLS = true
+	s.relay = s.tls[i]
+	s.attemptStart = now
 }
 
 func (s *pathState) selectUDP(now time.Time, udp []target, i int) {
-	s.udpTarget, s.attemptStart = target{}, now
+	s.udpTarget = target{}
+	s.attemptStart = now
 	if len(udp) > 0 {
 		s.udpTarget = udp[i%len(udp)]
 	}
@@ -170,7 +181,11 @@ func (s *pathState) selectUDP(now time.Time, udp []target, i int) {
 // probeSucceeded switches from TLS to the UDP target that answered a probe.
 func (s *pathState) probeSucceeded(now time.Time, t target) {
 	if s.up && s.onTLS {
-		s.onTLS, s.relay, s.udpTarget, s.udpStart, s.attemptStart = false, "", t, now, now
+		s.onTLS = false
+		s.relay = ""
+		s.udpTarget = t
+		s.udpStart = now
+		s.attemptStart = now
 	}
 }
 

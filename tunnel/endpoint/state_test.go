@@ -159,7 +159,8 @@ func FuzzPathState(f *testing.F) {
 	f.Fuzz(func(t *testing.T, script []byte) {
 		var c pathState
 		now := time.Unix(1000, 0)
-		udps, tlss := []string{"", "a", "a b", "b c"}, []string{"", "t", "t u"}
+		udps := []string{"", "a", "a b", "b c"}
+		tlss := []string{"", "t", "t u"}
 		for _, b := range script {
 			now = now.Add(time.Duration(b&15) * 700 * time.Millisecond)
 			switch op := b >> 4; {
@@ -192,7 +193,8 @@ func FuzzPathState(f *testing.F) {
 
 // A gateway that needs longer than a timeout to open its device still tries the first candidate.
 func TestPathState_RestartAttempt(t *testing.T) {
-	holder, standby := target{"a:1", netip.MustParseAddrPort("192.0.2.1:1")}, target{"b:1", netip.MustParseAddrPort("192.0.2.2:1")}
+	holder := target{"a:1", netip.MustParseAddrPort("192.0.2.1:1")}
+	standby := target{"b:1", netip.MustParseAddrPort("192.0.2.2:1")}
 	var s pathState
 	now := time.Unix(0, 0)
 	s.setCandidates(now, []target{holder, standby}, []string{"a:1"}, true)

@@ -123,7 +123,8 @@ func decodeMessage(b []byte) (message, error) {
 	if len(b) < 3 || len(b) < 3+int(b[1])+int(b[2]) || b[0] < msgAnnouncement || b[0] > msgHeartbeat {
 		return message{}, errMalformed
 	}
-	fromEnd, targetEnd := 3+int(b[1]), 3+int(b[1])+int(b[2])
+	fromEnd := 3 + int(b[1])
+	targetEnd := 3 + int(b[1]) + int(b[2])
 	return message{kind: b[0], from: string(b[3:fromEnd]), target: string(b[fromEnd:targetEnd]),
 		announcement: append([]byte(nil), b[targetEnd:]...)}, nil
 }

@@ -62,7 +62,8 @@ func (b *failoverBackoff) recordFalseAlarm(now time.Time) {
 	} else if now.Sub(b.lastFalseAlarm) < delay {
 		return
 	}
-	b.falseAlarms, b.lastFalseAlarm = min(b.falseAlarms+1, 8), now
+	b.falseAlarms = min(b.falseAlarms+1, 8)
+	b.lastFalseAlarm = now
 }
 
 // recordDead records that memberlist declared a member dead.

@@ -66,7 +66,8 @@ func TestFailoverBackoff(t *testing.T) {
 // TestFailoverBackoff_CoalescesFalseAlarms: a burst of false alarms counts once. The delay grows only if a false alarm
 // occurs despite it.
 func TestFailoverBackoff_CoalescesFalseAlarms(t *testing.T) {
-	p, now := newFailoverBackoff(), time.Now()
+	p := newFailoverBackoff()
+	now := time.Now()
 	for range 5 {
 		p.recordFalseAlarm(now)
 		now = now.Add(initialFailoverBackoff / 10)

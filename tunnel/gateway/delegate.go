@@ -24,10 +24,16 @@ const (
 func (p *Pool) memberlistConfig(tr memberlist.Transport) *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.Name = p.config.Node
-	c.BindAddr, c.AdvertiseAddr = p.config.Addr.String(), p.config.Addr.String()
-	c.BindPort, c.AdvertisePort = int(p.config.Port), int(p.config.Port)
-	c.ProbeInterval, c.ProbeTimeout, c.GossipInterval = probeInterval, probeTimeout, gossipInterval
-	c.SuspicionMult, c.SuspicionMaxTimeoutMult, c.AwarenessMaxMultiplier = 3, 1, 2
+	c.BindAddr = p.config.Addr.String()
+	c.AdvertiseAddr = p.config.Addr.String()
+	c.BindPort = int(p.config.Port)
+	c.AdvertisePort = int(p.config.Port)
+	c.ProbeInterval = probeInterval
+	c.ProbeTimeout = probeTimeout
+	c.GossipInterval = gossipInterval
+	c.SuspicionMult = 3
+	c.SuspicionMaxTimeoutMult = 1
+	c.AwarenessMaxMultiplier = 2
 	c.TCPTimeout = 2 * time.Second
 	c.PushPullInterval = 15 * time.Second
 	c.UDPBufferSize = packetSize
@@ -37,7 +43,9 @@ func (p *Pool) memberlistConfig(tr memberlist.Transport) *memberlist.Config {
 	c.Transport = tr
 	c.LogOutput = logWriter{p.log.Named("memberlist"), p.sampledLog}
 	d := delegate{p}
-	c.Delegate, c.Events, c.Conflict = d, d, d
+	c.Delegate = d
+	c.Events = d
+	c.Conflict = d
 	return c
 }
 

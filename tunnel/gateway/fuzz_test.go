@@ -41,7 +41,8 @@ func FuzzDelegate(f *testing.F) {
 	f.Fuzz(func(t *testing.T, steps []byte) {
 		p := New(Config{Node: "a", Log: recoverytest.Forbid(t)})
 		p.SetCluster([]string{"a", "b", "c"}, nil, 3)
-		d, now := delegate{p}, time.Now().Add(time.Minute)
+		d := delegate{p}
+		now := time.Now().Add(time.Minute)
 		for len(steps) >= 3 {
 			end := min(3+int(steps[2]), len(steps))
 			payload := steps[3:end]

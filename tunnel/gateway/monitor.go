@@ -42,7 +42,8 @@ func (t *slotTable) pingTargets(now time.Time, onSchedule bool) []string {
 			return true
 		}
 		if onSchedule && m.misses == 0 && now.Sub(m.lastHeartbeat) < 2*heartbeatTimeout {
-			m.misses, m.silentSince = 1, m.lastHeartbeat
+			m.misses = 1
+			m.silentSince = m.lastHeartbeat
 		}
 		return false
 	})
@@ -54,7 +55,8 @@ func (t *slotTable) recordHeartbeat(name string, now time.Time) (wasLost bool) {
 	if !ok {
 		return false
 	}
-	wasLost, m.lastHeartbeat = m.lost, now
+	wasLost = m.lost
+	m.lastHeartbeat = now
 	t.recordPing(name, true, now)
 	return wasLost
 }
@@ -77,7 +79,8 @@ func (t *slotTable) recordPing(name string, answered bool, now time.Time) (indir
 		return false
 	}
 	if answered {
-		m.misses, m.lost = 0, false
+		m.misses = 0
+		m.lost = false
 		delete(t.backoff.slow, name)
 		return false
 	}
@@ -93,7 +96,8 @@ func (t *slotTable) recordPing(name string, answered bool, now time.Time) (indir
 // recordIndirectAck records that another member reached the named member.
 func (t *slotTable) recordIndirectAck(name string, now time.Time) {
 	if m, ok := t.members[name]; ok {
-		m.lastIndirectAck, m.lost = now, false
+		m.lastIndirectAck = now
+		m.lost = false
 	}
 }
 

@@ -45,7 +45,8 @@ func (f faultyTransport) isBlocked(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	f.net.mu.Lock()
 	defer f.net.mu.Unlock()
-	a, b := f.net.partition[f.self], f.net.partition[host]
+	a := f.net.partition[f.self]
+	b := f.net.partition[host]
 	return a != b || a < 0
 }
 

@@ -115,7 +115,10 @@ func (p *Pool) SetCluster(gateways []string, nodes []NodeAddr, slots int) {
 	t := p.table
 	same := t.clusterKnown && t.slots == slots && slices.Equal(t.gateways, gateways) && slices.Equal(t.nodes, nodes)
 	if !same {
-		t.clusterKnown, t.gateways, t.nodes, t.slots = true, slices.Clone(gateways), slices.Clone(nodes), slots
+		t.clusterKnown = true
+		t.gateways = slices.Clone(gateways)
+		t.nodes = slices.Clone(nodes)
+		t.slots = slots
 	}
 	p.mu.Unlock()
 	if same {

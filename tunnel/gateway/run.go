@@ -42,7 +42,8 @@ type runner struct {
 func (r *runner) loop(ctx, workerCtx context.Context) {
 	tick := time.NewTimer(tickInterval)
 	defer tick.Stop()
-	done, lastChange := ctx.Done(), time.Now()
+	done := ctx.Done()
+	lastChange := time.Now()
 	var handoverDeadline <-chan time.Time
 	var before snapshot
 	for {
@@ -53,7 +54,8 @@ func (r *runner) loop(ctx, workerCtx context.Context) {
 		tick.Reset(interval)
 		select {
 		case <-done:
-			done, handoverDeadline = nil, time.After(handoverTimeout)
+			done = nil
+			handoverDeadline = time.After(handoverTimeout)
 			r.updateTable(func(t *slotTable, _ time.Time) { t.leaving = true })
 			continue
 		case <-handoverDeadline:
@@ -115,7 +117,8 @@ func (r *runner) isHandoverDone() bool {
 
 // take requests a slot from the fence.
 func (r *runner) take(ctx context.Context, slot int) {
-	epoch, err := uint64(0), ErrUnreachable
+	epoch := uint64(0)
+	err := ErrUnreachable
 	r.mu.Lock()
 	reason := r.table.takeoverReason(slot, time.Now())
 	r.mu.Unlock()
@@ -274,7 +277,8 @@ func (r *runner) joinTargets(includeOthers bool) (addresses []string, gatewayCou
 func (r *runner) monitorLoop(ctx context.Context) {
 	next := time.NewTimer(heartbeatInterval)
 	defer next.Stop()
-	pings, tcpProbes := newKeyedWorkers(), newKeyedWorkers()
+	pings := newKeyedWorkers()
+	tcpProbes := newKeyedWorkers()
 	defer pings.group.Wait()
 	defer tcpProbes.group.Wait()
 	began := time.Now()
@@ -287,7 +291,8 @@ func (r *runner) monitorLoop(ctx context.Context) {
 		r.mu.Lock()
 		now := time.Now()
 		pingTargets := r.table.pingTargets(now, now.Sub(last) < heartbeatTimeout)
-		heartbeatTargets, tcpProbeTargets := r.table.heartbeatTargets(), r.table.tcpProbeTargets(now)
+		heartbeatTargets := r.table.heartbeatTargets()
+		tcpProbeTargets := r.table.tcpProbeTargets(now)
 		r.mu.Unlock()
 		last = now
 		if len(pingTargets) > 0 {

@@ -59,7 +59,8 @@ func BenchmarkPool_ThirtyNodes(b *testing.B) {
 	for b.Loop() {
 		n := newSocketNetwork(b, thirtyNodes()...)
 		converge += n.converge()
-		begin, cpu := time.Now(), cpuTime(b)
+		begin := time.Now()
+		cpu := cpuTime(b)
 		<-time.After(3 * time.Second)
 		cores += (cpuTime(b) - cpu).Seconds() / time.Since(begin).Seconds() / float64(len(n.names))
 		failover += n.failOver()

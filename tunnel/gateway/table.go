@@ -116,7 +116,10 @@ func (t *slotTable) isGateway(name string) bool {
 	return ok && m.announced.gateway
 }
 
-func (t *slotTable) join(name string, m member) { t.members[name], t.seen[name] = &m, true }
+func (t *slotTable) join(name string, m member) {
+	t.members[name] = &m
+	t.seen[name] = true
+}
 
 func (t *slotTable) leave(name string, now time.Time) {
 	t.backoff.recordDead(name, t.members[name], now)
@@ -144,7 +147,8 @@ func (t *slotTable) observe(slot int, h Holder, now time.Time) {
 	if slot < 0 || slot >= MaxSlots || !h.supersedes(t.latest[slot]) {
 		return
 	}
-	t.latest[slot], t.observedAt[slot] = h, now
+	t.latest[slot] = h
+	t.observedAt[slot] = now
 	if _, held := t.own[slot]; held && h.Node != t.self {
 		if len(t.own) == 1 && !t.leaving && t.isGateway(t.self) { // losing one of several slots is rebalancing
 			t.backoff.recordFalseAlarm(now)
@@ -348,7 +352,8 @@ func (t *slotTable) finishTake(slot int, epoch uint64, err error, now time.Time)
 
 func (t *slotTable) claim(slot int, c ownClaim, now time.Time) {
 	t.own[slot] = c
-	t.latest[slot], t.observedAt[slot] = Holder{Node: t.self, Epoch: c.epoch}, now
+	t.latest[slot] = Holder{Node: t.self, Epoch: c.epoch}
+	t.observedAt[slot] = now
 }
 
 // drop releases a slot that the fence gave to another node, and backs off before taking it again.

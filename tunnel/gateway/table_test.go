@@ -77,7 +77,9 @@ func TestHasQuorum(t *testing.T) {
 func newTestTable(slots int) (*slotTable, time.Time) {
 	start := time.Unix(1000, 0)
 	tab := newSlotTable("a", true, 1, start)
-	tab.clusterKnown, tab.gateways, tab.slots = true, []string{"a", "b", "c"}, slots
+	tab.clusterKnown = true
+	tab.gateways = []string{"a", "b", "c"}
+	tab.slots = slots
 	tab.join("b", member{joinedAt: start})
 	tab.join("c", member{joinedAt: start})
 	return tab, start.Add(time.Minute)
@@ -228,7 +230,9 @@ func TestTable_StartupGracePeriod(t *testing.T) {
 	if due := tab.slotsToTake(start); due != nil {
 		t.Errorf("due %v before the cluster is known", due)
 	}
-	tab.clusterKnown, tab.gateways, tab.slots = true, []string{"a", "b"}, 2
+	tab.clusterKnown = true
+	tab.gateways = []string{"a", "b"}
+	tab.slots = 2
 	if due := tab.slotsToTake(start.Add(startupGracePeriod - 1)); due != nil {
 		t.Errorf("due %v before the other gateways had time to join", due)
 	}
@@ -446,7 +450,8 @@ func TestTakeoverReason(t *testing.T) {
 			tab.recordAnnouncement("b", announcement{session: 2, version: 2, leaving: true, claims: claims(3)}, now)
 		}, "gateway b is leaving"},
 		"silent": {func(tab *slotTable, now time.Time) {
-			tab.members["b"].lost, tab.members["b"].silentSince = true, now.Add(-time.Second)
+			tab.members["b"].lost = true
+			tab.members["b"].silentSince = now.Add(-time.Second)
 		}, "gateway b has not answered for 1s"},
 		"dead": {func(tab *slotTable, now time.Time) { tab.leave("b", now.Add(-2*time.Second)) },
 			"gateway b has been unreachable for 2s"},

@@ -56,9 +56,11 @@ func (r *runner) tcpProbe(name string, target netip.AddrPort) {
 // a deadline of package net a CPU-starved caller would time out even though the connection succeeded.
 func canConnect(target netip.AddrPort) bool {
 	addr := target.Addr().Unmap()
-	family, to := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: addr.As16(), Port: int(target.Port())})
+	family := unix.AF_INET6
+	to := unix.Sockaddr(&unix.SockaddrInet6{Addr: addr.As16(), Port: int(target.Port())})
 	if addr.Is4() {
-		family, to = unix.AF_INET, &unix.SockaddrInet4{Addr: addr.As4(), Port: int(target.Port())}
+		family = unix.AF_INET
+		to = &unix.SockaddrInet4{Addr: addr.As4(), Port: int(target.Port())}
 	}
 	fd, err := unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

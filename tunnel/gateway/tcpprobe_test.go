@@ -107,7 +107,11 @@ func TestCanConnect_StalledCaller(t *testing.T) {
 
 // probeUntilEOF sends TCP probes until stdin is closed, then prints the number of probes and failures.
 func probeUntilEOF(addr netip.AddrPort) {
-	const workers, maxProbes = 8, 250 // the product is below the listen backlog
+	// the product is below the listen backlog
+	const (
+		workers   = 8
+		maxProbes = 250
+	)
 	var all, missed atomic.Int64
 	var done atomic.Bool
 	var group sync.WaitGroup

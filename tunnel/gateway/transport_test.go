@@ -76,14 +76,17 @@ func (endlessConn) Read(p []byte) (int, error) {
 // TestStream_SharesOneBudget: streams together read at most maxBuffered bytes, and a closed stream returns its part.
 func TestStream_SharesOneBudget(t *testing.T) {
 	var buffered atomic.Int64
-	first, second := &stream{Conn: endlessConn{}, buffered: &buffered}, &stream{Conn: endlessConn{}, buffered: &buffered}
+	first := &stream{Conn: endlessConn{}, buffered: &buffered}
+	second := &stream{Conn: endlessConn{}, buffered: &buffered}
 	if _, err := io.CopyN(io.Discard, first, maxBuffered-1); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.CopyN(io.Discard, second, 100); !errors.Is(err, errBufferLimit) {
 		t.Errorf("read beyond the budget: got %v, want the buffer limit error", err)
 	}
-	_, _, _ = first.Close(), first.Close(), second.Close()
+	_ = first.Close()
+	_ = first.Close()
+	_ = second.Close()
 	if left := buffered.Load(); left != 0 {
 		t.Errorf("%d bytes are still counted after the streams were closed", left)
 	}

@@ -48,7 +48,9 @@ func (c ClusterSet) parse(qname, domain string) (importQuery, bool) {
 	if len(labels) < 2 {
 		return importQuery{}, false
 	}
-	prefix, name, namespace := labels[:len(labels)-2], labels[len(labels)-2], labels[len(labels)-1]
+	prefix := labels[:len(labels)-2]
+	name := labels[len(labels)-2]
+	namespace := labels[len(labels)-1]
 	i := importQuery{
 		service:        name + "." + namespace + qname[head:],
 		derivedService: c.Service(strings.ToLower(name)) + "." + namespace + ".svc." + dns.CanonicalName(domain),
@@ -64,7 +66,8 @@ func (c ClusterSet) parse(qname, domain string) (importQuery, bool) {
 // newRewrite returns the rewrite for the query, including the client's namespace translation.
 func (i importQuery) newRewrite(z zones, names *Names, qname string) rewrite {
 	r := newRewrite(z, cmp.Or(names, &Names{}), i.upstreamName)
-	r.clientName, r.imported = qname, i
+	r.clientName = qname
+	r.imported = i
 	return r
 }
 

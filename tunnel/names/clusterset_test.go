@@ -104,7 +104,10 @@ func TestServer_ClusterSet(t *testing.T) {
 
 // TestServer_HidesInternalNames: no answer has the name of a derived Service or the hash of a pod.
 func TestServer_HidesInternalNames(t *testing.T) {
-	const derived, set = "derived-db.app-1.svc.cluster.local.", "db.app.svc.clusterset.local."
+	const (
+		derived = "derived-db.app-1.svc.cluster.local."
+		set     = "db.app.svc.clusterset.local."
+	)
 	u := newUpstream(t, map[string][]string{
 		"_sql._tcp." + derived: {
 			"_sql._tcp." + derived + " 5 IN SRV 0 50 8080 db-0-of-east." + derived, "db-0-of-east." + derived + " 5 IN A 10.2.0.1",

@@ -23,8 +23,10 @@ func (s *Server) resolve(ctx context.Context, upstream []netip.AddrPort, r rewri
 	var cnames []dns.RR
 	for range maxCNAMEChain {
 		forwarded := query.Copy()
-		forwarded.Id, forwarded.Question[0].Name = dns.Id(), r.upstreamName
-		servers, atHome := upstream, s.isResolvedAtHome(r.names, r.upstreamName)
+		forwarded.Id = dns.Id()
+		forwarded.Question[0].Name = r.upstreamName
+		servers := upstream
+		atHome := s.isResolvedAtHome(r.names, r.upstreamName)
 		if atHome {
 			servers = []netip.AddrPort{r.names.home}
 		}
@@ -43,7 +45,8 @@ func (s *Server) resolve(ctx context.Context, upstream []netip.AddrPort, r rewri
 		cnames = append(cnames, cname)
 		next, ok := s.translate(r.names, cname.Target)
 		if !ok {
-			resp.Rcode, resp.Answer = dns.RcodeNameError, cnames
+			resp.Rcode = dns.RcodeNameError
+			resp.Answer = cnames
 			return resp, nil
 		}
 		r = next

@@ -73,7 +73,8 @@ func Of(namespaces map[string]string) *Names {
 	n := &Names{toLocal: make(map[string]string, len(namespaces)), toHome: make(map[string]string, len(namespaces))}
 	for home, local := range namespaces {
 		if home != local {
-			n.toLocal[home], n.toHome[local] = local, home
+			n.toLocal[home] = local
+			n.toHome[local] = home
 		}
 	}
 	return n

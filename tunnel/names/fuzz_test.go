@@ -68,7 +68,8 @@ func (l *oneShotListener) Accept() (net.Conn, error) {
 // has returned.
 func deliver(t *testing.T, s *Server, message []byte, tcp, setPort bool) []byte {
 	conn := &oneShot{in: bytes.NewReader(message)}
-	pods, servers := sockets{packets: []net.PacketConn{conn}}, sockets{}
+	pods := sockets{packets: []net.PacketConn{conn}}
+	servers := sockets{}
 	if tcp {
 		conn.in.Reset(append(binary.BigEndian.AppendUint16(nil, uint16(len(message))), message...))
 		pods = sockets{listeners: []net.Listener{&oneShotListener{conn: conn}}}

@@ -10,8 +10,10 @@ import (
 
 // Concurrency limits. The per-source limits keep one pod from starving the others.
 const (
-	maxQueries, maxQueriesPerSource         = 4096, 64
-	maxConnections, maxConnectionsPerSource = 2048, 32
+	maxQueries              = 4096
+	maxQueriesPerSource     = 64
+	maxConnections          = 2048
+	maxConnectionsPerSource = 32
 )
 
 // limiter bounds concurrent work, in total and per source address.

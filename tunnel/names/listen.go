@@ -54,9 +54,11 @@ func setSocketOptions(network, _ string, raw syscall.RawConn) error {
 	var err error
 	controlErr := raw.Control(func(fd uintptr) {
 		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1)
-		level, option := unix.SOL_IP, unix.IP_FREEBIND
+		level := unix.SOL_IP
+		option := unix.IP_FREEBIND
 		if network == "udp6" || network == "tcp6" {
-			level, option = unix.SOL_IPV6, unix.IPV6_FREEBIND
+			level = unix.SOL_IPV6
+			option = unix.IPV6_FREEBIND
 		}
 		err = errors.Join(err, unix.SetsockoptInt(int(fd), level, option, 1))
 	})

@@ -107,7 +107,8 @@ func TestRestoreResponse(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := &dns.Msg{Answer: records(t, row.upstream)}
 			if row.inAuthority {
-				m.Answer, m.Ns = nil, m.Answer
+				m.Ns = m.Answer
+				m.Answer = nil
 			}
 			newRewrite(zonesOf("cluster.local"), names, row.qname).restoreResponse(m)
 			if diff := cmp.Diff(recordStrings(records(t, row.want)), recordStrings(append(m.Answer, m.Ns...))); diff != "" {

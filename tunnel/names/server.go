@@ -234,7 +234,8 @@ func (s *Server) forward(ctx context.Context, upstream []netip.AddrPort, names *
 		return (&dns.Msg{}).SetRcode(query, dns.RcodeServerFailure)
 	}
 	s.set.hideDerived(resp, s.domain)
-	resp.Id, resp.Question = query.Id, slices.Clone(query.Question)
+	resp.Id = query.Id
+	resp.Question = slices.Clone(query.Question)
 	return resp
 }
 
@@ -269,7 +270,9 @@ func (s *Server) lookupClient(ctx context.Context, from netip.Addr) (Table, *Nam
 	defer cancel()
 	for {
 		s.mu.Lock()
-		table, replaced, until := s.table, s.replaced, s.unknownClients[from]
+		table := s.table
+		replaced := s.replaced
+		until := s.unknownClients[from]
 		s.mu.Unlock()
 		if table != nil {
 			names, known := table.Askers[from]

@@ -297,7 +297,8 @@ func TestServer_Retries(t *testing.T) {
 	}
 	dead := tenantTable(u, "app-1")
 	p, l, closedPort := listenLoopback(t)
-	_, _ = p.Close(), l.Close()
+	_ = p.Close()
+	_ = l.Close()
 	dead.Upstream = []netip.AddrPort{closedPort}
 	s.Set(dead)
 	if got := exchange(t, "udp", addr, newQuery("svc.app.svc.cluster.local.", dns.TypeA)); got.Rcode != dns.RcodeServerFailure {

@@ -27,10 +27,14 @@ func queryUpstream(ctx context.Context, upstream []netip.AddrPort, query *dns.Ms
 	if len(upstream) == 0 {
 		return nil, errNoUpstream
 	}
-	client, attempts, timeout := dns.Client{Net: "udp", UDPSize: maxUDPResponseSize,
-		Timeout: queryTimeout}, max(udpAttempts, len(upstream)), initialUDPTimeout
+	client := dns.Client{Net: "udp", UDPSize: maxUDPResponseSize,
+		Timeout: queryTimeout}
+	attempts := max(udpAttempts, len(upstream))
+	timeout := initialUDPTimeout
 	if tcp {
-		client.Net, attempts, timeout = "tcp", len(upstream), queryTimeout/2
+		client.Net = "tcp"
+		attempts = len(upstream)
+		timeout = queryTimeout / 2
 	}
 	var lastErr error
 	for i := range attempts {
@@ -71,6 +75,7 @@ func isResponseTo(resp, query *dns.Msg) bool {
 	if !resp.Response || len(resp.Question) != 1 {
 		return resp.Response && len(resp.Question) == 0 && resp.Rcode != dns.RcodeSuccess
 	}
-	a, q := resp.Question[0], query.Question[0]
+	a := resp.Question[0]
+	q := query.Question[0]
 	return a.Qtype == q.Qtype && a.Qclass == q.Qclass && strings.EqualFold(a.Name, q.Name)
 }

@@ -19,7 +19,8 @@ type PeerZones struct {
 // WithZones returns a copy of n whose queries for names in zones go to the server home.
 func (n *Names) WithZones(zones []string, home netip.AddrPort) *Names {
 	out := *n
-	out.homeZones, out.home = zones, home
+	out.homeZones = zones
+	out.home = home
 	return &out
 }
 

@@ -20,7 +20,8 @@ func (c *clock) advance(now time.Time) (elapsed time.Duration, stalled bool) {
 	passed := now.Sub(c.last)
 	c.last = now
 	if limit := max(c.due-c.elapsed, 0) + stallThreshold; passed > limit {
-		passed, stalled = limit, true
+		passed = limit
+		stalled = true
 	}
 	c.elapsed += passed
 	return c.elapsed, stalled

@@ -19,7 +19,10 @@ import (
 // TestProber_UsesDeviceMTUNotRouteMTU: the device's MTU is below MaxMTU and the route's MTU is lower still. Only the
 // device's MTU limits the result.
 func TestProber_UsesDeviceMTUNotRouteMTU(t *testing.T) {
-	const device, route = 2000, 1300
+	const (
+		device = 2000
+		route  = 1300
+	)
 	if os.Getenv("PROBE_TEST_INSIDE") == "" {
 		inNewNamespace(t)
 		return
@@ -48,7 +51,8 @@ func TestProber_UsesDeviceMTUNotRouteMTU(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			local, remote := New(Options{Port: 4001, remotePort: 4002}), New(Options{Port: 4002, remotePort: 4001})
+			local := New(Options{Port: 4001, remotePort: 4002})
+			remote := New(Options{Port: 4002, remotePort: 4001})
 			key := Key{Peer: "x"}
 			local.Set([]Target{{Key: key, Local: a[0], Remote: a[1], Initiate: true, MaxMTU: 8920}})
 			remote.Set([]Target{{Key: key, Local: a[1], Remote: a[0], MaxMTU: 8920}})

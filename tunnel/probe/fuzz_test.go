@@ -20,7 +20,8 @@ const stepSize = 2 + headerSize
 
 func fuzzStep(delay, replyTo byte, m message) []byte {
 	step := make([]byte, stepSize)
-	step[0], step[1] = delay, replyTo
+	step[0] = delay
+	step[1] = replyTo
 	m.encode(step[2:])
 	return step
 }
@@ -88,7 +89,8 @@ func TestSocket_RecoversFromPanic(t *testing.T) {
 		t.Fatal(err)
 	}
 	reporter := recovery.New(recoverytest.Expect(t, 2), "probe")
-	handled, done := make(chan struct{}, 2), make(chan struct{})
+	handled := make(chan struct{}, 2)
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		s.read(context.Background(), reporter, func([]packet) {

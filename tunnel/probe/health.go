@@ -38,7 +38,8 @@ func (i *initiator) recordLoss(now time.Duration, s *sentProbe) {
 	}
 	if s.size == i.baseMTU() {
 		i.lostBase++
-		i.passedRounds, i.passedFull = 0, false
+		i.passedRounds = 0
+		i.passedFull = false
 	}
 	if i.phase == idle {
 		i.setPhase(suspect)
@@ -48,7 +49,10 @@ func (i *initiator) recordLoss(now time.Duration, s *sentProbe) {
 
 // setPhase enters a phase. The counts of consecutive losses are kept.
 func (i *initiator) setPhase(p phase) {
-	i.phase, i.gotReply, i.passedRounds, i.passedFull = p, false, 0, false
+	i.phase = p
+	i.gotReply = false
+	i.passedRounds = 0
+	i.passedFull = false
 }
 
 // evaluate updates the path's health and MTU from the recorded losses.
@@ -69,10 +73,12 @@ func (i *initiator) evaluate(now time.Duration) {
 			i.decided = true
 		}
 		if i.gotReply && i.lostBase >= failureThreshold {
-			i.decided, i.largeLost = true, true
+			i.decided = true
+			i.largeLost = true
 		}
 		if i.isSilent(now) {
-			i.gotReply, i.largeLost = false, false
+			i.gotReply = false
+			i.largeLost = false
 		}
 	}
 }
@@ -84,7 +90,9 @@ func (i *initiator) isSilent(now time.Duration) bool {
 
 // markDown marks the path as down. largeLost means that small packets still pass.
 func (i *initiator) markDown(now time.Duration, largeLost bool) {
-	i.up, i.decided, i.largeLost = false, true, largeLost
+	i.up = false
+	i.decided = true
+	i.largeLost = largeLost
 	i.setPhase(down)
 	i.gotReply = largeLost
 	i.nextRound = now
@@ -93,7 +101,8 @@ func (i *initiator) markDown(now time.Duration, largeLost bool) {
 
 // lowerMTU falls back to baseMTU after the current MTU stopped passing.
 func (i *initiator) lowerMTU(now time.Duration) {
-	i.mtu, i.lostFull = i.baseMTU(), i.lostBase
+	i.mtu = i.baseMTU()
+	i.lostFull = i.lostBase
 	i.search.stop(i.search.recordFallback(now))
 	if i.lostBase == 0 && i.passedRounds > 0 {
 		i.setPhase(idle)
@@ -129,7 +138,8 @@ func (i *initiator) handleReply(now time.Duration, m message) {
 		return
 	}
 	if m.nonce != i.peerNonce {
-		i.peerNonce, s.ignoreLoss = m.nonce, true
+		i.peerNonce = m.nonce
+		s.ignoreLoss = true
 		i.resetLosses() // a new agent replies; its predecessor's silence was not packet loss
 		if m.nonce != 0 {
 			i.nextRound = now // the responder trusts only requests that echo its nonce
@@ -169,7 +179,8 @@ func (i *initiator) removeSent(m message) (sentProbe, bool) {
 
 // recordSuccess updates the path's health after a request was answered.
 func (i *initiator) recordSuccess(now time.Duration, s sentProbe) {
-	i.lostRounds, i.gotReply = 0, true
+	i.lostRounds = 0
+	i.gotReply = true
 	if s.size < i.baseMTU() {
 		return
 	}
@@ -196,9 +207,13 @@ func (i *initiator) recordSuccess(now time.Duration, s sentProbe) {
 // markUp marks the path as up.
 func (i *initiator) markUp(now time.Duration) {
 	if !i.passedFull {
-		i.mtu, i.lostFull = i.baseMTU(), 0
+		i.mtu = i.baseMTU()
+		i.lostFull = 0
 	}
-	i.up, i.everUp, i.decided, i.largeLost = true, true, true, false
+	i.up = true
+	i.everUp = true
+	i.decided = true
+	i.largeLost = false
 	i.resetLosses()
 	i.setPhase(idle)
 	i.nextRound = now // inform the responder immediately
@@ -223,7 +238,8 @@ func (i *initiator) handleTooBig(now time.Duration, m message) {
 			i.finishSearch(now)
 		}
 	case s.size > i.baseMTU() && s.size == i.mtu:
-		i.mtu, i.lostFull = i.baseMTU(), i.lostBase
+		i.mtu = i.baseMTU()
+		i.lostFull = i.lostBase
 		i.search.stop(i.search.recordFallback(now))
 		i.nextRound = min(i.nextRound, now+suspectInterval)
 	default:

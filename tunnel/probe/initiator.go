@@ -131,10 +131,13 @@ func (i *initiator) setTarget(now time.Duration, t Target) {
 func (i *initiator) clampMTU(now time.Duration) {
 	switch {
 	case i.isSample() && i.mtu != i.maxMTU():
-		i.mtu, i.lostFull, i.lostBase = i.maxMTU(), 0, 0
+		i.mtu = i.maxMTU()
+		i.lostFull = 0
+		i.lostBase = 0
 		i.search.stop(now)
 	case i.mtu > i.maxMTU(): // the larger packets passed as fragments, which proves nothing about whole ones
-		i.mtu, i.lostFull = i.baseMTU(), i.lostBase
+		i.mtu = i.baseMTU()
+		i.lostFull = i.lostBase
 		i.search.stop(now)
 	}
 	i.mtu = max(i.mtu, i.baseMTU())
@@ -230,7 +233,10 @@ func (i *initiator) minPacketSize() int {
 func (i *initiator) newRequest(now time.Duration, s sentProbe) message {
 	i.seq++
 	timeout := i.rtt.timeout()
-	s.seq, s.round, s.at, s.deadline = i.seq, i.round, now, now+timeout
+	s.seq = i.seq
+	s.round = i.round
+	s.at = now
+	s.deadline = now + timeout
 	i.sent = append(i.sent, s)
 	return message{
 		kind: kindRequest, flags: i.flags(), loss: uint8(i.losses.percent()), seq: i.seq, size: s.size, maxMTU: i.target.MaxMTU, mtu: i.mtu,
@@ -277,7 +283,8 @@ func (i *initiator) stepSearch(now time.Duration, out []message) []message {
 // finishSearch adopts the MTU that the search confirmed, and schedules the next search.
 func (i *initiator) finishSearch(now time.Duration) {
 	if confirmed := min(i.search.lo, i.maxMTU()); confirmed > i.mtu {
-		i.mtu, i.lostFull = confirmed, 0
+		i.mtu = confirmed
+		i.lostFull = 0
 	}
 	i.search.stop(now + searchInterval)
 }

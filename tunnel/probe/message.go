@@ -68,7 +68,10 @@ var (
 //	24 nonce (8) echo (8)
 func (m message) encode(b []byte) {
 	binary.BigEndian.PutUint32(b, magic)
-	b[4], b[5], b[6], b[7] = version, byte(m.kind), byte(m.flags), m.loss
+	b[4] = version
+	b[5] = byte(m.kind)
+	b[6] = byte(m.flags)
+	b[7] = m.loss
 	binary.BigEndian.PutUint32(b[8:], m.seq)
 	binary.BigEndian.PutUint16(b[12:], uint16(m.size))
 	binary.BigEndian.PutUint16(b[14:], uint16(min(m.maxMTU, 0xffff)))

@@ -142,17 +142,20 @@ func (p *PodProber) duePods(now time.Time) (out []Pod, next time.Duration) {
 	defer p.mu.Unlock()
 	next = podProbeInterval
 	for pod, s := range p.pods {
-		interval, slack := podProbeInterval, podProbeInterval/2
+		interval := podProbeInterval
+		slack := podProbeInterval / 2
 		switch {
 		case s.nodeSilent && now.Sub(s.lastReached) >= podGracePeriod: // the agent is not merely starting
 			interval = podProbeSilentNodeInterval
 		case !s.everReached && !s.isUnreachable(now):
-			interval, slack = podProbeInitialInterval, 0
+			interval = podProbeInitialInterval
+			slack = 0
 		}
 		switch {
 		case s.inFlight: // record wakes Run if a quick retry is needed
 		case now.Sub(s.lastProbe) >= interval-slack:
-			s.lastProbe, s.inFlight = now, true
+			s.lastProbe = now
+			s.inFlight = true
 			out = append(out, pod)
 		default:
 			next = min(next, interval-now.Sub(s.lastProbe))
@@ -163,16 +166,20 @@ func (p *PodProber) duePods(now time.Time) (out []Pod, next time.Duration) {
 
 func (p *PodProber) record(pod Pod, result podResult) {
 	p.mu.Lock()
-	s, now := p.pods[pod], time.Now()
+	s := p.pods[pod]
+	now := time.Now()
 	if s == nil {
 		p.mu.Unlock()
 		return
 	}
 	statusChanged := (result == podReachable && !s.everReached) || s.nodeSilent != (result == nodeSilent)
-	s.inFlight, s.nodeSilent = false, result == nodeSilent
+	s.inFlight = false
+	s.nodeSilent = result == nodeSilent
 	switch result {
 	case podReachable:
-		s.lastReached, s.everReached, s.missed = now, true, 0
+		s.lastReached = now
+		s.everReached = true
+		s.missed = 0
 	case podUnreachable:
 		s.missed++
 	default:

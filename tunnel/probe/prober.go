@@ -86,7 +86,9 @@ func (p *Prober) Set(targets []Target) {
 	now := p.advance()
 	wanted := map[Key]bool{}
 	for _, t := range targets {
-		t.Local, t.Remote, t.MaxMTU = t.Local.Unmap(), t.Remote.Unmap(), min(t.MaxMTU, maxPacket)
+		t.Local = t.Local.Unmap()
+		t.Remote = t.Remote.Unmap()
+		t.MaxMTU = min(t.MaxMTU, maxPacket)
 		if t.Local.Is4() != t.Remote.Is4() || !t.Local.IsValid() || !t.Remote.IsValid() || wanted[t.Key] {
 			continue
 		}
@@ -320,7 +322,8 @@ func (p *Prober) add(now time.Duration, t Target) {
 	}
 	e.last = e.machine.state()
 	e.nextTick = e.machine.next()
-	p.entries[t.Key], p.pairs[addrPair{t.Local, t.Remote}] = e, e
+	p.entries[t.Key] = e
+	p.pairs[addrPair{t.Local, t.Remote}] = e
 	heap.Push(&p.queue, e)
 }
 

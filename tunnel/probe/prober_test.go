@@ -49,7 +49,8 @@ func newProberPair(t *testing.T, a, b Options, pass func(packet) bool) (*Prober,
 	}
 	connect(&a, 0)
 	connect(&b, 1)
-	pa, pb := New(a), New(b)
+	pa := New(a)
+	pb := New(b)
 	startProber(t, pb)
 	startProber(t, pa)
 	return pa, pb
@@ -77,7 +78,8 @@ func TestProber_NotifiesBothSides(t *testing.T) {
 		pa, pb := newProberPair(t, Options{Changed: func(Key) { changes[0].Add(1) }}, Options{Changed: func(Key) { changes[1].Add(1) }},
 			func(packet) bool { return open.Load() })
 		synctest.Wait()
-		ka, kb := Key{Peer: "b"}, Key{Peer: "a"}
+		ka := Key{Peer: "b"}
+		kb := Key{Peer: "a"}
 		pa.Set([]Target{{Key: ka, Local: a, Remote: b, Initiate: true, MaxMTU: 1420}})
 		pb.Set([]Target{{Key: kb, Local: b, Remote: a, MaxMTU: 1400}})
 		expect := func(up bool, mtu int) {
@@ -204,7 +206,8 @@ func TestProber_OverSockets(t *testing.T) {
 	go x.serve()
 	changed := make(chan struct{}, 1)
 	notify := func(Key) { signal(changed) }
-	pa, pb := New(Options{Port: ports[0], remotePort: x.port(), Changed: notify}), New(Options{Port: ports[1],
+	pa := New(Options{Port: ports[0], remotePort: x.port(), Changed: notify})
+	pb := New(Options{Port: ports[1],
 		remotePort: x.port(), Changed: notify})
 	key := Key{Peer: "other"}
 	target := Target{Key: key, Local: netip.IPv6Loopback(), Remote: netip.IPv6Loopback(), MaxMTU: 8920}
@@ -241,11 +244,16 @@ func TestProber_OverSockets(t *testing.T) {
 
 // BenchmarkIdle_100Peers measures the CPU use of 100 healthy peers, in percent of a core, for both sides together.
 func BenchmarkIdle_100Peers(b *testing.B) {
-	const initiatorPort, responderPort = 40911, 40912
-	pa, pb := New(Options{Port: initiatorPort, remotePort: responderPort}), New(Options{Port: responderPort, remotePort: initiatorPort})
+	const (
+		initiatorPort = 40911
+		responderPort = 40912
+	)
+	pa := New(Options{Port: initiatorPort, remotePort: responderPort})
+	pb := New(Options{Port: responderPort, remotePort: initiatorPort})
 	var ta, tb []Target
 	for n := range 100 {
-		x, y := netip.AddrFrom4([4]byte{127, 1, 0, byte(n + 1)}), netip.AddrFrom4([4]byte{127, 2, 0, byte(n + 1)})
+		x := netip.AddrFrom4([4]byte{127, 1, 0, byte(n + 1)})
+		y := netip.AddrFrom4([4]byte{127, 2, 0, byte(n + 1)})
 		ta = append(ta, Target{Key: Key{Slot: n}, Local: x, Remote: y, Initiate: true, MaxMTU: 1420})
 		tb = append(tb, Target{Key: Key{Slot: n}, Local: y, Remote: x, MaxMTU: 1420})
 	}
@@ -262,7 +270,8 @@ func BenchmarkIdle_100Peers(b *testing.B) {
 		}
 	}
 	b.ResetTimer()
-	begin, cpu := time.Now(), cpuTime(b)
+	begin := time.Now()
+	cpu := cpuTime(b)
 	for range b.N {
 		<-time.After(10 * time.Second)
 	}

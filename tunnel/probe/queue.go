@@ -53,7 +53,8 @@ func (q queue) Less(a, b int) bool { return q[a].nextTick < q[b].nextTick }
 
 func (q queue) Swap(a, b int) {
 	q[a], q[b] = q[b], q[a]
-	q[a].index, q[b].index = a, b
+	q[a].index = a
+	q[b].index = b
 }
 
 // Push implements heap.Interface.

@@ -46,8 +46,11 @@ func (r *responder) next() time.Duration {
 
 func (r *responder) tick(now time.Duration, out []message) []message {
 	if r.receiving && now >= r.lastRequest+r.timeout {
-		r.receiving, r.nextHello = false, now
-		r.view.Up, r.view.LargeLost, r.view.LossPercent = false, false, 100
+		r.receiving = false
+		r.nextHello = now
+		r.view.Up = false
+		r.view.LargeLost = false
+		r.view.LossPercent = 100
 	}
 	if !r.receiving && now >= r.nextHello {
 		r.nextHello = now + helloInterval
@@ -77,7 +80,10 @@ func (r *responder) receive(now time.Duration, m message, out []message) []messa
 		return out
 	}
 	reply := newReply(m)
-	reply.nonce, reply.maxMTU, reply.mtu, reply.loss = r.nonce, r.target.MaxMTU, r.view.MTU, uint8(r.view.LossPercent)
+	reply.nonce = r.nonce
+	reply.maxMTU = r.target.MaxMTU
+	reply.mtu = r.view.MTU
+	reply.loss = uint8(r.view.LossPercent)
 	if r.view.Up {
 		reply.flags |= flagUp
 	}
@@ -87,7 +93,8 @@ func (r *responder) receive(now time.Duration, m message, out []message) []messa
 // adoptView adopts the view in a request that echoes this responder's nonce.
 func (r *responder) adoptView(now time.Duration, m message) {
 	if m.nonce != r.peerNonce {
-		r.peerNonce, r.lastSeq = m.nonce, 0
+		r.peerNonce = m.nonce
+		r.lastSeq = 0
 	}
 	if m.seq <= r.lastSeq {
 		return
@@ -96,12 +103,16 @@ func (r *responder) adoptView(now time.Duration, m message) {
 	if m.flags&flagUndecided != 0 {
 		return // the initiator just started, so the current view is more accurate
 	}
-	r.lastRequest, r.timeout, r.receiving = now, max(m.wait, suspectInterval), true
+	r.lastRequest = now
+	r.timeout = max(m.wait, suspectInterval)
+	r.receiving = true
 	r.view.Undecided = false
 	r.view.Up = m.flags&flagUp != 0
 	r.view.Ever = r.view.Ever || r.view.Up
 	r.view.LargeLost = m.flags&flagLargeLost != 0
-	r.view.RTT, r.view.LossPercent, r.view.PeerMTU = m.rtt, int(m.loss), m.maxMTU
+	r.view.RTT = m.rtt
+	r.view.LossPercent = int(m.loss)
+	r.view.PeerMTU = m.maxMTU
 	if m.mtu > 0 {
 		r.view.MTU = m.mtu
 	}

@@ -18,12 +18,18 @@ type mtuSearch struct {
 
 // begin starts a search between a confirmed size and the limit.
 func (s *mtuSearch) begin(now time.Duration, confirmed, limit int) {
-	s.active, s.at, s.lo, s.hi, s.size, s.attempts = true, now, confirmed, limit, limit, 0
+	s.active = true
+	s.at = now
+	s.lo = confirmed
+	s.hi = limit
+	s.size = limit
+	s.attempts = 0
 }
 
 // stop deactivates the search and schedules the next one.
 func (s *mtuSearch) stop(next time.Duration) {
-	s.active, s.at = false, next
+	s.active = false
+	s.at = next
 }
 
 // step returns the size of the probe to send now, or 0, and whether the search is finished.
@@ -61,7 +67,9 @@ func (s *mtuSearch) bisect(now time.Duration) bool {
 	if s.hi-s.lo < searchPrecision {
 		return true
 	}
-	s.size, s.attempts, s.at = (s.lo+s.hi+1)/2, 0, now
+	s.size = (s.lo + s.hi + 1) / 2
+	s.attempts = 0
+	s.at = now
 	return false
 }
 

@@ -427,7 +427,8 @@ func TestPath_CountsLossesOnceItIsUp(t *testing.T) {
 		t.Helper()
 		for range 20 {
 			sim.run(500 * ms)
-			a, b := sim.initiator.state(), sim.responder.state()
+			a := sim.initiator.state()
+			b := sim.responder.state()
 			if !a.Up || !b.Up || a.LossPercent+b.LossPercent > 0 {
 				t.Fatalf("%s: %+v and %+v", when, a, b)
 			}
@@ -473,9 +474,11 @@ func TestPath_ResetsLossesAfterFailover(t *testing.T) {
 	if s := sim.initiator.state(); !s.Up || s.LossPercent == 0 {
 		t.Fatalf("before the takeover: %+v, want a path that is up and has losses", s)
 	}
-	sim.responderStopped, sim.responder = false, newResponder(sim.responder.target, 54321, sim.now)
+	sim.responderStopped = false
+	sim.responder = newResponder(sim.responder.target, 54321, sim.now)
 	sim.run(5 * time.Second)
-	a, b := sim.initiator.state(), sim.responder.state()
+	a := sim.initiator.state()
+	b := sim.responder.state()
 	if !a.Up || !b.Up || a.LossPercent+b.LossPercent > 0 {
 		t.Errorf("after the takeover: %+v and %+v", a, b)
 	}

@@ -51,9 +51,11 @@ type udpSocket struct {
 }
 
 func openSocket(isIPv6 bool, port uint16) (*udpSocket, error) {
-	network, overhead := "udp4", overheadIP4
+	network := "udp4"
+	overhead := overheadIP4
 	if isIPv6 {
-		network, overhead = "udp6", overheadIP6
+		network = "udp6"
+		overhead = overheadIP6
 	}
 	conn, err := net.ListenUDP(network, &net.UDPAddr{Port: int(port)})
 	if err != nil {
@@ -192,7 +194,8 @@ func (s *udpSocket) write(packets []packet) (tooBig []packet) {
 			if padding > 0 {
 				s.out[k].Buffers = append(s.out[k].Buffers, s.zeros[:padding])
 			}
-			s.out[k].OOB, s.out[k].Addr = s.sourceControl(p.local), net.UDPAddrFromAddrPort(p.remote)
+			s.out[k].OOB = s.sourceControl(p.local)
+			s.out[k].Addr = net.UDPAddrFromAddrPort(p.remote)
 		}
 		sent, err := s.writeBatch(s.out[:n])
 		if err != nil || sent == 0 { // the error refers to the first packet

@@ -17,7 +17,8 @@ type rttEstimator struct {
 func (r *rttEstimator) add(d time.Duration) {
 	r.last[r.n%len(r.last)] = d
 	if r.n == 0 {
-		r.srtt, r.rttvar = d, d/2
+		r.srtt = d
+		r.rttvar = d / 2
 	} else {
 		r.rttvar += (max(r.srtt-d, d-r.srtt) - r.rttvar) / 4
 		r.srtt += (d - r.srtt) / 8

@@ -70,7 +70,8 @@ func FuzzBridge(f *testing.F) {
 			if size == 0 || size > min(maxDatagram, len(rest)) {
 				break
 			}
-			want, rest = append(want, rest[:size]), rest[size:]
+			want = append(want, rest[:size])
+			rest = rest[size:]
 		}
 		b := newTestBridge(&chunkedReader{bytes.NewReader(stream), int(chunk) + 1}, to, recoverytest.Forbid(t), func(datagram []byte) bool {
 			got = append(got, bytes.Clone(datagram))

@@ -14,7 +14,8 @@ func TestClient_Proxy(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"only through the proxy", "the proxy refuses the port"} {
 		t.Run(name, func(t *testing.T) {
-			a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+			a := newTestDevice(t, "10.0.0.1")
+			b := newTestDevice(t, "10.0.0.2")
 			server, _ := startServer(t, "127.0.0.1:0", b.listenAddr())
 			proxy := proxytest.Start(t, "gateway.invalid:443", server)
 			if name == "only through the proxy" {

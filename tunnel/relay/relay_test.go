@@ -159,7 +159,8 @@ func startClient(t *testing.T, server string, wg netip.AddrPort) *Client {
 }
 
 func TestRelay_CarriesWireGuardBothWaysAndReconnects(t *testing.T) {
-	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	a := newTestDevice(t, "10.0.0.1")
+	b := newTestDevice(t, "10.0.0.2")
 	addr, stop := startServer(t, "127.0.0.1:0", b.listenAddr())
 	c := startClient(t, addr, a.listenAddr())
 	a.addPeer(b, c.LocalAddr())
@@ -197,7 +198,8 @@ func TestClient_RefusesForbiddenAddress(t *testing.T) {
 // TestRelay_FirstHandshakeWaitsForTheConnection uses plain sockets in place of WireGuard, which would retransmit a lost
 // handshake.
 func TestRelay_FirstHandshakeWaitsForTheConnection(t *testing.T) {
-	a, b := listenUDP(t), listenUDP(t)
+	a := listenUDP(t)
+	b := listenUDP(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -310,7 +312,8 @@ func TestServer_ClosesOnProtocolViolation(t *testing.T) {
 
 func TestSessionLimiter(t *testing.T) {
 	l := sessionLimiter{bySource: map[netip.Prefix]int{}}
-	a, b := sourcePrefix(netip.MustParseAddr("2001:db8::1")), sourcePrefix(netip.MustParseAddr("::ffff:192.0.2.1"))
+	a := sourcePrefix(netip.MustParseAddr("2001:db8::1"))
+	b := sourcePrefix(netip.MustParseAddr("::ffff:192.0.2.1"))
 	if a != sourcePrefix(netip.MustParseAddr("2001:db8::ffff:2")) || b != netip.MustParsePrefix("192.0.2.1/32") {
 		t.Errorf("sources %v %v", a, b)
 	}

@@ -135,7 +135,9 @@ func (rs *runningServer) handleConn(ctx context.Context, c net.Conn, from netip.
 		rs.Log.Warn("relay cannot reach WireGuard", zap.Stringer("target", rs.Target), zap.Error(err))
 		return
 	}
-	sess.socket, sess.stream, sess.queue = newSocket(udp), c, newQueue()
+	sess.socket = newSocket(udp)
+	sess.stream = c
+	sess.queue = newQueue()
 	err = rs.forward(ctx, sess, stream)
 	if sess.authenticated.Load() {
 		rs.Log.Debug("relay session ended", zap.Stringer("remote", from), zap.Error(err))

@@ -22,7 +22,8 @@ func sendPackets(t *testing.T, a, b *testDevice, n int) int {
 	t.Helper()
 	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
-	sent, got := 0, 0
+	sent := 0
+	got := 0
 	for deadline := time.After(timeout); ; {
 		select {
 		case <-b.tun.Inbound:
@@ -47,7 +48,8 @@ func silentPort(t *testing.T) netip.AddrPort {
 }
 
 func TestTry_BlockedUDPLosesNoPackets(t *testing.T) {
-	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	a := newTestDevice(t, "10.0.0.1")
+	b := newTestDevice(t, "10.0.0.2")
 	addr, _ := startServer(t, "127.0.0.1:0", b.listenAddr())
 	c := startClient(t, addr, a.listenAddr())
 	b.addPeer(a, netip.AddrPort{})
@@ -95,7 +97,8 @@ func startReplies(b, a *testDevice) (stop func()) {
 // TestTry_OpenUDPIsFoundWithoutLoss: until WireGuard is reconfigured, traffic uses the trial's socket. Renew returns to
 // the relay.
 func TestTry_OpenUDPIsFoundWithoutLoss(t *testing.T) {
-	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	a := newTestDevice(t, "10.0.0.1")
+	b := newTestDevice(t, "10.0.0.2")
 	addr, stop := startServer(t, "127.0.0.1:0", b.listenAddr())
 	c := startClient(t, addr, a.listenAddr())
 	b.addPeer(a, netip.AddrPort{})
@@ -132,7 +135,8 @@ func TestTry_OpenUDPIsFoundWithoutLoss(t *testing.T) {
 }
 
 func TestRenew_Reconnects(t *testing.T) {
-	a, b := newTestDevice(t, "10.0.0.1"), newTestDevice(t, "10.0.0.2")
+	a := newTestDevice(t, "10.0.0.1")
+	b := newTestDevice(t, "10.0.0.2")
 	addr, _ := startServer(t, "127.0.0.1:0", b.listenAddr())
 	c := startClient(t, addr, a.listenAddr())
 	b.addPeer(a, netip.AddrPort{})
@@ -181,7 +185,8 @@ func FuzzReadFrame(f *testing.F) {
 		var rewritten bytes.Buffer
 		w := bufio.NewWriter(&rewritten)
 		for {
-			waiting, left := hasBufferedFrame(r), source.Len()
+			waiting := hasBufferedFrame(r)
+			left := source.Len()
 			n, err := readFrame(r, buf)
 			if waiting && source.Len() != left {
 				t.Fatal("hasBufferedFrame was true, but readFrame read from the stream")

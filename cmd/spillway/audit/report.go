@@ -45,7 +45,8 @@ type namespaceRule struct {
 
 // addRestrictions adds the mistakes, and the rules of the namespaces that have objects in a peer or a restriction.
 func (r *report) addRestrictions(found peerings.Restrictions) {
-	r.Mistakes, r.Unchecked = found.Mistakes, found.Unchecked
+	r.Mistakes = found.Mistakes
+	r.Unchecked = found.Unchecked
 	listed := map[string]bool{r.Namespace: true}
 	for _, p := range r.Peers {
 		for _, ns := range p.Namespaces {
@@ -122,7 +123,8 @@ func reportPeer(in input, namespace string) peerReport {
 		reason, action = in.missingReason()
 		r.warn(action, "there is no inventory, because %s", reason)
 	case err != nil:
-		r.Inventory, inventory = stateUnreadable, residency.Inventory{}
+		r.Inventory = stateUnreadable
+		inventory = residency.Inventory{}
 		r.warn(in.controllerLogs(), "%s in ConfigMap %s/%s is not an inventory: %v", residency.InventoryKey,
 			v1alpha1.SystemNamespace, v1alpha1.InventoryPrefix+p.Name, err)
 	case reason != "":

@@ -15,7 +15,8 @@ func TestReport_InventoryState(t *testing.T) {
 	store := func(text string) func(*input) { return func(in *input) { in.configMap[residency.InventoryKey] = text } }
 	condition := func(conditionType string, status metav1.ConditionStatus, reason string, found bool) func(*input) {
 		return func(in *input) {
-			in.found, in.peering.Status.Conditions = found, []metav1.Condition{{Type: conditionType, Status: status, Reason: reason}}
+			in.found = found
+			in.peering.Status.Conditions = []metav1.Condition{{Type: conditionType, Status: status, Reason: reason}}
 		}
 	}
 	const shop = `{"changedAt":"2026-01-02T03:04:05Z","omitted":%d,"namespaces":[{"namespace":"shop","objects":{"pod":1}}]}`
@@ -29,7 +30,10 @@ func TestReport_InventoryState(t *testing.T) {
 		"current":           {func(*input) {}, "", stateCurrent, true, "No data residency rule is violated."},
 		"nothing offloaded": {store(`{"namespaces":[]}`), "", stateCurrent, true, "Nothing is in peer cloud."},
 		"another namespace": {func(*input) {}, "blog", stateCurrent, true, "Nothing of namespace blog is in peer cloud."},
-		"an older controller": {func(in *input) { in.found, in.peering.Status.OpenServices = false, "" }, "", stateMissing, false,
+		"an older controller": {func(in *input) {
+			in.found = false
+			in.peering.Status.OpenServices = ""
+		}, "", stateMissing, false,
 			"there is no inventory, because the controller version does not support inventories.\n  → Upgrade it: spillway upgrade."},
 		"after a rollback": {func(in *input) { in.peering.Status.OpenServices = "" }, "", stateStale, false,
 			"may be stale, because the controller version"},
@@ -58,7 +62,8 @@ func TestReport_InventoryState(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
-			p.Status.Nodes, p.Status.OpenServices = []v1alpha1.VirtualNode{{Name: "spillway-cloud"}}, v1alpha1.OpenServicesAllowed
+			p.Status.Nodes = []v1alpha1.VirtualNode{{Name: "spillway-cloud"}}
+			p.Status.OpenServices = v1alpha1.OpenServicesAllowed
 			in := input{peering: p, found: true, configMap: map[string]string{residency.InventoryKey: fmt.Sprintf(shop, 0)}}
 			test.change(&in)
 			r := report{Namespace: test.namespace, Peers: []peerReport{reportPeer(in, test.namespace)}, peerings: 1}

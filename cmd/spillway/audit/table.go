@@ -145,7 +145,8 @@ func heading(kind residency.Kind) string {
 // describeViolations returns a paragraph for each namespace and rule.
 func (p peerReport) describeViolations() []string {
 	var headlines []string
-	objects, actions := map[string][]string{}, map[string][]string{}
+	objects := map[string][]string{}
+	actions := map[string][]string{}
 	for _, v := range p.Violations {
 		headline := oneLine(fmt.Sprintf("%s: violation in namespace %s: %s", p.Name, v.Namespace, console.Sentence(v.Message)))
 		if objects[headline] == nil {

@@ -139,7 +139,10 @@ func runBench(ctx context.Context, term console.Terminal, opts options) error {
 
 // Ended records the steps and the error of the command.
 func (r *Result) Ended(s *console.Steps, failure *console.JSONError) {
-	r.OK, r.Error, r.Steps, r.Seconds = failure == nil, failure, s.Done, console.Seconds(s.Elapsed())
+	r.OK = failure == nil
+	r.Error = failure
+	r.Steps = s.Done
+	r.Seconds = console.Seconds(s.Elapsed())
 }
 
 func (r *runner) run(ctx context.Context) (err error) {
@@ -264,7 +267,8 @@ func (r *runner) measure(ctx context.Context) error {
 				return "", err
 			}
 			node = client.Spec.NodeName
-			server.Client, server.Measurements = node, got
+			server.Client = node
+			server.Measurements = got
 			*run.result = server
 			return fmt.Sprintf("%s up, %s down", bitRate(got.UpBitsPerSecond), bitRate(got.DownBitsPerSecond)), nil
 		})
@@ -295,7 +299,8 @@ func (r Result) print(w io.Writer) error {
 		{"UDP lost", func(m *measurement) float64 { return 100 * float64(m.UDP.Lost) / float64(max(m.UDP.Count, 1)) },
 			func(v float64) string { return fmt.Sprintf("%.1f %%", v) }},
 	} {
-		a, b := line.get(r.Tunnel), line.get(r.Beside)
+		a := line.get(r.Tunnel)
+		b := line.get(r.Beside)
 		ratio := "-"
 		if b > 0 {
 			ratio = fmt.Sprintf("%.2f", a/b)

@@ -118,7 +118,11 @@ func (f *Fixture) createPod(ctx context.Context, opts podOptions) error {
 
 // newPod returns a pod that satisfies the restricted Pod Security Standard.
 func (f *Fixture) newPod(opts podOptions) *corev1.Pod {
-	yes, no, user, deadline, grace := true, false, int64(65532), int64(900), int64(1)
+	yes := true
+	no := false
+	user := int64(65532)
+	deadline := int64(900)
+	grace := int64(1)
 	labels := map[string]string{v1alpha1.LabelBench: opts.name, cluster.LabelManagedBy: cluster.ManagedBy}
 	spec := corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, ActiveDeadlineSeconds: &deadline, TerminationGracePeriodSeconds: &grace,

@@ -50,7 +50,8 @@ func OpenRemote(ctx context.Context, ref KubeconfigRef, role string) (*Cluster, 
 		return nil, err
 	}
 	management.Role = "management cluster"
-	ref.Cluster, ref.ManagementContext = namespace+"/"+name, management.Context
+	ref.Cluster = namespace + "/" + name
+	ref.ManagementContext = management.Context
 	ctx, cancel := context.WithTimeout(ctx, 2*RequestTimeout)
 	defer cancel()
 	if err := requireControlPlane(ctx, management, namespace, name); err != nil {
@@ -74,7 +75,8 @@ func parseClusterAPIRef(ref KubeconfigRef) (namespace, name string, err error) {
 	}
 	namespace, name, qualified := strings.Cut(ref.Cluster, "/")
 	if !qualified {
-		namespace, name = "", ref.Cluster
+		namespace = ""
+		name = ref.Cluster
 	}
 	if (qualified && len(validation.IsDNS1123Label(namespace)) > 0) || len(validation.IsDNS1123Subdomain(name)) > 0 {
 		return "", "", console.Usagef("Use NAME or NAMESPACE/NAME, for example fleet/cloud.",
@@ -161,7 +163,8 @@ func parseUntrustedKubeconfig(data []byte, name string) (raw *clientcmdapi.Confi
 	if current == nil || all.Clusters[current.Cluster] == nil || all.AuthInfos[current.AuthInfo] == nil {
 		return nil, "has no current context with a cluster and a user"
 	}
-	server, user := all.Clusters[current.Cluster], all.AuthInfos[current.AuthInfo]
+	server := all.Clusters[current.Cluster]
+	user := all.AuthInfos[current.AuthInfo]
 	// Anyone who can write the Secret could otherwise run a program as the user, or receive the user's files.
 	switch {
 	case user.Exec != nil:
@@ -174,7 +177,8 @@ func parseUntrustedKubeconfig(data []byte, name string) (raw *clientcmdapi.Confi
 		return nil, "has a server that is not an https URL"
 	}
 	raw = clientcmdapi.NewConfig()
-	raw.Clusters[name], raw.AuthInfos[name] = server, user
+	raw.Clusters[name] = server
+	raw.AuthInfos[name] = user
 	raw.Contexts[name] = &clientcmdapi.Context{Cluster: name, AuthInfo: name}
 	return raw, ""
 }

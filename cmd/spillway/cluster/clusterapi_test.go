@@ -12,7 +12,10 @@ func TestParseUntrustedKubeconfig(t *testing.T) {
 		return fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "c", "cluster": {%s}}],
 "users": [{"name": "u", "user": {%s}}], "contexts": [{"name": "u@c", "context": {"cluster": "c", "user": "u"}}]}`, server, user)
 	}
-	const server, user = `"server": "https://cloud.invalid"`, `"token": "` + secret + `"`
+	const (
+		server = `"server": "https://cloud.invalid"`
+		user   = `"token": "` + secret + `"`
+	)
 	for name, row := range map[string]struct{ data, problem string }{
 		"a token":              {kubeconfig(server, user), ""},
 		"no data":              {"", "is missing"},

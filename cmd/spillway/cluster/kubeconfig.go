@@ -83,7 +83,8 @@ func RemoteRef(local, remote KubeconfigRef) KubeconfigRef {
 	if remote.Cluster != "" && (remote.Kubeconfig == "" || remote.Kubeconfig == local.Kubeconfig) {
 		remote.ManagementContext = cmp.Or(remote.ManagementContext, local.Context)
 	}
-	remote.Kubeconfig, remote.As = cmp.Or(remote.Kubeconfig, local.Kubeconfig), local.As
+	remote.Kubeconfig = cmp.Or(remote.Kubeconfig, local.Kubeconfig)
+	remote.As = local.As
 	return remote
 }
 
@@ -176,7 +177,9 @@ func OpenContext(raw *clientcmdapi.Config, ref KubeconfigRef, role string) (*Clu
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return loggingTransport{next} })
 	c := &Cluster{Role: role, Context: name, Flags: ref, Server: entry.Server, CABundle: ca,
 		Insecure: entry.InsecureSkipTLSVerify, Clock: &Clock{}}
-	c.LoginProxyReason, c.TLSServerName, c.HasProxyURL = detectLoginProxy(entry), entry.TLSServerName, entry.ProxyURL != ""
+	c.LoginProxyReason = detectLoginProxy(entry)
+	c.TLSServerName = entry.TLSServerName
+	c.HasProxyURL = entry.ProxyURL != ""
 	return c, c.Connect(config)
 }
 
@@ -206,7 +209,9 @@ func detectLoginProxy(entry *clientcmdapi.Cluster) string {
 func (c *Cluster) Connect(config *rest.Config) error {
 	config = rest.CopyConfig(config)
 	config.UserAgent = "spillway/" + version.Version()
-	config.QPS, config.Burst = 50, 100 // a command sends a few dozen requests at most, so avoid client-side throttling
+	// a command sends a few dozen requests at most, so avoid client-side throttling
+	config.QPS = 50
+	config.Burst = 100
 	config.WarningHandler = rest.NoWarnings{}
 	config.Wrap(c.Clock.wrap)
 	return c.createClients(config)
@@ -263,7 +268,8 @@ func MatchContexts(raw *clientcmdapi.Config, server string, ca []byte) (byServer
 			continue
 		}
 		bundle, _ := caBundle(entry) // an unreadable file matches no CA; OpenContext reports it
-		sameServer, sameCA := SameServer(entry.Server, server), SharesCA(bundle, ca)
+		sameServer := SameServer(entry.Server, server)
+		sameCA := SharesCA(bundle, ca)
 		switch {
 		case sameServer && sameCA:
 			both = append(both, name)

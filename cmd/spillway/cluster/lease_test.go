@@ -11,7 +11,8 @@ import (
 func TestCheckLease(t *testing.T) {
 	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	lease := func(age time.Duration, holder string) *coordinationv1.Lease {
-		seconds, at := int32(15), metav1.NewMicroTime(now.Add(-age))
+		seconds := int32(15)
+		at := metav1.NewMicroTime(now.Add(-age))
 		return &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{RenewTime: &at, LeaseDurationSeconds: &seconds,
 			HolderIdentity: &holder}}
 	}

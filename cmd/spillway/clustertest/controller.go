@@ -89,7 +89,8 @@ func (k *Controller) Run(t *testing.T) {
 
 // createLease creates the controller's Lease, valid for an hour.
 func createLease(ctx context.Context, t *testing.T, c *cluster.Cluster) {
-	holder, seconds := "test", int32(3600)
+	holder := "test"
+	seconds := int32(3600)
 	now := metav1.NewMicroTime(time.Now())
 	_, err := c.Kube.CoreV1().Namespaces().Create(ctx,
 		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v1alpha1.SystemNamespace}}, metav1.CreateOptions{})
@@ -224,7 +225,10 @@ func (k *Controller) syncNode(ctx context.Context, p *v1alpha1.Peering, status *
 	return nil
 }
 
-const podCIDR, podAlias = "10.244.0.0/16", "100.64.0.0/16"
+const (
+	podCIDR  = "10.244.0.0/16"
+	podAlias = "100.64.0.0/16"
+)
 
 // syncTunnel reports the local network, and sets TunnelUp once each cluster has seen the other's CIDRs. All fake
 // clusters use the same pod CIDR, so each assigns an alias.

@@ -39,7 +39,8 @@ func (s *Server) issueInvitationToken(w http.ResponseWriter, r *http.Request) {
 // RunControllersWithInvitations is RunControllers with controllers that redeem each other's invitations, and then
 // exchange their networks.
 func (p *Clusters) RunControllersWithInvitations(t *testing.T) {
-	home, cloud := p.Open(t, "home"), p.Open(t, "cloud")
+	home := p.Open(t, "home")
+	cloud := p.Open(t, "cloud")
 	(&Controller{C: home, peer: cloud}).Run(t)
 	(&Controller{C: cloud, peer: home}).Run(t)
 }
@@ -89,7 +90,8 @@ func (k *Controller) syncInvitation(ctx context.Context, p *v1alpha1.Peering, te
 	if k.peer == nil {
 		return false, nil
 	}
-	secrets, name := k.C.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace), v1alpha1.CredentialSecretPrefix+p.Name
+	secrets := k.C.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace)
+	name := v1alpha1.CredentialSecretPrefix + p.Name
 	received, err := secrets.Get(ctx, name, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
 		return false, err
@@ -119,7 +121,8 @@ func (k *Controller) redeem(ctx context.Context, p *v1alpha1.Peering, inv *invit
 	if p.Spec.API.Via == v1alpha1.APIViaTunnel {
 		if p.Spec.Tunnel.Remote == nil {
 			expected := inv.Network.DeepCopy()
-			expected.SeenRanges, expected.Aliases = []string{podCIDR}, []v1alpha1.Alias{{Range: podCIDR, As: podAlias}}
+			expected.SeenRanges = []string{podCIDR}
+			expected.Aliases = []v1alpha1.Alias{{Range: podCIDR, As: podAlias}}
 			return v1alpha1.InvitationOpen, "no tunnel", writeRemote(ctx, k.C, p.Name, expected)
 		}
 		remote, err := k.peer.Peerings.Get(ctx, inv.PeeringName, metav1.GetOptions{})

@@ -41,7 +41,8 @@ func Ago(d time.Duration) metav1.Time { return metav1.NewTime(time.Unix(1_800_00
 func Migrated(change func(*v1alpha1.Migration)) *v1alpha1.Migration {
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web-to-cloud",
 		CreationTimestamp: Ago(10 * time.Minute)}}
-	m.Spec.To, m.Spec.Steps = v1alpha1.Destination{Peer: "cloud"}, []int32{10, 50, 100}
+	m.Spec.To = v1alpha1.Destination{Peer: "cloud"}
+	m.Spec.Steps = []int32{10, 50, 100}
 	stepTime := Ago(time.Minute)
 	m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationGating, Step: 2, Share: 50, StepTime: &stepTime,
 		Message: "step 2 of 3 (50%): 6 of 6 pods are Ready in cloud, 13 of 13 in total; they soak for 1m0s",

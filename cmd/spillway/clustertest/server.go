@@ -281,7 +281,8 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request, collection, resour
 	}
 	list := map[string]any{"metadata": map[string]any{"resourceVersion": fmt.Sprint(s.version)}, "items": items}
 	if wantsMetadata(r) {
-		list["apiVersion"], list["kind"] = "meta.k8s.io/v1", "PartialObjectMetadataList"
+		list["apiVersion"] = "meta.k8s.io/v1"
+		list["kind"] = "PartialObjectMetadataList"
 	}
 	WriteJSON(w, list)
 }
@@ -306,7 +307,8 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, collection, resou
 	_, _ = fmt.Sscan(r.URL.Query().Get("resourceVersion"), &next)
 	for {
 		s.mu.Lock()
-		events, changed := slices.Clone(s.log[next:]), s.changed
+		events := slices.Clone(s.log[next:])
+		changed := s.changed
 		next = len(s.log)
 		s.mu.Unlock()
 		for _, event := range events {
@@ -334,7 +336,8 @@ func (s *Server) evict(w http.ResponseWriter, path string) {
 	case s.isTerminating(path[:strings.Index(path, "/pods/")]):
 		s.remove(path, old) // as the namespace controller does
 		status := apierrors.NewForbidden(corev1.Resource("pods"), path, errors.New("the namespace is being terminated")).ErrStatus
-		status.APIVersion, status.Kind = "v1", "Status"
+		status.APIVersion = "v1"
+		status.Kind = "Status"
 		status.Details.Causes = []metav1.StatusCause{{Type: corev1.NamespaceTerminatingCause}}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusForbidden)

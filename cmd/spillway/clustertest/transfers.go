@@ -39,7 +39,10 @@ func Copying(t *v1alpha1.VolumeTransfer) {
 }
 
 // Homeward changes a transfer to one from cloud to home.
-func Homeward(t *v1alpha1.VolumeTransfer) { t.Spec.From, t.Spec.To = "cloud", "" }
+func Homeward(t *v1alpha1.VolumeTransfer) {
+	t.Spec.From = "cloud"
+	t.Spec.To = ""
+}
 
 // resources returns the discovery of Spillway's API group, as far as commands read it.
 func (s *Server) resources() metav1.APIResourceList {

@@ -14,7 +14,10 @@ import (
 // nonce distinguishes the CLI's own control sequences from those in untrusted text.
 var nonce = rand.Text()
 
-var controlStart, controlEnd = "\x1b" + nonce + "<", nonce + ">\x1b"
+var (
+	controlStart = "\x1b" + nonce + "<"
+	controlEnd   = nonce + ">\x1b"
+)
 
 // trustedControl marks a control sequence that must reach the terminal unescaped. Output removes the marks.
 func trustedControl(sequence string) string { return controlStart + sequence + controlEnd }

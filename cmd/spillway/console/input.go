@@ -76,7 +76,10 @@ func (in Input) readAll(source io.Reader) ([]byte, error) {
 
 // readPasted reads from a terminal in raw mode.
 func (in Input) readPasted(source io.ByteReader) ([]byte, error) {
-	const ctrlC, ctrlD = 3, 4
+	const (
+		ctrlC = 3
+		ctrlD = 4
+	)
 	var text []byte
 	for len(text) <= in.MaxSize {
 		b, err := source.ReadByte()

@@ -174,7 +174,10 @@ func (s *Steps) Warned(name, result string) {
 func (s *Steps) record(step Step) {
 	now := time.Now()
 	elapsed := now.Sub(s.lastStepEnd)
-	s.lastStepEnd, s.lastProgressTime, s.lastProgress = now, now, "" // suppresses progress lines for steps that take under a second
+	// suppresses progress lines for steps that take under a second
+	s.lastStepEnd = now
+	s.lastProgressTime = now
+	s.lastProgress = ""
 	step.Seconds = Seconds(elapsed)
 	s.Done = append(s.Done, step)
 	mark := s.Style.Good("✓")
@@ -229,7 +232,8 @@ func (s *Steps) Progress(format string, args ...any) {
 	if gap := now.Sub(s.lastProgressTime); gap < time.Second || (text == s.lastProgress && gap < progressRepeatInterval) {
 		return
 	}
-	s.lastProgressTime, s.lastProgress = now, text
+	s.lastProgressTime = now
+	s.lastProgress = text
 	fmt.Fprintf(s.W, "… %s\n", text)
 }
 

@@ -76,13 +76,16 @@ func (s *clusterState) fetchReports(ctx context.Context, a *agentClient) {
 func (a *agentClient) fetchReport(ctx context.Context, node *nodeState) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
-	node.report, node.reportError, node.unauthorized = nil, "", false
+	node.report = nil
+	node.reportError = ""
+	node.unauthorized = false
 	data, err := a.get(ctx, node.name)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		node.reportError = fmt.Sprintf("no response within %s", agentTimeout)
 	case apierrors.IsUnauthorized(err):
-		node.reportError, node.unauthorized = a.tokenError, true
+		node.reportError = a.tokenError
+		node.unauthorized = true
 		if a.tokenError == "" {
 			node.reportError = "it rejects the token of " + report.Reader
 		}

@@ -173,7 +173,8 @@ func checkNetworks(snap snapshot) finding {
 }
 
 func checkAgents(snap snapshot) finding {
-	total, notReady := 0, 0
+	total := 0
+	notReady := 0
 	for _, s := range snap.clusters {
 		var unresponsive []string
 		for _, n := range s.nodes {

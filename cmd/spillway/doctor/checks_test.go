@@ -29,7 +29,8 @@ func healthySnapshot() snapshot {
 			Aliases:    []v1alpha1.Alias{{Range: "10.244.0.0/16", As: alias}},
 		}
 	}
-	home, cloud := network("home", "192.0.2.1:51820", "100.64.0.0/16"), network("cloud", "198.51.100.1:51820", "100.71.0.0/16")
+	home := network("home", "192.0.2.1:51820", "100.64.0.0/16")
+	cloud := network("cloud", "198.51.100.1:51820", "100.71.0.0/16")
 	side := func(context, peer string, own, other *v1alpha1.ClusterNetwork) clusterState {
 		p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: peer}, Spec: v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{}}}
 		p.Spec.Tunnel = &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel, Remote: other.DeepCopy(), Aliases: own.DeepCopy().Aliases}
@@ -42,7 +43,8 @@ func healthySnapshot() snapshot {
 				Samples: []report.Path{{Peer: peer, Remote: "100.99.0.1", Up: true},
 					{Peer: peer, Remote: "100.99.0.2", Up: true}, {Peer: "third", Remote: "100.98.0.1"}}}
 			if i == 0 {
-				r.Slots, r.Kernel = []int{0}, context == "home"
+				r.Slots = []int{0}
+				r.Kernel = context == "home"
 				r.Tunnel.Links = []string{"ip link add spillway0 type wireguard mtu 1420"}
 				r.Tunnel.Peers = []report.Peer{{Peer: peer, PublicKey: "key-of-" + peer}}
 				r.Paths = []report.Path{{Peer: peer, Up: true, Ever: true, Transport: "UDP",
@@ -59,12 +61,16 @@ func healthySnapshot() snapshot {
 // setPathDown marks the cluster's path as down, with the given bytes received and sent during the sample.
 func (s *clusterState) setPathDown(snap, txBytes uint64) {
 	path := &s.nodes[0].report.Paths[0]
-	path.Up, path.HandshakeUnix, path.RxBytes, path.TxBytes = false, 0, snap, txBytes
+	path.Up = false
+	path.HandshakeUnix = 0
+	path.RxBytes = snap
+	path.TxBytes = txBytes
 }
 
 // checkCases returns named mutations of healthySnapshot.
 func checkCases() map[string]func(*snapshot) {
-	home, cloud := 0, 1
+	home := 0
+	cloud := 1
 	tunnel := func(snap *snapshot, side int) *v1alpha1.Tunnel { return snap.clusters[side].peering.Spec.Tunnel }
 	return map[string]func(*snapshot){
 		"a healthy pair":      func(*snapshot) {},
@@ -75,7 +81,8 @@ func checkCases() map[string]func(*snapshot) {
 		},
 		"revoked": func(snap *snapshot) {
 			p := snap.clusters[cloud].peering
-			p.Spec.Share, p.Status.Tunnel = &v1alpha1.Share{Revoked: true}, nil
+			p.Spec.Share = &v1alpha1.Share{Revoked: true}
+			p.Status.Tunnel = nil
 		},
 		"revoked, seen from the consumer": func(snap *snapshot) {
 			snap.clusters = snap.clusters[:1]
@@ -85,12 +92,17 @@ func checkCases() map[string]func(*snapshot) {
 		"not joined": func(snap *snapshot) {
 			snap.clusters = snap.clusters[cloud:]
 			spec := &snap.clusters[0].peering.Spec
-			spec.Borrow, spec.Share, spec.Tunnel.Remote = nil, &v1alpha1.Share{}, nil
+			spec.Borrow = nil
+			spec.Share = &v1alpha1.Share{}
+			spec.Tunnel.Remote = nil
 		},
 		"no remote Peering": func(snap *snapshot) { snap.clusters[cloud].peering = nil },
 		"tunnel off":        func(snap *snapshot) { tunnel(snap, home).Mode = v1alpha1.TunnelModeOff },
 		"modes differ":      func(snap *snapshot) { tunnel(snap, cloud).Mode = v1alpha1.TunnelModeExternal },
-		"external":          func(snap *snapshot) { tunnel(snap, home).Mode, tunnel(snap, cloud).Mode = "External", "External" },
+		"external": func(snap *snapshot) {
+			tunnel(snap, home).Mode = "External"
+			tunnel(snap, cloud).Mode = "External"
+		},
 		"controller down": func(snap *snapshot) {
 			snap.clusters[cloud].controllerDown = "there is no Lease spillway-system/spillwayd"
 		},
@@ -99,16 +111,20 @@ func checkCases() map[string]func(*snapshot) {
 		"network out of date":   func(snap *snapshot) { tunnel(snap, cloud).Remote.Gateways[0].PublicKey = "old" },
 		"agent unresponsive": func(snap *snapshot) {
 			n := &snap.clusters[home].nodes[1]
-			n.report, n.reportError = nil, "no response within 5s"
+			n.report = nil
+			n.reportError = "no response within 5s"
 		},
 		"node down": func(snap *snapshot) {
 			n := &snap.clusters[home].nodes[1]
-			n.report, n.ready, n.reportError = nil, false, "no response within 5s"
+			n.report = nil
+			n.ready = false
+			n.reportError = "no response within 5s"
 		},
 		"no agent responds": func(snap *snapshot) {
 			for _, s := range snap.clusters {
 				for i := range s.nodes {
-					s.nodes[i].report, s.nodes[i].reportError = nil, "dial tcp 192.0.2.1:9640: connect: connection refused"
+					s.nodes[i].report = nil
+					s.nodes[i].reportError = "dial tcp 192.0.2.1:9640: connect: connection refused"
 				}
 			}
 		},
@@ -152,7 +168,9 @@ func checkCases() map[string]func(*snapshot) {
 		},
 		"key of another Peering": func(snap *snapshot) {
 			c := &snap.clusters[home].peering.Status.Conditions[0]
-			c.Status, c.Reason, c.Message = metav1.ConditionFalse, v1alpha1.ReasonKeyTaken, "the key of its gateway slot 0 belongs to Peering west, which is not affected"
+			c.Status = metav1.ConditionFalse
+			c.Reason = v1alpha1.ReasonKeyTaken
+			c.Message = "the key of its gateway slot 0 belongs to Peering west, which is not affected"
 		},
 		"another port": func(snap *snapshot) {
 			snap.clusters[home].nodes[0].report.Paths[0].Endpoint = "198.51.100.1:5384"
@@ -181,17 +199,20 @@ func checkCases() map[string]func(*snapshot) {
 		},
 		"handshake long ago": func(snap *snapshot) {
 			p := &snap.clusters[home].nodes[0].report.Paths[0]
-			p.Up, p.HandshakeUnix = false, 1_799_999_000
+			p.Up = false
+			p.HandshakeUnix = 1_799_999_000
 		},
 		"CIDR not processed locally": func(snap *snapshot) { snap.editNetworks(func(n *v1alpha1.ClusterNetwork) { n.SeenRanges = nil }) },
 		"large packets lost": func(snap *snapshot) {
 			p := &snap.clusters[home].nodes[0].report.Paths[0]
-			p.Up, p.LargeLost = false, true
+			p.Up = false
+			p.LargeLost = true
 		},
 		"no device": func(snap *snapshot) { snap.clusters[home].nodes[0].report.Tunnel.Links = nil },
 		"repairs and rejected packets": func(snap *snapshot) {
 			r := snap.clusters[home].nodes[1].report
-			r.Tunnel.Repairs, r.Tunnel.Refused = 3, []report.Refused{{Peer: "cloud", Reason: report.ByFilter, Packets: 17},
+			r.Tunnel.Repairs = 3
+			r.Tunnel.Refused = []report.Refused{{Peer: "cloud", Reason: report.ByFilter, Packets: 17},
 				{Peer: "third", Reason: report.ByFilter, Packets: 1}, {Peer: "", Reason: report.ByHandshake, Packets: 2}}
 		},
 		"probes lost":         func(snap *snapshot) { snap.clusters[home].nodes[0].report.Paths[0].Up = false },
@@ -202,7 +223,8 @@ func checkCases() map[string]func(*snapshot) {
 		},
 		"node cut off": func(snap *snapshot) {
 			s := snap.clusters[home].nodes[1].report.Samples
-			s[0].Up, s[1].Up = false, false
+			s[0].Up = false
+			s[1].Up = false
 		},
 		"node of peer cut off":  func(snap *snapshot) { snap.clusters[home].nodes[1].report.Samples[1].Up = false },
 		"pods reach each other": func(snap *snapshot) { snap.pods = &bench.Connectivity{OutboundRTTMicros: 12900} },
@@ -223,7 +245,9 @@ func forwardPolicyCases() map[string]func(*snapshot) {
 	}
 	unreached := func(snap *snapshot) {
 		c := &snap.clusters[0].peering.Status.Conditions[0]
-		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v1alpha1.ReasonPodsUnreached, "the tunnel works, but no packet reaches the peer's pods"
+		c.Status = metav1.ConditionFalse
+		c.Reason = v1alpha1.ReasonPodsUnreached
+		c.Message = "the tunnel works, but no packet reaches the peer's pods"
 	}
 	return map[string]func(*snapshot){
 		"policy DROP on all nodes": func(snap *snapshot) { drop(snap, 0, 1) },

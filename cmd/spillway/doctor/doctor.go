@@ -140,7 +140,8 @@ func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 	}
 	if opts.bundle != "" {
 		if bundleErr := d.writeBundle(ctx, term.Err, result, err); bundleErr != nil {
-			result.Failed, err = nil, bundleErr
+			result.Failed = nil
+			err = bundleErr
 		} else {
 			result.Bundle = opts.bundle
 		}
@@ -157,7 +158,8 @@ func runDoctor(ctx context.Context, term console.Terminal, opts options) error {
 
 // Ended records the outcome of the command. A failed hop is reported in Failed, not in Error.
 func (d *Diagnosis) Ended(s *console.Steps, failure *console.JSONError) {
-	d.OK, d.Seconds = failure == nil, console.Seconds(s.Elapsed())
+	d.OK = failure == nil
+	d.Seconds = console.Seconds(s.Elapsed())
 	if d.Failed == nil {
 		d.Error = failure
 	}
@@ -190,10 +192,12 @@ func (d *Diagnosis) print(w io.Writer) error {
 		}
 	}
 	for _, f := range d.Capacity {
-		mark, text := style.Bad("✗"), f.String()
+		mark := style.Bad("✗")
+		text := f.String()
 		switch f.Level {
 		case console.LevelOK:
-			mark, text = style.Good("✓"), f.Message
+			mark = style.Good("✓")
+			text = f.Message
 		case console.LevelWarning:
 			mark = style.Warn("!")
 		}

@@ -30,7 +30,8 @@ func checkForwardPolicy(snap snapshot) finding {
 			onGateway = onGateway || (d.onGateway && len(s.nodes) > 1)
 		}
 	}
-	message, fix := strings.Join(found, "; "), strings.Join(fixes, "; ")
+	message := strings.Join(found, "; ")
+	fix := strings.Join(fixes, "; ")
 	switch {
 	case len(found) == 0:
 		return passed("no agent reports a DROP policy for Spillway's links")
@@ -58,9 +59,11 @@ func (s clusterState) dropPolicies() []dropPolicy {
 			command := strings.Join(d.Commands, " && ")
 			i := slices.IndexFunc(out, func(p dropPolicy) bool { return p.command == command })
 			if i < 0 {
-				i, out = len(out), append(out, dropPolicy{chain: d.Chain, command: command})
+				i = len(out)
+				out = append(out, dropPolicy{chain: d.Chain, command: command})
 			}
-			out[i].nodes, out[i].onGateway = append(out[i].nodes, n.name), out[i].onGateway || n.gateway
+			out[i].nodes = append(out[i].nodes, n.name)
+			out[i].onGateway = out[i].onGateway || n.gateway
 		}
 	}
 	return out

@@ -175,12 +175,15 @@ func lookupError(ctx context.Context, name string) string {
 
 // runTestPods creates a pod in each cluster and tests connectivity in both directions.
 func (d *runner) runTestPods(ctx context.Context) *bench.Connectivity {
-	home, peering := d.home, d.homePeering
+	home := d.home
+	peering := d.homePeering
 	if peering.Spec.Borrow == nil {
 		if d.remotePeering == nil || d.remotePeering.Spec.Borrow == nil {
 			return &bench.Connectivity{SetupError: "this cluster does not borrow from the peer, so it cannot run pods there; try it from the other cluster"}
 		}
-		home, peering = d.remote, d.remotePeering // the remote cluster is the consumer
+		// the remote cluster is the consumer
+		home = d.remote
+		peering = d.remotePeering
 	}
 	fixture, err := bench.NewFixture(ctx, home, peering, d.opts.image, d.steps)
 	if err != nil {

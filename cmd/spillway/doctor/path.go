@@ -87,7 +87,8 @@ func hasEndpoint(network *v1alpha1.ClusterNetwork, slot int) bool {
 // checkDirection compares what each end sends with what the other receives. remote is nil if only one cluster was
 // inspected.
 func (snap snapshot) checkDirection(slot int, local, remote *report.Path) finding {
-	localName, remoteName := snap.clusters[0].context, "the peer"
+	localName := snap.clusters[0].context
+	remoteName := "the peer"
 	firewallAdvice := func(target, endpoint string) string {
 		port := fmt.Sprint(v1alpha1.TunnelPort + slot)
 		if _, endpointPort, err := net.SplitHostPort(endpoint); err == nil {
@@ -172,7 +173,8 @@ func checkHandshakes(snap snapshot) finding {
 func checkAddresses(snap snapshot) finding {
 	var details []string
 	for _, s := range snap.clusters {
-		local, remote := peerings.LocalNetwork(s.peering), peerings.RemoteNetwork(s.peering)
+		local := peerings.LocalNetwork(s.peering)
+		remote := peerings.RemoteNetwork(s.peering)
 		if local == nil || remote == nil {
 			return skipped("the CIDRs are not known yet")
 		}

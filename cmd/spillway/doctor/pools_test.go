@@ -26,7 +26,8 @@ func TestCheckCapacity(t *testing.T) {
 		"pool exhausted": func(s *clusterState) {
 			var info nodepool.Info
 			until := clustertest.Ago(-3 * time.Minute)
-			info.Grows, info.ExhaustedUntil = &v1alpha1.PoolGrowth{}, &until
+			info.Grows = &v1alpha1.PoolGrowth{}
+			info.ExhaustedUntil = &until
 			s.virtualNodes[1].Annotations = map[string]string{v1alpha1.AnnotationCapacity: info.Encode()}
 		},
 		"pool not offered": func(s *clusterState) {
@@ -46,7 +47,8 @@ func TestCheckCapacity(t *testing.T) {
 		for _, n := range []v1alpha1.VirtualNode{{Name: "spillway-cloud", Pool: "spot"}, {Name: "spillway-cloud.gpu", Pool: "gpu"}} {
 			home.peering.Status.Nodes = append(home.peering.Status.Nodes, n)
 			home.virtualNodes = append(home.virtualNodes, clustertest.RealNode(n.Name, func(node *corev1.Node) {
-				node.Labels[v1alpha1.LabelPeer], node.Labels[v1alpha1.LabelPool] = "cloud", n.Pool
+				node.Labels[v1alpha1.LabelPeer] = "cloud"
+				node.Labels[v1alpha1.LabelPool] = n.Pool
 			}))
 		}
 		change(home)

@@ -109,9 +109,11 @@ func parseKind(word string) string {
 func (o *options) complete(args []string) error {
 	kind, name, hasKind := strings.Cut(strings.Join(args, "/"), "/")
 	if !hasKind {
-		kind, name = kindPod, kind
+		name = kind
+		kind = kindPod
 	}
-	o.kind, o.name = parseKind(kind), name
+	o.kind = parseKind(kind)
+	o.name = name
 	if o.kind == "" {
 		return console.Usagef(usageHint, "explain supports only pods, workloads and Services, but got %q", kind+"/"+name)
 	}

@@ -42,7 +42,9 @@ func offloadedPodFacts() podFacts {
 		ContainerStatuses: []corev1.ContainerStatus{{Name: "web", ContainerID: "containerd://1"}}}
 	setPodCondition(pod, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
 	twin := pod.DeepCopy()
-	twin.Namespace, twin.Spec.NodeName, twin.Status.PodIP = "shop-1f2e3d4c", "worker-2", "10.244.2.7"
+	twin.Namespace = "shop-1f2e3d4c"
+	twin.Spec.NodeName = "worker-2"
+	twin.Status.PodIP = "10.244.2.7"
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "spillway-cloud", Labels: map[string]string{v1alpha1.LabelPeer: "cloud"}}}
 	node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	p := v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "cloud"},
@@ -59,7 +61,8 @@ func offloadedPodFacts() podFacts {
 			Labels: map[string]string{v1alpha1.LabelOffload: v1alpha1.OffloadEnabled}}},
 		dependencies: podDependencies(&pod.Spec), twin: twinFacts{inspected: true, context: "cloud", namespace: "shop-1f2e3d4c", pod: twin}}
 	for i := range f.dependencies {
-		f.dependencies[i].Home, f.dependencies[i].Provider = PresenceFound, PresenceFound
+		f.dependencies[i].Home = PresenceFound
+		f.dependencies[i].Provider = PresenceFound
 	}
 	f.related = []Dependency{{Kind: kindService, Name: "web", Home: PresenceFound, Provider: PresenceFound},
 		{Kind: KindSecret, Name: "spillway-token-uid-web-0", Home: presenceMissing, Provider: PresenceFound}}
@@ -70,8 +73,12 @@ func offloadedPodFacts() podFacts {
 
 // unbind makes the pod unscheduled.
 func (f *podFacts) unbind() {
-	f.pod.Spec.NodeName, f.pod.Status = "", corev1.PodStatus{Phase: corev1.PodPending}
-	f.node, f.peering, f.twin, f.related = nil, nil, twinFacts{}, nil
+	f.pod.Spec.NodeName = ""
+	f.pod.Status = corev1.PodStatus{Phase: corev1.PodPending}
+	f.node = nil
+	f.peering = nil
+	f.twin = twinFacts{}
+	f.related = nil
 	for i := range f.dependencies {
 		f.dependencies[i].Provider = presenceUnknown
 	}
@@ -86,12 +93,14 @@ func (f *podFacts) setNotStarted(reason, message string) {
 			LastTransitionTime: clustertest.Ago(time.Minute)})
 		f.events = []corev1.Event{{Reason: reason, Message: message, LastTimestamp: clustertest.Ago(50 * time.Second), Count: 3}}
 	}
-	f.twin.pod, f.twin.events = nil, nil
+	f.twin.pod = nil
+	f.twin.events = nil
 }
 
 func (f *podFacts) bindToRealNode() {
 	f.unbind()
-	f.pod.Spec.NodeName, f.pod.Spec.Tolerations = "worker-1", nil
+	f.pod.Spec.NodeName = "worker-1"
+	f.pod.Spec.Tolerations = nil
 	f.node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker-1"}}
 	f.node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 	f.pod.Status.Phase = corev1.PodRunning
@@ -113,7 +122,8 @@ func (f *podFacts) migrateTo(to string, phase v1alpha1.MigrationPhase, share int
 	}
 	m := &v1alpha1.Migration{ObjectMeta: metav1.ObjectMeta{Name: "to-there"}}
 	m.Spec.To = v1alpha1.Destination{Peer: to, Home: to == ""}
-	m.Status.Phase, m.Status.Share = phase, share
+	m.Status.Phase = phase
+	m.Status.Share = share
 	m.Status.Workloads = []v1alpha1.MigratedWorkload{{WorkloadName: v1alpha1.WorkloadName{Kind: v1alpha1.WorkloadStatefulSet, Name: "web"}}}
 	return m
 }
@@ -169,7 +179,8 @@ func podCases() map[string]func(*podFacts) {
 		"local, by namespace": func(f *podFacts) {
 			tolerations := f.pod.Spec.Tolerations
 			f.bindToRealNode()
-			f.pod.Spec.Tolerations, f.namespace.Labels = tolerations, nil
+			f.pod.Spec.Tolerations = tolerations
+			f.namespace.Labels = nil
 		},
 		"local, by choice": func(f *podFacts) {
 			tolerations := f.pod.Spec.Tolerations
@@ -232,7 +243,8 @@ func podCases() map[string]func(*podFacts) {
 		},
 		"local, not peered": func(f *podFacts) {
 			f.bindToRealNode()
-			f.providers, f.virtualNodes = nil, nil
+			f.providers = nil
+			f.virtualNodes = nil
 		},
 		"pending": func(f *podFacts) {
 			f.unbind()
@@ -240,12 +252,14 @@ func podCases() map[string]func(*podFacts) {
 		},
 		"pending, no toleration": func(f *podFacts) {
 			f.unbind()
-			f.pod.Spec.Tolerations, f.namespace.Labels = nil, nil
+			f.pod.Spec.Tolerations = nil
+			f.namespace.Labels = nil
 			f.setUnschedulable("0/4 nodes are available: 1 node(s) had untolerated taint {spillway.dev/virtual-node: }, 3 Insufficient cpu.")
 		},
 		"pending, not processed": func(f *podFacts) {
 			f.unbind()
-			f.providers, f.virtualNodes = nil, nil
+			f.providers = nil
+			f.virtualNodes = nil
 		},
 		"pending, gated": func(f *podFacts) {
 			f.unbind()
@@ -293,20 +307,31 @@ func podCases() map[string]func(*podFacts) {
 		},
 		"controller down": func(f *podFacts) { f.controllerDown = "the Lease spillway-system/spillwayd was last renewed 90s ago" },
 		"Peering gone": func(f *podFacts) {
-			f.peering, f.providers, f.twin = nil, nil, twinFacts{inspected: true, context: "cloud",
+			f.peering = nil
+			f.providers = nil
+			f.twin = twinFacts{inspected: true, context: "cloud",
 				errMessage: "no Peering of this cluster identifies the provider."}
 			f.clearProviderPresence()
 		},
 		"Peerings not read": func(f *podFacts) {
-			f.twin, f.peering, f.providers, f.peeringsListed = twinFacts{}, nil, nil, false
+			f.twin = twinFacts{}
+			f.peering = nil
+			f.providers = nil
+			f.peeringsListed = false
 			f.clearProviderPresence()
 		},
 		"node gone": func(f *podFacts) {
 			f.unbind()
-			f.pod.Spec.NodeName, f.nodeGone = "spillway-old", true
+			f.pod.Spec.NodeName = "spillway-old"
+			f.nodeGone = true
 		},
 		"few permissions": func(f *podFacts) {
-			f.twin, f.node, f.peering, f.providers, f.namespace, f.virtualNodes = twinFacts{}, nil, nil, nil, nil, nil
+			f.twin = twinFacts{}
+			f.node = nil
+			f.peering = nil
+			f.providers = nil
+			f.namespace = nil
+			f.virtualNodes = nil
 			f.peeringsListed = false
 			for i := range f.dependencies {
 				f.dependencies[i].Home = presenceUnknown
@@ -315,7 +340,8 @@ func podCases() map[string]func(*podFacts) {
 		},
 		"Secret missing": func(f *podFacts) {
 			f.setWaiting("CreateContainerConfigError", `secret "tls" not found`)
-			f.dependencies[2].Home, f.dependencies[2].Provider = presenceMissing, presenceMissing
+			f.dependencies[2].Home = presenceMissing
+			f.dependencies[2].Provider = presenceMissing
 		},
 		"foreign Secret": func(f *podFacts) {
 			f.setWaiting("", "")
@@ -360,7 +386,8 @@ func podCases() map[string]func(*podFacts) {
 		},
 		"slow start": func(f *podFacts) {
 			f.setWaiting("ContainerCreating", "")
-			f.pod.CreationTimestamp, f.twin = clustertest.Ago(10*time.Minute), twinFacts{}
+			f.pod.CreationTimestamp = clustertest.Ago(10 * time.Minute)
+			f.twin = twinFacts{}
 			f.events = []corev1.Event{{Reason: "FailedMount", Message: "MountVolume.SetUp failed for volume \"tls\"",
 				Series: &corev1.EventSeries{Count: 7, LastObservedTime: metav1.NewMicroTime(clustertest.Ago(30 * time.Second).Time)}}}
 		},

@@ -129,7 +129,8 @@ func (f *podFacts) gatherHome(ctx context.Context, c *cluster.Cluster) (err erro
 		f.node, err = cluster.IgnoreForbidden(c.Kube.CoreV1().Nodes().Get(ctx, f.pod.Spec.NodeName, metav1.GetOptions{}))
 		f.nodeGone = apierrors.IsNotFound(err)
 		if f.nodeGone {
-			f.node, err = nil, nil
+			f.node = nil
+			err = nil
 		}
 		if err != nil {
 			return cluster.WrapError(c, "read node "+f.pod.Spec.NodeName, err)
@@ -165,7 +166,8 @@ func (f *podFacts) gatherRules(live *state.Live) {
 	f.volumes = f.policies.Volumes(f.pod)
 	nodes, _ := live.VirtualNodes()
 	all, known := live.Peerings()
-	f.virtualNodes, f.peeringsListed = state.Values(nodes), known
+	f.virtualNodes = state.Values(nodes)
+	f.peeringsListed = known
 	f.providers = slices.DeleteFunc(state.Values(all), func(p v1alpha1.Peering) bool { return p.Spec.Borrow == nil })
 	if name := f.peerName(); name != "" {
 		f.peering = peerings.Find(f.providers, name)
@@ -218,7 +220,8 @@ func (f *podFacts) gatherTwin(ctx context.Context, home *cluster.Cluster, remote
 	f.twin.inspected = true
 	c, err := cluster.Open(remote, "provider")
 	if err == nil {
-		f.twin.context, f.twin.flags = c.Context, c.Flags
+		f.twin.context = c.Context
+		f.twin.flags = c.Flags
 		err = f.gatherProvider(ctx, home, c)
 	}
 	if err != nil {

@@ -21,7 +21,8 @@ func placementLines(t *testing.T, change func(*podFacts)) string {
 	f.unbind()
 	f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
 	f.setUnschedulable("0/3 nodes are available: 3 Insufficient cpu.")
-	f.pod.Annotations, f.pod.Labels = map[string]string{}, map[string]string{}
+	f.pod.Annotations = map[string]string{}
+	f.pod.Labels = map[string]string{}
 	change(&f)
 	var text strings.Builder
 	for line := range strings.Lines(renderPodReport(t, f)) {
@@ -58,7 +59,8 @@ func TestPodReport_Placement(t *testing.T) {
 		"explain, a policy that does not burst": placementLines(t, func(f *podFacts) { f.setPolicy(v1alpha1.OffloadPolicySpec{}) }),
 		"explain, moving": placementLines(t, func(f *podFacts) {
 			f.bindToRealNode()
-			f.pod.Labels, f.pod.Annotations = map[string]string{v1alpha1.LabelMoving: "uid"}, map[string]string{v1alpha1.AnnotationMoving: string(moving)}
+			f.pod.Labels = map[string]string{v1alpha1.LabelMoving: "uid"}
+			f.pod.Annotations = map[string]string{v1alpha1.AnnotationMoving: string(moving)}
 		}),
 		"explain, moving, invalid annotation": placementLines(t, func(f *podFacts) { f.pod.Labels[v1alpha1.LabelMoving] = "uid" }),
 	})

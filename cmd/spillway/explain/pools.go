@@ -155,7 +155,9 @@ func diagnosePoolGrowth(f podFacts) *verdict {
 	if info == nil || info.Grows == nil {
 		return nil
 	}
-	place, timeout, waited := nodepool.PlaceName(f.node), info.Grows.Timeout(), f.now.Sub(c.LastTransitionTime.Time)
+	place := nodepool.PlaceName(f.node)
+	timeout := info.Grows.Timeout()
+	waited := f.now.Sub(c.LastTransitionTime.Time)
 	scaleUp := autoscaler.ParseScaleUp(c.Message)
 	if scaleUp == autoscaler.ScaleUpRefused {
 		return &verdict{text: "has a twin without a node in " + place + ", whose autoscaler cannot add one",

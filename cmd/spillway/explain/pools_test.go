@@ -22,7 +22,8 @@ func cpus(n string) corev1.ResourceList { return corev1.ResourceList{"cpu": reso
 func pooledPodFacts() podFacts {
 	f := offloadedPodFacts()
 	f.virtualNodes = []corev1.Node{*f.node.DeepCopy(), *f.node.DeepCopy()}
-	f.node, f.virtualNodes[1].Name = &f.virtualNodes[0], "spillway-cloud.large"
+	f.node = &f.virtualNodes[0]
+	f.virtualNodes[1].Name = "spillway-cloud.large"
 	f.setPool(0, "spot", v1alpha1.PoolCapacity{LargestNode: cpus("8"), Grows: &v1alpha1.PoolGrowth{}})
 	f.setPool(1, "large", v1alpha1.PoolCapacity{LargestNode: cpus("16")})
 	f.setPolicy(v1alpha1.OffloadPolicySpec{When: v1alpha1.OffloadBurst})
@@ -88,7 +89,8 @@ func poolChoiceCases() map[string]func(*podFacts) {
 		},
 		"pending, removed and cordoned": func(f *podFacts) {
 			f.setPending()
-			f.virtualNodes[0].Annotations, f.virtualNodes[1].Spec.Unschedulable = nil, true
+			f.virtualNodes[0].Annotations = nil
+			f.virtualNodes[1].Spec.Unschedulable = true
 		},
 		"pending, group is incomplete": func(f *podFacts) {
 			f.unbind()
@@ -137,7 +139,8 @@ func poolWaitCases() map[string]func(*podFacts) {
 
 // TestPodReport_Pools records the lines that differ from the report of a healthy pod in a peer without pools.
 func TestPodReport_Pools(t *testing.T) {
-	cases, got := poolChoiceCases(), map[string]string{}
+	cases := poolChoiceCases()
+	got := map[string]string{}
 	maps.Copy(cases, poolWaitCases())
 	baseline := renderPodReport(t, offloadedPodFacts())
 	for name, change := range cases {

@@ -122,7 +122,8 @@ func newPodReport(f podFacts) PodReport {
 	s := PodReport{Command: "explain", OK: v.ok, Context: f.context, flags: f.flags, Namespace: f.pod.Namespace, Name: f.pod.Name,
 		Verdict: console.Sentence(fmt.Sprintf("Pod %s/%s %s", f.pod.Namespace, f.pod.Name, v.text)),
 		Where:   newLocation(f), Dependencies: f.dependencies, Related: f.related, Pools: f.otherPools(), Warnings: f.warnings}
-	s.Where.Pool, s.Where.PoolReason = f.poolName(), f.poolReason(s.Pools)
+	s.Where.Pool = f.poolName()
+	s.Where.PoolReason = f.poolReason(s.Pools)
 	for _, next := range append(v.advice, f.pvcAdvice()...) {
 		s.Next = append(s.Next, strings.TrimSpace(next))
 	}
@@ -153,11 +154,14 @@ func newLocation(f podFacts) location {
 		w.VirtualNodes = append(w.VirtualNodes, f.virtualNodes[i].Name)
 	}
 	if p := f.policies.For(f.pod.Labels); p != nil {
-		w.Policy, w.PolicyWhen = p.Name, string(p.Spec.When)
+		w.Policy = p.Name
+		w.PolicyWhen = string(p.Spec.When)
 	}
 	w.Unreadable = f.policies.UnreadablePolicies(f.pod.Labels)
 	if c, ok := f.migrationPlacement(); ok {
-		w.Migration, w.MigrationPhase, w.Share = c.Migration.Name, string(c.Migration.Status.Phase), c.Migration.Status.Share
+		w.Migration = c.Migration.Name
+		w.MigrationPhase = string(c.Migration.Status.Phase)
+		w.Share = c.Migration.Status.Share
 	}
 	w.PlacementReason = f.pod.Annotations[v1alpha1.AnnotationPlacement]
 	if f.namespace != nil {
@@ -201,7 +205,10 @@ func newTwin(f podFacts) *Twin {
 		t.State = string(presenceMissing)
 	default:
 		t.State = string(PresenceFound)
-		t.Node, t.Phase, t.Ready, t.PodIP = f.twin.pod.Spec.NodeName, string(f.twin.pod.Status.Phase), podstatus.IsReady(f.twin.pod), f.twin.pod.Status.PodIP
+		t.Node = f.twin.pod.Spec.NodeName
+		t.Phase = string(f.twin.pod.Status.Phase)
+		t.Ready = podstatus.IsReady(f.twin.pod)
+		t.PodIP = f.twin.pod.Status.PodIP
 	}
 	if f.pod.Status.PodIP != t.PodIP {
 		t.PodIPAtHome = f.pod.Status.PodIP
@@ -311,7 +318,8 @@ func eventEntries(events []corev1.Event, source string) []timelineEntry {
 		s := timelineEntry{Source: source, Reason: e.Reason, Message: e.Message, Count: e.Count}
 		switch {
 		case e.Series != nil:
-			s.At, s.Count = &e.Series.LastObservedTime.Time, e.Series.Count
+			s.At = &e.Series.LastObservedTime.Time
+			s.Count = e.Series.Count
 		case !e.LastTimestamp.IsZero():
 			s.At = &e.LastTimestamp.Time
 		case !e.EventTime.IsZero():

@@ -33,7 +33,9 @@ func TestDiagnosePod_Residency(t *testing.T) {
 		"pending, kept":     explainWithResidency("", "tls", (*podFacts).unbind),
 		"pending, Peerings may not be listed": explainWithResidency("region=eu", "", func(f *podFacts) {
 			f.unbind()
-			f.providers, f.peeringsListed, f.pod.Annotations = nil, false, map[string]string{v1alpha1.AnnotationExcludedPeers: "cloud"}
+			f.providers = nil
+			f.peeringsListed = false
+			f.pod.Annotations = map[string]string{v1alpha1.AnnotationExcludedPeers: "cloud"}
 		}),
 		"refused, excluded": explainWithResidency("region=eu", "", refused),
 		"refused, kept":     explainWithResidency("", "tls", refused),

@@ -37,7 +37,8 @@ func (f serviceFacts) exchangeAdvice(p *v1alpha1.Peering) string {
 	if strings.Contains(list, "*") {
 		list = "'" + list + "'"
 	}
-	consumer, provider := f.ref(), f.peerRef(p)
+	consumer := f.ref()
+	provider := f.peerRef(p)
 	if p.Spec.Borrow == nil {
 		consumer, provider = provider, consumer
 	}

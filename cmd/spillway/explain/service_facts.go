@@ -101,7 +101,8 @@ func (f serviceFacts) deliveryTo(p *v1alpha1.Peering) peerDelivery {
 	case ready == nil:
 		s.Message = "does not have it yet: the controller has not processed the ServiceExport"
 	case delivery != nil && delivery.Status == metav1.ConditionTrue:
-		s.Has, s.Message = true, "has it"
+		s.Has = true
+		s.Message = "has it"
 	case delivery != nil && delivery.Reason == v1alpha1.ReasonExportNamespaceMissing:
 		s.Message = "does not have it: the namespace is missing there"
 		s.advice = "To import it in " + p.Name + ", create the namespace: " + f.peerRef(p).Kubectl("create namespace", f.namespace)
@@ -110,7 +111,8 @@ func (f serviceFacts) deliveryTo(p *v1alpha1.Peering) peerDelivery {
 	case slices.ContainsFunc(f.export.Status.Conditions, exchanged.IsPeerCondition):
 		s.Message = "does not have it yet" // the controller has not seen this Peering yet
 	case ready.Status == metav1.ConditionTrue: // an older controller reports only for all peers together
-		s.Has, s.Message = true, "has been sent the export"
+		s.Has = true
+		s.Message = "has been sent the export"
 	default:
 		s.Message = "may not have it: " + ready.Message
 	}
@@ -229,7 +231,8 @@ func (f serviceFacts) exporters() []exporter {
 		switch {
 		case a.Ready > 0:
 		case dropped:
-			a.Reason, a.advice = "it exports no port of the import", "Use the same protocol and port number in all clusters."
+			a.Reason = "it exports no port of the import"
+			a.advice = "Use the same protocol and port number in all clusters."
 		default:
 			a.Reason, a.advice = f.noEndpointsReason(a.Cluster)
 		}

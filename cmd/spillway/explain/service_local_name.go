@@ -31,7 +31,9 @@ func (f serviceFacts) describeLocalName() localName {
 		u.Target = "nowhere: this cluster has no Service " + f.name
 		return u
 	case f.service.Spec.Type == corev1.ServiceTypeExternalName:
-		u.Join, u.Share, u.Target = "", 0, "to "+f.service.Spec.ExternalName
+		u.Join = ""
+		u.Share = 0
+		u.Target = "to " + f.service.Spec.ExternalName
 		return u
 	case u.Join == "":
 		u.Target = "to the pods of this cluster only"

@@ -60,7 +60,8 @@ func newServiceReport(f serviceFacts) ServiceReport {
 		s.Import = &importState{Domain: exchanged.Domain(f.namespace, f.name), IPs: f.serviceImport.Spec.IPs,
 			Headless: f.serviceImport.Spec.Type == mcs.Headless, Clusters: f.exporters()}
 	}
-	s.Next, s.Warnings = f.advice(v), f.warnings()
+	s.Next = f.advice(v)
+	s.Warnings = f.warnings()
 	s.OK = s.OK && len(s.Warnings) == 0
 	s.Traffic = f.traffic
 	return s
@@ -68,7 +69,8 @@ func newServiceReport(f serviceFacts) ServiceReport {
 
 // advice returns the suggested actions: fixes first, then optional changes.
 func (f serviceFacts) advice(v verdict) []string {
-	fixes, optional := slices.Clone(v.advice), []string(nil)
+	fixes := slices.Clone(v.advice)
+	optional := []string(nil)
 	for _, delivery := range f.deliveries() {
 		if delivery.expected {
 			fixes = append(fixes, delivery.advice)

@@ -75,7 +75,8 @@ func (f *serviceFacts) addExporter(cluster string, ready int) {
 
 // setExporters replaces the import's clusters. The map values are numbers of ready endpoints.
 func (f *serviceFacts) setExporters(clusters map[string]int) {
-	f.serviceImport.Status.Clusters, f.endpoints = nil, nil
+	f.serviceImport.Status.Clusters = nil
+	f.endpoints = nil
 	for _, cluster := range []string{"id-home", "id-cloud"} {
 		if ready, ok := clusters[cluster]; ok {
 			f.addExporter(cluster, ready)
@@ -84,7 +85,11 @@ func (f *serviceFacts) setExporters(clusters map[string]int) {
 }
 
 // removeExport removes the ServiceExport, the ServiceImport and its endpoints.
-func (f *serviceFacts) removeExport() { f.export, f.serviceImport, f.endpoints = nil, nil, nil }
+func (f *serviceFacts) removeExport() {
+	f.export = nil
+	f.serviceImport = nil
+	f.endpoints = nil
+}
 
 // serviceCases returns named mutations of exportedServiceFacts.
 func serviceCases() map[string]func(*serviceFacts) {
@@ -102,7 +107,9 @@ func serviceCases() map[string]func(*serviceFacts) {
 		"not exported, namespace not listed": func(f *serviceFacts) {
 			f.removeExport()
 			consumer := newPeering("north", "*") // a provider does not know the consumer's API server
-			consumer.Spec.Borrow, consumer.Spec.Share, consumer.Spec.Tunnel = nil, &v1alpha1.Share{}, nil
+			consumer.Spec.Borrow = nil
+			consumer.Spec.Share = &v1alpha1.Share{}
+			consumer.Spec.Tunnel = nil
 			f.namespace = "kube-system"
 			f.clusters.Peerings = append(f.clusters.Peerings, consumer)
 		},
@@ -125,7 +132,10 @@ func serviceCases() map[string]func(*serviceFacts) {
 			f.service.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "web.example.org"}
 		},
 		"not exported, another controller does": func(f *serviceFacts) {
-			f.export, f.exchangeDisabled, f.serviceImport.Labels, f.clusters.Peerings = nil, true, nil, nil
+			f.export = nil
+			f.exchangeDisabled = true
+			f.serviceImport.Labels = nil
+			f.clusters.Peerings = nil
 			f.setExporters(map[string]int{"id-cloud": 1})
 		},
 		"ExternalName": func(f *serviceFacts) {
@@ -134,33 +144,42 @@ func serviceCases() map[string]func(*serviceFacts) {
 		},
 		"exchange is off": func(f *serviceFacts) {
 			f.removeExport()
-			f.exchangeDisabled, f.clusters.Peerings = true, f.clusters.Peerings[1:]
+			f.exchangeDisabled = true
+			f.clusters.Peerings = f.clusters.Peerings[1:]
 		},
 		"namespace of a tenant": func(f *serviceFacts) {
 			f.removeExport()
 			f.inTenantNamespace = true
 		},
 		"only in another cluster": func(f *serviceFacts) {
-			f.service, f.export, f.readyEndpoints = nil, nil, 0
+			f.service = nil
+			f.export = nil
+			f.readyEndpoints = 0
 			f.setExporters(map[string]int{"id-cloud": 1})
 		},
 		"ServiceExport without a Service": func(f *serviceFacts) {
-			f.service, f.serviceImport, f.readyEndpoints = nil, nil, 0
+			f.service = nil
+			f.serviceImport = nil
+			f.readyEndpoints = 0
 			f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionFalse,
 				"there is no Service web in this namespace: it will be exported once it exists")
 			f.setExportCondition(mcs.ServiceExportConditionReady, metav1.ConditionFalse, "there is nothing to export")
 		},
 		"ServiceExport without a Service, others export": func(f *serviceFacts) {
-			f.service, f.readyEndpoints = nil, 0
+			f.service = nil
+			f.readyEndpoints = 0
 			f.setExporters(map[string]int{"id-cloud": 1})
 			f.setExportCondition(mcs.ServiceExportConditionValid, metav1.ConditionFalse,
 				"there is no Service web in this namespace: it will be exported once it exists")
 		},
 		"new": func(f *serviceFacts) {
-			f.serviceImport, f.export.Status.Conditions = nil, nil
+			f.serviceImport = nil
+			f.export.Status.Conditions = nil
 		},
 		"new, no controller": func(f *serviceFacts) {
-			f.serviceImport, f.export.Status.Conditions, f.controllerDown = nil, nil, "there is no Lease spillway-system/spillwayd"
+			f.serviceImport = nil
+			f.export.Status.Conditions = nil
+			f.controllerDown = "there is no Lease spillway-system/spillwayd"
 		},
 		"controller down": func(f *serviceFacts) { f.controllerDown = "there is no Lease spillway-system/spillwayd" },
 		"for no peer": func(f *serviceFacts) {
@@ -219,7 +238,10 @@ func serviceCases() map[string]func(*serviceFacts) {
 				Status:  metav1.ConditionFalse,
 				Message: "the exported Service has only the IP families [IPv6], which this cluster does not support for Services"}}
 		},
-		"headless": func(f *serviceFacts) { f.serviceImport.Spec.Type, f.serviceImport.Spec.IPs = mcs.Headless, nil },
+		"headless": func(f *serviceFacts) {
+			f.serviceImport.Spec.Type = mcs.Headless
+			f.serviceImport.Spec.IPs = nil
+		},
 		"managed by another controller": func(f *serviceFacts) {
 			f.serviceImport.Labels = nil
 		},
@@ -247,12 +269,16 @@ func serviceCases() map[string]func(*serviceFacts) {
 			f.serviceImport.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal)
 		},
 		"node-local, only in another cluster": func(f *serviceFacts) {
-			f.service, f.export, f.readyEndpoints = nil, nil, 0
+			f.service = nil
+			f.export = nil
+			f.readyEndpoints = 0
 			f.setExporters(map[string]int{"id-cloud": 1})
 			f.serviceImport.Spec.InternalTrafficPolicy = ptr.To(corev1.ServiceInternalTrafficPolicyLocal)
 		},
 		"only exporter unreachable": func(f *serviceFacts) {
-			f.service, f.export, f.readyEndpoints = nil, nil, 0
+			f.service = nil
+			f.export = nil
+			f.readyEndpoints = 0
 			f.setExporters(map[string]int{"id-cloud": 0})
 			f.serviceImport.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionFalse,
 				Reason: "ExportersUnreachable"}}
@@ -261,7 +287,8 @@ func serviceCases() map[string]func(*serviceFacts) {
 		},
 		"import refused": func(f *serviceFacts) {
 			f.removeExport()
-			f.service, f.importError = nil, "create ServiceImport shop/web: exceeded quota: objects"
+			f.service = nil
+			f.importError = "create ServiceImport shop/web: exceeded quota: objects"
 		},
 		"joined by Cilium": func(f *serviceFacts) { annotate(f, "service.cilium.io/global", "true") },
 		"joined, misspelt": func(f *serviceFacts) { annotate(f, v1alpha1.AnnotationJoin, "Sometimes") },

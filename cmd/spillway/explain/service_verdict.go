@@ -163,7 +163,8 @@ func diagnoseServing(f serviceFacts) verdict {
 		v.text += "; but " + problem
 		v.advice = next
 	case f.service != nil && f.export == nil:
-		v.text, v.ok = v.text+"; the Service of this cluster is not exported", true
+		v.text = v.text + "; the Service of this cluster is not exported"
+		v.ok = true
 		v.advice = f.setupAdvice()
 	default:
 		v.ok = true
@@ -174,7 +175,8 @@ func diagnoseServing(f serviceFacts) verdict {
 // firstProblem returns the first problem of a Service that has ready endpoints. It omits advice that the deliveries and
 // exporters already carry.
 func (f serviceFacts) firstProblem() (problem string, next []string) {
-	deliveries, exporters := f.deliveries(), f.exporters()
+	deliveries := f.deliveries()
+	exporters := f.exporters()
 	undelivered := slices.IndexFunc(deliveries, func(s peerDelivery) bool { return s.expected && !s.Has })
 	notReady := slices.IndexFunc(exporters, func(a exporter) bool { return a.Ready == 0 })
 	switch {

@@ -99,7 +99,8 @@ func diagnoseTerminating(f podFacts) *verdict {
 		v.advice = []string{"Check for finalizers here and at the provider, and check the twin's node."}
 	}
 	if f.controllerDown != "" {
-		v.ok, v.advice = false, append(v.advice, f.controllerAdvice())
+		v.ok = false
+		v.advice = append(v.advice, f.controllerAdvice())
 	}
 	return v
 }
@@ -121,7 +122,8 @@ func diagnoseRejected(f podFacts) *verdict {
 		return nil
 	}
 	const retryNote = "Spillway retries every 30 s."
-	peer, message := f.peerName(), c.Message
+	peer := f.peerName()
+	message := c.Message
 	switch c.Reason {
 	case reasonUnschedulable:
 		return &verdict{text: fmt.Sprintf("has a twin in the peer %s for which the scheduler there finds no node: %s", peer, message),

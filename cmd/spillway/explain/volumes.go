@@ -80,7 +80,8 @@ func (f podFacts) volumeVerdict(text string) *verdict {
 
 // diagnoseVolumes applies if a PVC keeps the pod from being scheduled or from starting in its peer.
 func diagnoseVolumes(f podFacts) *verdict {
-	v, peer := f.volumes, f.peerName()
+	v := f.volumes
+	peer := f.peerName()
 	switch {
 	case hasRun(f.pod) || f.pod.DeletionTimestamp != nil:
 	case v.Constraint == volumes.Held:

@@ -61,12 +61,16 @@ func addTransferred(s *volumes.Snapshot) {
 		case "moved":
 			pv.Labels = map[string]string{v1alpha1.LabelPeer: offloadedPodFacts().peerName()}
 		}
-		s.PVCs, s.PVs = append(s.PVCs, pvc), append(s.PVs, pv)
+		s.PVCs = append(s.PVCs, pvc)
+		s.PVs = append(s.PVs, pv)
 	}
 }
 
 func TestPodReport_Volumes(t *testing.T) {
-	const always, allowed = v1alpha1.OffloadAlways, v1alpha1.OffloadAllowed
+	const (
+		always  = v1alpha1.OffloadAlways
+		allowed = v1alpha1.OffloadAllowed
+	)
 	gated := func(f *podFacts) {
 		f.unbind()
 		f.pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
@@ -120,5 +124,6 @@ func (f *podFacts) setVolumes(snapshot *volumes.Snapshot) {
 			peers = append(peers, peer)
 		}
 	}
-	f.volumes, f.policies = volumes.Check(snapshot, f.pod), f.policies.WithVolumes(snapshot).WithTransfers(nil, peers)
+	f.volumes = volumes.Check(snapshot, f.pod)
+	f.policies = f.policies.WithVolumes(snapshot).WithTransfers(nil, peers)
 }

@@ -65,7 +65,8 @@ func explainWorkload(ctx context.Context, opts options) (printer, error) {
 	if len(pods) == 0 {
 		return r, nil
 	}
-	opts.namespace, opts.name = namespace, choosePod(r.Places, pods).Name
+	opts.namespace = namespace
+	opts.name = choosePod(r.Places, pods).Name
 	facts, err := readPodFacts(ctx, raw, home, opts)
 	if err != nil {
 		return nil, err
@@ -132,7 +133,8 @@ func readCronJobPods(ctx context.Context, c *cluster.Cluster, cronJob metav1.Obj
 
 // choosePod returns the pod that most needs an explanation. If all have terminated, that is the newest.
 func choosePod(places []podview.Place, all []*corev1.Pod) *corev1.Pod {
-	chosen, highest := slices.MaxFunc(all, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) }), 0
+	chosen := slices.MaxFunc(all, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
+	highest := 0
 	for _, place := range places {
 		for _, pod := range place.Pods {
 			rank := 2
@@ -147,7 +149,8 @@ func choosePod(places []podview.Place, all []*corev1.Pod) *corev1.Pod {
 				rank = 3
 			}
 			if rank > highest {
-				chosen, highest = pod, rank
+				chosen = pod
+				highest = rank
 			}
 		}
 	}

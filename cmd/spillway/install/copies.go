@@ -113,9 +113,12 @@ func newTenantNamespace(peer legacyPeer, home *homeNamespace) *tenantNamespace {
 		}
 		allowed := t.set.Evaluate(home.Namespace, pod, at).Refusal == "" && t.set.KeptAtHome(&pod.Spec) == ""
 		running := hasTwin(pod)
-		t.bound, t.running = true, t.running || running
+		t.bound = true
+		t.running = t.running || running
 		for _, ref := range references(pod) {
-			t.referred[ref], t.wanted[ref], t.inUse[ref] = true, t.wanted[ref] || allowed, t.inUse[ref] || running
+			t.referred[ref] = true
+			t.wanted[ref] = t.wanted[ref] || allowed
+			t.inUse[ref] = t.inUse[ref] || running
 		}
 	}
 	return t
@@ -148,7 +151,8 @@ func (t *tenantNamespace) obsolete() []obsoleteCopy {
 		if t.isRetained(objectRef{residency.Ingress, ingress.Name}) {
 			for _, name := range translate.IngressSecrets(ingress) {
 				ref := objectRef{residency.Secret, name}
-				t.wanted[ref], t.inUse[ref] = true, t.inUse[ref] || t.running
+				t.wanted[ref] = true
+				t.inUse[ref] = t.inUse[ref] || t.running
 			}
 		}
 	}
@@ -167,7 +171,8 @@ func (t *tenantNamespace) isRetained(ref objectRef) bool {
 	o := residency.Object{Kind: ref.kind, Present: true, InUse: t.running, Disabled: flags.disabled, OnlyIfWanted: flags.onlyIfWanted}
 	switch ref.kind {
 	case residency.Secret, residency.ConfigMap, residency.Token:
-		o.Wanted, o.InUse = t.wanted[ref], t.inUse[ref]
+		o.Wanted = t.wanted[ref]
+		o.InUse = t.inUse[ref]
 	case residency.Namespace:
 		o.InUse = t.running || t.peer.volumes[t.home.Name]
 	}

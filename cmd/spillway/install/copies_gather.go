@@ -94,7 +94,8 @@ func readLegacyPeers(ctx context.Context, c *cluster.Cluster) ([]legacyPeer, err
 
 // readNamespaces returns the namespaces that may have a tenant namespace, with their OffloadPolicies and Migrations.
 func readNamespaces(ctx context.Context, c *cluster.Cluster, peers []legacyPeer) (map[string]*homeNamespace, error) {
-	policies, migrations := map[string][]*v1alpha1.OffloadPolicy{}, map[string][]*v1alpha1.Migration{}
+	policies := map[string][]*v1alpha1.OffloadPolicy{}
+	migrations := map[string][]*v1alpha1.Migration{}
 	if err := forEach(ctx, "offloadpolicies", c.Policies("").List, metav1.ListOptions{}, func(p *v1alpha1.OffloadPolicy) {
 		policies[p.Namespace] = append(policies[p.Namespace], p)
 	}); err != nil {

@@ -56,7 +56,8 @@ func (i *installRun) reportObsoleteCopies(ctx context.Context) {
 
 // copiesTable has a row for each of the sorted copies or, if they are many, for each peer and namespace.
 func copiesTable(copies []obsoleteCopy) []string {
-	rows, footer := []string{"PEER\tNAMESPACE\tKIND\tNAME"}, []string(nil)
+	rows := []string{"PEER\tNAMESPACE\tKIND\tNAME"}
+	footer := []string(nil)
 	if len(copies) <= maxCopyRows {
 		for _, c := range copies {
 			row := strings.Join([]string{c.Peer, c.Namespace, string(c.Kind), c.Name}, "\t")
@@ -91,7 +92,8 @@ func summarizeCopies(copies []obsoleteCopy) []string {
 			kinds = append(kinds, fmt.Sprintf("%s: %d", c.Kind, counts[c.Kind]))
 		}
 		if last {
-			rows, kinds = append(rows, c.Peer+"\t"+c.Namespace+"\t"+strings.Join(kinds, ", ")), nil
+			rows = append(rows, c.Peer+"\t"+c.Namespace+"\t"+strings.Join(kinds, ", "))
+			kinds = nil
 			clear(counts)
 		}
 	}

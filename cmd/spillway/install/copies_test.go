@@ -143,8 +143,11 @@ func TestObsoleteCopies(t *testing.T) {
 				"db").OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(&metav1.ObjectMeta{},
 				corev1.SchemeGroupVersion.WithKind("DaemonSet"))}
 		}, everything},
-		"a volume keeps the tenant namespace":   {func(s *shop) { s.edge.volumes["shop"] = true }, "networkpolicy/deny service/web"},
-		"a transferred volume keeps everything": {func(s *shop) { s.edge.volumes["shop"], s.edge.transferred["shop"] = true, true }, ""},
+		"a volume keeps the tenant namespace": {func(s *shop) { s.edge.volumes["shop"] = true }, "networkpolicy/deny service/web"},
+		"a transferred volume keeps everything": {func(s *shop) {
+			s.edge.volumes["shop"] = true
+			s.edge.transferred["shop"] = true
+		}, ""},
 		"a waiting pod needs a disabled Secret": {func(s *shop) {
 			s.allowEdge()
 			s.ns.objects[objectRef{residency.Secret, "db"}] = objectFlags{disabled: true}

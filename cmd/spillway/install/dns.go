@@ -51,7 +51,9 @@ func DetachCoreDNS(ctx context.Context, c *cluster.Cluster) (changed bool, err e
 		config := &list.Items[i]
 		corefile := config.Data[corefileKey]
 		if detached := withoutSharedMulticluster(corefile); config.Name == dnsName && detached != corefile {
-			config.Data[corefileKey], corefile, edited = detached, detached, config
+			config.Data[corefileKey] = detached
+			corefile = detached
+			edited = config
 		}
 		if requiresServiceImports(corefile) {
 			return false, console.Problemf(
@@ -113,7 +115,8 @@ func (i *installRun) readCoreDNS(ctx context.Context) (dns coreDNS, err error) {
 		return dns, err
 	}
 	if dns.custom, err = configMaps.Get(ctx, customDNSName, metav1.GetOptions{}); apierrors.IsNotFound(err) {
-		dns.custom, err = &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: customDNSName}}, nil
+		dns.custom = &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: customDNSName}}
+		err = nil
 	}
 	return dns, err
 }

@@ -137,7 +137,8 @@ func nodeLocalBlock(corefile string) (block string, missing bool) {
 		servers[zone] = server
 	}
 	reverse := servers["in-addr.arpa"]
-	toCluster, byDefault := reverse.block.get("forward"), servers["."].block.get("forward")
+	toCluster := reverse.block.get("forward")
+	byDefault := servers["."].block.get("forward")
 	switch {
 	case byDefault.words != nil && (len(servers) == 1 || slices.Equal(byDefault.words, toCluster.words)):
 		return "", false

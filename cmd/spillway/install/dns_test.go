@@ -43,9 +43,11 @@ func TestConfigureDNS_WritesCustomConfigMap(t *testing.T) {
 	for name, exists := range map[string]bool{"creates it": false, "keeps other keys": true} {
 		t.Run(name, func(t *testing.T) {
 			dns := newCoreDNS(k3sCorefile, 1)
-			objects, want := []runtime.Object{dns.deployment, dns.config}, dnsConfigMap(customDNSName, "spillway.server", forwardBlock)
+			objects := []runtime.Object{dns.deployment, dns.config}
+			want := dnsConfigMap(customDNSName, "spillway.server", forwardBlock)
 			if exists {
-				objects, want.Data["log.override"] = append(objects, dns.custom), "log"
+				objects = append(objects, dns.custom)
+				want.Data["log.override"] = "log"
 			}
 			i, _ := newDNSRun(objects...)
 			if err := i.configureDNS(t.Context()); err != nil {
@@ -77,7 +79,8 @@ func TestConfigureDNS_RevertsAfterFailedRollout(t *testing.T) {
 func TestConfigureDNS_WarnsOfNodeLocalDNS(t *testing.T) {
 	for name, corefile := range map[string]string{"node-local-dns": plainCorefile, "nodelocaldns": plainCorefile + multiclusterBlock} {
 		t.Run(name, func(t *testing.T) {
-			dns, cache := newCoreDNS(corefile, 1), dnsConfigMap(name, corefileKey, nodeLocalCorefile)
+			dns := newCoreDNS(corefile, 1)
+			cache := dnsConfigMap(name, corefileKey, nodeLocalCorefile)
 			i, out := newDNSRun(dns.deployment, dns.config, cache)
 			if err := i.configureDNS(t.Context()); err != nil {
 				t.Fatal(err)

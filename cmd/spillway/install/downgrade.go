@@ -74,7 +74,8 @@ func credentialObstacle(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Pee
 	if current == nil || current.Name == "" || current.Name == v1alpha1.RenewalSecret {
 		return "", nil
 	}
-	from, to := v1alpha1.CredentialSecretPrefix+p.Name, p.Spec.API.SecretName
+	from := v1alpha1.CredentialSecretPrefix + p.Name
+	to := p.Spec.API.SecretName
 	received, err := readToken(ctx, c, from)
 	if err != nil || len(received) == 0 {
 		return "", err

@@ -51,7 +51,8 @@ func (i *installRun) chooseGateways() ([]string, error) {
 	}
 	key, value := commonGroup(nodes, gateways)
 	if key == "" && len(i.options.gatewayNodes) == 0 {
-		key, value = corev1.LabelOSStable, "linux"
+		key = corev1.LabelOSStable
+		value = "linux"
 	}
 	if key == "" || i.wasEverDeployed() {
 		i.steps.Note("These gateways are not replaced when their nodes are. To change that, set network.gatewayNodeSelector to the labels of a node group.")

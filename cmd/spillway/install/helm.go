@@ -81,7 +81,8 @@ func (h *Helm) debugLog(format string, _ ...any) {
 func (h *Helm) setProgressFunc(onProgress func(count int)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.objects, h.onProgress = 0, onProgress
+	h.objects = 0
+	h.onProgress = onProgress
 }
 
 // restClientGetter implements genericclioptions.RESTClientGetter for a rest.Config.
@@ -147,7 +148,8 @@ func (h *Helm) Last() (*release.Release, error) {
 // install creates the release.
 func (h *Helm) install(ctx context.Context, ch *chart.Chart, values map[string]any, dryRun bool) (*release.Release, error) {
 	i := action.NewInstall(h.Config)
-	i.ReleaseName, i.Namespace = ReleaseName, v1alpha1.SystemNamespace
+	i.ReleaseName = ReleaseName
+	i.Namespace = v1alpha1.SystemNamespace
 	i.DryRun = dryRun
 	i.DisableOpenAPIValidation = true // the API server validates, with better messages
 	i.TakeOwnership = true            // adopt objects left by kubectl or by an interrupted install
@@ -163,7 +165,8 @@ func (h *Helm) install(ctx context.Context, ch *chart.Chart, values map[string]a
 // Upgrade creates the next revision with exactly these values; those of the release are not reused.
 func (h *Helm) Upgrade(ctx context.Context, ch *chart.Chart, values map[string]any, dryRun bool) (*release.Release, error) {
 	u := action.NewUpgrade(h.Config)
-	u.Namespace, u.MaxHistory = v1alpha1.SystemNamespace, maxHistory
+	u.Namespace = v1alpha1.SystemNamespace
+	u.MaxHistory = maxHistory
 	u.ResetValues = true
 	u.DryRun = dryRun
 	u.DisableOpenAPIValidation = true

@@ -24,7 +24,8 @@ func TestChooseGateways_Group(t *testing.T) {
 	inPool := func(name, pool string) corev1.Node {
 		return clustertest.RealNode(name, clustertest.Labelled("cloud.google.com/gke-nodepool", pool))
 	}
-	cloud, onPremises := []corev1.Node{inPool("a", "gpu"), inPool("b", "main"), inPool("c", "main")}, []corev1.Node{clustertest.RealNode("a")}
+	cloud := []corev1.Node{inPool("a", "gpu"), inPool("b", "main"), inPool("c", "main")}
+	onPremises := []corev1.Node{clustertest.RealNode("a")}
 	for name, row := range map[string]struct {
 		nodes     []corev1.Node
 		requested []string
@@ -59,7 +60,8 @@ func TestChooseGateways_Group(t *testing.T) {
 func TestPickGateways(t *testing.T) {
 	karpenter := clustertest.Labelled("karpenter.sh/nodepool", "default")
 	cordoned := func(n *corev1.Node) { n.Spec.Unschedulable = true }
-	controlPlane, gateway := clustertest.Labelled(labelControlPlane, ""), clustertest.Labelled(v1alpha1.LabelGateway, "")
+	controlPlane := clustertest.Labelled(labelControlPlane, "")
+	gateway := clustertest.Labelled(v1alpha1.LabelGateway, "")
 	for name, row := range map[string]struct {
 		nodes     []corev1.Node
 		requested []string

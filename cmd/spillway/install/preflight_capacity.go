@@ -80,7 +80,10 @@ func (g *collector) readPods(ctx context.Context) error {
 			break
 		}
 	}
-	g.update(func(f *clusterState) { f.requested, f.podIPs = used, podIPs })
+	g.update(func(f *clusterState) {
+		f.requested = used
+		f.podIPs = podIPs
+	})
 	return nil
 }
 
@@ -112,7 +115,8 @@ func checkCapacity(f clusterState) console.Finding {
 	if len(full) == 0 {
 		return console.Pass(check, "every node has capacity for an agent")
 	}
-	cpu, memory := f.agentRequests[corev1.ResourceCPU], f.agentRequests[corev1.ResourceMemory]
+	cpu := f.agentRequests[corev1.ResourceCPU]
+	memory := f.agentRequests[corev1.ResourceMemory]
 	return console.Warn(check, "Agents do not preempt pods, and without an agent a node's pods cannot reach peers. Free some capacity, or lower the agents' requests "+
 		"(node.resources.requests).",
 		"%s no capacity for an agent, which requests %s of CPU and %s of memory: %s", countWithVerb(len(full), "node"),

@@ -35,7 +35,8 @@ func TestCheckCapacity(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := healthyState()
 			f.nodes = []corev1.Node{clustertest.RealNode("a", sized), clustertest.RealNode("b", sized)}
-			f.requested, f.releaseStatus = map[string]corev1.ResourceList{"a": row.used}, row.release
+			f.requested = map[string]corev1.ResourceList{"a": row.used}
+			f.releaseStatus = row.release
 			if got := checkCapacity(f); !strings.Contains(got.Message, row.want) {
 				t.Errorf("got %q, want %q", got.Message, row.want)
 			}
@@ -48,7 +49,8 @@ func TestAgentRequests(t *testing.T) {
 		return map[string]any{"node": map[string]any{"resources": map[string]any{"requests": all}}}
 	}
 	got := agentRequests(requests(map[string]any{"cpu": "20m", "memory": "40Mi"}), requests(map[string]any{"cpu": "5m"}))
-	cpu, memory := got[corev1.ResourceCPU], got[corev1.ResourceMemory]
+	cpu := got[corev1.ResourceCPU]
+	memory := got[corev1.ResourceMemory]
 	if cpu.String() != "5m" || memory.String() != "40Mi" {
 		t.Errorf("got %s of CPU and %s of memory", cpu.String(), memory.String())
 	}

@@ -67,7 +67,9 @@ func (i *installRun) collectState(ctx context.Context) (clusterState, error) {
 	g.state.signer = signerOf(i.chart.Values, i.values)
 	g.state.flags = i.home.Flags
 	if i.current != nil {
-		g.state.releaseStatus, g.state.revision, g.state.chartVersion = string(i.current.Info.Status), i.current.Version, i.current.Chart.Metadata.Version
+		g.state.releaseStatus = string(i.current.Info.Status)
+		g.state.revision = i.current.Version
+		g.state.chartVersion = i.current.Chart.Metadata.Version
 	}
 	reads := map[string]func(context.Context) error{
 		"read the version": g.readVersion, "check your permissions": g.readPermissions, "list nodes": g.readNodes,
@@ -100,8 +102,10 @@ func (f *clusterState) applyValues(values map[string]any) {
 	}
 	f.configuredPodCIDRs = configuredCIDRs(values, "podRanges")
 	pools := []netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("240.0.0.0/4")}
-	f.podCIDRs, f.serviceCIDRs, f.aliasPools = cidrs("podRanges", f.podCIDRs), cidrs("serviceRanges",
-		f.serviceCIDRs), cidrs("aliasPools", pools)
+	f.podCIDRs = cidrs("podRanges", f.podCIDRs)
+	f.serviceCIDRs = cidrs("serviceRanges",
+		f.serviceCIDRs)
+	f.aliasPools = cidrs("aliasPools", pools)
 }
 
 // configuredCIDRs parses the value network.NAME.
@@ -238,7 +242,8 @@ func (g *collector) readNodes(ctx context.Context) error {
 func (g *collector) readNetwork(ctx context.Context) error {
 	err := podnet.LoadCNIObjects(ctx, g.cluster.Config, g.finder)
 	found, otherErr := podnetwork.Find(ctx, g.cluster, g.state.cniDaemonSets)
-	g.state.obstacle, g.state.podNetwork = found, g.finder.Network()
+	g.state.obstacle = found
+	g.state.podNetwork = g.finder.Network()
 	for _, node := range slices.Sorted(maps.Keys(g.state.podNetwork.Nodes)) {
 		g.state.podCIDRs = append(g.state.podCIDRs, g.state.podNetwork.Nodes[node]...)
 	}
@@ -260,7 +265,10 @@ func (g *collector) readDaemonSets(ctx context.Context) error {
 		owner := fmt.Sprintf("DaemonSet %s/%s", set.Namespace, set.Name)
 		ports = append(ports, hostPortsOf(&set.Spec.Template.Spec, owner, g.state.ports)...)
 	}
-	g.update(func(f *clusterState) { f.cniDaemonSets, f.hostPorts = podnetwork.Scheduled(list.Items), ports })
+	g.update(func(f *clusterState) {
+		f.cniDaemonSets = podnetwork.Scheduled(list.Items)
+		f.hostPorts = ports
+	})
 	return nil
 }
 

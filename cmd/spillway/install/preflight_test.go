@@ -46,7 +46,10 @@ func TestRunChecks(t *testing.T) {
 		"the oldest": {func(f *clusterState) { f.version = "v1.31.0-eks-1" }, "Kubernetes", console.LevelOK, nil},
 		"EKS with the default signer": {func(f *clusterState) { f.version = "v1.34.1-eks-1" }, "certificates", console.LevelWarning,
 			[]string{"--set controller.kubelet.signer=beta.eks.amazonaws.com/app-serving"}},
-		"EKS with its own signer": {func(f *clusterState) { f.version, f.signer = "v1.34.1-eks-1", eksSigner },
+		"EKS with its own signer": {func(f *clusterState) {
+			f.version = "v1.34.1-eks-1"
+			f.signer = eksSigner
+		},
 			"certificates", console.LevelOK, nil},
 		"too old": {func(f *clusterState) { f.version = "v1.30.9+k3s1" }, "Kubernetes", console.LevelProblem,
 			[]string{"v1.30.9+k3s1 is too old", "Upgrade the cluster to 1.31"}},
@@ -56,16 +59,26 @@ func TestRunChecks(t *testing.T) {
 		"missing permissions": {func(f *clusterState) { f.missingPermissions = []string{"create clusterroles"} },
 			"rights", console.LevelProblem,
 			[]string{"may not create clusterroles", "administrator"}},
-		"a release": {func(f *clusterState) { f.releaseStatus, f.revision, f.chartVersion = "deployed", 3, "0.2.0" },
+		"a release": {func(f *clusterState) {
+			f.releaseStatus = "deployed"
+			f.revision = 3
+			f.chartVersion = "0.2.0"
+		},
 			"release", console.LevelOK,
 			[]string{"0.2.0", "revision 3"}},
-		"a failed release": {func(f *clusterState) { f.releaseStatus, f.revision = "failed", 3 }, "release", console.LevelWarning,
+		"a failed release": {func(f *clusterState) {
+			f.releaseStatus = "failed"
+			f.revision = 3
+		}, "release", console.LevelWarning,
 			[]string{"revision 3 of the release is failed"}},
 		"another release": {func(f *clusterState) { f.otherReleases = []string{"prod/sw"} }, "release",
 			console.LevelProblem, []string{"prod/sw", "helm uninstall"}},
 		"leftovers": {func(f *clusterState) { f.leftovers = []string{"CRDs"} }, "release",
 			console.LevelWarning, []string{"CRDs", "adopts"}},
-		"objects of the release": {func(f *clusterState) { f.leftovers, f.releaseStatus = []string{"CRDs"}, "deployed" },
+		"objects of the release": {func(f *clusterState) {
+			f.leftovers = []string{"CRDs"}
+			f.releaseStatus = "deployed"
+		},
 			"release", console.LevelOK, nil},
 		"a baseline agent namespace": {func(f *clusterState) {
 			f.namespaces[cluster.NodeNamespace] = namespaceOf(cluster.NodeNamespace, "baseline")
@@ -105,16 +118,23 @@ func TestRunChecks(t *testing.T) {
 		"no kernel version": {func(f *clusterState) { f.nodes = []corev1.Node{clustertest.RealNode("a", clustertest.Kernel(""))} }, "kernels",
 			console.LevelWarning, []string{"1 node does not report"}},
 		"Flannel": {func(*clusterState) {}, "pod network", console.LevelOK, []string{"Flannel"}},
-		"Calico": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"calico-node"}, podnet.Calico },
+		"Calico": {func(f *clusterState) {
+			f.cniDaemonSets = []string{"calico-node"}
+			f.podNetwork.Source = podnet.Calico
+		},
 			"pod network", console.LevelOK,
 			[]string{"Calico (DaemonSet calico-node)", "BlockAffinities"}},
 		"Cilium with BPF host routing": {func(f *clusterState) {
-			f.cniDaemonSets, f.obstacle = []string{"cilium",
-				"cilium-envoy"}, podnetwork.Obstacle{Message: "Cilium leads packets past", Fix: "Set it."}
+			f.cniDaemonSets = []string{"cilium",
+				"cilium-envoy"}
+			f.obstacle = podnetwork.Obstacle{Message: "Cilium leads packets past", Fix: "Set it."}
 		}, "pod network", console.LevelWarning, []string{"past", "Set it."}},
 		"GKE Dataplane V2": {func(f *clusterState) { f.cniDaemonSets = []string{"anetd", "netd"} }, "pod network",
 			console.LevelOK, []string{"GKE Dataplane V2"}},
-		"EKS": {func(f *clusterState) { f.cniDaemonSets, f.podNetwork.Source = []string{"aws-node"}, podnet.Pods },
+		"EKS": {func(f *clusterState) {
+			f.cniDaemonSets = []string{"aws-node"}
+			f.podNetwork.Source = podnet.Pods
+		},
 			"pod network", console.LevelOK,
 			[]string{"VPC", "pod IPs from the pods' status"}},
 		"an unknown CNI": {func(f *clusterState) { f.cniDaemonSets = []string{"my-net"} }, "pod network",
@@ -177,7 +197,8 @@ func TestRunChecks_HealthyCluster(t *testing.T) {
 		}
 	}
 	bare := healthyState()
-	bare.withAgents, bare.cniDaemonSets = false, nil
+	bare.withAgents = false
+	bare.cniDaemonSets = nil
 	if f := findByCheck(runChecks(bare), "pod network"); f.Check != "" {
 		t.Errorf("without agents: %s", f)
 	}

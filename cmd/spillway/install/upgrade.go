@@ -55,7 +55,8 @@ Upgrade one minor version at a time. If it fails, revert it with spillway rollba
 
 // RollbackCommand returns `spillway rollback`.
 func RollbackCommand(term console.Terminal) *cobra.Command {
-	options, revision := installOptions{command: "rollback"}, 0
+	options := installOptions{command: "rollback"}
+	revision := 0
 	cmd := &cobra.Command{
 		Use:   "rollback",
 		Short: "Roll back to an earlier release of Spillway",
@@ -152,7 +153,9 @@ func (i *installRun) rollBackTo(ctx context.Context, target *release.Release) er
 			return "", err
 		}
 		r := action.NewRollback(i.helm.Config)
-		r.Version, r.MaxHistory, r.Timeout = target.Version, maxHistory, HelmTimeout(ctx)
+		r.Version = target.Version
+		r.MaxHistory = maxHistory
+		r.Timeout = HelmTimeout(ctx)
 		i.revision = i.current.Version + 1
 		return fmt.Sprintf("revision %d, version %s", target.Version,
 			target.Chart.Metadata.Version), i.helm.WrapError("roll the release back", r.Run(ReleaseName))

@@ -184,7 +184,8 @@ func (i *installRun) waitForLeader(ctx context.Context) error {
 	err := wait.PollUntilContextCancel(ctx, cluster.PollInterval, true, func(ctx context.Context) (bool, error) {
 		lease, err := i.home.Kube.CoordinationV1().Leases(v1alpha1.SystemNamespace).Get(ctx, v1alpha1.ControllerLease, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
-			lease, err = nil, nil
+			lease = nil
+			err = nil
 		}
 		if err != nil {
 			reason = cluster.StatusMessage(err)

@@ -63,7 +63,10 @@ func (inv Inventory) checkAutoscalers(provider string, share *v1alpha1.Share) []
 }
 
 func (inv Inventory) checkNodes(provider string, share *v1alpha1.Share) []console.Finding {
-	const check, propose = "pools", "Share pools: spillway peer --dry-run with both contexts proposes them."
+	const (
+		check   = "pools"
+		propose = "Share pools: spillway peer --dry-run with both contexts proposes them."
+	)
 	var findings []console.Finding
 	if len(share.Pools) == 0 {
 		if archs := Architectures(inv.Offered(share)); len(archs) > 1 {

@@ -20,7 +20,9 @@ const (
 	resourceGPU       = corev1.ResourceName("nvidia.com/gpu")
 
 	// What is proposed for a NodePool that has no nodes, requirements or limits to go by.
-	guessedCPUs, guessedMemoryPerCPU, guessedNodes = 8, 4 * gibibyte, 10
+	guessedCPUs         = 8
+	guessedMemoryPerCPU = 4 * gibibyte
+	guessedNodes        = 10
 )
 
 // nodePool holds the fields of Karpenter's NodePool that a proposal needs.
@@ -47,7 +49,8 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 		return Group{}, false
 	}
 	g := Group{weight: p.Spec.Weight, Labels: known}
-	g.Name, g.Taints = p.Name, lastingTaints(p.Spec.Template.Spec.Taints)
+	g.Name = p.Name
+	g.Taints = lastingTaints(p.Spec.Template.Spec.Taints)
 	g.NodeSelector = map[string]string{labelNodePool: p.Name}
 	// Karpenter buys the cheapest machine that a pod permits, so a pool must name one architecture.
 	for _, arch := range slices.Concat(homeArchs, []string{"amd64", "arm64"}) {
@@ -66,7 +69,8 @@ func (p *nodePool) group(inv Inventory, selector map[string]string, homeArchs []
 	nodes := inv.NodesOf(g.NodeSelector)
 	machine, sizeKnown := p.machineSize(nodes)
 	size := afterOverhead(machine, inv.daemonRequests(p.sampleNode(g.NodeSelector, nodes)))
-	g.Nodes, g.accelerated = len(nodes), hasExtended(size)
+	g.Nodes = len(nodes)
+	g.accelerated = hasExtended(size)
 	if p.Spec.Replicas != nil {
 		return g, true
 	}
@@ -143,7 +147,8 @@ func (p *nodePool) sampleNode(selector map[string]string, nodes []corev1.Node) *
 // machineSize estimates the largest new node from the requirements, or else from the NodePool's nodes. known is false if
 // a part of it is guessed.
 func (p *nodePool) machineSize(nodes []corev1.Node) (size corev1.ResourceList, known bool) {
-	size, known = largestNode(nodes), true
+	size = largestNode(nodes)
+	known = true
 	if n := p.upperBound("/instance-cpu", "/sku-cpu"); n > 0 {
 		if perCPU := size.Memory().Value() / max(size.Cpu().Value(), 1); perCPU > 0 {
 			size[corev1.ResourceMemory] = *resource.NewQuantity(n*perCPU, resource.BinarySI)
@@ -158,7 +163,8 @@ func (p *nodePool) machineSize(nodes []corev1.Node) (size corev1.ResourceList, k
 	}
 	guess := func(name corev1.ResourceName, n int64) {
 		if _, listed := size[name]; !listed {
-			size[name], known = *resource.NewQuantity(n, resource.DecimalSI), false
+			size[name] = *resource.NewQuantity(n, resource.DecimalSI)
+			known = false
 		}
 	}
 	guess(corev1.ResourceCPU, guessedCPUs)

@@ -40,7 +40,8 @@ func ReadLimits(ctx context.Context, c *cluster.Cluster) *Limits {
 func parseLimits(deployments []appsv1.Deployment) *Limits {
 	var l Limits
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.ParseErrorsAllowlist.UnknownFlags, flags.Usage = true, func() {}
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	flags.Usage = func() {}
 	flags.IntVar(&l.okUnready, "ok-total-unready-count", 3, "")
 	flags.Float64Var(&l.maxUnready, "max-total-unready-percentage", 45, "")
 	flags.IntVar(&l.maxNodesTotal, "max-nodes-total", 0, "")

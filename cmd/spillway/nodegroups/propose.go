@@ -87,7 +87,8 @@ func (inv Inventory) Groups(selector map[string]string, homeArchs []string) []Gr
 		if taken[name] {
 			name = shortName(g.Name, fmt.Sprint(g.NodeSelector, g.Taints))
 		}
-		g.Name, taken[name] = name, true
+		g.Name = name
+		taken[name] = true
 	}
 	slices.SortFunc(groups, func(a, b Group) int {
 		return cmp.Or(cmp.Compare(a.rank(homeArchs), b.rank(homeArchs)), cmp.Compare(b.weight, a.weight),
@@ -153,7 +154,8 @@ func poolOf(n *corev1.Node) v1alpha1.SharedPool {
 	}
 	for _, key := range append(poolLabels(), modelLabels()...) {
 		if value := n.Labels[key]; value != "" {
-			pool.Name, pool.NodeSelector[key] = value, value
+			pool.Name = value
+			pool.NodeSelector[key] = value
 			return pool
 		}
 	}

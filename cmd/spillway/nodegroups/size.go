@@ -11,7 +11,10 @@ import (
 	"github.com/spillway-dev/spillway/internal/rules/fit"
 )
 
-const mebibyte, gibibyte = 1 << 20, 1 << 30
+const (
+	mebibyte = 1 << 20
+	gibibyte = 1 << 30
+)
 
 // NodeSize estimates what a new node like the largest of nodes has free for a pod. It returns nil if none reports its
 // CPU and memory.

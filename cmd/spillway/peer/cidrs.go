@@ -45,7 +45,8 @@ func routedCIDRs(role string, p *v1alpha1.Peering) []routedCIDR {
 
 // printRoutedCIDRs prints the CIDRs that each cluster routes to the other.
 func (p *peerRun) printRoutedCIDRs() {
-	consumer, provider := p.consumer.Context, contextOf(p.provider, p.name)
+	consumer := p.consumer.Context
+	provider := contextOf(p.provider, p.name)
 	for _, end := range []struct {
 		from, to string
 		peering  *v1alpha1.Peering
@@ -62,7 +63,8 @@ func (p *peerRun) printRoutedCIDRs() {
 
 // String returns a description like "10.101.0.0/16 as itself (pods)".
 func (t routedCIDR) String() string {
-	as, kind := t.As, strings.ToLower(t.Kind)
+	as := t.As
+	kind := strings.ToLower(t.Kind)
 	if t.As == t.Range {
 		as = "itself"
 	}

@@ -54,7 +54,8 @@ func TestWaitForNetworks_WritesRemoteWithAcceptedRanges(t *testing.T) {
 				consumer: p.Open(t, "home"), provider: p.Open(t, "cloud"), consumerPeering: p.Peering(t, "home", "cloud"),
 				providerPeering: p.Peering(t, "cloud", "home"),
 			}
-			observer, first := p.Open(t, "home"), run.consumerPeering.ResourceVersion
+			observer := p.Open(t, "home")
+			first := run.consumerPeering.ResourceVersion
 			var once sync.Once
 			config := rest.CopyConfig(run.consumer.Config)
 			config.Wrap(func(next http.RoundTripper) http.RoundTripper {

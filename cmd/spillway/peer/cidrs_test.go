@@ -66,7 +66,8 @@ func TestWaitForNetworks_AcceptsFreeCIDRs(t *testing.T) {
 		{p.Cloud, "home", `{"10.0.0.0/12":{"node":"a"}}`, podNetwork("10.2.0.0/16")},
 	} {
 		peering := v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel}}}
-		peering.Name, peering.Status.Tunnel = side.name, &v1alpha1.TunnelStatus{Local: side.local}
+		peering.Name = side.name
+		peering.Status.Tunnel = &v1alpha1.TunnelStatus{Local: side.local}
 		data, err := json.Marshal(peering)
 		if err != nil {
 			t.Fatal(err)
@@ -89,7 +90,8 @@ func TestWaitForNetworks_AcceptsFreeCIDRs(t *testing.T) {
 	if err := run.waitForNetworks(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	atHome, atCloud := p.Peering(t, "home", "cloud").Spec.Tunnel, p.Peering(t, "cloud", "home").Spec.Tunnel
+	atHome := p.Peering(t, "home", "cloud").Spec.Tunnel
+	atCloud := p.Peering(t, "cloud", "home").Spec.Tunnel
 	if diff := cmp.Diff([]string{"10.2.0.0/16"}, atHome.AcceptedRanges); diff != "" || len(atCloud.AcceptedRanges) > 0 {
 		t.Errorf("home accepts (-want +got):\n%s\ncloud, whose nodes have a route there, accepts %v", diff, atCloud.AcceptedRanges)
 	}

@@ -12,7 +12,8 @@ import (
 )
 
 func TestHintAdvice(t *testing.T) {
-	virtual, plain := clustertest.RealNode("spillway-cloud"), clustertest.RealNode("a")
+	virtual := clustertest.RealNode("spillway-cloud")
+	plain := clustertest.RealNode("a")
 	for name, row := range map[string]struct {
 		nodes []corev1.Node
 		want  string

@@ -95,7 +95,8 @@ func parseHomeNetwork(text string) (n v1alpha1.HomeNetwork, _ error) {
 	}
 	cidr, err := netip.ParsePrefix(parts[1])
 	if addr, addrErr := netip.ParseAddr(parts[2] + parts[3]); addrErr == nil {
-		cidr, err = netip.PrefixFrom(addr, addr.BitLen()), nil
+		cidr = netip.PrefixFrom(addr, addr.BitLen())
+		err = nil
 	}
 	switch {
 	case err != nil:
@@ -126,7 +127,8 @@ func parseNetworkPort(text string) (port v1alpha1.NetworkPort, ok bool) {
 	port = v1alpha1.NetworkPort{Protocol: corev1.Protocol(protocol), Port: int32(first)}
 	if isRange {
 		last, lastErr := strconv.ParseUint(to, 10, 16)
-		port.EndPort, err = int32(last), cmp.Or(err, lastErr)
+		port.EndPort = int32(last)
+		err = cmp.Or(err, lastErr)
 	}
 	validRange := first > 0 && (!isRange || port.EndPort >= port.Port)
 	validProtocol := slices.Contains([]corev1.Protocol{"", corev1.ProtocolUDP, corev1.ProtocolSCTP}, port.Protocol)

@@ -54,7 +54,8 @@ func TestHomeFlags_Refused(t *testing.T) {
 }
 
 func TestJoin_DeclaresNetworks(t *testing.T) {
-	f, flags := &peerFlags{}, pflag.NewFlagSet("join", pflag.ContinueOnError)
+	f := &peerFlags{}
+	flags := pflag.NewFlagSet("join", pflag.ContinueOnError)
 	f.registerJoin(flags)
 	f.changed = flags.Changed
 	if err := flags.Parse([]string{"--home-network", "192.168.77.10:5432", "--home-dns-zone", "corp.internal"}); err != nil {

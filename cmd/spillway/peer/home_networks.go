@@ -26,7 +26,8 @@ func (p *peerRun) explainUnknownField(err error) error {
 
 // removeHomeLists removes the emptied lists of homeFlags that an apply has left, because another field manager owns them.
 func (p *peerRun) removeHomeLists(ctx context.Context, want *v1alpha1.Borrow) error {
-	got, remove := p.consumerPeering.Spec.Borrow, map[string]any{}
+	got := p.consumerPeering.Spec.Borrow
+	remove := map[string]any{}
 	if want == nil || got == nil {
 		return nil
 	}
@@ -34,7 +35,8 @@ func (p *peerRun) removeHomeLists(ctx context.Context, want *v1alpha1.Borrow) er
 		"networks": {len(want.Networks), len(got.Networks)}, "dnsZones": {len(want.DNSZones), len(got.DNSZones)},
 		"imageMirrors": {len(want.ImageMirrors), len(got.ImageMirrors)},
 	} {
-		wanted, stored := n[0], n[1]
+		wanted := n[0]
+		stored := n[1]
 		if wanted == 0 && stored > 0 {
 			remove[field] = nil
 		}

@@ -212,7 +212,8 @@ func (r *inviteRun) issue(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", cluster.WrapError(r.provider, "create ConfigMap "+r.namespace()+"/"+v1alpha1.InvitationConfigMap, err)
 	}
-	r.result.Token, r.result.Invitation = inv.Encode(), openStatus(inv)
+	r.result.Token = inv.Encode()
+	r.result.Invitation = openStatus(inv)
 	return "id " + inv.ID + ", valid until " + expiration, nil
 }
 
@@ -237,7 +238,8 @@ func (r *inviteRun) desiredInvitation(ctx context.Context) *invitation.Invitatio
 
 // requestToken creates the invitation's ServiceAccount, and sets the ID, token and expiration time of inv.
 func (r *inviteRun) requestToken(ctx context.Context, inv *invitation.Invitation) error {
-	namespace, name := r.namespace(), v1alpha1.InvitedAccount
+	namespace := r.namespace()
+	name := v1alpha1.InvitedAccount
 	accounts := r.provider.Kube.CoreV1().ServiceAccounts(namespace)
 	account, err := accounts.Create(ctx, &corev1.ServiceAccount{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: namespace}, AutomountServiceAccountToken: new(false),
@@ -261,7 +263,9 @@ func (r *inviteRun) requestToken(ctx context.Context, inv *invitation.Invitation
 		return cluster.WrapError(r.provider, "request a token for ServiceAccount "+namespace+"/"+name, err)
 	}
 	// The API server may grant less than --ttl.
-	inv.ID, inv.Token, inv.ExpirationTime = string(account.UID), request.Status.Token, request.Status.ExpirationTimestamp.UTC()
+	inv.ID = string(account.UID)
+	inv.Token = request.Status.Token
+	inv.ExpirationTime = request.Status.ExpirationTimestamp.UTC()
 	return nil
 }
 

@@ -23,7 +23,11 @@ func TestAliasesInUse(t *testing.T) {
 }
 
 func TestUnexpectedAlias(t *testing.T) {
-	const pods, api, transit = "10.1.0.0/16", "10.96.0.1/32", "100.80.0.0/16"
+	const (
+		pods    = "10.1.0.0/16"
+		api     = "10.96.0.1/32"
+		transit = "100.80.0.0/16"
+	)
 	answer := &invitation.Answer{
 		Aliases: []v1alpha1.Alias{{Range: pods, As: "100.70.0.0/16"}},
 		Network: &v1alpha1.ClusterNetwork{Ranges: []v1alpha1.NetworkRange{

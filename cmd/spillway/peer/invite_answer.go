@@ -27,7 +27,8 @@ func (r *inviteRun) readInvitationStatus(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.providerPeering, r.result.Invitation = &found[0], nil
+	r.providerPeering = &found[0]
+	r.result.Invitation = nil
 	record, err := r.provider.Kube.CoreV1().ConfigMaps(r.namespace()).Get(ctx, v1alpha1.InvitationConfigMap, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil

@@ -60,7 +60,8 @@ const inviteExample = `  # offer at most 32 CPUs to a cluster that you call rese
 
 // InviteCommand returns `spillway invite`.
 func InviteCommand(term console.Terminal) *cobra.Command {
-	f, own := &peerFlags{}, &inviteOptions{}
+	f := &peerFlags{}
+	own := &inviteOptions{}
 	cmd := &cobra.Command{
 		Use:     "invite NAME",
 		Short:   "Invite another cluster to run pods in this one",
@@ -126,7 +127,9 @@ func (o *inviteOptions) parse(f *peerFlags, flags *pflag.FlagSet, args []string)
 		return options, err
 	}
 	options.consumerName = peerings.ParseName(args[0])
-	options.remote, options.remoteEndpoints, options.endpoints = options.local, options.endpoints, nil
+	options.remote = options.local
+	options.remoteEndpoints = options.endpoints
+	options.endpoints = nil
 	return options, peerings.CheckName("the name", options.consumerName)
 }
 

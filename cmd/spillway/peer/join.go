@@ -112,7 +112,8 @@ func (r *joinRun) checkExisting(ctx context.Context) (string, error) {
 	}
 	named := r.options.name != ""
 	r.name = joinName(r.options.name, all, r.invitation)
-	r.options.name, r.consumerPeering = r.name, peerings.Find(all, r.name)
+	r.options.name = r.name
+	r.consumerPeering = peerings.Find(all, r.name)
 	err = cmp.Or(checkConflict(r.consumer, "--name", all, r.name, r.invitation.ProviderID),
 		checkJoinable(r.consumer, r.consumerPeering, r.invitation, named))
 	if err != nil {
@@ -121,7 +122,8 @@ func (r *joinRun) checkExisting(ctx context.Context) (string, error) {
 	if err := r.checkVirtualNode(ctx); err != nil {
 		return "", err
 	}
-	name, inUse := secretName(r.name), r.consumerPeering != nil && r.consumerPeering.Spec.API != nil
+	name := secretName(r.name)
+	inUse := r.consumerPeering != nil && r.consumerPeering.Spec.API != nil
 	if inUse {
 		name = r.consumerPeering.Spec.API.SecretName
 	}

@@ -102,7 +102,9 @@ func joinAPI(existing *v1alpha1.Peering, inv, abandoned *invitation.Invitation, 
 	if existing != nil && existing.Spec.API != nil {
 		api = existing.Spec.API.DeepCopy()
 		if abandoned != nil && api.Server == abandoned.Server && abandoned.ID != inv.ID {
-			api.Server, api.TLSServerName, api.CABundle = inv.Server, inv.TLSServerName, inv.CABundle
+			api.Server = inv.Server
+			api.TLSServerName = inv.TLSServerName
+			api.CABundle = inv.CABundle
 		}
 		if abandoned != nil && cmp.Or(abandoned.Via, v1alpha1.APIDirect) == cmp.Or(api.Via, v1alpha1.APIDirect) && abandoned.Via != inv.Via {
 			api.Via = cmp.Or(inv.Via, v1alpha1.APIDirect)
@@ -113,7 +115,8 @@ func joinAPI(existing *v1alpha1.Peering, inv, abandoned *invitation.Invitation, 
 			api.CABundle = mergeCABundles(api.CABundle, inv.CABundle, false)
 		}
 	}
-	api.TenantNamespace, api.PeeringName = inv.TenantNamespace(), inv.PeeringName
+	api.TenantNamespace = inv.TenantNamespace()
+	api.PeeringName = inv.PeeringName
 	api.Server = cmp.Or(options.remoteServer, api.Server)
 	if options.via != nil {
 		api.Via = *options.via
@@ -173,7 +176,8 @@ func invitationStatus(p *v1alpha1.Peering, id string) *v1alpha1.InvitationStatus
 // needsAnswer reports whether the provider must be told the network of the consumer's Peering p, and that network is
 // complete.
 func needsAnswer(p *v1alpha1.Peering) bool {
-	local, remote := peerings.LocalNetwork(p), peerings.RemoteNetwork(p)
+	local := peerings.LocalNetwork(p)
+	remote := peerings.RemoteNetwork(p)
 	if p.Spec.API == nil || p.Spec.API.Via != v1alpha1.APIViaTunnel || peerings.IsConditionTrue(p, v1alpha1.ConditionTunnelUp) {
 		return false
 	}

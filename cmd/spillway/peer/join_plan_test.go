@@ -67,7 +67,8 @@ func TestJoinBorrow_Pools(t *testing.T) {
 }
 
 func TestBorrow_KeepsPrices(t *testing.T) {
-	ofPeer, ofPool := &v1alpha1.Prices{Currency: "USD", CPUHour: "0.04"}, &v1alpha1.Prices{Currency: "USD", GPUHour: "2"}
+	ofPeer := &v1alpha1.Prices{Currency: "USD", CPUHour: "0.04"}
+	ofPool := &v1alpha1.Prices{Currency: "USD", GPUHour: "2"}
 	existing := newPeering("cloud", v1alpha1.PeeringSpec{Borrow: &v1alpha1.Borrow{
 		Prices: ofPeer, Pools: []v1alpha1.BorrowedPool{{Name: "gpu", Prices: ofPool}},
 	}})

@@ -57,9 +57,11 @@ func isRefused(status *v1alpha1.InvitationStatus) bool {
 // writePeering writes the Peering. Of an existing one, it changes only what redeeming needs.
 func (r *joinRun) writePeering(ctx context.Context) (string, error) {
 	r.result.Invitation = nil
-	before, want := r.consumerPeering, r.desiredPeering()
+	before := r.consumerPeering
+	want := r.desiredPeering()
 	if before != nil {
-		want.Spec.Borrow, want.Spec.Services = cmp.Or(before.Spec.Borrow, want.Spec.Borrow), before.Spec.Services
+		want.Spec.Borrow = cmp.Or(before.Spec.Borrow, want.Spec.Borrow)
+		want.Spec.Services = before.Spec.Services
 		if r.api.Via != v1alpha1.APIViaTunnel {
 			want.Spec.Tunnel = desiredTunnel(before, chooseOwnMode(nil, before, gatewayInfo{}), nil)
 		}
@@ -167,7 +169,8 @@ func (r *joinRun) hasStaleOwner() bool {
 func (r *joinRun) createSecret(ctx context.Context) error {
 	secrets := r.consumer.Kube.CoreV1().Secrets(v1alpha1.SystemNamespace)
 	want := desiredSecret(r.consumerPeering, nil)
-	want.Name, want.Data = r.api.SecretName, map[string][]byte{v1alpha1.InvitationSecretKey: []byte(r.invitation.Encode())}
+	want.Name = r.api.SecretName
+	want.Data = map[string][]byte{v1alpha1.InvitationSecretKey: []byte(r.invitation.Encode())}
 	created, err := secrets.Create(ctx, want, metav1.CreateOptions{FieldManager: peerings.ManagerBorrow})
 	if err != nil {
 		return err

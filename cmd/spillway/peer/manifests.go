@@ -49,7 +49,8 @@ func peeringManifest(want, existing *v1alpha1.Peering, acceptCIDRs []string) *v1
 	case out.Spec.Share == nil:
 		out.Spec.Share = existing.Spec.Share
 	default:
-		out.Spec.API, out.Spec.Borrow = existing.Spec.API, existing.Spec.Borrow
+		out.Spec.API = existing.Spec.API
+		out.Spec.Borrow = existing.Spec.Borrow
 	}
 	return out
 }

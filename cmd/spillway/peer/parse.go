@@ -84,7 +84,8 @@ func parsePairs(flag, text string) (map[string]string, error) {
 			continue
 		}
 		key, value, found := strings.Cut(pair, "=")
-		key, value = strings.TrimSpace(key), strings.TrimSpace(value)
+		key = strings.TrimSpace(key)
+		value = strings.TrimSpace(value)
 		if !found || len(validation.IsQualifiedName(key)) > 0 {
 			return nil, console.Usagef("Write key=value pairs with commas between them.", "%s: %q is not a key=value pair", flag, pair)
 		}
@@ -120,7 +121,8 @@ func parseResources(flag, text string) (corev1.ResourceList, error) {
 	var unknown, instead []string
 	for _, name := range slices.Sorted(maps.Keys(pairs)) {
 		if right := peerings.CheckResourceName(corev1.ResourceName(name)); right != "" {
-			unknown, instead = append(unknown, name), append(instead, right+" instead of "+name)
+			unknown = append(unknown, name)
+			instead = append(instead, right+" instead of "+name)
 		}
 	}
 	if len(unknown) > 0 {

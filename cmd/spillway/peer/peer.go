@@ -59,10 +59,16 @@ func (p *peerRun) finish(term console.Terminal, result Result, err error) error 
 	if err == nil && p.options.printsManifests() {
 		return console.AsFailure(printManifests(term.Out, p.manifests))
 	}
-	result.Consumer, result.Provider = cluster.SideOf(p.consumer, p.name), cmp.Or(cluster.SideOf(p.provider, p.consumerName), result.Provider)
-	result.Tunnel, result.Services, result.Findings, result.DryRun = p.tunnelResult(), p.exchangeResult(), p.findings, p.options.dryRun
+	result.Consumer = cluster.SideOf(p.consumer, p.name)
+	result.Provider = cmp.Or(cluster.SideOf(p.provider, p.consumerName), result.Provider)
+	result.Tunnel = p.tunnelResult()
+	result.Services = p.exchangeResult()
+	result.Findings = p.findings
+	result.DryRun = p.options.dryRun
 	if p.plan != nil {
-		result.Pools, result.Autoscalers, result.Terms = p.poolResults(), p.plan.inventory.Autoscalers, p.terms
+		result.Pools = p.poolResults()
+		result.Autoscalers = p.plan.inventory.Autoscalers
+		result.Terms = p.terms
 	}
 	if err == nil && p.plan != nil {
 		result.Proposal = p.proposal()
@@ -179,7 +185,8 @@ func (p *peerRun) open(ctx context.Context) (err error) {
 	if p.provider, err = cluster.OpenRemote(ctx, p.options.remote, "provider"); err != nil {
 		return err
 	}
-	p.name, p.consumerName = p.options.name, p.options.consumerName
+	p.name = p.options.name
+	p.consumerName = p.options.consumerName
 	if p.name == "" {
 		p.name = peerings.NameFromContext(p.provider.Context)
 	}
@@ -328,7 +335,8 @@ func (p *peerRun) checkVirtualNode(ctx context.Context) error {
 	want := desiredBorrow(p.consumerPeering, p.name, p.options)
 	node, err := p.consumer.Kube.CoreV1().Nodes().Get(ctx, v1alpha1.VirtualNodeOf(p.name, want), metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		node, err = nil, nil
+		node = nil
+		err = nil
 	}
 	if err != nil {
 		return cluster.WrapError(p.consumer, "read node "+v1alpha1.VirtualNodeOf(p.name, want), err)

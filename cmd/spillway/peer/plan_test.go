@@ -12,7 +12,8 @@ import (
 )
 
 func TestDesiredShare_KeepsUnsetFields(t *testing.T) {
-	percent, level := int32(50), v1alpha1.PodSecurityRestricted
+	percent := int32(50)
+	level := v1alpha1.PodSecurityRestricted
 	existing := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Share: &v1alpha1.Share{
 		Percent: 80, Resources: corev1.ResourceList{"cpu": resource.MustParse("4")}, NodeSelector: map[string]string{"pool": "lend"},
 		IngressClassName: "nginx",

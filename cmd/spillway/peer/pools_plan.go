@@ -72,7 +72,8 @@ func (p *poolPlan) findPool(o poolOptions) (pool v1alpha1.SharedPool, labels map
 	case o.selector != nil:
 		pool.Name = o.name
 	case proposed >= 0:
-		pool, labels = p.groups[proposed].SharedPool, p.groups[proposed].Labels
+		pool = p.groups[proposed].SharedPool
+		labels = p.groups[proposed].Labels
 		pool.Grows = nil
 	default:
 		action := "Select its nodes with --pool " + o.name + ":LABEL=VALUE"
@@ -127,7 +128,8 @@ func (p *poolPlan) applyGrowth(pool *v1alpha1.SharedPool, o poolOptions) error {
 		return console.Problemf("Set its limit too: --pool-up-to "+o.name+":cpu=N,memory=N", "pool %s does not grow", o.name)
 	}
 	g := cmp.Or(pool.Grows, &v1alpha1.PoolGrowth{})
-	g.UpTo, g.NodeSize = merged(g.UpTo, o.upTo), merged(g.NodeSize, o.nodeSize)
+	g.UpTo = merged(g.UpTo, o.upTo)
+	g.NodeSize = merged(g.NodeSize, o.nodeSize)
 	g.StartsWithin = cmp.Or(o.startsWithin, g.StartsWithin)
 	if pool.Grows == nil {
 		size := p.inventory.NodeSize(p.nodesOf(*pool))

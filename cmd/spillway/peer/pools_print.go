@@ -80,7 +80,8 @@ func (p *peerRun) poolResults() []PoolResult {
 		}
 		if j := slices.IndexFunc(borrowed, func(b v1alpha1.BorrowedPool) bool { return b.Name == pool.Name }); j >= 0 {
 			r.Node = v1alpha1.PoolNodeOf(p.name, p.plan.borrow, pool.Name)
-			r.NodeLabels, r.NodeTaints = borrowed[j].Labels, borrowed[j].Taints
+			r.NodeLabels = borrowed[j].Labels
+			r.NodeTaints = borrowed[j].Taints
 		} else if i == 0 && len(borrowed) == 0 {
 			r.Node = v1alpha1.VirtualNodeOf(p.name, p.plan.borrow)
 		}
@@ -165,7 +166,8 @@ func (p *peerRun) printProposal() {
 	for _, g := range proposal.Pools {
 		text := describePool(g.SharedPool) + "; " + console.Plural(g.Nodes, "node")
 		if g.Grows != nil {
-			text, cost = text+", can grow", " (--pool-up-to lets your pods add nodes, which may cost money)"
+			text = text + ", can grow"
+			cost = " (--pool-up-to lets your pods add nodes, which may cost money)"
 		}
 		if len(g.Guessed) > 0 {
 			text += " (guessed: " + strings.Join(g.Guessed, ", ") + ")"

@@ -42,7 +42,8 @@ func (p *peerRun) checkSideEffects(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	p.consumerNodes, p.providerNodes = home.nodes, remote.nodes
+	p.consumerNodes = home.nodes
+	p.providerNodes = remote.nodes
 	if p.consumer != nil {
 		borrow := desiredBorrow(p.consumerPeering, p.name, p.options)
 		p.findings = checkTopologyHints(home, v1alpha1.VirtualNodeOf(p.name, borrow), borrow.Labels, p.consumer.Ref())

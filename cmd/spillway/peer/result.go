@@ -40,5 +40,9 @@ type Result struct {
 
 // Ended records the steps and the error of the command.
 func (o *Result) Ended(s *console.Steps, failure *console.JSONError) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
+	o.OK = failure == nil
+	o.Error = failure
+	o.Changed = s.Changed
+	o.Steps = s.Done
+	o.Seconds = console.Seconds(s.Elapsed())
 }

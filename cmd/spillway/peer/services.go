@@ -111,7 +111,8 @@ func (p *peerRun) exchangeFindings() []console.Finding {
 		if peering := *e.peering; !peerings.IsConditionTrue(peering, v1alpha1.ConditionServicesExchanged) {
 			reason, action := peerings.ExplainNotReady(e.cluster.Flags, peering, []string{v1alpha1.ConditionServicesExchanged})
 			if peering.Spec.Services == nil {
-				reason, action = "the Peering has no spec.services", "Run this command again with --services."
+				reason = "the Peering has no spec.services"
+				action = "Run this command again with --services."
 			}
 			findings = append(findings, console.Warn("services", action, "in %s %s", e.cluster.Title(), reason))
 		}

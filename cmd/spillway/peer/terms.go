@@ -71,9 +71,11 @@ func (o termOptions) apply(share *v1alpha1.Share) {
 	switch {
 	case o.trusted == nil:
 	case *o.trusted:
-		share.PriorityClassName, share.DisruptionProtection = v1alpha1.TrustedPriorityClass, v1alpha1.DisruptionProtectionAll
+		share.PriorityClassName = v1alpha1.TrustedPriorityClass
+		share.DisruptionProtection = v1alpha1.DisruptionProtectionAll
 	case share.PriorityClassName == v1alpha1.TrustedPriorityClass:
-		share.PriorityClassName, share.DisruptionProtection = "", v1alpha1.DisruptionProtectionGrowingPools
+		share.PriorityClassName = ""
+		share.DisruptionProtection = v1alpha1.DisruptionProtectionGrowingPools
 	}
 	share.DisruptionProtection = cmp.Or(o.protection, share.DisruptionProtection)
 	if o.holdSeconds > 0 {

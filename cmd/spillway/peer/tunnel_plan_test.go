@@ -13,7 +13,8 @@ func TestChooseMode(t *testing.T) {
 	with := func(mode v1alpha1.TunnelMode) *v1alpha1.Peering {
 		return &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{Tunnel: &v1alpha1.Tunnel{Mode: mode}}}
 	}
-	external, gateways := v1alpha1.TunnelModeExternal, gatewayInfo{gateways: 1}
+	external := v1alpha1.TunnelModeExternal
+	gateways := gatewayInfo{gateways: 1}
 	for name, test := range map[string]struct {
 		requested          *v1alpha1.TunnelMode
 		consumer, provider *v1alpha1.Peering
@@ -68,9 +69,11 @@ func TestParseEndpoints(t *testing.T) {
 }
 
 func TestDesiredVia(t *testing.T) {
-	tunnel, direct := v1alpha1.APIViaTunnel, v1alpha1.APIDirect
+	tunnel := v1alpha1.APIViaTunnel
+	direct := v1alpha1.APIDirect
 	through := &v1alpha1.Peering{Spec: v1alpha1.PeeringSpec{API: &v1alpha1.APIEndpoint{Via: tunnel}}}
-	on, off := tunnelDecision{mode: v1alpha1.TunnelModeTunnel}, tunnelDecision{}
+	on := tunnelDecision{mode: v1alpha1.TunnelModeTunnel}
+	off := tunnelDecision{}
 	for name, test := range map[string]struct {
 		existing  *v1alpha1.Peering
 		decision  tunnelDecision

@@ -189,7 +189,8 @@ func (p *peerRun) patchPeering(ctx context.Context, c *cluster.Cluster, peering 
 	if err != nil {
 		return cluster.WrapError(c, "write Peering "+name, err)
 	}
-	*peering, p.steps.Changed = got, true
+	*peering = got
+	p.steps.Changed = true
 	return nil
 }
 

@@ -103,7 +103,10 @@ func TestHiddenServices_Transfers(t *testing.T) {
 		clusters.Home.Put("/api/v1/namespaces/"+namespace+"/services/db", clustertest.Stored(namespace, "db", nil, nil))
 	}
 	in := func(namespace string) func(*v1alpha1.VolumeTransfer) {
-		return func(t *v1alpha1.VolumeTransfer) { t.Name, t.Spec.Namespace = namespace, namespace }
+		return func(t *v1alpha1.VolumeTransfer) {
+			t.Name = namespace
+			t.Spec.Namespace = namespace
+		}
 	}
 	clusters.Home.PutTransfer(t, clustertest.Transferred(clustertest.Copying, in("copying")))
 	clusters.Home.PutTransfer(t, clustertest.Transferred(clustertest.Homeward, in("back")))

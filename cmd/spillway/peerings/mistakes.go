@@ -91,9 +91,12 @@ func ReadRestrictions(ctx context.Context, c *cluster.Cluster, namespace string)
 }
 
 func newMistake(ref cluster.KubeconfigRef, kind residency.Kind, o metav1.Object, m residency.Mistake) Mistake {
-	namespace, subject, command := o.GetName(), o.GetName(), []string{m.Verb, string(kind), o.GetName(), m.Change}
+	namespace := o.GetName()
+	subject := o.GetName()
+	command := []string{m.Verb, string(kind), o.GetName(), m.Change}
 	if kind != residency.Namespace {
-		namespace, subject = o.GetNamespace(), o.GetNamespace()+"/"+o.GetName()
+		namespace = o.GetNamespace()
+		subject = o.GetNamespace() + "/" + o.GetName()
 		command = append([]string{"-n", namespace}, command...)
 	}
 	action := "`" + ref.Kubectl(command...) + "` makes it a valid restriction."

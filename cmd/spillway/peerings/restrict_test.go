@@ -38,9 +38,11 @@ func TestRestrict(t *testing.T) {
 func TestHiddenServices_ByPeer(t *testing.T) {
 	clusters := clustertest.New(t)
 	for _, name := range []string{"for-cloud", "for-edge", "eu-only"} {
-		namespace, peer := clustertest.Stored("", name, nil, nil), strings.TrimPrefix(name, "for-")
+		namespace := clustertest.Stored("", name, nil, nil)
+		peer := strings.TrimPrefix(name, "for-")
 		if name == "eu-only" {
-			peer, namespace["metadata"].(map[string]any)["annotations"] = "cloud", map[string]any{v1alpha1.AnnotationPeerSelector: "region=eu"}
+			peer = "cloud"
+			namespace["metadata"].(map[string]any)["annotations"] = map[string]any{v1alpha1.AnnotationPeerSelector: "region=eu"}
 		}
 		clusters.Home.Put("/api/v1/namespaces/"+name, namespace)
 		clusters.Home.Put("/api/v1/namespaces/"+name+"/services/db", clustertest.Stored(name, "db", nil, nil))

@@ -76,7 +76,8 @@ func Summarize(p *v1alpha1.Peering, objects *Objects) *Exchange {
 	if objects == nil {
 		return e
 	}
-	e.Imports, e.Exports = []string{}, []string{}
+	e.Imports = []string{}
+	e.Exports = []string{}
 	for _, i := range objects.ImportsFrom(p) {
 		e.Imports = append(e.Imports, i.Namespace+"/"+i.Name)
 	}

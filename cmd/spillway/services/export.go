@@ -52,7 +52,11 @@ type Result struct {
 
 // Ended records the steps and the error of the command.
 func (o *Result) Ended(s *console.Steps, failure *console.JSONError) {
-	o.OK, o.Error, o.Changed, o.Steps, o.Seconds = failure == nil, failure, s.Changed, s.Done, console.Seconds(s.Elapsed())
+	o.OK = failure == nil
+	o.Error = failure
+	o.Changed = s.Changed
+	o.Steps = s.Done
+	o.Seconds = console.Seconds(s.Elapsed())
 	if o.Steps == nil {
 		o.Steps = []console.Step{}
 	}
@@ -104,7 +108,8 @@ func configureCommand(term console.Terminal, opts *exportOptions, cmd *cobra.Com
 		if err := console.CheckFormat(opts.format, console.FormatJSON, console.FormatYAML); err != nil {
 			return err
 		}
-		s, out := console.NewSteps(term, opts.format), &Result{Command: cmd.Name()}
+		s := console.NewSteps(term, opts.format)
+		out := &Result{Command: cmd.Name()}
 		return console.FinishChange(term, s, opts.format, out, runExport(cmd.Context(), s, *opts, out))
 	}
 	flags := cmd.Flags()
@@ -129,7 +134,8 @@ func runExport(ctx context.Context, s *console.Steps, opts exportOptions, out *R
 	if err != nil {
 		return err
 	}
-	out.Namespace, out.Service = namespace, opts.service
+	out.Namespace = namespace
+	out.Service = opts.service
 	exports := client.ServiceExports(namespace)
 	if opts.unexport {
 		return s.Run("ServiceExport", func() (string, error) { return unexport(ctx, c, s, exports, opts.service) })

@@ -33,7 +33,8 @@ func TestWaitForExport_IgnoresStaleStatus(t *testing.T) {
 		}}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		old, opts := revision("1", metav1.ConditionTrue, "exported to cloud"), exportOptions{timeout: time.Minute}
+		old := revision("1", metav1.ConditionTrue, "exported to cloud")
+		opts := exportOptions{timeout: time.Minute}
 		_, err := waitForExport(t.Context(),
 			&fakeExports{next: []*mcs.ServiceExport{old, revision("2", metav1.ConditionFalse, "not exported to any peer")}}, opts, "1")
 		if err == nil || !strings.Contains(err.Error(), "not exported to any peer") {

@@ -144,7 +144,9 @@ func BuildRows(exports []mcs.ServiceExport, imports []mcs.ServiceImport, endpoin
 	}
 	for i := range imports {
 		r := rowFor(imports[i].ObjectMeta)
-		r.Type, r.IPs, r.Ready = string(imports[i].Spec.Type), imports[i].Spec.IPs, map[string]int{}
+		r.Type = string(imports[i].Spec.Type)
+		r.IPs = imports[i].Spec.IPs
+		r.Ready = map[string]int{}
 		for _, c := range imports[i].Status.Clusters {
 			r.Ready[clusters.NameOf(c.Cluster)] = 0
 		}

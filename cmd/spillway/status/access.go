@@ -45,7 +45,8 @@ func (r *PeeringRow) addAccess(ref cluster.KubeconfigRef, p *v1alpha1.Peering, n
 	switch c := peerings.Condition(p, v1alpha1.ConditionTenantReady); {
 	case c == nil:
 	case c.Reason == r.Access.State:
-		r.inactive, r.Troubles = true, []conditionProblem{newConditionProblem(ref, p, *c)}
+		r.inactive = true
+		r.Troubles = []conditionProblem{newConditionProblem(ref, p, *c)}
 	case c.Status == metav1.ConditionTrue && r.Access.State == v1alpha1.ReasonNotJoined:
 		r.inactive = true
 		for i, t := range r.Troubles {
@@ -64,7 +65,8 @@ func newAccessRow(p *v1alpha1.Peering, now time.Time) *accessRow {
 	a := &accessRow{State: accessGranted, Invitation: peerings.InvitationAt(p.Status.Invitation, now),
 		ClusterIDUnverified: metav1.HasAnnotation(p.ObjectMeta, v1alpha1.AnnotationClusterIDUnverified)}
 	if tenant := p.Status.Tenant; tenant != nil && tenant.JoinTime != nil {
-		a.JoinTime, a.CredentialIssueTime = tenant.JoinTime, tenant.CredentialIssueTime
+		a.JoinTime = tenant.JoinTime
+		a.CredentialIssueTime = tenant.CredentialIssueTime
 	}
 	switch {
 	case p.Spec.IsRevoked():

@@ -46,19 +46,24 @@ func accessCases() map[string]func(*v1alpha1.Peering) {
 		},
 		"joined with an unverified ID": func(p *v1alpha1.Peering) {
 			p.Annotations = map[string]string{v1alpha1.AnnotationClusterIDUnverified: "true"}
-			p.Status.Tenant, p.Status.Invitation = tenant, &v1alpha1.InvitationStatus{State: v1alpha1.InvitationRedeemed}
+			p.Status.Tenant = tenant
+			p.Status.Invitation = &v1alpha1.InvitationStatus{State: v1alpha1.InvitationRedeemed}
 		},
 		"revoked": func(p *v1alpha1.Peering) {
-			p.Spec.Share.Revoked, p.Status.Tenant = true, tenant
+			p.Spec.Share.Revoked = true
+			p.Status.Tenant = tenant
 			fail(p, v1alpha1.ReasonRevoked, v1alpha1.ConditionTenantReady, v1alpha1.ConditionTunnelUp)
 		},
 		"revoked while borrowing": func(p *v1alpha1.Peering) {
-			p.Spec.Share.Revoked, p.Spec.Borrow, p.Status.Tenant = true, &v1alpha1.Borrow{}, tenant
+			p.Spec.Share.Revoked = true
+			p.Spec.Borrow = &v1alpha1.Borrow{}
+			p.Status.Tenant = tenant
 			p.Status.Credential = &v1alpha1.CredentialStatus{IssueTime: ago(5 * time.Hour)}
 			fail(p, v1alpha1.ReasonRevoked, v1alpha1.ConditionTunnelUp)
 		},
 		"a consumer whose rotation fails": func(p *v1alpha1.Peering) {
-			p.Spec.Share, p.Spec.Borrow = nil, &v1alpha1.Borrow{}
+			p.Spec.Share = nil
+			p.Spec.Borrow = &v1alpha1.Borrow{}
 			p.Status.Credential = &v1alpha1.CredentialStatus{IssueTime: ago(31 * 24 * time.Hour)}
 			p.Status.Conditions = append(p.Status.Conditions, metav1.Condition{Type: v1alpha1.ConditionCredentialRotated,
 				Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonRotationFailed, Message: "the message"})
@@ -69,7 +74,8 @@ func accessCases() map[string]func(*v1alpha1.Peering) {
 // TestAccess compares the tables about access, the reasons of the problems, and what --wait waits for with
 // testdata/access.txtar.
 func TestAccess(t *testing.T) {
-	got, now := map[string]string{}, clustertest.Ago(0).Time
+	got := map[string]string{}
+	now := clustertest.Ago(0).Time
 	for name, change := range accessCases() {
 		p := &v1alpha1.Peering{ObjectMeta: metav1.ObjectMeta{Name: "home"},
 			Spec: v1alpha1.PeeringSpec{ClusterID: "id-home", Share: &v1alpha1.Share{}}}

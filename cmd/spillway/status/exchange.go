@@ -22,7 +22,8 @@ func (o *Overview) addExchange(selected []v1alpha1.Peering, objects *services.Ob
 	var names []string
 	for i := range selected {
 		if e := services.Summarize(&selected[i], objects); e != nil {
-			o.Peerings[i].Services, names = e, slices.Concat(names, e.Imports, e.Exports)
+			o.Peerings[i].Services = e
+			names = slices.Concat(names, e.Imports, e.Exports)
 		}
 	}
 	if objects != nil {

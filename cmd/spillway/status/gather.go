@@ -125,7 +125,8 @@ func (o *Objects) readMoves(ctx context.Context, c *cluster.Cluster) error {
 	live := c.Read(ctx)
 	migrations, _ := live.Migrations(metav1.NamespaceAll)
 	policies, _ := live.Policies(metav1.NamespaceAll)
-	o.Migrations, o.Policies = state.Values(migrations), state.Values(policies)
+	o.Migrations = state.Values(migrations)
+	o.Policies = state.Values(policies)
 	return live.Err()
 }
 
@@ -142,7 +143,8 @@ func (o *Objects) readVolumes(ctx context.Context, c *cluster.Cluster) error {
 	for _, pv := range o.PVs {
 		if claim := migratedPVC(pv); claim != nil && !namespaces[claim.Namespace] {
 			pods, _ := live.Pods(claim.Namespace)
-			o.Pods, namespaces[claim.Namespace] = append(o.Pods, pods...), true
+			o.Pods = append(o.Pods, pods...)
+			namespaces[claim.Namespace] = true
 		}
 	}
 	return live.Err()

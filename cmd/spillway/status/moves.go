@@ -57,7 +57,8 @@ func (o *Overview) addMoves(migrations []v1alpha1.Migration, policies []v1alpha1
 
 // addMigrationFailure records m if it has failed, or waits for the user to allow a longer downtime.
 func (o *Overview) addMigrationFailure(m *v1alpha1.Migration) {
-	severity, action := SeverityError, migrate.NextAction(o.flags, m)
+	severity := SeverityError
+	action := migrate.NextAction(o.flags, m)
 	switch failed := migrate.HasFailed(m); {
 	case migrate.IsFinished(m):
 		if !failed || !o.isRecent(m.Status.CompletionTime) {
@@ -93,7 +94,8 @@ func newBurstRow(p *v1alpha1.OffloadPolicy) burstRow {
 		r.Bursting = c.Message
 	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionPodsPlaced); c != nil {
-		r.Stalled, r.stalledMessage = true, c.Message
+		r.Stalled = true
+		r.stalledMessage = c.Message
 	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionComingHome); c != nil {
 		r.Returning = c.Message

@@ -35,10 +35,13 @@ func TestOverview_PrintsTheProblemsOfTheDashboard(t *testing.T) {
 	stalled.Spec.When = v1alpha1.OffloadBurst
 	stalled.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionPodsPlaced, Message: "3 pods cannot start"}}
 	refused := clustertest.Migrated(func(m *v1alpha1.Migration) {
-		m.Status.Phase, m.Status.Message, m.Status.CompletionTime = v1alpha1.MigrationRefused, "the peer is cordoned", &now
+		m.Status.Phase = v1alpha1.MigrationRefused
+		m.Status.Message = "the peer is cordoned"
+		m.Status.CompletionTime = &now
 	})
 	aborted := v1alpha1.VolumeTransfer{ObjectMeta: metav1.ObjectMeta{Name: "db-0"}}
-	aborted.Status.Phase, aborted.Status.ProgressTime = v1alpha1.TransferAborted, &now
+	aborted.Status.Phase = v1alpha1.TransferAborted
+	aborted.Status.ProgressTime = &now
 	o := Summarize(Objects{Now: now.Time, Policies: []v1alpha1.OffloadPolicy{stalled}, Migrations: []v1alpha1.Migration{*refused},
 		Transfers: []v1alpha1.VolumeTransfer{aborted}}, "")
 	if len(o.Problems()) != 3 {

@@ -48,7 +48,8 @@ func gatherNamespace(ctx context.Context, c *cluster.Cluster, namespace string) 
 		}
 	}
 	o := Summarize(objects, "")
-	o.Namespace, o.Places = namespace, places
+	o.Namespace = namespace
+	o.Places = places
 	o.addPeersOfNamespace(known.Peerings)
 	for _, part := range []struct {
 		name  string

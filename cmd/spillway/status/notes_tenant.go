@@ -7,7 +7,8 @@ import (
 
 // tenantNotes reports the permissive defaults for tokens and EndpointSlices that a tenant keeps after an upgrade.
 func tenantNotes(ref cluster.KubeconfigRef, p *v1alpha1.Peering) []note {
-	share, tenant := p.Spec.Share, p.Status.Tenant
+	share := p.Spec.Share
+	tenant := p.Status.Tenant
 	if share == nil || tenant == nil {
 		return nil
 	}

@@ -10,7 +10,8 @@ import (
 
 // A default kept through an upgrade is reported until the provider's administrator sets the field.
 func TestNotes_TenantDefaults(t *testing.T) {
-	tokens, endpoints := v1alpha1.Tenant{TokenRenewal: "Any"}, v1alpha1.Tenant{IngressEndpoints: "Any"}
+	tokens := v1alpha1.Tenant{TokenRenewal: "Any"}
+	endpoints := v1alpha1.Tenant{IngressEndpoints: "Any"}
 	for name, row := range map[string]struct {
 		share  v1alpha1.Share
 		tenant v1alpha1.Tenant

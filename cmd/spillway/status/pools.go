@@ -68,8 +68,10 @@ func borrowedPools(nodes []corev1.Node, byNode map[string]*usage) (rows []PoolRo
 		if published == nil {
 			row.State = poolRemoved
 		}
-		row.VirtualNode, row.Cordoned = node.Name, node.Spec.Unschedulable
-		rows, order[name] = append(rows, row), info.Order
+		row.VirtualNode = node.Name
+		row.Cordoned = node.Spec.Unschedulable
+		rows = append(rows, row)
+		order[name] = info.Order
 	}
 	slices.SortStableFunc(rows, func(a, b PoolRow) int { return cmp.Compare(order[a.Name], order[b.Name]) })
 	return rows
@@ -104,7 +106,8 @@ func totalOffer(p *v1alpha1.Peering) corev1.ResourceList {
 func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) PoolRow {
 	row := PoolRow{Name: name, State: poolFixed, Nodes: c.Nodes, usage: *u, Free: corev1.ResourceList{}, Capacity: c}
 	for kind, offered := range u.Offered {
-		free, used := offered.DeepCopy(), u.Used[kind]
+		free := offered.DeepCopy()
+		used := u.Used[kind]
 		if kind == corev1.ResourcePods {
 			used = *resource.NewQuantity(int64(u.Pods), resource.DecimalSI)
 		}
@@ -115,7 +118,8 @@ func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) PoolRow {
 		row.Free[kind] = free
 	}
 	if c.Grows != nil {
-		row.State, row.CanGrowTo = poolGrows, c.Grows.UpTo
+		row.State = poolGrows
+		row.CanGrowTo = c.Grows.UpTo
 	}
 	if c.ExhaustedUntil != nil {
 		row.State = poolExhausted
@@ -131,7 +135,8 @@ func newPoolRow(name string, u *usage, c v1alpha1.PoolCapacity) PoolRow {
 
 // Pools returns the borrowed and the shared pools of r. A provider without pools has one without a name.
 func (r PeeringRow) Pools() (borrowed, shared []PoolRow) {
-	borrowed, shared = r.BorrowedPools, r.SharedPools
+	borrowed = r.BorrowedPools
+	shared = r.SharedPools
 	if len(borrowed) == 0 && len(r.Nodes) > 0 {
 		borrowed = []PoolRow{newPoolRow("", r.Borrowed, v1alpha1.PoolCapacity{})}
 		borrowed[0].Cordoned = r.Cordoned

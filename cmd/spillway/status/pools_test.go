@@ -59,9 +59,12 @@ func TestOverview_Pools(t *testing.T) {
 	}
 	nodes := []corev1.Node{newNode("old")}
 	for i, pool := range offeredPools() {
-		node, info := newNode(pool.Name), nodepool.Info{PoolCapacity: pool.Capacity, Order: i}
+		node := newNode(pool.Name)
+		info := nodepool.Info{PoolCapacity: pool.Capacity, Order: i}
 		node.Annotations = map[string]string{v1alpha1.AnnotationCapacity: info.Encode()}
-		node.Status.Capacity, node.Status.Allocatable, node.Spec.Unschedulable = pool.Offer, pool.Offer, pool.Name == "arm"
+		node.Status.Capacity = pool.Offer
+		node.Status.Allocatable = pool.Offer
+		node.Spec.Unschedulable = pool.Name == "arm"
 		nodes = append(nodes, node)
 	}
 	ready := metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionTrue}

@@ -30,7 +30,8 @@ type options struct {
 // CheckCommand returns `spillway check`, an alias for `spillway status --wait`.
 func CheckCommand(term console.Terminal) *cobra.Command {
 	cmd := Command(term)
-	cmd.Use, cmd.Short = "check [NAME]", "Wait until pods can be offloaded; the same as status --wait"
+	cmd.Use = "check [NAME]"
+	cmd.Short = "Wait until pods can be offloaded; the same as status --wait"
 	cmd.Long = "Wait until the controller, the agents and the peerings of this cluster are ready. The exit code is 0 once pods can\n" +
 		"be offloaded, and 1 on timeout. A tenant that is revoked or has not joined counts only if you name it."
 	cmd.Example = "  spillway check cloud --timeout 2m && kubectl apply -f shop.yaml"

@@ -55,7 +55,8 @@ func Summarize(objects Objects, name string) Overview {
 		var pods []*corev1.Pod
 		for _, node := range cluster.Pointers(objects.Nodes) {
 			if node.Labels[v1alpha1.LabelPeer] == p.Name {
-				nodes, pods = append(nodes, *node), append(pods, byNode[node.Name]...)
+				nodes = append(nodes, *node)
+				pods = append(pods, byNode[node.Name]...)
 			}
 		}
 		row := newPeeringRow(o.flags, p, nodes, pods, objects.Twins[p.Spec.ClusterID])

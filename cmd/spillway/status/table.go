@@ -134,7 +134,8 @@ func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev
 		}
 	}
 	if p.Spec.Borrow != nil {
-		r.Borrowed, r.Cordoned = newUsage(nil, corev1.ResourceList{}), len(nodes) > 0
+		r.Borrowed = newUsage(nil, corev1.ResourceList{})
+		r.Cordoned = len(nodes) > 0
 		byNode := map[string]*usage{}
 		for node, bound := range groupByNode(pods) {
 			byNode[node] = newUsage(bound, nil)
@@ -148,15 +149,18 @@ func newPeeringRow(ref cluster.KubeconfigRef, p *v1alpha1.Peering, nodes []corev
 		if p.Spec.API != nil {
 			r.Server = p.Spec.API.Server
 		}
-		r.BorrowedPools, r.Borrowed.Stale = borrowedPools(nodes, byNode), podview.IsUnreachable(p)
+		r.BorrowedPools = borrowedPools(nodes, byNode)
+		r.Borrowed.Stale = podview.IsUnreachable(p)
 	}
 	if p.Spec.Share != nil {
-		r.Shared, r.SharedPools = newUsage(twins, totalOffer(p)), sharedPools(p.Status.Pools, twins)
+		r.Shared = newUsage(twins, totalOffer(p))
+		r.SharedPools = sharedPools(p.Status.Pools, twins)
 		if p.Status.Tenant != nil {
 			r.Tenant = p.Status.Tenant.Namespace
 		}
 	}
-	r.Tunnel, r.Violations = newTunnelRow(p), violationsOf(ref, p)
+	r.Tunnel = newTunnelRow(p)
+	r.Violations = violationsOf(ref, p)
 	r.Troubles = conditionProblems(ref, p)
 	r.Notes = slices.Concat(poolNotes(r.BorrowedPools, "the peer"), poolNotes(r.SharedPools, "this cluster"), peeringNotes(ref, p))
 	return r
@@ -210,7 +214,8 @@ func newUsage(pods []*corev1.Pod, offered corev1.ResourceList) *usage {
 
 // add adds the pods of other to u.
 func (u *usage) add(other *usage) {
-	u.Pods, u.Running = u.Pods+other.Pods, u.Running+other.Running
+	u.Pods = u.Pods + other.Pods
+	u.Running = u.Running + other.Running
 	addResources(u.Used, other.Used)
 }
 

@@ -14,9 +14,12 @@ import (
 
 func TestSummarize_ListsTheDiskOfADeletedPVC(t *testing.T) {
 	pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv-0"}}
-	pv.Spec.PersistentVolumeReclaimPolicy, pv.Status.Phase = corev1.PersistentVolumeReclaimRetain, corev1.VolumeReleased
+	pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	pv.Status.Phase = corev1.VolumeReleased
 	aborted := clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) {
-		t.Status.Phase, t.Status.Reason, t.Status.Volumes[0].Volume = v1alpha1.TransferAborted, v1alpha1.ReasonTransferPVCDeleted, pv.Name
+		t.Status.Phase = v1alpha1.TransferAborted
+		t.Status.Reason = v1alpha1.ReasonTransferPVCDeleted
+		t.Status.Volumes[0].Volume = pv.Name
 	})
 	objects := Objects{Transfers: []v1alpha1.VolumeTransfer{*aborted}, PVs: []*corev1.PersistentVolume{pv}}
 	if disks := Summarize(objects, "").RetainedDisks; len(disks) != 1 || !strings.Contains(disks[0].Release, "patch pv pv-0") {

@@ -49,7 +49,8 @@ func newTunnelRow(p *v1alpha1.Peering) *TunnelRow {
 	}
 	r := &TunnelRow{Mode: string(peerings.ModeOf(p))}
 	if up := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionTunnelUp); up != nil {
-		r.Up, r.Since = string(up.Status), console.TimeOf(up.LastTransitionTime)
+		r.Up = string(up.Status)
+		r.Since = console.TimeOf(up.LastTransitionTime)
 	}
 	r.Aliases = peerings.AliasesOf("peer", p.Spec.Tunnel.Aliases)
 	if remote := p.Spec.Tunnel.Remote; remote != nil {
@@ -116,7 +117,10 @@ func (o Overview) printTunnels(w io.Writer) error {
 }
 
 func (p pathRow) cells() []string {
-	up, rtt, since, mtu := "yes", "-", "-", "-"
+	up := "yes"
+	rtt := "-"
+	since := "-"
+	mtu := "-"
 	if !p.Up {
 		up = "no"
 		if p.Reason != "" {

@@ -28,9 +28,11 @@ func (o *Overview) addUnreadable(kind string, object metav1.Object) {
 
 // problem describes the consequence of r, and the command to edit the object.
 func (r UnreadableRow) problem(ref cluster.KubeconfigRef) Problem {
-	name, namespaceFlag := r.Name, ""
+	name := r.Name
+	namespaceFlag := ""
 	if r.Namespace != "" {
-		name, namespaceFlag = r.Namespace+"/"+r.Name, " -n "+r.Namespace
+		name = r.Namespace + "/" + r.Name
+		namespaceFlag = " -n " + r.Namespace
 	}
 	consequence := map[string]string{
 		v1alpha1.OffloadPolicyKind: "it applies to no new pods, and running pods stay where they are",

@@ -25,7 +25,8 @@ func waitUntilReady(ctx context.Context, steps *console.Steps, opts options) (Ov
 	ctx, cancel := context.WithTimeout(ctx, opts.timeout)
 	defer cancel()
 	var last Overview
-	reason, action := "no response from the API server yet", "Increase --timeout."
+	reason := "no response from the API server yet"
+	action := "Increase --timeout."
 	for {
 		overview, c, err := gather(ctx, opts)
 		var problem *console.Problem
@@ -41,7 +42,8 @@ func waitUntilReady(ctx context.Context, steps *console.Steps, opts options) (Ov
 			}
 		case ctx.Err() != nil: // keep the previous reason, which is more useful than the timeout
 		case errors.As(err, &problem):
-			reason, action = problem.Message, problem.Action
+			reason = problem.Message
+			action = problem.Action
 		default:
 			reason = err.Error()
 		}

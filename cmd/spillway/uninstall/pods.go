@@ -78,7 +78,8 @@ func (u *uninstallRun) recreatePendingPods(ctx context.Context) (string, error) 
 	if err != nil {
 		return "", cluster.WrapError(u.home, "list Pending pods", err)
 	}
-	deleted, bare := 0, []string(nil)
+	deleted := 0
+	bare := []string(nil)
 	for i := range pods.Items {
 		pod := &pods.Items[i]
 		if pod.Annotations[v1alpha1.AnnotationPolicy] == "" && !migration.Placed(pod) {

@@ -178,7 +178,8 @@ func (u *uninstallRun) uninstallRelease(ctx context.Context) (string, error) {
 		return "none found", nil
 	}
 	un := action.NewUninstall(u.helm.Config)
-	un.IgnoreNotFound, un.Timeout = true, install.HelmTimeout(ctx)
+	un.IgnoreNotFound = true
+	un.Timeout = install.HelmTimeout(ctx)
 	un.DisableHooks = true // the Peerings are gone, and the hook's pod may be unable to start if the controller is
 	u.steps.Changed = true
 	_, err := un.Run(install.ReleaseName)

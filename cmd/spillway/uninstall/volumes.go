@@ -55,7 +55,8 @@ func (u *uninstallRun) findVolumes(ctx context.Context, t *inventory) error {
 // one. The volume decides, because a transfer does not change a PVC's class. It omits the PVCs that
 // --discard-volumes covers: transferred ones, and those that a transfer has created.
 func dependentPVCs(s volumes.Snapshot, all []v1alpha1.VolumeTransfer) []string {
-	ourClasses, pvs := map[string]bool{}, map[string]*corev1.PersistentVolume{}
+	ourClasses := map[string]bool{}
+	pvs := map[string]*corev1.PersistentVolume{}
 	for _, class := range s.Classes {
 		ourClasses[class.Name] = class.Provisioner == v1alpha1.VolumeProvisioner
 	}

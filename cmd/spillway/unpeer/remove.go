@@ -127,7 +127,8 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
 			u.unlinkHandovers(ctx, r)
 		}
 	}()
-	c, name := r.cluster, r.peering.Name
+	c := r.cluster
+	name := r.peering.Name
 	if !alive {
 		if err := u.discardAtConsumer(ctx, r, false); err != nil {
 			return err
@@ -158,7 +159,8 @@ func (u *Run) removeAt(ctx context.Context, r removal, alive bool) (err error) {
 
 // startRemoval deletes or patches the Peering, which makes the controllers clean up.
 func (u *Run) startRemoval(ctx context.Context, r removal) (string, error) {
-	c, p := r.cluster, r.peering
+	c := r.cluster
+	p := r.peering
 	if !r.deletesPeering() {
 		_, err := c.Peerings.Patch(ctx, p.Name, types.MergePatchType, []byte(r.patch()),
 			metav1.PatchOptions{FieldManager: peerings.ManagerBorrow})
@@ -202,7 +204,8 @@ func (u *Run) waitForNodesRemoved(ctx context.Context, r removal) error {
 }
 
 func (u *Run) waitForPodsGone(ctx context.Context, c *cluster.Cluster, node string) (string, error) {
-	total, left := 0, []string(nil)
+	total := 0
+	left := []string(nil)
 	err := cluster.WatchUntil(ctx, cluster.PodSource(c), cluster.OffloadedTo(node), func(pods map[string]*corev1.Pod) bool {
 		left = left[:0]
 		for name, pod := range pods {

@@ -156,13 +156,16 @@ func (u *Run) result() *unpeerResult {
 	if u.Peering == nil {
 		return result
 	}
-	home, other := cluster.SideOf(u.Home, u.Peering.Name), cluster.SideOf(u.other.cluster, "")
+	home := cluster.SideOf(u.Home, u.Peering.Name)
+	other := cluster.SideOf(u.other.cluster, "")
 	if u.other.peering != nil {
 		other.Peering = u.other.peering.Name
 	}
-	result.Consumer, result.Provider = home, other
+	result.Consumer = home
+	result.Provider = other
 	if !isBorrowing(u.Peering) {
-		result.Consumer, result.Provider = other, home
+		result.Consumer = other
+		result.Provider = home
 		return result
 	}
 	for _, node := range u.nodes {

@@ -33,7 +33,8 @@ func (u *Run) abandonVolumes(ctx context.Context, r removal) error {
 		metav1.PatchOptions{FieldManager: peerings.ManagerBorrow}); err != nil {
 		return cluster.WrapError(r.cluster, "annotate Peering "+name, err)
 	}
-	u.Steps.Changed, u.abandoned = true, append(u.abandoned, r.cluster)
+	u.Steps.Changed = true
+	u.abandoned = append(u.abandoned, r.cluster)
 	u.Steps.Note("The volumes in %s are abandoned: their PersistentVolumes are deleted here, and their data stays there.", name)
 	return nil
 }
@@ -58,9 +59,11 @@ func (u *Run) hasDataInProvider(ctx context.Context, consumer *cluster.Cluster, 
 
 // previewPVCs names the tenant's PVCs that are deleted when the provider c stops sharing through p.
 func (u *Run) previewPVCs(ctx context.Context, c *cluster.Cluster, p *v1alpha1.Peering) {
-	whose, where := "that cluster", "here"
+	whose := "that cluster"
+	where := "here"
 	if c != u.Home {
-		whose, where = "this cluster", "in "+c.Context
+		whose = "this cluster"
+		where = "in " + c.Context
 	}
 	pvcs, err := c.Kube.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List(ctx,
 		metav1.ListOptions{LabelSelector: v1alpha1.LabelOrigin + "=" + p.Spec.ClusterID})

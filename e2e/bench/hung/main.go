@@ -116,7 +116,8 @@ func (b *testbed) measure(ctx context.Context, rounds int) error {
 			return err
 		}
 		if round > 0 { // the first round is a warm-up
-			baseline, withHungPeer = append(baseline, baselineTime), append(withHungPeer, hungTime)
+			baseline = append(baseline, baselineTime)
+			withHungPeer = append(withHungPeer, hungTime)
 		}
 	}
 	slices.Sort(baseline)
@@ -163,7 +164,8 @@ func (b *testbed) measureStartup(ctx context.Context) (time.Duration, error) {
 }
 
 func (b *testbed) deploy(ctx context.Context, peer string) error {
-	replicas, labels := int32(b.pods), map[string]string{"to": peer}
+	replicas := int32(b.pods)
+	labels := map[string]string{"to": peer}
 	_, err := b.home.AppsV1().Deployments(namespace).Create(ctx, &appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Name: peer},
 		Spec: appsv1.DeploymentSpec{Replicas: &replicas, Selector: &metav1.LabelSelector{MatchLabels: labels}, Template: corev1.PodTemplateSpec{

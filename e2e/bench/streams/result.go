@@ -29,7 +29,8 @@ type series struct {
 }
 
 func (s *series) add(home, provider float64) {
-	s.Home, s.Provider = append(s.Home, home), append(s.Provider, provider)
+	s.Home = append(s.Home, home)
+	s.Provider = append(s.Provider, provider)
 }
 
 // ratio returns the home median divided by the provider median.
@@ -55,7 +56,8 @@ func render(r *result) string {
 	fmt.Fprintf(&b, "%s · %d cores · %s\nEach way in turn; medians.\n\n", r.Date.Format("2006-01-02 15:04 UTC"), r.Cores, r.Go)
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "\tthrough home\tat the provider\tratio\ttarget")
-	log, exec := r.LogMBps.ratio(), r.ExecMs.ratio()
+	log := r.LogMBps.ratio()
+	exec := r.ExecMs.ratio()
 	fmt.Fprintf(w, "log of %.0f MB, %d times\t%.1f MB/s\t%.1f MB/s\t%.2f ×\tat least %.2f\t%s\n", float64(r.LogBytes)/1e6, len(r.LogMBps.Home),
 		benchutil.Median(r.LogMBps.Home), benchutil.Median(r.LogMBps.Provider), log, minLogRatio, targetStatus(r.logOK()))
 	fmt.Fprintf(w, "exec of true, %d times\t%.1f ms\t%.1f ms\t%.2f ×\tat most %.2f\t%s\n", len(r.ExecMs.Home),

@@ -22,7 +22,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-const namespace, podName = "streams", "subject"
+const (
+	namespace = "streams"
+	podName   = "subject"
+)
 
 // apiServer is an API server through which the pod can be reached: the home cluster's or the provider's.
 type apiServer struct {

@@ -36,7 +36,8 @@ type child struct {
 func startChild(ctx context.Context) (*child, error) {
 	c := &child{cmd: exec.CommandContext(ctx, "/proc/self/exe")}
 	c.cmd.Env = append(os.Environ(), childEnvVar+"=1")
-	c.cmd.Stdout, c.cmd.Stderr = os.Stderr, os.Stderr
+	c.cmd.Stdout = os.Stderr
+	c.cmd.Stderr = os.Stderr
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS, Setpgid: true}
 	var err error
 	if c.in, err = c.cmd.StdinPipe(); err != nil {
@@ -46,7 +47,9 @@ func startChild(ctx context.Context) (*child, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start a node: %w", err)
 	}
-	c.out, c.responses, c.cmd.ExtraFiles = out, json.NewDecoder(out), []*os.File{childEnd}
+	c.out = out
+	c.responses = json.NewDecoder(out)
+	c.cmd.ExtraFiles = []*os.File{childEnd}
 	err = c.cmd.Start()
 	_ = childEnd.Close() // so that a read ends when the child exits
 	if err != nil {

@@ -60,7 +60,8 @@ func measureIdle(ctx context.Context, o options, logger *progressLogger) (*idleU
 	if err != nil {
 		return nil, err
 	}
-	start, others := time.Now(), otherCPUSeconds()
+	start := time.Now()
+	others := otherCPUSeconds()
 	if err := sleep(ctx, o.idleDuration); err != nil {
 		return nil, err
 	}
@@ -89,7 +90,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 // startIdle configures the gateway's peers and waits until all are up. The gateway initiates every probe, which costs
 // more than responding.
 func (p *testbed) startIdle(peers int) error {
-	own, other := p.clusters[0], p.clusters[1]
+	own := p.clusters[0]
+	other := p.clusters[1]
 	localAddr := tunnel.SlotAddr(own.id, 0)
 	t := own.topology(other, 0)
 	peerConfigs, err := own.inactivePeers(peers)

@@ -93,7 +93,8 @@ func childMain() int {
 		log = zap.NewNop()
 	}
 	n := &node{ctx: ctx, log: log, changed: make(chan struct{}, 1)}
-	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.NewFile(responseFD, "responses"))
+	in := json.NewDecoder(os.Stdin)
+	out := json.NewEncoder(os.NewFile(responseFD, "responses"))
 	for {
 		var req request
 		if err := in.Decode(&req); err != nil {
@@ -233,7 +234,8 @@ func (n *node) probe(targets []probe.Target) error {
 	if !targets[0].Initiate {
 		return nil // the initiator does the waiting
 	}
-	timeout, ticker := time.After(startupTimeout), time.NewTicker(100*time.Millisecond)
+	timeout := time.After(startupTimeout)
+	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
 	for {
 		up := 0

@@ -90,7 +90,8 @@ func forwardInbound(link tun.Device, from <-chan []byte) {
 
 // forwardOutbound sends each packet from the kernel into the tunnel of its source address.
 func forwardOutbound(link tun.Device, outbound map[netip.Addr]chan []byte) {
-	bufs, sizes := make([][]byte, link.BatchSize()), make([]int, link.BatchSize())
+	bufs := make([][]byte, link.BatchSize())
+	sizes := make([]int, link.BatchSize())
 	for i := range bufs {
 		bufs[i] = make([]byte, headroom+device.MaxContentSize)
 	}
@@ -101,7 +102,11 @@ func forwardOutbound(link tun.Device, outbound map[netip.Addr]chan []byte) {
 		}
 		for i := range n {
 			packet := bufs[i][headroom : headroom+sizes[i]]
-			const source, end = 8, 24 // offsets of the source address in an IPv6 header
+			// offsets of the source address in an IPv6 header
+			const (
+				source = 8
+				end    = 24
+			)
 			if len(packet) < end {
 				continue
 			}

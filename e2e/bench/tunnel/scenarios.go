@@ -42,7 +42,8 @@ type comparison struct {
 
 // comparisons returns the comparisons that o asks for. The main one is first.
 func comparisons(o options) []comparison {
-	bare, spillway := testbedConfig{bare: true}, scenario{spillwayPods, testbedConfig{}, podToPod}
+	bare := testbedConfig{bare: true}
+	spillway := scenario{spillwayPods, testbedConfig{}, podToPod}
 	return slices.DeleteFunc([]comparison{
 		{"pods", spillway, scenario{barePods, bare, podToPod}, o.pairs, true},
 		{"gateways", scenario{spillwayGateways, testbedConfig{}, gatewayToGateway}, scenario{bareGateways, bare, gatewayToGateway}, o.otherPairs, false},
@@ -118,7 +119,8 @@ func measureRound(ctx context.Context, o options, c comparison, number int) (rou
 	if other := runners[1].settings; other != out.Settings {
 		return round{}, fmt.Errorf("the gateways are not comparable: %s has %s, but %s has %s", c.subject.name, out.Settings, c.baseline.name, other)
 	}
-	start, others := time.Now(), otherCPUSeconds()
+	start := time.Now()
+	others := otherCPUSeconds()
 	for n := range c.pairs {
 		var samples [2]sample
 		first := (n + number) % 2 // alternate the order
@@ -173,7 +175,8 @@ func (r *runner) measure(o options, latency bool) (sample, error) {
 	if err != nil {
 		return sample{}, err
 	}
-	out, start := sample{Way: r.name}, time.Now()
+	out := sample{Way: r.name}
+	start := time.Now()
 	if out.Result, err = p.measure(r.path, o.duration, 0); err != nil {
 		return sample{}, err
 	}
@@ -190,7 +193,8 @@ func (r *runner) measure(o options, latency bool) (sample, error) {
 		if err != nil {
 			return sample{}, err
 		}
-		out.TCP, out.UDP = trips.TCP, trips.UDP
+		out.TCP = trips.TCP
+		out.UDP = trips.UDP
 	}
 	return out, p.freeze()
 }

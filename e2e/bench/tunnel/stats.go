@@ -16,7 +16,8 @@ func newQuartiles(values []float64) quartiles {
 	if len(values) == 0 {
 		return quartiles{math.NaN(), math.NaN(), math.NaN()}
 	}
-	sorted, n := slices.Sorted(slices.Values(values)), len(values)
+	sorted := slices.Sorted(slices.Values(values))
+	n := len(values)
 	return quartiles{sorted[n/4], benchutil.Median(sorted), sorted[n-1-n/4]}
 }
 
@@ -50,13 +51,15 @@ func compare(rounds []round, metric func(sample) float64) ratio {
 	for _, r := range rounds {
 		var ratios []float64
 		for _, p := range r.Pairs {
-			a, b := metric(p.Subject), metric(p.Baseline)
+			a := metric(p.Subject)
+			b := metric(p.Baseline)
 			if a > 0 && b > 0 {
 				ratios = append(ratios, a/b)
 			}
 		}
 		if len(ratios) > 0 {
-			all, logs = append(all, ratios...), append(logs, math.Log(benchutil.Median(ratios)))
+			all = append(all, ratios...)
+			logs = append(logs, math.Log(benchutil.Median(ratios)))
 		}
 	}
 	mean, margin := meanWithMargin(logs)

@@ -228,12 +228,15 @@ const (
 
 // measure runs netbench over the given path.
 func (p *testbed) measure(path trafficPath, duration time.Duration, count int) (netbench.Result, error) {
-	client, target := p.pods[0], p.clusters[1].podAlias(0)
+	client := p.pods[0]
+	target := p.clusters[1].podAlias(0)
 	switch {
 	case path == gatewayToGateway && p.bare:
-		client, target = p.gateways[0], bareAddr(1)
+		client = p.gateways[0]
+		target = bareAddr(1)
 	case path == gatewayToGateway:
-		client, target = p.gateways[0], p.clusters[1].nodeAlias(0)
+		client = p.gateways[0]
+		target = p.clusters[1].nodeAlias(0)
 	case path == nodePodToPod:
 		client = p.nodePod
 	}

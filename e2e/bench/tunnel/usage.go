@@ -28,7 +28,12 @@ func readProcess(pid int) (process, error) {
 	}
 	_, rest, _ := strings.Cut(string(text), ") ") // the process name may contain spaces
 	fields := strings.Fields(rest)
-	const parent, flags, utime, cstime = 1, 6, 11, 14
+	const (
+		parent = 1
+		flags  = 6
+		utime  = 11
+		cstime = 14
+	)
 	if len(fields) <= cstime {
 		return process{}, fmt.Errorf("read CPU times of process %d: %q", pid, text)
 	}

@@ -17,7 +17,8 @@ type verdict struct {
 // isMet compares at the printed precision: 0.8996 is printed as 0.90.
 func (v verdict) isMet() bool {
 	const precision = 100
-	value, bound := math.Round(v.value*precision), math.Round(v.bound*precision)
+	value := math.Round(v.value * precision)
+	bound := math.Round(v.bound * precision)
 	return (v.isLowerBound && value >= bound) || (!v.isLowerBound && value <= bound)
 }
 

@@ -29,7 +29,8 @@ const (
 	// timeout ends a step that is stuck.
 	timeout = 30 * time.Minute
 	// The StatefulSet that has the data, and its pod.
-	workload, workloadPod = "source", "source-0"
+	workload    = "source"
+	workloadPod = "source-0"
 )
 
 // dataSet is a number of equally large files with random content.
@@ -53,7 +54,10 @@ func (d dataSet) volumeSize() string {
 
 // checkDiskSpace returns an error unless the file system of dir can hold the source and the target. Disks are sparse.
 func (d dataSet) checkDiskSpace(dir string) error {
-	const perFile, reserve = 512, 2048 * mebibyte
+	const (
+		perFile = 512
+		reserve = 2048 * mebibyte
+	)
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
 		return err

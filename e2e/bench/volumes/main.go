@@ -118,7 +118,8 @@ func measure(ctx context.Context, b *testbed.Testbed, o options, r *result, prog
 			return fmt.Errorf("copy %s: %w", m.Data, err)
 		}
 		m.Downtime = moved.downtime.Seconds()
-		m.SenderMiB, m.ReceiverMiB = moved.peakMiB[testbed.Home], moved.peakMiB[testbed.Peer]
+		m.SenderMiB = moved.peakMiB[testbed.Home]
+		m.ReceiverMiB = moved.peakMiB[testbed.Peer]
 	}
 	return nil
 }
@@ -133,7 +134,8 @@ func (c *comparison) addRound(ctx context.Context, b *testbed.Testbed, moverFirs
 			if err != nil {
 				return err
 			}
-			c.Mover, c.Downtime = append(c.Mover, moved.copy.Seconds()), append(c.Downtime, moved.downtime.Seconds())
+			c.Mover = append(c.Mover, moved.copy.Seconds())
+			c.Downtime = append(c.Downtime, moved.downtime.Seconds())
 			continue
 		}
 		took, err := measureRsync(ctx, b, c.Data)

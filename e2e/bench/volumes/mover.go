@@ -175,7 +175,8 @@ func (s *source) switchOver(ctx context.Context) (time.Duration, error) {
 // sampleMemory follows the peak resident memory of the movers until stop, which returns it in MiB by cluster.
 func (s *source) sampleMemory(ctx context.Context) (stop func() map[string]float64) {
 	ctx, cancel := context.WithCancel(ctx)
-	peaks, done := map[string]float64{}, make(chan struct{})
+	peaks := map[string]float64{}
+	done := make(chan struct{})
 	highWaterMark := regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
 	go func() {
 		defer close(done)

@@ -60,10 +60,11 @@ func newResult(now time.Time, o options) *result {
 
 // Targets.
 const (
-	maxLargeRatio, maxSmallRatio = 1.0, 2.0
-	downtimeLimitSeconds         = 5
-	maxChangedRatio              = 2.0
-	memoryLimitMiB               = 256
+	maxLargeRatio        = 1.0
+	maxSmallRatio        = 2.0
+	downtimeLimitSeconds = 5
+	maxChangedRatio      = 2.0
+	memoryLimitMiB       = 256
 )
 
 // render returns the report as plain text.

@@ -15,9 +15,15 @@ func TestRender(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newResult(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), o)
-	r.Large.Mover, r.Large.Rsync, r.Large.Downtime = []float64{8, 99, 1}, []float64{16, 16, 16}, []float64{10, 10, 10}
-	r.Small.Mover, r.Small.Rsync, r.Small.Downtime = []float64{21}, []float64{10}, []float64{4}
-	r.Memory[0].Skipped, r.Memory[1].SenderMiB, r.Memory[1].ReceiverMiB = "no space", 100, 255
+	r.Large.Mover = []float64{8, 99, 1}
+	r.Large.Rsync = []float64{16, 16, 16}
+	r.Large.Downtime = []float64{10, 10, 10}
+	r.Small.Mover = []float64{21}
+	r.Small.Rsync = []float64{10}
+	r.Small.Downtime = []float64{4}
+	r.Memory[0].Skipped = "no space"
+	r.Memory[1].SenderMiB = 100
+	r.Memory[1].ReceiverMiB = 255
 	got := strings.Join(strings.Fields(render(r)), " ")
 	for _, want := range []string{
 		"1024 MiB in 4 files 8.0 s, 128 MiB/s 16.0 s, 64 MiB/s 0.50 × at most 1.00 met",

@@ -56,7 +56,8 @@ func (s *source) startDaemon(ctx context.Context, d dataSet) (twin testbed.Pod, 
 	}
 	spec := testbed.WithPVC(testbed.PodSpec(realnode.DatabaseImage), pvc.Name)
 	spec.Containers[0].Command = []string{"sh", "-c", daemonScript}
-	spec.NodeSelector, spec.TerminationGracePeriodSeconds = framework.NodeSelector(framework.VirtualNode), new(int64(1))
+	spec.NodeSelector = framework.NodeSelector(framework.VirtualNode)
+	spec.TerminationGracePeriodSeconds = new(int64(1))
 	spec.Tolerations = []corev1.Toleration{{Key: v1alpha1.TaintVirtualNode, Operator: corev1.TolerationOpExists}}
 	pods := s.Home.CoreV1().Pods(s.namespace)
 	daemon := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: daemonPod}, Spec: spec}

@@ -18,8 +18,9 @@ const (
 	docsFile = "docs/dashboard.png"
 	pagesDir = "bin/screenshots"
 
-	windowWidth, windowHeight = 1440, 1000
-	phoneWidth                = 390
+	windowWidth  = 1440
+	windowHeight = 1000
+	phoneWidth   = 390
 )
 
 // resize sets the height of the window and the preferred theme, and waits until the page has rendered them.
@@ -98,7 +99,8 @@ func (s *session) captureForDocs(ctx context.Context) error {
 
 // choosePalette returns up to 256 colors. Each is the one whose pixels the colors before it represent worst.
 func choosePalette(picture image.Image) color.Palette {
-	pixels, squaredError := map[color.RGBA]int{}, map[color.RGBA]int{}
+	pixels := map[color.RGBA]int{}
+	squaredError := map[color.RGBA]int{}
 	for y := range picture.Bounds().Dy() {
 		for x := range picture.Bounds().Dx() {
 			c := color.RGBAModel.Convert(picture.At(x, y)).(color.RGBA)
@@ -116,7 +118,9 @@ func choosePalette(picture image.Image) color.Palette {
 		}
 		palette = append(palette, worst)
 		for c := range pixels {
-			r, g, b := int(c.R)-int(worst.R), int(c.G)-int(worst.G), int(c.B)-int(worst.B)
+			r := int(c.R) - int(worst.R)
+			g := int(c.G) - int(worst.G)
+			b := int(c.B) - int(worst.B)
 			squaredError[c] = min(squaredError[c], r*r+g*g+b*b)
 		}
 	}

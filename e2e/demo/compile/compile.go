@@ -59,7 +59,9 @@ func (p Packages) Run(ctx context.Context, report func(string)) error {
 
 func (p Packages) command(ctx context.Context, c *progress, args ...string) *Program {
 	program := Command(ctx, "go", append(args, p.Paths...)...)
-	program.Dir, program.Env, program.Stderr = p.Dir, Environment(), c
+	program.Dir = p.Dir
+	program.Env = Environment()
+	program.Stderr = c
 	return program
 }
 

@@ -80,13 +80,17 @@ func prepare(ctx context.Context, args []string) error {
 // needs the sources reports them.
 func prefetchModules(ctx context.Context) {
 	list := compile.Command(ctx, "go", "list", "-e", "-deps", "tool")
-	list.Dir, list.Env = filepath.Join("e2e", "lab", "binaries"), compile.Environment()
+	list.Dir = filepath.Join("e2e", "lab", "binaries")
+	list.Env = compile.Environment()
 	_ = list.Run()
 }
 
 // build compiles all packages of this checkout that the demo needs, and links the demo and lab binaries.
 func build(ctx context.Context) error {
-	const demo, lab = "./e2e/demo", "./e2e/lab/cmd/lab"
+	const (
+		demo = "./e2e/demo"
+		lab  = "./e2e/lab/cmd/lab"
+	)
 	everything := compile.Packages{DisplayName: "Spillway", Paths: []string{demo, lab, "./cmd/spillway", "./cmd/spillwayd"}}
 	if err := everything.Run(ctx, printLine); err != nil {
 		return err
@@ -107,7 +111,8 @@ func needsPackages(uid int, args []string) bool {
 // the demo uses simulated nodes.
 func installPackages(ctx context.Context) {
 	script := compile.Command(ctx, filepath.Join("e2e", "lab", "prerequisites.sh"), "--quiet")
-	script.Stdout, script.Stderr = os.Stdout, os.Stdout
+	script.Stdout = os.Stdout
+	script.Stderr = os.Stdout
 	script.WaitDelay = time.Minute // avoid leaving a package half installed
 	var exitErr *exec.ExitError
 	if err := script.Run(); err != nil && !errors.As(err, &exitErr) {

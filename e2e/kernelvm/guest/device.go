@@ -111,7 +111,8 @@ func runDevice() (string, error) {
 			return "", err
 		}
 	}
-	a, b := sides[0], sides[1]
+	a := sides[0]
+	b := sides[1]
 	v := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "eth0", Namespace: netlink.NsFd(a.h)}, PeerName: "eth0",
 		PeerNamespace: netlink.NsFd(b.h)}
 	if err := netlink.LinkAdd(v); err != nil {
@@ -264,8 +265,10 @@ func (s *side) sendForged(to *side) error {
 			return err
 		}
 		defer c.Close()
-		initiation, data := make([]byte, 148), make([]byte, 100)
-		initiation[0], data[0] = 1, 4
+		initiation := make([]byte, 148)
+		data := make([]byte, 100)
+		initiation[0] = 1
+		data[0] = 4
 		for _, packet := range [][]byte{make([]byte, 50), initiation, data, replayed} {
 			if _, err := c.Write(packet); err != nil {
 				return err

@@ -158,7 +158,8 @@ func nodeMain(role string) int {
 		case "echo":
 			response, err = exchange(conn, argument+"\n")
 		case "clean":
-			response, err = "clean", errors.Join(run.stop(), tunnel.Clean(context.Background()), checkLinkDeleted(tunnel.DeviceName(0)))
+			response = "clean"
+			err = errors.Join(run.stop(), tunnel.Clean(context.Background()), checkLinkDeleted(tunnel.DeviceName(0)))
 		}
 		if err != nil {
 			response = "error: " + strings.ReplaceAll(err.Error(), "\n", "; ")

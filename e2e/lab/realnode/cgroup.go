@@ -27,7 +27,8 @@ func parseHierarchies(mountinfo io.Reader, group string) ([]nodespec.Cgroup, err
 	lines := bufio.NewScanner(mountinfo)
 	for lines.Scan() {
 		before, after, ok := strings.Cut(lines.Text(), " - ")
-		fields, tail := strings.Fields(before), strings.Fields(after)
+		fields := strings.Fields(before)
+		tail := strings.Fields(after)
 		if !ok || len(fields) < 5 || len(tail) < 3 {
 			continue
 		}

@@ -157,7 +157,8 @@ func dnsService(plan ClusterPlan) *corev1.Service {
 
 // dnsDeployment is not pinned to a node, so that DNS is rescheduled after the usual timeout if its node is killed.
 func dnsDeployment(meta metav1.ObjectMeta) *appsv1.Deployment {
-	replicas, labels := int32(1), map[string]string{"k8s-app": "kube-dns"}
+	replicas := int32(1)
+	labels := map[string]string{"k8s-app": "kube-dns"}
 	container := corev1.Container{
 		Name: dnsName, Image: DNSImage, ImagePullPolicy: corev1.PullNever,
 		Args: []string{"-conf", "/etc/coredns/Corefile"},

@@ -94,7 +94,8 @@ func TestImagePack_NoProgram(t *testing.T) {
 
 // Databases are copied; blobs and snapshots are hard-linked.
 func TestCloneStore_SharesOnlyImmutableFiles(t *testing.T) {
-	from, to := t.TempDir(), filepath.Join(t.TempDir(), "clone")
+	from := t.TempDir()
+	to := filepath.Join(t.TempDir(), "clone")
 	shared := map[string]bool{
 		"content/blobs/sha256/aa":  true,
 		"overlay/snapshots/1/fs/x": true,

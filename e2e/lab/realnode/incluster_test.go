@@ -19,7 +19,10 @@ import (
 // kubelets, even after a node is killed.
 func TestInCluster(t *testing.T) {
 	requireRealNodes(t)
-	const pods, services = "10.9.0.0/16", "10.8.0.0/16"
+	const (
+		pods     = "10.9.0.0/16"
+		services = "10.8.0.0/16"
+	)
 	l, err := lab.Up(t.Context(), lab.Options{InCluster: true, Progress: logWriter{t}, Clusters: []lab.ClusterOptions{
 		{Name: "east", Real: 2, Metrics: true, PodCIDR: pods, ServiceCIDR: services},
 		{Name: "west", Real: 2, PodCIDR: pods, ServiceCIDR: services},
@@ -44,7 +47,8 @@ func TestInCluster(t *testing.T) {
 			t.Errorf("the proxy of %s is not reached from a node: %v", name, err)
 		}
 	}
-	gone, left := c.pods["east"][0], c.pods["east"][1]
+	gone := c.pods["east"][0]
+	left := c.pods["east"][1]
 	if gone.Spec.NodeName > left.Spec.NodeName {
 		gone, left = left, gone // connections were dialed from the first node
 	}

@@ -259,7 +259,8 @@ func (c *testLab) podToAPIServer() {
 
 // logsAndExitCode checks the logs of a running pod and the exit code of a terminated one.
 func (c *testLab) logsAndExitCode() {
-	client, pod := c.kube["east"], c.pods["east"][0]
+	client := c.kube["east"]
+	pod := c.pods["east"][0]
 	log, err := client.CoreV1().Pods("default").GetLogs(pod.Name, &corev1.PodLogOptions{}).DoRaw(c.Context())
 	if err != nil || string(log) != "serving on :8080\n" {
 		c.Errorf("log of %s: %q, %v", pod.Name, log, err)
@@ -351,7 +352,8 @@ func (c *testLab) restartedComponents() {
 
 // killedNode checks that Kill stops a node immediately, and that the same pods run again after Restart.
 func (c *testLab) killedNode() {
-	pod, other := c.pods["west"][0], c.pods["west"][1]
+	pod := c.pods["west"][0]
+	other := c.pods["west"][1]
 	node := pod.Spec.NodeName
 	start := time.Now()
 	if err := c.nodes.Kill(c.Context(), node); err != nil {

@@ -42,7 +42,8 @@ func launch(ctx context.Context, nodeInit string, spec nodespec.Spec, in *os.Fil
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, nodeInit, "launch", file)
 	cmd.Env = append(os.Environ(), nodespec.EnvLab+"="+spec.Lab, nodespec.EnvNode+"="+spec.Dir)
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if in != nil {
 		cmd.Stdin = in
 	}

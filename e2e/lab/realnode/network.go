@@ -146,7 +146,8 @@ const nodeDevice = "eth0"
 
 // connectNode attaches a node to its cluster's bridge, replacing any old port, and installs the node's routes.
 func connectNode(attachment nodeAttachment, pid int) error {
-	c, n := attachment.cluster, attachment.node
+	c := attachment.cluster
+	n := attachment.node
 	if err := attachToBridge(attachment, pid); err != nil {
 		return err
 	}
@@ -178,7 +179,8 @@ func connectNode(attachment nodeAttachment, pid int) error {
 }
 
 func attachToBridge(attachment nodeAttachment, pid int) error {
-	c, n := attachment.cluster, attachment.node
+	c := attachment.cluster
+	n := attachment.node
 	h, err := netlinkHandleForPID(attachment.router)
 	if err != nil {
 		return err

@@ -47,7 +47,8 @@ func TestNetworks(t *testing.T) {
 		}
 		t.Logf("everything: %.1f s", time.Since(start).Seconds())
 	})
-	c.lab, c.nodes = l, l.RealNodes()
+	c.lab = l
+	c.nodes = l.RealNodes()
 	c.startPods()
 	type step struct {
 		name string
@@ -97,7 +98,8 @@ func (c *testLab) egressMasquerade() {
 	for i, name := range c.names {
 		to := (i + 1) % len(c.names)
 		local := appService()
-		local.Name, local.Spec.ExternalTrafficPolicy = "local", corev1.ServiceExternalTrafficPolicyLocal
+		local.Name = "local"
+		local.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 		service, err := c.kube[c.names[to]].CoreV1().Services("default").Create(c.Context(), local, metav1.CreateOptions{})
 		if err != nil {
 			c.Fatal(err)
@@ -223,9 +225,11 @@ func (c *testLab) listObjects(cluster, group, version, resource string) []unstru
 // reachable.
 func (c *testLab) addBlock() {
 	name := string(realnode.Blocks)
-	node, other := c.pods[name][0].Spec.NodeName, c.pods[name][1]
+	node := c.pods[name][0].Spec.NodeName
+	other := c.pods[name][1]
 	ctx, stop := context.WithCancel(c.Context())
-	served, ready := make(chan error, 1), make(chan struct{})
+	served := make(chan error, 1)
+	ready := make(chan struct{})
 	go func() { served <- c.lab.Serve(ctx, func() { close(ready) }) }()
 	defer func() {
 		stop()

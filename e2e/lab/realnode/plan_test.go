@@ -75,8 +75,10 @@ func TestNewPlan_AvoidsUsedCIDRs(t *testing.T) {
 }
 
 func TestNewPlan_TwoLabsDiffer(t *testing.T) {
-	a, b := testConfig(), testConfig()
-	b.Lab, b.Dir = "other", "/var/tmp/labs/other/real"
+	a := testConfig()
+	b := testConfig()
+	b.Lab = "other"
+	b.Dir = "/var/tmp/labs/other/real"
 	if mustPlan(t, a).Uplink == mustPlan(t, b).Uplink {
 		t.Error("two labs have the same device on the machine")
 	}
@@ -135,21 +137,27 @@ func TestNewPlan_Invalid(t *testing.T) {
 		{"pods in services", func(c *Config) { c.Clusters[0].PodCIDR = c.Clusters[0].ServiceCIDR }, "overlap"},
 		{"small CIDR", func(c *Config) { c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.1.0.0/26") }, "too small"},
 		{"more nodes than CIDRs", func(c *Config) {
-			c.Clusters[0].PodCIDR, c.Clusters[0].Nodes = netip.MustParsePrefix("10.1.0.0/20"), make([]Node, 17)
+			c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.1.0.0/20")
+			c.Clusters[0].Nodes = make([]Node, 17)
 		}, "too small"},
 		{"many nodes", func(c *Config) { c.Clusters[0].Nodes = make([]Node, 60) }, "too many"},
 		{"many clusters", func(c *Config) { c.Clusters = make([]Cluster, 61) }, "too many"},
 		{"many nodes among their pods",
-			func(c *Config) { c.Clusters[0].Network, c.Clusters[0].Nodes = Flat, make([]Node, 13) }, "at most 12"},
+			func(c *Config) {
+				c.Clusters[0].Network = Flat
+				c.Clusters[0].Nodes = make([]Node, 13)
+			}, "at most 12"},
 		{"many large CIDRs", func(c *Config) {
 			c.Clusters = slices.Repeat([]Cluster{{Name: "c", Network: Flat, PodCIDR: c.Clusters[0].PodCIDR,
 				ServiceCIDR: c.Clusters[0].ServiceCIDR}}, 16)
 		}, "too many with network flat"},
 		{"blocks in a small CIDR", func(c *Config) {
-			c.Clusters[0].Network, c.Clusters[0].PodCIDR = Blocks, netip.MustParsePrefix("10.1.0.0/24")
+			c.Clusters[0].Network = Blocks
+			c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.1.0.0/24")
 		}, "no further block"},
 		{"pool where all is taken", func(c *Config) {
-			c.Clusters[0].Network, c.Clusters[0].PodCIDR = Pools, netip.MustParsePrefix("10.0.0.0/8")
+			c.Clusters[0].Network = Pools
+			c.Clusters[0].PodCIDR = netip.MustParsePrefix("10.0.0.0/8")
 			c.Clusters[0].ServiceCIDR = netip.MustParsePrefix("172.16.0.0/16")
 		}, "no space for a pool"},
 		{"unknown network", func(c *Config) { c.Clusters[0].Network = "calico" }, `no network "calico"`},

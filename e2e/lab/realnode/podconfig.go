@@ -12,7 +12,8 @@ import (
 
 // cniConfig returns a node's CNI configuration. Masquerading is left to networkRules.
 func cniConfig(c ClusterPlan, n NodePlan) string {
-	plugin, mtu := "", ""
+	plugin := ""
+	mtu := ""
 	if c.Network == Flannel {
 		mtu = fmt.Sprintf("\n      \"mtu\": %d,", nodeMTU-vxlanOverhead)
 	}

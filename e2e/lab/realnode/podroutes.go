@@ -33,7 +33,9 @@ const (
 	// podTable is the routing table for packets of pods with network Flat.
 	podTable = 2
 	// Rule priorities, as in the VPC CNI of EKS.
-	toPodPriority, markPriority, fromPodPriority = 512, 1024, 1536
+	toPodPriority   = 512
+	markPriority    = 1024
+	fromPodPriority = 1536
 )
 
 // addPolicyRules routes traffic from pods through the node's gateway, even if the destination is on the same subnet.
@@ -49,15 +51,21 @@ func addPolicyRules(h *netlink.Handle, c ClusterPlan, n NodePlan) error {
 	}
 	rule := func(priority, table int) *netlink.Rule {
 		r := netlink.NewRule()
-		r.Priority, r.Table, r.Family = priority, table, netlink.FAMILY_V4
+		r.Priority = priority
+		r.Table = table
+		r.Family = netlink.FAMILY_V4
 		return r
 	}
-	mark, mask := rule(markPriority, unix.RT_TABLE_MAIN), uint32(ingressMark)
-	mark.Mark, mark.Mask = ingressMark, &mask
+	mark := rule(markPriority, unix.RT_TABLE_MAIN)
+	mask := uint32(ingressMark)
+	mark.Mark = ingressMark
+	mark.Mask = &mask
 	rules := []*netlink.Rule{mark}
 	for _, pods := range n.Pods {
-		to, from := rule(toPodPriority, unix.RT_TABLE_MAIN), rule(fromPodPriority, podTable)
-		to.Dst, from.Src = prefixToIPNet(pods), prefixToIPNet(pods)
+		to := rule(toPodPriority, unix.RT_TABLE_MAIN)
+		from := rule(fromPodPriority, podTable)
+		to.Dst = prefixToIPNet(pods)
+		from.Src = prefixToIPNet(pods)
 		rules = append(rules, to, from)
 	}
 	for _, r := range rules {

@@ -23,7 +23,8 @@ const enforcingNetwork = realnode.Pools
 // pods are admitted without it.
 func (c *testLab) policies() {
 	name := string(enforcingNetwork)
-	guest, far := c.pods[name][0], c.pods[name][1]
+	guest := c.pods[name][0]
+	far := c.pods[name][1]
 	near := c.startPod(name, guest.Spec.NodeName, "near")
 	patch := []byte(`{"metadata":{"labels":{"guest":"yes"}}}`)
 	if _, err := c.kube[name].CoreV1().Pods("default").Patch(c.Context(), guest.Name, types.StrategicMergePatchType,

@@ -112,7 +112,8 @@ const fastRuntime = "crun"
 func (t Tools) assembleProgramDir(ctx context.Context, p programs) (string, error) {
 	runcWrapper := noseccompRunc
 	if crun, err := exec.LookPath(fastRuntime); err == nil {
-		p.external["runc"], runcWrapper = crun, crunWrapper
+		p.external["runc"] = crun
+		runcWrapper = crunWrapper
 	}
 	key, err := fingerprint(p.external, append(Binaries(), t.ExtraBinaries...)...)
 	if err != nil {

@@ -238,7 +238,8 @@ func closeAll(nodes []*initHandle) {
 
 // startNode boots one node up to nodespec.PhaseNetwork.
 func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (*initHandle, error) {
-	c, n := s.plan.Clusters[i], s.plan.Clusters[i].Nodes[j]
+	c := s.plan.Clusters[i]
+	n := s.plan.Clusters[i].Nodes[j]
 	dir := nodeDir(s.cfg.Dir, n.Name)
 	files, err := nodeFiles(c, n, s.cfg.Clusters[i].Nodes[j], plane)
 	if err != nil {
@@ -272,7 +273,8 @@ func (s *startup) startNode(ctx context.Context, i, j int, plane ControlPlane) (
 		if err := os.MkdirAll(volumes, 0o700); err != nil {
 			return nil, fmt.Errorf("create the directory of volumes: %w", err)
 		}
-		spec.Mounts[helpersInNode], spec.Mounts[volumesInNode] = s.programs.helperDir, volumes
+		spec.Mounts[helpersInNode] = s.programs.helperDir
+		spec.Mounts[volumesInNode] = volumes
 	}
 	return boot(ctx, s.programs.nodeInit(), spec, nodeAttachment{cluster: c, node: n, router: s.router})
 }
@@ -347,7 +349,8 @@ func nodeFiles(c ClusterPlan, n NodePlan, want Node, plane ControlPlane) (map[st
 		if err != nil {
 			return nil, fmt.Errorf("issue certificate for %s: %w", want.name, err)
 		}
-		files["pki/"+want.file+".crt"], files["pki/"+want.file+".key"] = string(cert), string(key)
+		files["pki/"+want.file+".crt"] = string(cert)
+		files["pki/"+want.file+".key"] = string(key)
 	}
 	return files, nil
 }

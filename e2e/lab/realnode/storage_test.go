@@ -31,7 +31,8 @@ import (
 
 const (
 	storageTimeout = 3 * time.Minute
-	node1, node2   = "east-real-1", "east-real-2"
+	node1          = "east-real-1"
+	node2          = "east-real-2"
 	mebibyte       = 1 << 20
 )
 
@@ -221,7 +222,8 @@ func (s storageTest) databaseImage() {
 		pod := newStoragePod(name, "database", node)
 		pod.Spec.SecurityContext.RunAsUser = ptr.To[int64](65532)
 		c := &pod.Spec.Containers[0]
-		c.Image, c.Env = realnode.DatabaseImage, []corev1.EnvVar{{Name: "PGHOST", Value: "127.0.0.1"}, {Name: "PGUSER", Value: "postgres"}}
+		c.Image = realnode.DatabaseImage
+		c.Env = []corev1.EnvVar{{Name: "PGHOST", Value: "127.0.0.1"}, {Name: "PGUSER", Value: "postgres"}}
 		c.StartupProbe = &corev1.Probe{PeriodSeconds: 1, TimeoutSeconds: 120, FailureThreshold: 180,
 			ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"sh", "-ec", script}}}}
 		_, err := s.client.CoreV1().Pods("default").Create(s.Context(), pod, metav1.CreateOptions{})
@@ -258,7 +260,8 @@ func (s storageTest) readWriteMany() {
 	if pv := s.pv("shared"); pv.Spec.NodeAffinity != nil { // it binds without a pod
 		s.Errorf("the shared PV has the node affinity %v", pv.Spec.NodeAffinity)
 	}
-	writer, reader := s.runPod("writer", "shared", node1), s.runPod("reader", "shared", node2)
+	writer := s.runPod("writer", "shared", node1)
+	reader := s.runPod("reader", "shared", node2)
 	s.expectOutput("east", reader, []string{s.mustWrite(writer, "data", mebibyte)}, "sum", "/data/data")
 	s.eventually(storageTimeout, func() error {
 		events, err := s.client.CoreV1().Events("default").List(s.Context(), metav1.ListOptions{

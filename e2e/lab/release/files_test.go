@@ -35,7 +35,10 @@ func TestFiles(t *testing.T) {
 			got = append(got, "  "+program+": "+f.Programs[program])
 		}
 	}
-	const k8s, github = "https://dl.k8s.io/v1.36.3/bin/linux/arm64/", "https://github.com/"
+	const (
+		k8s    = "https://dl.k8s.io/v1.36.3/bin/linux/arm64/"
+		github = "https://github.com/"
+	)
 	want := []string{
 		k8s + "kube-apiserver", "  kube-apiserver.sha256", "  kube-apiserver: ",
 		k8s + "kube-controller-manager", "  kube-controller-manager.sha256", "  kube-controller-manager: ",
@@ -64,7 +67,8 @@ func TestFiles(t *testing.T) {
 }
 
 func TestFindSum(t *testing.T) {
-	sum, other := strings.Repeat("ab", 32), strings.Repeat("cd", 32)
+	sum := strings.Repeat("ab", 32)
+	other := strings.Repeat("cd", 32)
 	for name, row := range map[string]struct{ text, want string }{
 		"alone, as Kubernetes writes it": {sum, sum},
 		"alone, with a trailing newline": {sum + "\n", sum},

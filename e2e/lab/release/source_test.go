@@ -76,7 +76,9 @@ func (h *fakeHost) source(mirrorPath string) *Source {
 		h.Fatal(err)
 	}
 	s.client.Transport = singleHostTransport{h.T, h.Listener.Addr().String(), s.client.Transport}
-	s.stallTimeout, s.initialBackoff, s.progressInterval = 300*time.Millisecond, time.Millisecond, 0
+	s.stallTimeout = 300 * time.Millisecond
+	s.initialBackoff = time.Millisecond
+	s.progressInterval = 0
 	return s
 }
 
@@ -155,7 +157,8 @@ func TestFetch_Program(t *testing.T) {
 		}, nil, "no data received for 300ms (tried 4 times)", 4},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, dir := newFakeHost(t), t.TempDir()
+			h := newFakeHost(t)
+			dir := t.TempDir()
 			f := File{Host: "https://nobody.invalid", Path: "/v1/kubelet", Sums: "/v1/kubelet.sha256",
 				Programs: map[string]string{"kubelet": ""}}
 			for path, handler := range map[string]http.HandlerFunc{f.Path: row.file, f.Sums: row.sum} {
@@ -186,7 +189,10 @@ func gz(t *testing.T, members ...[2]string) string {
 	for _, m := range members {
 		h := &tar.Header{Name: m[0], Mode: 0o600, Size: int64(len(m[1])), Typeflag: tar.TypeReg}
 		if target, ok := strings.CutPrefix(m[1], "-> "); ok {
-			h.Typeflag, h.Linkname, h.Size, m[1] = tar.TypeSymlink, target, 0, ""
+			h.Typeflag = tar.TypeSymlink
+			h.Linkname = target
+			h.Size = 0
+			m[1] = ""
 		}
 		if err := w.WriteHeader(h); err != nil {
 			t.Fatal(err)
@@ -219,7 +225,8 @@ func TestFetch_Archive(t *testing.T) {
 		"no archive": {"text", nil, "unpack c.tar.gz: "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, dir := newFakeHost(t), t.TempDir()
+			h := newFakeHost(t)
+			dir := t.TempDir()
 			f := File{Path: "/c.tar.gz", Sums: "/sha256sums", Programs: inDir("bin", "ctr", "containerd")}
 			h.handlers[f.Path] = respondWith(row.archive)
 			h.handlers[f.Sums] = respondWith(sumOf("x") + "  others.tar.gz\n" + sumOf(row.archive) + "  c.tar.gz\n")
@@ -242,9 +249,13 @@ func TestFetch_Archive(t *testing.T) {
 
 // TestFetch_SlowIsNotStalled checks that a slow transfer does not time out and reports its progress.
 func TestFetch_SlowIsNotStalled(t *testing.T) {
-	const chunk, chunks = "0123456789", 10
+	const (
+		chunk  = "0123456789"
+		chunks = 10
+	)
 	content := strings.Repeat(chunk, chunks)
-	h, dir := newFakeHost(t), t.TempDir()
+	h := newFakeHost(t)
+	dir := t.TempDir()
 	f := File{Path: "/kubelet", Sums: "/kubelet.sha256", Programs: map[string]string{"kubelet": ""}}
 	h.handlers[f.Sums] = respondWith(sumOf(content))
 	h.handlers[f.Path] = func(w http.ResponseWriter, _ *http.Request) {
@@ -273,7 +284,8 @@ func TestFetch_SlowIsNotStalled(t *testing.T) {
 
 // TestFetch_Interrupted checks that cancellation aborts a transfer immediately and leaves no files.
 func TestFetch_Interrupted(t *testing.T) {
-	h, dir := newFakeHost(t), t.TempDir()
+	h := newFakeHost(t)
+	dir := t.TempDir()
 	f := File{Path: "/kubelet", Sums: "/kubelet.sha256", Programs: map[string]string{"kubelet": ""}}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	interrupted := errors.New("interrupted")
@@ -332,7 +344,9 @@ func TestPack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	programs, want, built := map[string]string{}, map[string]string{}, t.TempDir()
+	programs := map[string]string{}
+	want := map[string]string{}
+	built := t.TempDir()
 	for _, f := range files {
 		for name := range f.Programs {
 			want[name] = "the program " + name
@@ -346,7 +360,8 @@ func TestPack(t *testing.T) {
 	if err := Pack(files, programs, packed); err != nil {
 		t.Fatal(err)
 	}
-	h, dir := newFakeHost(t), t.TempDir()
+	h := newFakeHost(t)
+	dir := t.TempDir()
 	h.Config.Handler = http.FileServer(http.Dir(packed))
 	for _, f := range files {
 		if err := h.source("").Fetch(t.Context(), f, dir); err != nil {

@@ -124,7 +124,8 @@ func (b *Testbed) Disks(cluster, namespace string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	o, owner := b.observers[cluster], b.NamespaceIn(cluster, namespace)
+	o := b.observers[cluster]
+	owner := b.NamespaceIn(cluster, namespace)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var handles []string
@@ -138,7 +139,8 @@ func (b *Testbed) Disks(cluster, namespace string) ([]string, error) {
 
 // VolumesOf returns those of a cluster's PersistentVolumes that were created for a namespace of home.
 func (b *Testbed) VolumesOf(cluster, namespace string, all []corev1.PersistentVolume) []corev1.PersistentVolume {
-	o, owner := b.observers[cluster], b.NamespaceIn(cluster, namespace)
+	o := b.observers[cluster]
+	owner := b.NamespaceIn(cluster, namespace)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(all), func(pv corev1.PersistentVolume) bool {

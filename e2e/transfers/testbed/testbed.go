@@ -26,7 +26,10 @@ import (
 )
 
 // The clusters.
-const Home, Peer = framework.East, framework.West
+const (
+	Home = framework.East
+	Peer = framework.West
+)
 
 // LabEnv is the environment variable that names a running lab for Start to use, which then stays up for debugging:
 //
@@ -60,7 +63,10 @@ func StartRelease(ctx context.Context, release *lab.Release, nodes int, progress
 
 // StartWith is Start with more options.
 func StartWith(ctx context.Context, o framework.Options) (*Testbed, error) {
-	o.InCluster, o.Tunnel, o.Storage, o.Policies = true, true, true, true
+	o.InCluster = true
+	o.Tunnel = true
+	o.Storage = true
+	o.Policies = true
 	b := &Testbed{observers: map[string]*observer{}}
 	var err error
 	if name := os.Getenv(LabEnv); name != "" {

@@ -74,7 +74,8 @@ func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { crds.Run(ctx) })
-	running, stop := "", func() {}
+	running := ""
+	stop := func() {}
 	for {
 		select {
 		case <-ctx.Done():
@@ -85,7 +86,8 @@ func (c *Controller) Run(ctx context.Context) {
 		crd, _ := crds.Get("", crdName)
 		if version := servedVersion(crd); version != running {
 			stop()
-			running, stop = version, c.start(ctx, version)
+			running = version
+			stop = c.start(ctx, version)
 		}
 	}
 }

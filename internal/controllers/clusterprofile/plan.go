@@ -193,16 +193,20 @@ func conditions(p *v1alpha1.Peering) []metav1.Condition {
 	details := "see the conditions of Peering " + p.Name
 	joined := metav1.Condition{Type: conditionJoined, Status: metav1.ConditionUnknown, Reason: v1alpha1.ReasonStarting, Message: details}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionAuthenticated); c != nil {
-		joined.Status, joined.Reason = c.Status, c.Reason
+		joined.Status = c.Status
+		joined.Reason = c.Reason
 	}
 	healthy := metav1.Condition{Type: conditionControlPlaneHealthy, Status: metav1.ConditionUnknown, Reason: joined.Reason, Message: details}
 	node := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionNodeReady)
 	switch {
 	case joined.Status == metav1.ConditionFalse: // without access, the health of the API server is not known
 	case node != nil && node.Reason == v1alpha1.ReasonUnreachable:
-		healthy.Status, healthy.Reason = metav1.ConditionFalse, v1alpha1.ReasonUnreachable
+		healthy.Status = metav1.ConditionFalse
+		healthy.Reason = v1alpha1.ReasonUnreachable
 	case joined.Status == metav1.ConditionTrue:
-		healthy.Status, healthy.Reason, healthy.Message = metav1.ConditionTrue, reasonReachable, "the API server responds"
+		healthy.Status = metav1.ConditionTrue
+		healthy.Reason = reasonReachable
+		healthy.Message = "the API server responds"
 	}
 	if joined.Status == metav1.ConditionTrue {
 		joined.Message = "the peer accepts this cluster's credential"

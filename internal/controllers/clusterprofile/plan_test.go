@@ -41,7 +41,8 @@ func converge(t *testing.T, in *input) (actions []action) {
 		case actionDelete:
 			profile = nil
 		}
-		actions, in.profile = append(actions, next), profile
+		actions = append(actions, next)
+		in.profile = profile
 	}
 	t.Fatalf("the writes do not end: %v", actions)
 	return nil
@@ -69,9 +70,12 @@ func TestPlan(t *testing.T) {
 		change func(*input)
 		want   []action
 	}{
-		"nothing has changed":   {func(*input) {}, nil},
-		"a new peer":            {func(in *input) { in.profile = nil }, []action{actionCreate, actionUpdateStatus}},
-		"a peer that borrows":   {func(in *input) { in.profile, in.peering.Spec.Borrow = nil, nil }, nil},
+		"nothing has changed": {func(*input) {}, nil},
+		"a new peer":          {func(in *input) { in.profile = nil }, []action{actionCreate, actionUpdateStatus}},
+		"a peer that borrows": {func(in *input) {
+			in.profile = nil
+			in.peering.Spec.Borrow = nil
+		}, nil},
 		"borrowing has stopped": {func(in *input) { in.peering.Spec.Borrow = nil }, []action{actionDelete}},
 		"the Peering is gone":   {func(in *input) { in.peering = nil }, []action{actionDelete}},
 		"the Peering is being deleted": {func(in *input) { in.peering.DeletionTimestamp = new(metav1.Now()) },

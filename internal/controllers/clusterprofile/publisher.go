@@ -50,12 +50,16 @@ func newPublisher(c *Controller, version string) *publisher {
 	p.peerings = informer.New(informer.Options[*v1alpha1.Peering]{
 		Name: "peerings of ClusterProfiles", ListWatch: c.peerings, Changed: enqueue(p.queue, (*v1alpha1.Peering).GetName),
 		Trim: func(peering *v1alpha1.Peering) {
-			peering.ManagedFields, peering.Status = nil, v1alpha1.PeeringStatus{Conditions: peering.Status.Conditions}
+			peering.ManagedFields = nil
+			peering.Status = v1alpha1.PeeringStatus{Conditions: peering.Status.Conditions}
 		},
 	})
 	p.nodes = informer.New(informer.Options[*corev1.Node]{
 		Name: "nodes of ClusterProfiles", ListWatch: c.nodes, Changed: enqueue(p.queue, peerOf),
-		Trim:     func(node *corev1.Node) { node.ManagedFields, node.Status = nil, corev1.NodeStatus{} },
+		Trim: func(node *corev1.Node) {
+			node.ManagedFields = nil
+			node.Status = corev1.NodeStatus{}
+		},
 		Indexers: cache.Indexers{indexPeer: func(obj any) ([]string, error) { return []string{peerOf(obj.(*corev1.Node))}, nil }},
 	})
 	p.profiles = informer.New(informer.Options[*unstructured.Unstructured]{

@@ -166,7 +166,8 @@ func (c *Controller) isCacheStale() bool {
 // observe returns the real nodes as the input of plan. requeueAfter is the time until all new gateways have finished
 // their warmUp, or 0 if they have.
 func (c *Controller) observe(now time.Time) (nodes []node, requeueAfter time.Duration) {
-	ready, since := map[string]bool{}, map[types.UID]time.Time{}
+	ready := map[string]bool{}
+	since := map[types.UID]time.Time{}
 	for _, pod := range c.agents.List() {
 		ready[pod.Spec.NodeName] = ready[pod.Spec.NodeName] || isAgentReady(pod)
 	}
@@ -177,7 +178,8 @@ func (c *Controller) observe(now time.Time) (nodes []node, requeueAfter time.Dur
 			if !known {
 				first = now
 			}
-			since[n.UID], left = first, first.Add(warmUp).Sub(now)
+			since[n.UID] = first
+			left = first.Add(warmUp).Sub(now)
 			requeueAfter = max(requeueAfter, left)
 		}
 		nodes = append(nodes, node{Node: n, agentReady: ready[n.Name], warm: left <= 0})
@@ -207,9 +209,12 @@ func (c *Controller) findTwins(ctx context.Context, nodes []node) error {
 // setLabel adds or removes the gateway label, unless the node has changed.
 func (c *Controller) setLabel(ctx context.Context, n *corev1.Node, isGateway bool) error {
 	var value any
-	reason, message := "GatewayRemoved", "the node is no longer a gateway of the tunnel, and its agent discards the keys"
+	reason := "GatewayRemoved"
+	message := "the node is no longer a gateway of the tunnel, and its agent discards the keys"
 	if isGateway {
-		value, reason, message = v1alpha1.GatewayManaged, "GatewayAdded", "the node is now a gateway of the tunnel"
+		value = v1alpha1.GatewayManaged
+		reason = "GatewayAdded"
+		message = "the node is now a gateway of the tunnel"
 	}
 	patch, err := json.Marshal(map[string]any{
 		"metadata": map[string]any{"resourceVersion": n.ResourceVersion, "labels": map[string]any{v1alpha1.LabelGateway: value}},

@@ -73,14 +73,16 @@ func plan(p Policy, nodes []node) (add, remove []string) {
 	wanted := p.Active + p.Standby
 	for len(kept) < wanted && len(candidates) > 0 {
 		best := slices.MinFunc(candidates, func(a, b node) int { return compareCandidates(a, b, kept) })
-		add, kept = append(add, best.Name), append(kept, best)
+		add = append(add, best.Name)
+		kept = append(kept, best)
 		candidates = slices.DeleteFunc(candidates, func(n node) bool { return n.Name == best.Name })
 	}
 	slices.SortFunc(kept, func(a, b node) int {
 		return cmp.Or(falseFirst(a.isManaged(), b.isManaged()), falseFirst(!a.isServing(), !b.isServing()), compareAge(a, b))
 	})
 	if len(kept) > wanted {
-		kept, leaving = kept[:wanted], append(leaving, kept[wanted:]...)
+		leaving = append(leaving, kept[wanted:]...)
+		kept = kept[:wanted]
 	}
 	if serving := slices.DeleteFunc(kept, func(n node) bool { return !n.isServing() }); len(serving) < p.Active {
 		return add, nil

@@ -37,7 +37,10 @@ import (
 	peeringclient "github.com/spillway-dev/spillway/peering/v1alpha1/client"
 )
 
-const minRetryDelay, maxRetryDelay = 100 * time.Millisecond, time.Minute
+const (
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = time.Minute
+)
 
 // Controller sets the labels and the annotation. Create it with New and call Run once.
 type Controller struct {

@@ -110,7 +110,8 @@ func (m *Meter) forEachPeer(ctx context.Context, do func(context.Context, *peer)
 // load starts the counters of a peer from its checkpoint, or from zero if it has none.
 func (m *Meter) load(ctx context.Context, p *peer) (sent bool, err error) {
 	m.mu.Lock()
-	needed, peering := p.needsLoad(), p.peering
+	needed := p.needsLoad()
+	peering := p.peering
 	m.mu.Unlock()
 	if !needed {
 		return false, nil
@@ -128,7 +129,8 @@ func (m *Meter) load(ctx context.Context, p *peer) (sent bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.cfg.Now()
-	p.counters, p.savedAt = checkpoint.restore(now), checkpoint.Time
+	p.counters = checkpoint.restore(now)
+	p.savedAt = checkpoint.Time
 	p.updateAll(now)
 	return true, nil
 }
@@ -140,7 +142,8 @@ func (m *Meter) save(ctx context.Context, p *peer) (sent bool, err error) {
 		m.mu.Unlock()
 		return false, nil
 	}
-	peering, checkpoint := p.peering, Checkpoint{Time: m.cfg.Now(), Counters: p.counters.list()}
+	peering := p.peering
+	checkpoint := Checkpoint{Time: m.cfg.Now(), Counters: p.counters.list()}
 	p.dirty = false
 	m.mu.Unlock()
 
@@ -178,13 +181,17 @@ type store struct {
 func (s *store) get(ctx context.Context) (*corev1.ConfigMap, error) {
 	configMap, err := s.client.Get(ctx, s.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		s.exists, s.version, s.stale = false, "", false
+		s.exists = false
+		s.version = ""
+		s.stale = false
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("get ConfigMap %s: %w", s.name, err)
 	}
-	s.exists, s.version, s.stale = true, configMap.ResourceVersion, false
+	s.exists = true
+	s.version = configMap.ResourceVersion
+	s.stale = false
 	return configMap, nil
 }
 
@@ -208,7 +215,8 @@ func (s *store) write(ctx context.Context, owner *v1alpha1.Peering, checkpoint C
 	if s.stale {
 		return fmt.Errorf("write ConfigMap %s: %w", s.name, err)
 	}
-	s.exists, s.version = true, written.ResourceVersion
+	s.exists = true
+	s.version = written.ResourceVersion
 	return nil
 }
 

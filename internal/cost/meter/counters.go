@@ -60,8 +60,10 @@ func (all counters) set(key cost.Key, amounts cost.Amounts, prices cost.Prices, 
 			}
 			if c.Resource == resource && (c.Amount != amount || (amount > 0 && c.Price != price)) {
 				c = c.at(now)
-				c.Amount, c.Price = amount, price
-				all[key][i], changed = c, true
+				c.Amount = amount
+				c.Price = price
+				all[key][i] = c
+				changed = true
 			}
 		}
 	}

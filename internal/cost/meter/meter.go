@@ -122,7 +122,8 @@ func (m *Meter) SetPools(peerName string, pools map[string]string) {
 func (m *Meter) WatchPods(peerName, node string) (changed func(before, after *corev1.Pod), synced func()) {
 	w := &podWatch{pods: map[types.UID]requests{}, namespaces: map[string]requests{}}
 	changed = func(before, after *corev1.Pod) {
-		pod, now := cmp.Or(after, before), requestsOf(after)
+		pod := cmp.Or(after, before)
+		now := requestsOf(after)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		replaced := before != nil && before.UID != pod.UID && w.set(before, requests{})
@@ -153,7 +154,8 @@ func (m *Meter) expire() {
 	defer m.mu.Unlock()
 	now := m.cfg.Now()
 	for name, p := range m.peers {
-		inUse, age := p.counters.expire(now), now.Sub(p.savedAt)
+		inUse := p.counters.expire(now)
+		age := now.Sub(p.savedAt)
 		switch {
 		case p.peering == nil && len(p.counters) == 0:
 			delete(m.peers, name)

@@ -60,7 +60,8 @@ func (f *fakeConfigMaps) Create(_ context.Context, c *corev1.ConfigMap, _ metav1
 		return nil, apierrors.NewConflict(corev1.Resource("configmaps"), c.Name, errors.New("modified or deleted"))
 	}
 	f.writes++
-	f.stored, c.ResourceVersion = c, strconv.Itoa(f.writes)
+	f.stored = c
+	c.ResourceVersion = strconv.Itoa(f.writes)
 	return c, nil
 }
 
@@ -108,7 +109,8 @@ func (f *fixture) lead() {
 	ctx, cancel := context.WithCancel(f.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { m.Run(ctx) })
-	f.meter, f.stop = m, func() {
+	f.meter = m
+	f.stop = func() {
 		cancel()
 		wg.Wait()
 	}
@@ -164,7 +166,8 @@ func (f *fixture) remove(name string) {
 func (f *fixture) setPrices(prices *v1alpha1.Prices) {
 	before := f.peering
 	f.peering = before.DeepCopy()
-	f.peering.Generation, f.peering.Spec.Borrow.Prices = before.Generation+1, prices
+	f.peering.Generation = before.Generation + 1
+	f.peering.Spec.Borrow.Prices = prices
 	f.meter.OnPeeringChange(before, f.peering)
 }
 
@@ -281,7 +284,8 @@ func TestMeter_ChangeOfLeader(t *testing.T) {
 				f.advance(61 * time.Second)
 				f.run("job", "4")
 				f.advance(row.stopAfter)
-				since, terms := f.scrape(cost.MetricCost, "since"), f.scrape(cost.MetricCost, "term")
+				since := f.scrape(cost.MetricCost, "since")
+				terms := f.scrape(cost.MetricCost, "term")
 				if row.crash {
 					f.crash()
 				} else {

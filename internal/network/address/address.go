@@ -27,7 +27,8 @@ func Map(a netip.Addr, from, to netip.Prefix) (netip.Addr, bool) {
 		return netip.Addr{}, false
 	}
 	bits := to.Bits()
-	out, base := a.AsSlice(), to.Addr().AsSlice()
+	out := a.AsSlice()
+	base := to.Addr().AsSlice()
 	for i := range out {
 		mask := byte(0xff << (8 - min(8, max(0, bits-8*i))))
 		out[i] = base[i]&mask | out[i]&^mask
@@ -65,11 +66,13 @@ func NewTable(aliases []Alias) (*Table, error) {
 	t.byAlias = slices.Clone(t.byRange)
 	slices.SortFunc(t.byAlias, func(a, b Alias) int { return a.As.Compare(b.As) })
 	for i := range aliases[min(1, len(aliases)):] {
-		a, b := t.byRange[i], t.byRange[i+1]
+		a := t.byRange[i]
+		b := t.byRange[i+1]
 		if a.Range.Overlaps(b.Range) {
 			return nil, fmt.Errorf("%s and %s overlap", a.Range, b.Range)
 		}
-		first, second := t.byAlias[i], t.byAlias[i+1]
+		first := t.byAlias[i]
+		second := t.byAlias[i+1]
 		if first.As.Overlaps(second.As) {
 			return nil, fmt.Errorf("aliases %s and %s of %s and %s overlap", first.As, second.As, first.Range, second.Range)
 		}

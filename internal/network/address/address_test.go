@@ -209,7 +209,8 @@ func TestMergeAliases(t *testing.T) {
 		}
 		return out
 	}
-	apart, crossed := aliases("10.0.0.0/32", "10.9.0.1/32", "10.0.0.1/32", "10.9.0.2/32"), aliases("10.0.0.0/32",
+	apart := aliases("10.0.0.0/32", "10.9.0.1/32", "10.0.0.1/32", "10.9.0.2/32")
+	crossed := aliases("10.0.0.0/32",
 		"10.9.0.1/32", "10.0.0.1/32", "10.9.0.0/32")
 	for name, row := range map[string]struct{ in, want []Alias }{
 		"none": {},
@@ -277,7 +278,8 @@ func randomCIDRs(random *rand.Rand, n int) []PeerCIDR {
 		if random.IntN(3) > 0 {
 			a := [4]byte{10, byte(random.IntN(32)), byte(random.IntN(256)), byte(random.IntN(256))}
 			if random.IntN(8) == 0 {
-				a[0], a[1] = 100, byte(64+random.IntN(64))
+				a[0] = 100
+				a[1] = byte(64 + random.IntN(64))
 			}
 			p = netip.PrefixFrom(netip.AddrFrom4(a), 12+random.IntN(21)).Masked()
 		} else {

@@ -180,14 +180,16 @@ func (a *allocation) tryPools(cidr PeerCIDR) error {
 	} else {
 		pools := a.Pools
 		if pools == nil {
-			pools, taken = DefaultPools(), append(taken, usedByOtherSoftware(a.Routed)...)
+			pools = DefaultPools()
+			taken = append(taken, usedByOtherSoftware(a.Routed)...)
 		}
 		for i := 0; i < len(pools) && !ok; i++ {
 			as, ok = findFreeBlock(pools[i], cidr.Prefix, a.Peer, taken)
 		}
 	}
 	if previous, had := findAlias(a.Previous, cidr); !ok && had && previous != cidr.Prefix && a.isUnallocated(previous) {
-		as, ok = previous, true
+		as = previous
+		ok = true
 	}
 	if !ok {
 		return fmt.Errorf("%s: %w: the pools are full, or nodes of this cluster have routes to them", cidr.Prefix, ErrPoolsExhausted)
@@ -287,7 +289,8 @@ func addToPrefix(a []byte, prefixLen int, i uint64) {
 	carry := uint64(0)
 	for ; at >= 0; at-- {
 		sum := uint64(a[at]) + lo&0xff + carry
-		a[at], carry = byte(sum), sum>>8
+		a[at] = byte(sum)
+		carry = sum >> 8
 		lo = lo>>8 | hi<<56
 		hi >>= 8
 	}

@@ -14,7 +14,8 @@ import (
 func peerCIDRs(texts ...string) []PeerCIDR {
 	var out []PeerCIDR
 	for _, s := range texts {
-		always, unapproved := s[0] == '!', s[0] == '?'
+		always := s[0] == '!'
+		unapproved := s[0] == '?'
 		if always || unapproved {
 			s = s[1:]
 		}
@@ -189,7 +190,9 @@ func TestAllocate_Properties(t *testing.T) {
 		checkInvariants(t, r, got)
 
 		shuffled := r
-		shuffled.Ranges, shuffled.Own, shuffled.Used = shuffle(random, r.Ranges), shuffle(random, r.Own), shuffle(random, r.Used)
+		shuffled.Ranges = shuffle(random, r.Ranges)
+		shuffled.Own = shuffle(random, r.Own)
+		shuffled.Used = shuffle(random, r.Used)
 		if again, _ := Allocate(shuffled); !slices.Equal(got, again) {
 			t.Fatalf("in another order: %v, want %v", aliasStrings(again), aliasStrings(got))
 		}
@@ -278,7 +281,8 @@ func TestAllocate_SeveralClusters(t *testing.T) {
 				cidrs: randomCIDRs(random, 1+random.IntN(6)), aliases: map[string][]Alias{}}
 		}
 		for range 3 * len(clusters) * len(clusters) {
-			a, b := clusters[random.IntN(len(clusters))], clusters[random.IntN(len(clusters))]
+			a := clusters[random.IntN(len(clusters))]
+			b := clusters[random.IntN(len(clusters))]
 			if a != b {
 				a.reconcile(t, b)
 			}

@@ -43,7 +43,8 @@ func TestAllocate_ExplicitChoicesOverrideOtherSoftware(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, routes := range [][]netip.Prefix{nil, prefixes("100.100.100.0/24")} {
-				request.Ranges, request.Routed = peerCIDRs("?10.1.0.0/16"), routes
+				request.Ranges = peerCIDRs("?10.1.0.0/16")
+				request.Routed = routes
 				if got, err := Allocate(request); err != nil || len(got) != 1 || got[0] != want {
 					t.Errorf("%s with routes %v: got %v, %v; want %v", name, routes, got, err, want)
 				}

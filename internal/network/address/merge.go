@@ -47,7 +47,8 @@ func MergeAliases(aliases []Alias) []Alias {
 			if !rangesJoin || !aliasesJoin || as.Addr() != prev.As.Addr() {
 				break
 			}
-			out, a = out[:len(out)-1], Alias{Range: whole, As: as}
+			out = out[:len(out)-1]
+			a = Alias{Range: whole, As: as}
 		}
 		out = append(out, a)
 	}

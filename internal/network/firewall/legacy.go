@@ -18,11 +18,14 @@ import (
 
 // The ABI of linux/netfilter_ipv4/ip_tables.h on 64-bit machines.
 const (
-	iptGetInfo, iptGetEntries  = 64, 65
-	iptEntriesHeaderSize       = 40 // struct ipt_get_entries
-	xtHeaderSize               = 32 // struct xt_entry_match and xt_entry_target
-	iptFlagGoto                = 2
-	xtDrop, xtAccept, xtReturn = -1, -2, -5
+	iptGetInfo           = 64
+	iptGetEntries        = 65
+	iptEntriesHeaderSize = 40 // struct ipt_get_entries
+	xtHeaderSize         = 32 // struct xt_entry_match and xt_entry_target
+	iptFlagGoto          = 2
+	xtDrop               = -1
+	xtAccept             = -2
+	xtReturn             = -5
 )
 
 // iptInfo is struct ipt_getinfo.
@@ -98,7 +101,8 @@ func (t legacyTable) rules(start int) ruleList {
 		var out []rule
 		for offset := start; ; {
 			r, next, err := t.parseEntry(offset)
-			out, offset = append(out, r), next
+			out = append(out, r)
+			offset = next
 			if err != nil || (r.in+r.out == "" && r.verdict != verdictContinue && r.verdict != verdictJump) {
 				return out, err
 			}
@@ -114,7 +118,8 @@ func (t legacyTable) parseEntry(offset int) (r rule, next int, err error) {
 		return r, 0, err
 	}
 	next = offset + int(e.NextOffset)
-	matches, target := t[offset+size:offset+int(e.TargetOffset)], t[offset+int(e.TargetOffset):next]
+	matches := t[offset+size : offset+int(e.TargetOffset)]
+	target := t[offset+int(e.TargetOffset) : next]
 	for len(matches) > 0 && extensionName(matches) == "comment" {
 		matches = matches[binary.NativeEndian.Uint16(matches):]
 	}
@@ -124,14 +129,17 @@ func (t legacyTable) parseEntry(offset int) (r rule, next int, err error) {
 	if hasExtension || hasOtherCriteria || excludesTCP {
 		return r, next, nil
 	}
-	r.in, r.out = string(e.In[:bytes.Count(e.InMask[:], []byte{0xff})]), string(e.Out[:bytes.Count(e.OutMask[:], []byte{0xff})])
+	r.in = string(e.In[:bytes.Count(e.InMask[:], []byte{0xff})])
+	r.out = string(e.Out[:bytes.Count(e.OutMask[:], []byte{0xff})])
 	switch code := int(int32(binary.NativeEndian.Uint32(target[xtHeaderSize:]))); {
 	case code < 0:
 		r.verdict = map[int]verdict{xtDrop: verdictDrop, xtAccept: verdictAccept, xtReturn: verdictReturn}[code]
 	case e.Flags&iptFlagGoto != 0:
-		r.verdict, r.target = verdictGoto, t.rules(code)
+		r.verdict = verdictGoto
+		r.target = t.rules(code)
 	case code != next: // a rule without a target points at the next rule
-		r.verdict, r.target = verdictJump, t.rules(code)
+		r.verdict = verdictJump
+		r.target = t.rules(code)
 	}
 	return r, next, nil
 }

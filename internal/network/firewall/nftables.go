@@ -33,7 +33,8 @@ func nftablesChains(ipv6 bool) ([]Chain, error) {
 		}
 		chain := Chain{Name: fmt.Sprintf("%s %s %s", f.name, c.Table.Name, c.Name), rules: nftablesRules(conn, c.Table, c.Name)}
 		if f.iptables != "" && c.Table.Name == "filter" && c.Name == "FORWARD" {
-			chain.Name, chain.iptables = f.iptables+" FORWARD", f.iptables
+			chain.Name = f.iptables + " FORWARD"
+			chain.iptables = f.iptables
 		}
 		out = append(out, chain)
 	}
@@ -67,9 +68,11 @@ func parseExpressions(exprs []expr.Any) (r rule, target string) {
 		case *expr.Match:
 			understood = e.Name == "comment"
 		case *expr.Meta:
-			loaded, understood = e.Key, true
+			loaded = e.Key
+			understood = true
 		case *expr.Payload:
-			loaded, understood = expr.MetaKeyL4PROTO, e.Base == expr.PayloadBaseNetworkHeader && e.Offset == ipv4ProtocolOffset
+			loaded = expr.MetaKeyL4PROTO
+			understood = e.Base == expr.PayloadBaseNetworkHeader && e.Offset == ipv4ProtocolOffset
 		case *expr.Cmp:
 			understood = e.Op == expr.CmpOpEq && r.addCondition(loaded, e.Data)
 		case *expr.Verdict:

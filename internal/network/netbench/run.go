@@ -124,7 +124,8 @@ func measureTCPLatency(ctx context.Context, o Options) (Latency, error) {
 	if err != nil {
 		return Latency{}, err
 	}
-	message, rtts := make([]byte, messageSize), make([]time.Duration, 0, o.Count)
+	message := make([]byte, messageSize)
+	rtts := make([]time.Duration, 0, o.Count)
 	for range o.Count {
 		start := time.Now()
 		_ = conn.SetDeadline(start.Add(drainTimeout))
@@ -149,21 +150,25 @@ func measureUDPLatency(ctx context.Context, o Options) (Latency, error) {
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	message := make([]byte, messageSize)
 	copy(message, magic)
-	rtts, lost, consecutive := make([]time.Duration, 0, o.Count), 0, 0
+	rtts := make([]time.Duration, 0, o.Count)
+	lost := 0
+	consecutive := 0
 	for i := 0; i < o.Count && consecutive < maxConsecutiveLosses; i++ {
 		binary.BigEndian.PutUint64(message[len(magic):], uint64(i))
 		start := time.Now()
 		if _, err := conn.Write(message); err == nil {
 			err = readEcho(conn, uint64(i), start.Add(lossTimeout))
 			if err == nil {
-				rtts, consecutive = append(rtts, time.Since(start)), 0
+				rtts = append(rtts, time.Since(start))
+				consecutive = 0
 				continue
 			}
 		}
 		if ctx.Err() != nil {
 			return Latency{}, ctx.Err()
 		}
-		lost, consecutive = lost+1, consecutive+1
+		lost = lost + 1
+		consecutive = consecutive + 1
 	}
 	return summarize(rtts, lost), nil
 }
@@ -235,6 +240,7 @@ func summarize(rtts []time.Duration, lost int) Latency {
 	micros := func(percent int) float64 {
 		return float64(rtts[min(len(rtts)*percent/100, len(rtts)-1)].Nanoseconds()) / 1000
 	}
-	l.MedianMicros, l.P99Micros = micros(50), micros(99)
+	l.MedianMicros = micros(50)
+	l.P99Micros = micros(99)
 	return l
 }

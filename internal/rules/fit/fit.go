@@ -99,11 +99,16 @@ func CheckVirtual(pod *corev1.Pod, v volumes.Verdict, node *corev1.Node) Obstacl
 
 // CheckSize compares a pod's requests with a node or, for a virtual node, with the largest real node behind it.
 func CheckSize(pod *corev1.Pod, node *corev1.Node) Obstacle {
-	requests, info := resource.PodRequests(pod, resource.PodResourcesOptions{}), nodepool.InfoOf(node)
+	requests := resource.PodRequests(pod, resource.PodResourcesOptions{})
+	info := nodepool.InfoOf(node)
 	for _, name := range slices.Sorted(maps.Keys(requests)) {
-		need, has, whole, largest := requests[name], node.Status.Allocatable[name], "node "+node.Name, "node "+node.Name
+		need := requests[name]
+		has := node.Status.Allocatable[name]
+		whole := "node " + node.Name
+		largest := "node " + node.Name
 		if info != nil {
-			whole, largest = "the pool", "the pool's largest node"
+			whole = "the pool"
+			largest = "the pool's largest node"
 			if size, listed := info.LargestNode[name]; listed {
 				has = size
 			}

@@ -49,7 +49,8 @@ func decode(kind string, text []byte, into any) error {
 	if err != nil {
 		return err
 	}
-	payload, sum := body[:len(body)-checksumLength], body[len(body)-checksumLength:]
+	payload := body[:len(body)-checksumLength]
+	sum := body[len(body)-checksumLength:]
 	data, err := base64.RawURLEncoding.DecodeString(payload)
 	if sum != checksum(payload) || err != nil || json.Unmarshal(data, into) != nil {
 		return fmt.Errorf("the %s is damaged: its checksum does not match", kind)

@@ -34,7 +34,9 @@ func NodeOf(node *corev1.Node) Node {
 func (n Node) AsRemoved() Node {
 	zero := resource.MustParse("0")
 	n.Offer = corev1.ResourceList{corev1.ResourceCPU: zero, corev1.ResourceMemory: zero, corev1.ResourcePods: zero}
-	n.Labels, n.Info, n.Removed = WithoutSizeLabels(n.Labels), nil, true
+	n.Labels = WithoutSizeLabels(n.Labels)
+	n.Info = nil
+	n.Removed = true
 	return n
 }
 

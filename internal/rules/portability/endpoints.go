@@ -46,7 +46,8 @@ func checkEndpoints(in Input) (out []Finding) {
 				key = f
 			}
 			if lacks && !seen[key] {
-				out, seen[key] = append(out, f), true
+				out = append(out, f)
+				seen[key] = true
 				if len(out) == maxEndpoints {
 					return out
 				}
@@ -68,9 +69,11 @@ func settings(in Input) (out []setting) {
 		}
 	}
 	for _, r := range translate.ListReferences(&in.Pod.Spec) {
-		kind, data := "ConfigMap", in.ConfigMaps[r.Name]
+		kind := "ConfigMap"
+		data := in.ConfigMaps[r.Name]
 		if r.Secret {
-			kind, data = "Secret", in.Secrets[r.Name]
+			kind = "Secret"
+			data = in.Secrets[r.Name]
 		}
 		for _, key := range slices.Sorted(maps.Keys(data)) {
 			out = append(out, setting{data[key], fmt.Sprintf("%s %s, key %s", kind, r.Name, key), r.Secret})
@@ -93,7 +96,8 @@ func endpointsIn(pattern *regexp.Regexp, text string) (out []endpoint) {
 		if m[4] >= 0 {
 			e.port, _ = strconv.Atoi(text[m[4]:m[5]]) // the pattern has only digits
 		}
-		before, after := strings.TrimRight(text[:m[0]], ` "'`), strings.TrimLeft(text[m[1]:], ` "'`)
+		before := strings.TrimRight(text[:m[0]], ` "'`)
+		after := strings.TrimLeft(text[m[1]:], ` "'`)
 		inURL := strings.HasSuffix(before, "//") || strings.HasSuffix(before, "@")
 		isValue := (before == "" || strings.ContainsAny(before[len(before)-1:], "=:")) && (after == "" || strings.ContainsAny(after[:1], "\r\n,;"))
 		if strings.HasSuffix(before, "http://") {
@@ -113,14 +117,17 @@ func endpointsIn(pattern *regexp.Regexp, text string) (out []endpoint) {
 
 // checkEndpoint reports whether twins would not reach an endpoint.
 func checkEndpoint(in Input, e endpoint, s setting) (Finding, bool) {
-	peer, port := in.Peering.Name, "PORT"
+	peer := in.Peering.Name
+	port := "PORT"
 	if e.port > 0 && !s.secret {
 		port = strconv.Itoa(e.port)
 	}
 	if addr, err := netip.ParseAddr(e.host); err == nil {
-		what, cidr := e.host, netip.PrefixFrom(addr, addr.BitLen()).String()
+		what := e.host
+		cidr := netip.PrefixFrom(addr, addr.BitLen()).String()
 		if s.secret {
-			what, cidr = "a private address", "CIDR"
+			what = "a private address"
+			cidr = "CIDR"
 		} else if e.port > 0 {
 			what = netip.AddrPortFrom(addr, uint16(e.port)).String()
 		}
@@ -128,10 +135,12 @@ func checkEndpoint(in Input, e endpoint, s setting) (Finding, bool) {
 				fmt.Sprintf("run spillway peer or join again with --home-network %s:%s", cidr, port)},
 			translate.Private(addr) && !isInCluster(in, addr) && !isDeclared(in.Peering.Spec.Borrow.Networks, addr, e.port)
 	}
-	what, zone := e.host, privateZone(e.host)
+	what := e.host
+	zone := privateZone(e.host)
 	lacks := zone != "" && !slices.ContainsFunc(in.Peering.Spec.Borrow.DNSZones, func(z string) bool { return strings.HasSuffix("."+e.host, "."+z) })
 	if s.secret {
-		what, zone = "a private DNS name", "ZONE"
+		what = "a private DNS name"
+		zone = "ZONE"
 	}
 	return Finding{ReasonPrivateName, fmt.Sprintf("references %s (%s), which pods in %s do not resolve", what, s.where, peer),
 		fmt.Sprintf("run spillway peer or join again with --home-dns-zone %s, and with --home-network CIDR:%s for its address", zone, port)}, lacks

@@ -21,7 +21,8 @@ func SupportsHostnameOverride(serverVersion string) bool {
 // checkHostname finds a pod whose FQDN has the tenant namespace. The kubelet writes that name to /etc/hosts, and
 // spec.hostnameOverride can replace it only together with the host name.
 func checkHostname(in Input) []Finding {
-	spec, names := &in.Pod.Spec, in.Peering.Status.NamespaceNames
+	spec := &in.Pod.Spec
+	names := in.Peering.Status.NamespaceNames
 	canOverride := slices.ContainsFunc(in.Nodes, func(n *corev1.Node) bool {
 		return n.Labels[v1alpha1.LabelPeer] == in.Peering.Name && SupportsHostnameOverride(n.Annotations[v1alpha1.AnnotationPeerVersion])
 	})

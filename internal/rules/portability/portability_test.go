@@ -68,7 +68,8 @@ func TestCheck_Others(t *testing.T) {
 	}
 	withFQDN := func(peerVersion string) func(*Input) {
 		return func(in *Input) {
-			in.Pod.Spec.Subdomain, in.Pod.Spec.SetHostnameAsFQDN = "brokers", new(true)
+			in.Pod.Spec.Subdomain = "brokers"
+			in.Pod.Spec.SetHostnameAsFQDN = new(true)
 			in.Nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: "cloud"},
 				Annotations: map[string]string{v1alpha1.AnnotationPeerVersion: peerVersion}}}}
 		}
@@ -84,20 +85,25 @@ func TestCheck_Others(t *testing.T) {
 		"Azure":  {func(in *Input) { in.ServiceAccounts = account("azure.workload.identity/client-id") }, ReasonCloudIdentity},
 		"AWS":    {func(in *Input) { in.ServiceAccounts = account("eks.amazonaws.com/role-arn") }, ReasonCloudIdentity},
 		"AWS with a token": {func(in *Input) {
-			in.ServiceAccounts, in.Pod.Spec.Volumes = account("eks.amazonaws.com/role-arn"), token
+			in.ServiceAccounts = account("eks.amazonaws.com/role-arn")
+			in.Pod.Spec.Volumes = token
 		}, ""},
 		"subdomain":                        {func(in *Input) { in.Pod.Spec.Subdomain = "brokers" }, "--same-namespaces"},
 		"setHostnameAsFQDN":                {withFQDN("v1.37.3"), ""},
 		"setHostnameAsFQDN in an old peer": {withFQDN("v1.33.1-eks-1"), "is offloaded}"},
 		"the namespace default": {func(in *Input) {
-			in.Namespace, in.Pod.Spec.Subdomain, in.Peering.Status.NamespaceNames = "default", "brokers", v1alpha1.NamespaceNamesSameIfFree
+			in.Namespace = "default"
+			in.Pod.Spec.Subdomain = "brokers"
+			in.Peering.Status.NamespaceNames = v1alpha1.NamespaceNamesSameIfFree
 		}, "another namespace"},
 		"same namespaces": {func(in *Input) {
-			in.Pod.Spec.Subdomain, in.Peering.Status.NamespaceNames = "brokers", v1alpha1.NamespaceNamesSameIfFree
+			in.Pod.Spec.Subdomain = "brokers"
+			in.Peering.Status.NamespaceNames = v1alpha1.NamespaceNamesSameIfFree
 		}, ""},
 		"worker": {func(in *Input) { in.Pod.Labels = map[string]string{"spark-role": "executor"} }, ""},
 		"worker under an alias": {func(in *Input) {
-			in.Pod.Labels, in.Peering.Spec.Tunnel.Remote.Aliases = map[string]string{"spark-role": "executor"}, []v1alpha1.Alias{{Range: "10.1.0.0/16", As: "100.64.0.0/16"}}
+			in.Pod.Labels = map[string]string{"spark-role": "executor"}
+			in.Peering.Spec.Tunnel.Remote.Aliases = []v1alpha1.Alias{{Range: "10.1.0.0/16", As: "100.64.0.0/16"}}
 		}, "10.1.0.0/16 has an alias"},
 		"ExternalName": {func(in *Input) {
 			in.Pod.Spec.Containers[0].Args = []string{"--host=db"}

@@ -83,7 +83,8 @@ func (l *loader) loadLoadBalancers(ctx context.Context) {
 }
 
 func (l *loader) loadPolicies(ctx context.Context) {
-	s, served := l.snapshot, l.discover(ctx, ciliumAPI)
+	s := l.snapshot
+	served := l.discover(ctx, ciliumAPI)
 	if !served["ciliumnodes"] {
 		return
 	}
@@ -161,7 +162,8 @@ func (l *loader) list(ctx context.Context, prefix, resource string, visit visito
 		if !complete {
 			l.snapshot.skipped = append(l.snapshot.skipped, resource)
 		}
-		token, remaining = page.Metadata.Continue, remaining-size
+		token = page.Metadata.Continue
+		remaining = remaining - size
 		if !ok || token == "" {
 			return ok
 		}

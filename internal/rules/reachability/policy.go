@@ -11,7 +11,8 @@ import (
 )
 
 func (s *Snapshot) addNetworkPolicy(p *networkingv1.NetworkPolicy) {
-	name, subject := objectName("NetworkPolicy", &p.ObjectMeta), newSelector(&p.Spec.PodSelector, "").key()
+	name := objectName("NetworkPolicy", &p.ObjectMeta)
+	subject := newSelector(&p.Spec.PodSelector, "").key()
 	add := func(direction string, peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.NetworkPolicyPort) {
 		r := rule{ruleScope: ruleScope{p.Namespace, subject, direction}, policy: name}
 		for _, from := range ports {

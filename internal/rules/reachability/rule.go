@@ -138,7 +138,8 @@ func (s *Snapshot) identity(pod *corev1.Pod) map[string]string {
 	for key, value := range s.namespaceLabels[pod.Namespace] {
 		identity[namespaceLabelPrefix+key] = value
 	}
-	identity[namespaceLabel], identity[namespaceLabelPrefix+corev1.LabelMetadataName] = pod.Namespace, pod.Namespace
+	identity[namespaceLabel] = pod.Namespace
+	identity[namespaceLabelPrefix+corev1.LabelMetadataName] = pod.Namespace
 	identity[serviceAccountLabel] = cmp.Or(pod.Spec.ServiceAccountName, "default")
 	return identity
 }

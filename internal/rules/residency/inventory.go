@@ -46,7 +46,8 @@ type Violation struct {
 
 // Encode returns the inventory as JSON that fits into a ConfigMap.
 func (in Inventory) Encode() ([]byte, error) {
-	keep, size := make([]bool, len(in.Namespaces)), 0
+	keep := make([]bool, len(in.Namespaces))
+	size := 0
 	for _, violating := range []bool{true, false} {
 		for i, ns := range in.Namespaces {
 			if (len(ns.Violations) > 0) != violating {

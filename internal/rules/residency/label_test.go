@@ -15,7 +15,8 @@ func TestDisabled_UnknownValuesStayAtHome(t *testing.T) {
 		t.Fatal(err)
 	}
 	check := func(set labels.Set, want bool) {
-		got, selected := Disabled(&metav1.ObjectMeta{Labels: set}), selector.Matches(set)
+		got := Disabled(&metav1.ObjectMeta{Labels: set})
+		selected := selector.Matches(set)
 		if got != want || selected != want {
 			t.Errorf("labels %v: Disabled is %v and the selector matches %v, want %v", set, got, selected, want)
 		}

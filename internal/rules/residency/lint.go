@@ -26,7 +26,8 @@ type Mistake struct {
 // Lint returns the misspelled and misplaced keys of a Namespace, Secret or ConfigMap, and an unknown value of its label.
 // It ignores the objects that Spillway manages.
 func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
-	labels, annotations := o.GetLabels(), o.GetAnnotations()
+	labels := o.GetLabels()
+	annotations := o.GetAnnotations()
 	managed := func(key string) bool { return labels[key] != "" }
 	if slices.ContainsFunc([]string{v1alpha1.LabelTenant, v1alpha1.LabelOrigin, v1alpha1.LabelVolumeTransfer, v1alpha1.LabelExchange}, managed) ||
 		o.GetNamespace() == v1alpha1.SystemNamespace || (kind == Namespace && o.GetName() == v1alpha1.AgentNamespace) {
@@ -35,11 +36,13 @@ func Lint(kind Kind, o metav1.Object) (mistakes []Mistake) {
 	disable := v1alpha1.LabelOffload + "=" + v1alpha1.OffloadDisabled
 	knownLabels := []string{v1alpha1.LabelOffload, v1alpha1.LabelBench, v1alpha1.LabelHandover, v1alpha1.LabelHandoverLink}
 	knownAnnotations := []string{v1alpha1.AnnotationHandoverSource}
-	effect, usage := "it stays at home", "to keep it at home, use the label "+disable
+	effect := "it stays at home"
+	usage := "to keep it at home, use the label " + disable
 	if kind == Namespace {
 		knownLabels = append(knownLabels, v1alpha1.LabelIngressController, v1alpha1.LabelHasPeerSelector)
 		knownAnnotations = []string{Annotation, v1alpha1.AnnotationHandover, v1alpha1.AnnotationVirtualNodes}
-		effect, usage = "nothing new goes to any peer", "restrictions are the label "+v1alpha1.LabelOffload+" and the annotation "+Annotation
+		effect = "nothing new goes to any peer"
+		usage = "restrictions are the label " + v1alpha1.LabelOffload + " and the annotation " + Annotation
 	}
 	if IsMistyped(o) {
 		mistakes = append(mistakes, Mistake{fmt.Sprintf("its label %s has the unknown value %q, so %s; the values are enabled, disabled and services",

@@ -36,7 +36,8 @@ func TestCheck(t *testing.T) {
 // The controller must be able to parse every selector that the admission policy accepts.
 func TestPattern_IsASubsetOfLabelSelectors(t *testing.T) {
 	tokens := []string{"a", "b.c/d", "in", "notin", " in ", " notin ", "(", ")", ",", "=", "==", "!=", "!", " ", "-"}
-	random, matched := rand.New(rand.NewPCG(1, 2)), 0
+	random := rand.New(rand.NewPCG(1, 2))
+	matched := 0
 	for range 100_000 {
 		var selector string
 		for range 1 + random.IntN(8) {

@@ -94,7 +94,8 @@ func (c checker) checkTransferred(pvc *corev1.PersistentVolumeClaim, pv metav1.O
 	if pv == nil {
 		return Verdict{}, false
 	}
-	name, peer := pv.GetAnnotations()[v1alpha1.AnnotationTransferredBy], pv.GetLabels()[v1alpha1.LabelPeer]
+	name := pv.GetAnnotations()[v1alpha1.AnnotationTransferredBy]
+	peer := pv.GetLabels()[v1alpha1.LabelPeer]
 	_, redirected := pvc.Annotations[v1alpha1.AnnotationOriginalClass]
 	const advice = "run the pod there, or move both with spillway migrate --volumes"
 	var v Verdict
@@ -108,7 +109,10 @@ func (c checker) checkTransferred(pvc *corev1.PersistentVolumeClaim, pv metav1.O
 	default:
 		return Verdict{}, false
 	}
-	v.Peer, v.Transfer, v.Migrated, v.Since = peer, name, true, pv.GetCreationTimestamp().Time
+	v.Peer = peer
+	v.Transfer = name
+	v.Migrated = true
+	v.Since = pv.GetCreationTimestamp().Time
 	return v, true
 }
 

@@ -58,7 +58,8 @@ func TestCheck_Transfers(t *testing.T) {
 		"a new ordinal":                {"west", []change{annotate(v1alpha1.AnnotationOriginalClass)}, BoundInPeer, "west", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, names := testSnapshot(), strings.Fields(row.pvcs)
+			s := testSnapshot()
+			names := strings.Fields(row.pvcs)
 			pvc, _ := s.PVC("shop", names[len(names)-1])
 			for _, change := range row.changes {
 				change(s, pvc)

@@ -156,7 +156,9 @@ func Check(l Lister, pod *corev1.Pod) Verdict {
 		}
 	}
 	if peer, known := out.Place(); migrated.Migrated && known && peer == migrated.Peer {
-		out.Migrated, out.Since, out.Transfer = true, migrated.Since, migrated.Transfer
+		out.Migrated = true
+		out.Since = migrated.Since
+		out.Transfer = migrated.Transfer
 	}
 	out.Unbound = unbound
 	for _, pvc := range unbound {

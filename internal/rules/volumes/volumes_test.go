@@ -23,7 +23,8 @@ func testSnapshot() *Snapshot {
 	} {
 		s.PVs = append(s.PVs, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}})
 	}
-	spillway, nfs := new("spillway"), new("nfs")
+	spillway := new("spillway")
+	nfs := new("nfs")
 	clone := func(source string) corev1.PersistentVolumeClaimSpec {
 		return corev1.PersistentVolumeClaimSpec{StorageClassName: spillway,
 			DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: source}}
@@ -142,7 +143,8 @@ func TestCheck_AllowedTopologies(t *testing.T) {
 func TestCheck_Ephemeral(t *testing.T) {
 	ephemeral := func(class string) *corev1.Pod {
 		pod := podWith()
-		pod.Name, pod.UID = "web", "uid"
+		pod.Name = "web"
+		pod.UID = "uid"
 		pod.Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{
 			VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{Spec: corev1.PersistentVolumeClaimSpec{StorageClassName: &class}}}}}}
 		return pod

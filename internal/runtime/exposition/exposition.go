@@ -116,7 +116,8 @@ func (l *Labels) Next() bool {
 	}
 	l.skipBlank()
 	if l.at < len(l.text) && l.text[l.at] == '}' {
-		l.at, l.done = l.at+1, true
+		l.at = l.at + 1
+		l.done = true
 		return false
 	}
 	equals := bytes.IndexByte(l.text[l.at:], '=')
@@ -133,7 +134,9 @@ func (l *Labels) Next() bool {
 	if end < 0 {
 		return l.fail()
 	}
-	l.from, l.to, l.at = l.at+1, end-1, end
+	l.from = l.at + 1
+	l.to = end - 1
+	l.at = end
 	l.skipBlank()
 	switch {
 	case l.at < len(l.text) && l.text[l.at] == ',':
@@ -162,7 +165,8 @@ func (l *Labels) Rest() ([]byte, bool) {
 }
 
 func (l *Labels) fail() bool {
-	l.at, l.done = -1, true
+	l.at = -1
+	l.done = true
 	return false
 }
 

@@ -56,7 +56,8 @@ func (q *roundRobin[K]) Pop() K {
 	keys := q.byNamespace[namespace]
 	q.order = q.order[1:]
 	if len(keys) > 1 {
-		q.byNamespace[namespace], q.order = keys[1:], append(q.order, namespace)
+		q.byNamespace[namespace] = keys[1:]
+		q.order = append(q.order, namespace)
 	} else {
 		delete(q.byNamespace, namespace)
 	}

@@ -27,7 +27,9 @@ func ServePublic(ctx context.Context, listener net.Listener, handler http.Handle
 // a load balancer share one address.
 func publicLimits() httpserver.Limits {
 	limits := httpserver.SmallLimits()
-	limits.WriteTimeout, limits.IdleTimeout = 5*time.Second, time.Second
-	limits.MaxConns, limits.MaxConnsPerClient = 256, 128
+	limits.WriteTimeout = 5 * time.Second
+	limits.IdleTimeout = time.Second
+	limits.MaxConns = 256
+	limits.MaxConnsPerClient = 128
 	return limits
 }

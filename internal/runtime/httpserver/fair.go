@@ -168,7 +168,8 @@ func (l *fairListener) acquire(c *fairConn) bool {
 func (l *fairListener) takeOver(c *fairConn) net.Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	own, largest := len(l.served.byClient[clientOf(c)]), l.served.largest()
+	own := len(l.served.byClient[clientOf(c)])
+	largest := l.served.largest()
 	if l.served.size < cap(l.slots) || (own > 0 && len(largest) <= own+1) {
 		return nil
 	}

@@ -109,7 +109,8 @@ func TestRun_PlainAndTLS(t *testing.T) {
 
 func TestRun_ExcessConnectionsWait(t *testing.T) {
 	addr := run(t, Config{Limits: Limits{MaxConns: 2}, Handler: http.NotFoundHandler()})
-	first, _ := dial(t, addr), dial(t, addr)
+	first := dial(t, addr)
+	_ = dial(t, addr)
 	answered := make(chan error, 1)
 	waiting := dial(t, addr)
 	if _, err := io.WriteString(waiting, "GET / HTTP/1.0\r\n\r\n"); err != nil {

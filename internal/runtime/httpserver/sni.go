@@ -22,7 +22,8 @@ const (
 // address. listener is closed when both are closed.
 func SplitBySNI(listener net.Listener, name string) (named, others net.Listener) {
 	r := &sniRouter{Listener: listener, name: name, open: 2}
-	one, two := r.newListener(), r.newListener()
+	one := r.newListener()
+	two := r.newListener()
 	go r.run(one, two)
 	return one, two
 }

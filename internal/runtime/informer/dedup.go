@@ -44,7 +44,8 @@ func (d *PodDeduplicator) Dedup(pod *corev1.Pod) {
 	defer d.mu.Unlock()
 	d.bytes += size
 	if d.values == nil || d.bytes > maxDedupBytes {
-		d.values, d.bytes = map[dedupKey]any{}, size
+		d.values = map[dedupKey]any{}
+		d.bytes = size
 	}
 	s := dedupScope{d.values, dedupKey{namespace: pod.Namespace, workload: withoutSuffix(pod.Name)}}
 	dedup(s, "labels", &pod.Labels)
@@ -156,7 +157,8 @@ func (s dedupScope) resources(r *corev1.ResourceRequirements) {
 
 // resourceList saves most: the smallest ResourceList takes 700 bytes, and a running pod has up to eight.
 func (s dedupScope) resourceList(list *corev1.ResourceList) {
-	cpu, memory := (*list)[corev1.ResourceCPU], (*list)[corev1.ResourceMemory]
+	cpu := (*list)[corev1.ResourceCPU]
+	memory := (*list)[corev1.ResourceMemory]
 	s.key = dedupKey{cpu: cpu.AsApproximateFloat64(), memory: memory.AsApproximateFloat64()}
 	dedup(s, "resources", list)
 }

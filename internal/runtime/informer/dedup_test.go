@@ -67,7 +67,8 @@ func TestPodDeduplicator_ChangesNoPod(t *testing.T) {
 		var pod corev1.Pod
 		fill.Fill(&pod)
 		for range 2 {
-			got, want = append(got, pod.DeepCopy()), append(want, pod.DeepCopy())
+			got = append(got, pod.DeepCopy())
+			want = append(want, pod.DeepCopy())
 			d.Dedup(got[len(got)-1])
 		}
 	}

@@ -32,7 +32,8 @@ func (x *indexer[T]) replace(objs []T) (before map[cache.ObjectName]T) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	before = x.objects
-	x.objects, x.indices = make(map[cache.ObjectName]T, len(objs)), make(map[string]map[string]sets.Set[T], len(x.funcs))
+	x.objects = make(map[cache.ObjectName]T, len(objs))
+	x.indices = make(map[string]map[string]sets.Set[T], len(x.funcs))
 	for name := range x.funcs {
 		x.indices[name] = map[string]sets.Set[T]{}
 	}

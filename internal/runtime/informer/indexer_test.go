@@ -13,8 +13,10 @@ import (
 
 func TestCache_MatchesClientGoIndexer(t *testing.T) {
 	indexers := cache.Indexers{"finalizers": func(obj any) ([]string, error) { return obj.(*corev1.ConfigMap).Finalizers, nil }}
-	c, want := New(Options[*corev1.ConfigMap]{Indexers: indexers}), cache.NewIndexer(cache.MetaNamespaceKeyFunc, indexers)
-	s, random := (*store[*corev1.ConfigMap])(c), rand.New(rand.NewPCG(1, 1))
+	c := New(Options[*corev1.ConfigMap]{Indexers: indexers})
+	want := cache.NewIndexer(cache.MetaNamespaceKeyFunc, indexers)
+	s := (*store[*corev1.ConfigMap])(c)
+	random := rand.New(rand.NewPCG(1, 1))
 	for i := range 1000 {
 		o := configMap(fmt.Sprint(random.IntN(6)), "1", fmt.Sprint(i))
 		for range random.IntN(3) {

@@ -19,7 +19,8 @@ import (
 // A list that fails often enough counts as empty, and is retried after an interval.
 func TestOptionalListWatch(t *testing.T) {
 	gr := schema.GroupResource{Resource: "configmaps"}
-	absent, denied := apierrors.NewNotFound(gr, ""), apierrors.NewForbidden(gr, "", nil)
+	absent := apierrors.NewNotFound(gr, "")
+	denied := apierrors.NewForbidden(gr, "", nil)
 	either := func(lw cache.ListerWatcher) cache.ListerWatcher { return IfServed(IfAllowed(lw)) }
 	for name, row := range map[string]struct {
 		wrap          func(cache.ListerWatcher) cache.ListerWatcher

@@ -58,7 +58,8 @@ func (s *flakyServer) Watch(_ context.Context, o metav1.ListOptions) (watch.Inte
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.watchVersions, s.watched = append(s.watchVersions, o.ResourceVersion), watch.NewFake()
+	s.watchVersions = append(s.watchVersions, o.ResourceVersion)
+	s.watched = watch.NewFake()
 	return s.watched, nil
 }
 

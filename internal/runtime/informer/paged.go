@@ -29,7 +29,10 @@ func paged[T Object](lw cache.ListerWatcher, size int64, trim func(T)) cache.Lis
 	return pagedListWatch{streams: !watchlist.DoesClientNotSupportWatchListSemantics(lw), ListWatch: &cache.ListWatch{
 		WatchFuncWithContext: inner.WatchWithContext,
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-			o.Limit, o.ResourceVersion, o.ResourceVersionMatch = size, "", "" // API servers ignore the limit at version 0
+			// API servers ignore the limit at version 0
+			o.Limit = size
+			o.ResourceVersion = ""
+			o.ResourceVersionMatch = ""
 			list, err := inner.ListWithContext(ctx, o)
 			if o.Continue != "" && apierrors.IsResourceExpired(err) {
 				// The Reflector handles Expired with a single request without a limit, and would mistake the first page
@@ -62,7 +65,8 @@ func (l pagedListWatch) IsWatchListSemanticsUnSupported() bool { return !l.strea
 func Each[T Object, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error),
 	o metav1.ListOptions, visit func(T) bool) error {
 	pages := pager.New(func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return list(ctx, o) })
-	pages.PageSize, pages.PageBufferSize = EachPageSize, 0
+	pages.PageSize = EachPageSize
+	pages.PageBufferSize = 0
 	err := pages.EachListItem(ctx, o, func(item runtime.Object) error {
 		if !visit(item.(T)) {
 			return errStopped

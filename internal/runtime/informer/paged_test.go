@@ -63,7 +63,8 @@ func TestCache_TrimsEachPage(t *testing.T) {
 		}
 
 		first, _ := c.Get("", "1")
-		second, third := first.DeepCopy(), first.DeepCopy()
+		second := first.DeepCopy()
+		third := first.DeepCopy()
 		c.Swap(first, second)
 		c.Swap(first, third)
 		if stored, _ := c.Get("", "1"); stored != second {

@@ -23,7 +23,10 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-const namespace, lease = "spillway-system", "spillwayd"
+const (
+	namespace = "spillway-system"
+	lease     = "spillwayd"
+)
 
 const port = 9641
 
@@ -216,10 +219,12 @@ func (c *fakeCluster) setWorking(name string, working bool) {
 // waitForWorking waits until exactly the given replicas are working, and returns how long that took.
 func (c *fakeCluster) waitForWorking(timeout time.Duration, want ...string) time.Duration {
 	c.t.Helper()
-	start, deadline := time.Now(), time.After(timeout)
+	start := time.Now()
+	deadline := time.After(timeout)
 	for {
 		c.mu.Lock()
-		got, changed := fmt.Sprint(c.working), c.changed
+		got := fmt.Sprint(c.working)
+		changed := c.changed
 		c.mu.Unlock()
 		if got == fmt.Sprint(want) {
 			return time.Since(start)

@@ -29,7 +29,8 @@ const (
 	// dialTimeout bounds connecting to the leader, which is in the same cluster.
 	dialTimeout = time.Second
 	// minRedialDelay and maxRedialDelay bound the backoff between connections to the leader.
-	minRedialDelay, maxRedialDelay = 100 * time.Millisecond, time.Second
+	minRedialDelay = 100 * time.Millisecond
+	maxRedialDelay = time.Second
 )
 
 // ServeHTTP holds the response open until this replica's term ends. It responds with 409 if this replica is not the
@@ -91,7 +92,8 @@ func (c *Candidate) follow(ctx context.Context, acquired func() bool) bool {
 				return true
 			}
 			if info.name != holder(lease) {
-				info, delay = leaderInfo{name: holder(lease)}, minRedialDelay
+				info = leaderInfo{name: holder(lease)}
+				delay = minRedialDelay
 			}
 			if info.name != c.cfg.Identity {
 				err = c.watchLeader(ctx, &info, lease)

@@ -38,7 +38,9 @@ var (
 // name of the Peering, and empty for Home. client-go's own metrics hooks expose neither the peer nor the resource.
 func Transport(cluster, peer string) func(http.RoundTripper) http.RoundTripper {
 	labels := prometheus.Labels{"cluster": cluster, "peer": peer}
-	requests, durations, watches := apiRequests.MustCurryWith(labels), apiDuration.MustCurryWith(labels), apiWatches.MustCurryWith(labels)
+	requests := apiRequests.MustCurryWith(labels)
+	durations := apiDuration.MustCurryWith(labels)
+	watches := apiWatches.MustCurryWith(labels)
 	return func(next http.RoundTripper) http.RoundTripper {
 		return &instrumentedTransport{next: next, requests: requests, durations: durations, watches: watches}
 	}

@@ -76,7 +76,9 @@ func TestTransport_Counts(t *testing.T) {
 	expect("a watch is open", map[string]float64{
 		"spillway_api_requests_total list pods error": 1, "spillway_api_requests_total watch pods 200": 1, "spillway_api_watches pods": 1,
 	})
-	_, _ = watch.Body.Close(), watch.Body.Close() // a second Close must not decrement again
+	// a second Close must not decrement again
+	_ = watch.Body.Close()
+	_ = watch.Body.Close()
 	expect("the watch has ended", map[string]float64{"spillway_api_watches pods": 0})
 	ForgetPeer("test-west")
 	if left := gatherPeer(t, "test-west"); len(left) > 0 {

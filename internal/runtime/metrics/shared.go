@@ -16,7 +16,8 @@ type SharedQueue struct {
 
 // Open returns the metrics provider for one more queue. Call done after that queue has shut down.
 func (s *SharedQueue) Open() (provider workqueue.MetricsProvider, done func()) {
-	depth, unfinished := queueDepth.WithLabelValues(s.Name), queueUnfinished.WithLabelValues(s.Name)
+	depth := queueDepth.WithLabelValues(s.Name)
+	unfinished := queueUnfinished.WithLabelValues(s.Name)
 	p := sharedQueueProvider{depth: &gaugePart{add: depth.Add}, unfinished: &gaugePart{add: unfinished.Add}}
 	longest := &gaugePart{}
 	longest.set = func(v float64) { s.setLongest(longest, v) }

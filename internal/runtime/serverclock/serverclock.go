@@ -41,13 +41,17 @@ func (s *Server) Ahead() time.Duration {
 // observe narrows the bounds with the Date of a response. sent and received are local times. A Date that contradicts
 // the bounds resets them, because one of the clocks was set.
 func (s *Server) observe(date, sent, received time.Time) {
-	low, high := date.Sub(received), date.Add(resolution).Sub(sent)
+	low := date.Sub(received)
+	high := date.Add(resolution).Sub(sent)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.known && low <= s.high && high >= s.low {
-		low, high = max(low, s.low), min(high, s.high)
+		low = max(low, s.low)
+		high = min(high, s.high)
 	}
-	s.low, s.high, s.known = low, high, true
+	s.low = low
+	s.high = high
+	s.known = true
 }
 
 // Transport wraps a RoundTripper so that s observes its responses.

@@ -21,7 +21,8 @@ type status struct {
 }
 
 func TestPatches(t *testing.T) {
-	before, after := status{Message: "old", Nested: map[string]string{"a": "1", "b": "2"}}, status{Nested: map[string]string{"a": "1"}}
+	before := status{Message: "old", Nested: map[string]string{"a": "1", "b": "2"}}
+	after := status{Nested: map[string]string{"a": "1"}}
 	if got, err := Diff(before, after); err != nil || string(got) != `{"status":{"message":null,"nested":{"b":null}}}` {
 		t.Errorf("Diff: %s, %v", got, err)
 	}

@@ -23,7 +23,8 @@ func TestTrimManagedFields_KeepsTimes(t *testing.T) {
 	pending := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", CreationTimestamp: written,
 		Annotations: map[string]string{v1alpha1.AnnotationPolicy: "p"}}}
 	steered, _ := policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Steer(pending)
-	pending.Spec.Tolerations, pending.Spec.Affinity = steered.Tolerations, steered.Affinity
+	pending.Spec.Tolerations = steered.Tolerations
+	pending.Spec.Affinity = steered.Affinity
 	p.Spec.Peers[0].Name = "cloud"
 	trimManagedFields(p)
 	if p.ManagedFields[0].FieldsV1 != nil || !policy.NewSet([]*v1alpha1.OffloadPolicy{p}, nil).Outdated(pending) {

@@ -29,7 +29,9 @@ type storage struct {
 
 // newStorage calls rebuild for each namespace whose transfers or transferred volumes may have changed.
 func newStorage(c Clients, rebuild func(namespace string)) *storage {
-	s, kube, objects := &storage{rebuild: rebuild}, c.Kube, c.Metadata
+	s := &storage{rebuild: rebuild}
+	kube := c.Kube
+	objects := c.Metadata
 	s.transfers = newTransferCache(c.Transfers, func(namespace string) {
 		rebuild(namespace)
 		s.notify()

@@ -25,7 +25,8 @@ func Compare(t *testing.T, name string, cases map[string]string) {
 	path := filepath.Join("testdata", name+".txtar")
 	stored, err := txtar.ParseFile(path)
 	if os.IsNotExist(err) && *update {
-		stored, err = &txtar.Archive{}, nil
+		stored = &txtar.Archive{}
+		err = nil
 	}
 	if err != nil {
 		t.Fatal(err)

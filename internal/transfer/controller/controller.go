@@ -29,7 +29,8 @@ import (
 
 const (
 	// passTimeout bounds the reads of a pass, and its write. queryTimeout bounds a request to the movers or to a peer.
-	passTimeout, queryTimeout = 30 * time.Second, 10 * time.Second
+	passTimeout  = 30 * time.Second
+	queryTimeout = 10 * time.Second
 	// progressInterval is the minimum time between status writes that only report progress.
 	progressInterval = 2 * time.Second
 

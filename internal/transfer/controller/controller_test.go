@@ -47,7 +47,8 @@ func (m *fakeMovers) Sync(ctx context.Context, spec movers.Spec) (movers.State, 
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.status.Connected, m.status.Checked = true, true
+	m.status.Connected = true
+	m.status.Checked = true
 	m.status.Current.CopiedBytes++
 	if m.quick {
 		m.status.Finished = []mover.Round{{Duration: time.Millisecond}}
@@ -149,7 +150,8 @@ func newVolume(name string, pvc *corev1.PersistentVolumeClaim) *corev1.Persisten
 // addTransfer creates a bound PVC, its volume and a transfer to west, all with that name.
 func (f *fixture) addTransfer(name string) {
 	pvc := &corev1.PersistentVolumeClaim{ObjectMeta: object("shop", name)}
-	pvc.Spec.VolumeName, pvc.Status.Phase = name, corev1.ClaimBound
+	pvc.Spec.VolumeName = name
+	pvc.Status.Phase = corev1.ClaimBound
 	f.must(errors.Join(f.home.Tracker().Add(pvc), f.home.Tracker().Add(newVolume(name, pvc))))
 	_, err := f.cfg.Transfers.Create(f.t.Context(),
 		&v1alpha1.VolumeTransfer{ObjectMeta: object("", name), Spec: v1alpha1.VolumeTransferSpec{
@@ -168,7 +170,9 @@ func (f *fixture) start() {
 
 // pass lets time pass, during which Kubernetes provisions, binds and reclaims volumes.
 func (f *fixture) pass(d time.Duration) {
-	ctx, pvcs, pvs := f.t.Context(), f.home.CoreV1().PersistentVolumeClaims("shop"), f.home.CoreV1().PersistentVolumes()
+	ctx := f.t.Context()
+	pvcs := f.home.CoreV1().PersistentVolumeClaims("shop")
+	pvs := f.home.CoreV1().PersistentVolumes()
 	for range d / (100 * time.Millisecond) {
 		<-time.After(100 * time.Millisecond)
 		synctest.Wait()
@@ -176,13 +180,16 @@ func (f *fixture) pass(d time.Duration) {
 		for _, pvc := range list.Items {
 			if pvc.Spec.VolumeName == "" {
 				pv := newVolume("for-"+pvc.Name, &pvc)
-				pv.Labels, pvc.Spec.VolumeName = map[string]string{v1alpha1.LabelPeer: "west"}, pv.Name
-				pv.Annotations[v1alpha1.AnnotationTwinState], pv.Annotations[v1alpha1.AnnotationTwinName] = "Created", "twin"
+				pv.Labels = map[string]string{v1alpha1.LabelPeer: "west"}
+				pvc.Spec.VolumeName = pv.Name
+				pv.Annotations[v1alpha1.AnnotationTwinState] = "Created"
+				pv.Annotations[v1alpha1.AnnotationTwinName] = "twin"
 				f.must(f.home.Tracker().Add(pv))
 			}
 			pvc.Status.Phase = corev1.ClaimLost
 			if pv, err := pvs.Get(ctx, pvc.Spec.VolumeName, metav1.GetOptions{}); err == nil && pv.Spec.ClaimRef.Name == pvc.Name {
-				pvc.Status.Phase, pv.Status.Phase = corev1.ClaimBound, corev1.VolumeBound
+				pvc.Status.Phase = corev1.ClaimBound
+				pv.Status.Phase = corev1.VolumeBound
 				_, _ = pvs.Update(ctx, pv, metav1.UpdateOptions{})
 			}
 			_, _ = pvcs.Update(ctx, &pvc, metav1.UpdateOptions{})
@@ -247,7 +254,8 @@ func TestController_LimitsProgressWrites(t *testing.T) {
 
 func TestController_ReportsAndRetriesAFailedWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, until := newFixture(t), time.Now().Add(time.Minute)
+		f := newFixture(t)
+		until := time.Now().Add(time.Minute)
 		f.home.PrependReactor("create", "persistentvolumeclaims", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return time.Now().Before(until), nil, errors.New("exceeded quota")
 		})
@@ -284,7 +292,8 @@ func TestReadPeer(t *testing.T) {
 		}, false, "may not use peer west"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, facts := newFixture(t), &transfer.Facts{}
+			f := newFixture(t)
+			facts := &transfer.Facts{}
 			row.change(f)
 			f.must(New(f.cfg).readPeer(t.Context(),
 				&v1alpha1.VolumeTransfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", To: "west"}}, facts))

@@ -17,7 +17,8 @@ import (
 )
 
 func (c *Controller) readPods(ctx context.Context, t *v1alpha1.VolumeTransfer, f *transfer.Facts) (err error) {
-	core, pvcs := c.cfg.Client.CoreV1(), transfer.PVCNames(t)
+	core := c.cfg.Client.CoreV1()
+	pvcs := transfer.PVCNames(t)
 	var resourceVersion string
 	list := func(ctx context.Context, options metav1.ListOptions) (*corev1.PodList, error) {
 		page, err := core.Pods(t.Spec.Namespace).List(ctx, options)

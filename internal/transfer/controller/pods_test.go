@@ -17,7 +17,8 @@ import (
 // A pod that is already terminating cannot get the finalizer, so no pass lists it with its last status.
 func TestController_ReadsTheLastStateOfADeletedPod(t *testing.T) {
 	running := &corev1.Pod{ObjectMeta: object("shop", "db-0"), Status: corev1.PodStatus{Phase: corev1.PodRunning}}
-	running.Labels, running.DeletionTimestamp = map[string]string{"app": "db"}, new(metav1.Now())
+	running.Labels = map[string]string{"app": "db"}
+	running.DeletionTimestamp = new(metav1.Now())
 	running.Spec = corev1.PodSpec{NodeName: "node", Volumes: []corev1.Volume{{VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
 	}}}}

@@ -104,7 +104,8 @@ func (c *Controller) readVolumes(ctx context.Context, t *v1alpha1.VolumeTransfer
 }
 
 func (c *Controller) readWorkload(ctx context.Context, t *v1alpha1.VolumeTransfer, f *transfer.Facts) error {
-	apps, name := c.cfg.Client.AppsV1(), t.Spec.Workload.Name
+	apps := c.cfg.Client.AppsV1()
+	name := t.Spec.Workload.Name
 	if t.Spec.Workload.Kind == v1alpha1.WorkloadDeployment {
 		found, err := getAll(ctx, "Deployment", apps.Deployments(t.Spec.Namespace).Get, []string{name})
 		if found[name] != nil {
@@ -153,7 +154,8 @@ func (c *Controller) readPeer(ctx context.Context, t *v1alpha1.VolumeTransfer, f
 }
 
 func (c *Controller) readMigration(ctx context.Context, t *v1alpha1.VolumeTransfer, f *transfer.Facts) error {
-	name, uid := t.Annotations[v1alpha1.AnnotationMigration], t.Labels[v1alpha1.LabelMigration]
+	name := t.Annotations[v1alpha1.AnnotationMigration]
+	uid := t.Labels[v1alpha1.LabelMigration]
 	if name == "" {
 		f.MigrationGone = uid == ""
 		return nil

@@ -44,8 +44,10 @@ func (c *Controller) collectMetrics(s *metrics.Sink) {
 
 // announce reports a new phase, and a wait that needs the user, with an Event on each PVC.
 func (c *Controller) announce(before, after *v1alpha1.VolumeTransfer) {
-	old, status := &before.Status, &after.Status
-	kind, reason := corev1.EventTypeNormal, "Transfer"+string(status.Phase)
+	old := &before.Status
+	status := &after.Status
+	kind := corev1.EventTypeNormal
+	reason := "Transfer" + string(status.Phase)
 	switch {
 	case status.Phase != old.Phase:
 		transitionsTotal.WithLabelValues(string(status.Phase)).Inc()
@@ -58,7 +60,8 @@ func (c *Controller) announce(before, after *v1alpha1.VolumeTransfer) {
 			kind = corev1.EventTypeWarning
 		}
 	case status.Reason != old.Reason && needsUser(status.Reason):
-		kind, reason = corev1.EventTypeWarning, "Transfer"+status.Reason
+		kind = corev1.EventTypeWarning
+		reason = "Transfer" + status.Reason
 	default:
 		return
 	}

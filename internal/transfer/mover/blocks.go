@@ -100,7 +100,8 @@ func eachRun(pages uint16, size int, visit func(start, end int, isSet bool) erro
 		if err := visit(start, end, isSet); err != nil {
 			return err
 		}
-		start, pages = end, pages>>count
+		start = end
+		pages = pages >> count
 	}
 	return nil
 }
@@ -154,13 +155,16 @@ func (q *hashQueue) get() (*block, error) {
 		return &block{}, nil
 	}
 	b := q.free[len(q.free)-1]
-	q.free, b.data, b.pages = q.free[:len(q.free)-1], nil, 0
+	q.free = q.free[:len(q.free)-1]
+	b.data = nil
+	b.pages = 0
 	return b, nil
 }
 
 // add queues done, and sets b.sum before it runs if needsSum is true and b is not all zeros.
 func (q *hashQueue) add(b *block, needsSum bool, done func() error) {
-	b.done, q.pending = done, append(q.pending, b)
+	b.done = done
+	q.pending = append(q.pending, b)
 	switch {
 	case !needsSum || b.pages == 0:
 	case len(b.data) <= 2*pageSize: // cheaper than a goroutine
@@ -172,7 +176,8 @@ func (q *hashQueue) add(b *block, needsSum bool, done func() error) {
 
 func (q *hashQueue) completeOldest() error {
 	b := q.pending[0]
-	q.pending, q.free = q.pending[1:], append(q.free, b)
+	q.pending = q.pending[1:]
+	q.free = append(q.free, b)
 	b.hashed.Wait()
 	return b.done()
 }

@@ -75,9 +75,11 @@ func message(text string) string {
 
 // formatBytes rounds to three or four digits, and adds the exact number because sizes that are compared may be close.
 func formatBytes(n int64) string {
-	value, unit := float64(n)/(1<<20), "MiB"
+	value := float64(n) / (1 << 20)
+	unit := "MiB"
 	if n >= 1<<30 {
-		value, unit = float64(n)/(1<<30), "GiB"
+		value = float64(n) / (1 << 30)
+		unit = "GiB"
 	}
 	return fmt.Sprintf("%.1f %s (%d bytes)", value, unit, n)
 }

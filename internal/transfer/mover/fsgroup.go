@@ -7,8 +7,12 @@ import "golang.org/x/sys/unix"
 // checkFSGroup refuses a source in which a kubelet that applies fsGroup would change a mode. It accepts a volume whose
 // top directory shows that the kubelet applies fsGroup here too, because any restart of the pod would then do the same.
 func (l *listing) checkFSGroup(fsGroup int64) error {
-	const filePermissions, dirPermissions = 0o660, 0o770
-	found, applied := int32(noEntry), false
+	const (
+		filePermissions = 0o660
+		dirPermissions  = 0o770
+	)
+	found := int32(noEntry)
+	applied := false
 	for i, e := range l.entries {
 		if e.Parent == noEntry {
 			var top unix.Stat_t // read from the disk, because a restricted mover lists the top directory without metadata

@@ -204,7 +204,9 @@ func eventually(t testing.TB, what string, condition func() bool) {
 func newTestMover(t testing.TB, config Config, keys Keys) *mover {
 	m, err := newMover(config, keys, zap.NewNop())
 	must(t, err)
-	m.timing.heartbeat, m.timing.retry, m.timing.minPause = 20*time.Millisecond, 10*time.Millisecond, 10*time.Millisecond
+	m.timing.heartbeat = 20 * time.Millisecond
+	m.timing.retry = 10 * time.Millisecond
+	m.timing.minPause = 10 * time.Millisecond
 	return m
 }
 
@@ -262,7 +264,8 @@ func cut(conn net.Conn) { _ = conn.Close() }
 // try runs a round in a new session. A final one that has no error is verified.
 func (p *pipe) try(final bool) (progress, error) {
 	a, b := net.Pipe()
-	home, remote := p.sender, p.receiver
+	home := p.sender
+	remote := p.receiver
 	homeSession := home.openSession(p.t.Context(), &hookedConn{a, p.at, p.offset})
 	remoteSession := remote.openSession(p.t.Context(), b)
 	p.at = nil
@@ -279,7 +282,8 @@ func (p *pipe) try(final bool) (progress, error) {
 	if err := homeSession.greet(); err != nil {
 		return progress{}, err
 	}
-	p.options.Round, p.options.Final = 1, final
+	p.options.Round = 1
+	p.options.Final = final
 	source, target, err := home.leadRound(homeSession, p.options)
 	p.digest = source
 	if verified := (Round{Nonce: "n", SourceDigest: source, TargetDigest: target}).IsVerified("n"); verified != (final && err == nil) {

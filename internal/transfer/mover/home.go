@@ -46,7 +46,8 @@ type home struct {
 }
 
 func (h *home) run(ctx context.Context, listener net.Listener) error {
-	h.interrupt, h.status.Restricted = func(error) {}, h.config.Restricted
+	h.interrupt = func(error) {}
+	h.status.Restricted = h.config.Restricted
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return h.serveControl(ctx, listener) })
 	for ctx.Err() == nil {
@@ -61,7 +62,8 @@ func (h *home) attempt(ctx context.Context) {
 	defer interrupt(nil)
 	h.mu.Lock()
 	h.interrupt = interrupt
-	address, nonce := h.settings.PeerAddress, h.status.Current.Nonce
+	address := h.settings.PeerAddress
+	nonce := h.status.Current.Nonce
 	h.mu.Unlock()
 	var err error
 	if address != "" {
@@ -148,8 +150,11 @@ func (h *home) startRound(s *session, nonce string) (start, bool) {
 		return start{}, false
 	}
 	h.rounds++
-	h.session, h.started, h.outdated = s, time.Now(), h.settings.Paused
-	h.sampled, h.sampledBytes = h.started, 0
+	h.session = s
+	h.started = time.Now()
+	h.outdated = h.settings.Paused
+	h.sampled = h.started
+	h.sampledBytes = 0
 	h.status.Current = Round{Number: h.rounds, Nonce: nonce, TotalBytes: h.status.Current.TotalBytes}
 	s.limits.Store(h.settings.limits())
 	return start{Round: h.rounds, Final: nonce != "", SkipUnchanged: h.settings.SkipUnchanged, FSGroup: h.settings.FSGroup}, true
@@ -163,9 +168,11 @@ func (h *home) finishRound(s *session, source, target string) time.Duration {
 		return 0
 	}
 	h.refreshLocked()
-	h.session, h.status.Error = nil, ""
+	h.session = nil
+	h.status.Error = ""
 	round := &h.status.Current
-	round.SourceDigest, round.TargetDigest = source, target
+	round.SourceDigest = source
+	round.TargetDigest = target
 	h.log.Info("round finished", zap.Any("round", *round))
 	if round.Nonce != "" || h.outdated {
 		return 0
@@ -197,7 +204,9 @@ func (h *home) endSession(nonce string, err, interruption error) {
 		return
 	}
 	// The receiver may have lost its sums, so the rounds so far no longer predict the next.
-	h.status.Connected, h.status.Finished, h.status.BytesPerSecond = false, nil, 0
+	h.status.Connected = false
+	h.status.Finished = nil
+	h.status.BytesPerSecond = 0
 	if err == nil || h.status.isIdle() || nonce != h.status.Current.Nonce {
 		return
 	}
@@ -208,7 +217,8 @@ func (h *home) endSession(nonce string, err, interruption error) {
 	if text != h.status.Error {
 		h.log.Warn("session ended", zap.Error(err), zap.Bool("fatal", isFatal(err)))
 	}
-	h.status.Error, h.status.Fatal = text, isFatal(err)
+	h.status.Error = text
+	h.status.Fatal = isFatal(err)
 }
 
 // refreshLocked copies the progress of the running round into the status. It may come from the other mover, and so may
@@ -217,12 +227,15 @@ func (h *home) refreshLocked() {
 	if h.session == nil {
 		return
 	}
-	now, round, p := time.Now(), &h.status.Current, h.session.currentProgress()
+	now := time.Now()
+	round := &h.status.Current
+	p := h.session.currentProgress()
 	round.Duration = now.Sub(h.started)
 	if p.Round != round.Number {
 		return
 	}
-	round.Duration, round.Skips = round.Duration-min(max(p.Throttled, 0), round.Duration), p.Skips
+	round.Duration = round.Duration - min(max(p.Throttled, 0), round.Duration)
+	round.Skips = p.Skips
 	if p.Checked || p.Total > 0 {
 		round.TotalBytes = min(max(p.Total, 0), maxBytes)
 	}
@@ -233,10 +246,12 @@ func (h *home) refreshLocked() {
 	sent := min(max(p.Sent, round.SentBytes), maxBytes)
 	h.status.SentBytes += sent - round.SentBytes
 	h.status.Checked = h.status.Checked || p.Checked
-	round.CopiedBytes, round.SentBytes = copied, sent
+	round.CopiedBytes = copied
+	round.SentBytes = sent
 	if elapsed := now.Sub(h.sampled); elapsed >= rateInterval || (h.sampledBytes == 0 && copied > 0) {
 		h.status.BytesPerSecond = int64(float64(copied-h.sampledBytes) / elapsed.Seconds())
-		h.sampled, h.sampledBytes = now, copied
+		h.sampled = now
+		h.sampledBytes = copied
 	}
 }
 
@@ -256,7 +271,8 @@ func (h *home) configure(settings Settings) {
 		h.interrupt(errNewAddress)
 	}
 	if settings.Paused || settings.SkipUnchanged != h.settings.SkipUnchanged || !ptr.Equal(settings.FSGroup, h.settings.FSGroup) {
-		h.status.Finished, h.outdated = nil, true
+		h.status.Finished = nil
+		h.outdated = true
 	}
 	h.settings = settings
 	if h.session != nil {
@@ -271,7 +287,9 @@ func (h *home) startFinalRound(nonce string) {
 		return
 	}
 	h.refreshLocked()
-	h.session, h.status.Error, h.status.Fatal = nil, "", false
+	h.session = nil
+	h.status.Error = ""
+	h.status.Fatal = false
 	h.status.Current = Round{Number: h.rounds + 1, Nonce: nonce, TotalBytes: h.status.Current.TotalBytes}
 	h.interrupt(errFinalRound)
 }

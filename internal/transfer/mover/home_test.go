@@ -93,7 +93,8 @@ func newTransfer(t *testing.T, homeRole Role) *transfer {
 }
 
 func (x *transfer) run(config Config, keys Keys) (address string, stop func()) {
-	m, listener := newTestMover(x.t, config, keys), listen(x.t)
+	m := newTestMover(x.t, config, keys)
+	listener := listen(x.t)
 	m.timing.silence = x.silence
 	ctx, cancel := context.WithCancel(x.t.Context())
 	done := make(chan error)
@@ -195,7 +196,8 @@ func TestMovers_ReadNothingWhilePausedOrLimited(t *testing.T) {
 	for name, settings := range map[string]Settings{"paused": {Paused: true}, "limited": {ReadLimit: 1}} {
 		t.Run(name, func(t *testing.T) {
 			inBothDirections(t, func(t *testing.T, role Role) {
-				x, settings := newTransfer(t, role), settings
+				x := newTransfer(t, role)
+				settings := settings
 				x.start(0)
 				x.await("a round ends", hasFinished)
 				settings.PeerAddress = x.remoteAddress
@@ -204,7 +206,8 @@ func TestMovers_ReadNothingWhilePausedOrLimited(t *testing.T) {
 				since := time.Now()
 				s := x.await("the rounds stand still", func(s *Status) bool {
 					if s.Current.Number != last.Number || s.Current.CopiedBytes != last.CopiedBytes {
-						last, since = s.Current, time.Now()
+						last = s.Current
+						since = time.Now()
 					}
 					return time.Since(since) > time.Second
 				})

@@ -30,7 +30,8 @@ func testEntry(parent int32, name string, kind uint32) entry {
 	case unix.S_IFREG:
 		e.Size = 3
 	case unix.S_IFLNK:
-		e.Mode, e.extra = kind|0o777, "../outside"
+		e.Mode = kind | 0o777
+		e.extra = "../outside"
 	}
 	return e
 }
@@ -99,7 +100,8 @@ func validInputOfReceiver() []byte {
 }
 
 func invalidInputsOfReceiver() map[string][]byte {
-	file, symlink := testEntry(0, "f", unix.S_IFREG), testEntry(0, "s", unix.S_IFLNK)
+	file := testEntry(0, "f", unix.S_IFREG)
+	symlink := testEntry(0, "s", unix.S_IFLNK)
 	with := func(change func(*entry)) []byte {
 		e := file
 		change(&e)

@@ -58,7 +58,8 @@ func (k Keys) tlsConfig(trusted string) (*tls.Config, error) {
 	if len(k[ownKey]) != ed25519.SeedSize || len(k[trusted]) != ed25519.PublicKeySize {
 		return nil, fmt.Errorf("the items %s and %s must be Ed25519 keys of 32 bytes", ownKey, trusted)
 	}
-	private, pinned := ed25519.NewKeyFromSeed(k[ownKey]), ed25519.PublicKey(k[trusted])
+	private := ed25519.NewKeyFromSeed(k[ownKey])
+	pinned := ed25519.PublicKey(k[trusted])
 	template := &x509.Certificate{}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {

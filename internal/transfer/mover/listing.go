@@ -74,7 +74,8 @@ func parseEntry(payload []byte) (entry, error) {
 	if err != nil || !found {
 		return entry{}, fmt.Errorf("%w: a truncated entry", errProtocol)
 	}
-	e.name, e.extra = string(name), string(extra)
+	e.name = string(name)
+	e.extra = string(extra)
 	return e, nil
 }
 

@@ -48,7 +48,9 @@ func parseXattrs(text string) ([]xattr, bool) {
 		if int64(size) > int64(len(rest)) {
 			return nil, false
 		}
-		out, previous, text = append(out, xattr{name, rest[:size]}), name, rest[size:]
+		out = append(out, xattr{name, rest[:size]})
+		previous = name
+		text = rest[size:]
 	}
 	return out, true
 }

@@ -99,13 +99,15 @@ func startProcess(t *testing.T, config Config, keys Keys, capabilities []int) (a
 	for name, data := range keys {
 		dir.write(name, data)
 	}
-	config.KeysDir, config.Restricted = dir.root, capabilities == nil
+	config.KeysDir = dir.root
+	config.Restricted = capabilities == nil
 	listener := listen(t)
 	socket, err := listener.(*net.TCPListener).File()
 	must(t, err)
 	defer func() { must(t, socket.Close(), listener.Close()) }()
 	cmd := exec.Command("/proc/self/exe", config.Args()...)
-	cmd.ExtraFiles, cmd.Stderr = []*os.File{socket}, os.Stderr
+	cmd.ExtraFiles = []*os.File{socket}
+	cmd.Stderr = os.Stderr
 	if config.Restricted {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: workloadUser, Gid: workloadUser}}
 	}
@@ -143,7 +145,8 @@ func startProcesses(t *testing.T, source, target tree, sender, receiver []int) c
 const netBindService = "\x01\x00\x00\x02\x00\x04\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
 func TestBaseline_KeepsOwnersAndCapabilities(t *testing.T) {
-	source, target := ext4(t), ext4(t)
+	source := ext4(t)
+	target := ext4(t)
 	source.write("private/f", noise(1, mib))
 	source.write("closed/f", []byte("x"))
 	source.write(lostAndFound+"/#12", []byte("x"))
@@ -183,7 +186,8 @@ func TestRestricted_CopiesTheFilesOfItsUser(t *testing.T) {
 		"at both ends": {nil, nil}, "at the sender": {nil, baseline()}, "at the receiver": {baseline(), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			source, target := ext4(t), ext4(t).withFSGroup()
+			source := ext4(t)
+			target := ext4(t).withFSGroup()
 			source.write("d/f", noise(1, mib))
 			source.setXattr("d/f", "user.a", "b")
 			source.chown("d", workloadUser)
@@ -420,11 +424,13 @@ func TestFinalRound_FailsIfTheDiskLosesWrites(t *testing.T) {
 }
 
 func TestKilledReceiver_Resumes(t *testing.T) {
-	source, target := reachableTree(t), ext4(t)
+	source := reachableTree(t)
+	target := ext4(t)
 	source.write("f", noise(1, 32*mib))
 	homeKeys, remoteKeys, controllerKeys := NewKeys()
 	home, _ := startProcess(t, Config{Role: Sender, Home: true, Volumes: []string{source.root}}, homeKeys, baseline())
-	c, receiver := newController(t, home, controllerKeys), Config{Role: Receiver, Volumes: []string{target.root}}
+	c := newController(t, home, controllerKeys)
+	receiver := Config{Role: Receiver, Volumes: []string{target.root}}
 	remote, kill := startProcess(t, receiver, remoteKeys, baseline())
 	c.configure(Settings{PeerAddress: remote, BandwidthLimit: 16 * mib})
 	eventually(t, "a part has arrived", func() bool {

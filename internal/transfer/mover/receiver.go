@@ -42,7 +42,8 @@ func (r *receiver) receive(s *session, _ start) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	r.wasFull, r.lost = false, syncVolumes(r.volumes)
+	r.wasFull = false
+	r.lost = syncVolumes(r.volumes)
 	return digest, r.lost
 }
 
@@ -168,7 +169,9 @@ func (w *blockWriter) write(payload []byte) error {
 	if len(payload) < positionBytes+2 {
 		return fmt.Errorf("%w: a truncated block", errProtocol)
 	}
-	at, pages, data := parsePosition(payload), binary.BigEndian.Uint16(payload[positionBytes:]), payload[positionBytes+2:]
+	at := parsePosition(payload)
+	pages := binary.BigEndian.Uint16(payload[positionBytes:])
+	data := payload[positionBytes+2:]
 	if !w.last.before(at) || !w.list.hasBlock(at) || len(data) != dataBytes(pages, w.blockBytes(at)) {
 		return fmt.Errorf("%w: block %d of entry %d", errProtocol, at.block, at.file)
 	}
@@ -241,7 +244,8 @@ func writeAt(fd int, data []byte, offset int64) error {
 		if err != nil {
 			return os.NewSyscallError("write", err)
 		}
-		data, offset = data[n:], offset+int64(n)
+		data = data[n:]
+		offset = offset + int64(n)
 	}
 	return nil
 }
@@ -272,7 +276,8 @@ func (w *blockWriter) closeFile(failed error) error {
 	if w.isStale {
 		w.sums[w.last.file].stamp = stamp{} // so that finish reads it again
 	}
-	w.fd, w.unflushed = -1, 0
+	w.fd = -1
+	w.unflushed = 0
 	if err != nil {
 		return fileError(w.list.pathOf(w.last.file), err)
 	}

@@ -230,7 +230,8 @@ func TestRound_ResumesAfterAnInterruption(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		p := newPipe(t, Sender)
 		p.source.write("f", noise(1, 16*mib))
-		p.at, p.offset = cut, 12*mib
+		p.at = cut
+		p.offset = 12 * mib
 		_, err := p.try(false)
 		expectError(t, err, false, "connection")
 		if restart {
@@ -253,7 +254,8 @@ func TestRound_DoesNotReadTheTargetAgain(t *testing.T) {
 	p.round()
 	p.source.chmod("f", 0o640)
 	p.source.writeAt("f", mib, noise(2, 8*mib))
-	p.at, p.offset = cut, 6*mib
+	p.at = cut
+	p.offset = 6 * mib
 	_, err := p.try(false)
 	expectError(t, err, false)
 	for _, f := range cache.files {
@@ -285,7 +287,8 @@ func TestRound_FindsWritesThatKeepSizeAndTime(t *testing.T) {
 	memory := p.source.mmap("mapped")
 	memory[0]++
 	p.round()
-	written, mapped := p.source.stat("written"), p.source.stat("mapped")
+	written := p.source.stat("written")
+	mapped := p.source.stat("mapped")
 	p.source.writeAt("written", 5, []byte("new"))
 	memory[1]++
 	p.source.setTime("written", written.Mtim)
@@ -325,7 +328,8 @@ func midRound(t *testing.T, role Role, change func(*pipe)) *pipe {
 	}
 	p.round()
 	p.source.write("m", noise(2, 8*mib))
-	p.at, p.offset = func(net.Conn) { change(p) }, 3*mib
+	p.at = func(net.Conn) { change(p) }
+	p.offset = 3 * mib
 	return p
 }
 
@@ -411,7 +415,8 @@ func TestFinalRound_VouchesForTheTarget(t *testing.T) {
 }
 
 func TestRound_ReplacesSymlinksOfTheTargetWithoutFollowingThem(t *testing.T) {
-	p, outside := newPipe(t, Sender), newTree(t)
+	p := newPipe(t, Sender)
+	outside := newTree(t)
 	outside.write("f", []byte("outside"))
 	before := outside.stat("f")
 	p.source.write("d/f", []byte("inside"))
@@ -473,12 +478,14 @@ func mutate(r *rand.Rand, d tree) {
 		}
 		return d.path(name)
 	}
-	path, offset := pick(), r.Int64N(6*blockSize)
+	path := pick()
+	offset := r.Int64N(6 * blockSize)
 	if r.IntN(16) == 0 {
 		offset += (groupBlocks - 3) * blockSize
 	}
 	info, err := os.Lstat(path)
-	isFile, isDir := err == nil && info.Mode().IsRegular(), err == nil && info.IsDir()
+	isFile := err == nil && info.Mode().IsRegular()
+	isDir := err == nil && info.IsDir()
 	switch op := r.IntN(15); {
 	case op < 4 && (isFile || err != nil):
 		data := noise(r.Uint64(), r.IntN(3*blockSize))
@@ -530,7 +537,8 @@ func FuzzRounds_EndWithEqualTrees(f *testing.F) {
 		for range 6 {
 			change(p.source)
 			event := r.IntN(4)
-			p.offset, p.at = r.IntN(1<<r.IntN(20)), cut
+			p.offset = r.IntN(1 << r.IntN(20))
+			p.at = cut
 			if event == 0 {
 				p.at = func(net.Conn) { change(p.source) }
 			}

@@ -135,7 +135,8 @@ func (r *sendRound) compareBlock(fd int, at position, proof *proof) error {
 	if err != nil {
 		return err
 	}
-	targetHas, targetSum := r.targetAt == at, r.targetSum
+	targetHas := r.targetAt == at
+	targetSum := r.targetSum
 	r.queue.add(b, targetHas || r.final || proof != nil, func() error {
 		r.countBlock(at, b)
 		if b.pages != 0 && proof != nil {
@@ -158,7 +159,8 @@ func (r *sendRound) compareBlock(fd int, at position, proof *proof) error {
 func (r *sendRound) readBlock(fd int, at position) (*block, error) {
 	size := r.list.entries[at.file].Size
 	for cost := max(min(blockSize, size-at.block*blockSize), pageSize); !r.final; cost = 0 {
-		limits, now := r.session.limits.Load(), time.Now()
+		limits := r.session.limits.Load()
+		now := time.Now()
 		delay := r.reads.delay(now, int(cost), limits.ReadLimit)
 		if limits.Paused {
 			delay = throttleStep
@@ -242,7 +244,9 @@ func (r *sendRound) nextTargetSum() error {
 	if !r.targetAt.before(at) || !r.list.hasBlock(at) {
 		return fmt.Errorf("%w: a sum for block %d of entry %d", errProtocol, at.block, at.file)
 	}
-	r.targetAt, r.targetSum, r.sums = at, checksum(r.sums[positionBytes:]), r.sums[sumBytes:]
+	r.targetAt = at
+	r.targetSum = checksum(r.sums[positionBytes:])
+	r.sums = r.sums[sumBytes:]
 	return nil
 }
 

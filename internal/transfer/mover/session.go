@@ -114,7 +114,8 @@ func readFrame(in io.Reader, f *frame) error {
 	if size > maxFrameBytes {
 		return fmt.Errorf("%w: a frame of %d bytes", errProtocol, size)
 	}
-	f.kind, f.payload = frameKind(head[0]), slices.Grow(f.payload[:0], int(size))[:size]
+	f.kind = frameKind(head[0])
+	f.payload = slices.Grow(f.payload[:0], int(size))[:size]
 	if _, err := io.ReadFull(in, f.payload); err != nil {
 		return connectionError(err)
 	}

@@ -94,7 +94,10 @@ type racingWriter struct {
 	maps   [][]byte // of the first page of each of the first files, for the whole test
 }
 
-const racedFiles, mappedFiles = 16, 4
+const (
+	racedFiles  = 16
+	mappedFiles = 4
+)
 
 func newRacingWriter(t *testing.T, d tree, seed uint64) *racingWriter {
 	w := &racingWriter{tree: d, random: rand.New(rand.NewPCG(seed, 0))}
@@ -119,7 +122,8 @@ func newRacingWriter(t *testing.T, d tree, seed uint64) *racingWriter {
 
 func (w *racingWriter) change() error {
 	unmapped := func() string { return w.path(fmt.Sprint("d/", mappedFiles+w.random.IntN(racedFiles-mappedFiles))) }
-	path, offset := unmapped(), w.random.Int64N(2*blockSize/pageSize)*pageSize
+	path := unmapped()
+	offset := w.random.Int64N(2*blockSize/pageSize) * pageSize
 	copy(w.page, noise(w.random.Uint64(), pageSize))
 	var stat unix.Stat_t
 	err := unix.Stat(path, &stat)
@@ -155,7 +159,8 @@ func TestSkip_MissesNoWrite(t *testing.T) {
 	for name, mount := range map[string]func(*testing.T) tree{"ext4": func(t *testing.T) tree { return ext4(t) }, "xfs": xfs} {
 		t.Run(name, func(t *testing.T) {
 			p := newSkippingPipe(t, mount(t))
-			w, skipped := newRacingWriter(t, p.source, 1), int64(0)
+			w := newRacingWriter(t, p.source, 1)
+			skipped := int64(0)
 			for range 40 {
 				done := make(chan error, 1)
 				go func() {

@@ -45,7 +45,8 @@ func (s *source) scan(ctx context.Context, added func(*entry) error) error {
 	if err := syncVolumes(s.list.volumes); err != nil {
 		return err
 	}
-	s.seed, s.tracked = maphash.MakeSeed(), map[int32]*trackedFile{}
+	s.seed = maphash.MakeSeed()
+	s.tracked = map[int32]*trackedFile{}
 	w := &walker{scope: s.scope, list: &s.list, fail: s.fail}
 	w.visit = func(n *node) (int32, error) {
 		if n.kind() == unix.S_IFSOCK { // meaningless without the process that listens

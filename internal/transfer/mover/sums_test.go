@@ -10,11 +10,14 @@ import (
 
 func TestSumCache_BehavesLikeASortedMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	cache, f, want := &sumCache{}, &fileSums{}, map[int64]checksum{}
+	cache := &sumCache{}
+	f := &fileSums{}
+	want := map[int64]checksum{}
 	b := &block{}
 	for step := range 20_000 {
 		index := r.Int64N(4 * groupBlocks)
-		b.pages, b.sum[0] = uint16(r.IntN(1+step%3*20)), byte(step)
+		b.pages = uint16(r.IntN(1 + step%3*20))
+		b.sum[0] = byte(step)
 		switch {
 		case r.IntN(500) == 0:
 			cache.forgetFrom(f, index)

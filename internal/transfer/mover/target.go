@@ -31,7 +31,8 @@ type target struct {
 
 // prune deletes what the listing does not have, and resizes files. It comes first so that a full volume has room.
 func (t *target) prune(ctx context.Context) error {
-	t.exists, t.sums = make([]bool, len(t.list.entries)), make([]*fileSums, len(t.list.entries))
+	t.exists = make([]bool, len(t.list.entries))
+	t.sums = make([]*fileSums, len(t.list.entries))
 	children := map[int32][]int32{}
 	for i := range t.list.entries {
 		parent := t.list.entries[i].Parent
@@ -41,7 +42,8 @@ func (t *target) prune(ctx context.Context) error {
 	w := &walker{scope: t.scope, list: &t.list, fail: fileError}
 	w.visit = func(n *node) (index int32, err error) {
 		if n.parent == noEntry {
-			index, tops = tops[0], tops[1:]
+			index = tops[0]
+			tops = tops[1:]
 			t.exists[index] = true
 			if t.scope.skipLostAndFound {
 				_ = unix.Unlinkat(n.dir, lostAndFound, unix.AT_REMOVEDIR) // the source may have none; fails unless it is empty
@@ -163,7 +165,8 @@ func (t *target) resize(n *node, sums *fileSums, size int64) error {
 // create adds the missing entries, with files that are one hole. It gives the first of each kind its metadata at once,
 // so that a target that cannot store it is refused before any data is sent.
 func (t *target) create(ctx context.Context) error {
-	c, linked := &cursor{list: &t.list}, &cursor{list: &t.list}
+	c := &cursor{list: &t.list}
+	linked := &cursor{list: &t.list}
 	defer c.close()
 	defer linked.close()
 	probed := map[entry]bool{}
@@ -173,7 +176,8 @@ func (t *target) create(ctx context.Context) error {
 		} else if exists {
 			continue
 		}
-		index, want := int32(i), t.list.entries[i]
+		index := int32(i)
+		want := t.list.entries[i]
 		n, err := c.node(index)
 		if err == nil {
 			err = t.createEntry(n, index, linked)

@@ -74,7 +74,8 @@ func (t *tracker) startRound() Skips {
 	if t == nil {
 		return Skips{}
 	}
-	t.round, t.started = t.round+1, t.now()
+	t.round = t.round + 1
+	t.started = t.now()
 	if !t.firstScan.IsZero() {
 		t.skips.Observed = t.started.Sub(t.firstScan)
 	}
@@ -86,7 +87,8 @@ func (t *tracker) observe(n *node) *trackedFile {
 	if !t.devices[n.id().device] {
 		return nil
 	}
-	f, stat := t.files[n.id()], fileStat{n.stat.Size, n.stat.Mtim.Nano(), n.stat.Ctim.Nano()}
+	f := t.files[n.id()]
+	stat := fileStat{n.stat.Size, n.stat.Mtim.Nano(), n.stat.Ctim.Nano()}
 	if f == nil || f.stat != stat {
 		f = &trackedFile{id: n.id(), stat: stat, seen: t.now(), changed: f != nil || !t.firstScan.IsZero()}
 		t.files[f.id] = f
@@ -166,7 +168,8 @@ func (p *proof) flush() {
 // stat, so the next scan discards this trackedFile.
 func (p *proof) complete() error {
 	p.flush()
-	p.file.groups, p.file.settled = p.groups, true
+	p.file.groups = p.groups
+	p.file.settled = true
 	return nil
 }
 

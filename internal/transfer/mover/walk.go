@@ -122,7 +122,8 @@ func (w *walker) walkNode(ctx context.Context, n *node) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	index, err := int32(noEntry), n.lstat()
+	index := int32(noEntry)
+	err := n.lstat()
 	if err == nil && !w.skips(n) {
 		index, err = w.visit(n)
 	}
@@ -199,7 +200,8 @@ func (c *cursor) node(index int32) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.indexes, c.fds = append(c.indexes, e.Parent), append(c.fds, fd)
+	c.indexes = append(c.indexes, e.Parent)
+	c.fds = append(c.fds, fd)
 	return &node{dir: fd, name: e.name, parent: e.Parent}, nil
 }
 
@@ -207,7 +209,8 @@ func (c *cursor) keep(depth int) {
 	for _, fd := range c.fds[depth:] {
 		closeReadOnly(fd)
 	}
-	c.indexes, c.fds = c.indexes[:depth], c.fds[:depth]
+	c.indexes = c.indexes[:depth]
+	c.fds = c.fds[:depth]
 }
 
 func (c *cursor) close() { c.keep(0) }

@@ -88,7 +88,8 @@ func diagnoseStorage(e end, pvcEvents [][]corev1.Event) (found *obstacle) {
 		if event == nil {
 			continue
 		}
-		pvc, message := event.InvolvedObject.Name, event.Message
+		pvc := event.InvolvedObject.Name
+		message := event.Message
 		switch {
 		case strings.Contains(message, "storageclass.storage.k8s.io") && strings.Contains(message, "not found"),
 			strings.Contains(message, "no storage class is set"):
@@ -225,7 +226,8 @@ func latestEvent(events []corev1.Event, matches func(*corev1.Event) bool) (lates
 		_, seen := translate.EventSeen(event)
 		supersedes := latest == nil || seen.After(at) || (seen.Time.Equal(at) && isWarning(event))
 		if matches(event) && supersedes {
-			latest, at = event, seen.Time
+			latest = event
+			at = seen.Time
 		}
 	}
 	return latest

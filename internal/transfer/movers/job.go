@@ -93,7 +93,8 @@ func podSpec(cfg Config, e end, spec Spec, s *setup) corev1.PodSpec {
 	readOnly := e.role != mover.Receiver
 	for i, pvc := range e.pvcs(spec) {
 		// The directory has the name of the workload's PVC, because the mover's errors contain it.
-		name, dir := "volume-"+strconv.Itoa(i), "/volumes/"+spec.Transfer.Spec.PVCs[i].Name
+		name := "volume-" + strconv.Itoa(i)
+		dir := "/volumes/" + spec.Transfer.Spec.PVCs[i].Name
 		command.Volumes = append(command.Volumes, dir)
 		mounts = append(mounts, corev1.VolumeMount{Name: name, MountPath: dir, ReadOnly: readOnly})
 		volumes = append(volumes, corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{

@@ -39,7 +39,10 @@ func toPeer() Spec {
 		},
 	}
 	pod := &corev1.Pod{ObjectMeta: *template.ObjectMeta.DeepCopy(), Spec: *template.Spec.DeepCopy()}
-	pod.Name, pod.UID, pod.Labels[appsv1.StatefulSetPodNameLabel], pod.Spec.NodeName = "db-0", "pod-1", "db-0", "home-1"
+	pod.Name = "db-0"
+	pod.UID = "pod-1"
+	pod.Labels[appsv1.StatefulSetPodNameLabel] = "db-0"
+	pod.Spec.NodeName = "home-1"
 	return Spec{
 		Transfer: &v1alpha1.VolumeTransfer{
 			ObjectMeta: metav1.ObjectMeta{Name: "db-0-to-west", UID: "transfer-1"},
@@ -54,8 +57,11 @@ func toPeer() Spec {
 
 func toHome() Spec {
 	spec := toPeer()
-	spec.Transfer.Name, spec.Transfer.Spec.From, spec.Transfer.Spec.To = "db-0-to-home", "west", ""
-	spec.Pod.Spec.NodeName, spec.Pod.Status.StartTime = "spillway-west", new(metav1.Unix(1000, 0))
+	spec.Transfer.Name = "db-0-to-home"
+	spec.Transfer.Spec.From = "west"
+	spec.Transfer.Spec.To = ""
+	spec.Pod.Spec.NodeName = "spillway-west"
+	spec.Pod.Status.StartTime = new(metav1.Unix(1000, 0))
 	return spec
 }
 
@@ -141,7 +147,8 @@ func constrained(spec Spec) Spec {
 		return &metav1.LabelSelector{MatchLabels: map[string]string{"app": "db"}}
 	}
 	s := &spec.Template.Spec
-	s.NodeSelector, s.PriorityClassName = map[string]string{"disk": "ssd"}, "high"
+	s.NodeSelector = map[string]string{"disk": "ssd"}
+	s.PriorityClassName = "high"
 	s.Tolerations = []corev1.Toleration{{Key: "dedicated", Value: "db"}}
 	s.Containers[1].Resources.Limits = corev1.ResourceList{"example.com/gpu": resource.MustParse("2")}
 	s.Affinity = &corev1.Affinity{
@@ -222,8 +229,14 @@ func TestSchedule_TwinsShareAHost(t *testing.T) {
 }
 
 func TestIdentity(t *testing.T) {
-	const baseline, restricted = podsecurity.LevelBaseline, podsecurity.LevelRestricted
-	noUser := func(spec *Spec) { spec.Template.Spec.SecurityContext, spec.Pod.Spec.SecurityContext = nil, nil }
+	const (
+		baseline   = podsecurity.LevelBaseline
+		restricted = podsecurity.LevelRestricted
+	)
+	noUser := func(spec *Spec) {
+		spec.Template.Spec.SecurityContext = nil
+		spec.Pod.Spec.SecurityContext = nil
+	}
 	for name, row := range map[string]struct {
 		home, peer podsecurity.Level
 		scc        string
@@ -247,7 +260,8 @@ func TestIdentity(t *testing.T) {
 		"an unknown user": {peer: restricted, edit: noUser, want: "peer west enforces the Pod Security Standard restricted, so"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			spec, namespace := toPeer(), namespaceWith(row.home)
+			spec := toPeer()
+			namespace := namespaceWith(row.home)
 			namespace.Annotations = map[string]string{translate.AnnotationSCCUsers: row.scc}
 			if row.edit != nil {
 				row.edit(&spec)
@@ -323,7 +337,10 @@ func TestIsOutdated(t *testing.T) {
 		"a pod that was deleted":    {edit: func(j *batchv1.Job) { j.Status.Succeeded = 1 }, want: true},
 		"a pod that was replaced":   {edit: func(j *batchv1.Job) { j.Status.Failed = 1 }, phase: corev1.PodPending},
 		"two pods at once":          {edit: func(j *batchv1.Job) { j.Spec.Parallelism = new(int32(2)) }, phase: corev1.PodRunning, want: true},
-		"suspended by someone else": {edit: func(j *batchv1.Job) { j.Spec.Suspend, j.Status.Failed = new(true), 1 }},
+		"suspended by someone else": {edit: func(j *batchv1.Job) {
+			j.Spec.Suspend = new(true)
+			j.Status.Failed = 1
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			want := jobFor(t, toPeer(), false, podsecurity.LevelBaseline)

@@ -141,7 +141,8 @@ func (m *Manager) Stop(ctx context.Context, transfer *v1alpha1.VolumeTransfer, k
 		if err != nil {
 			return false, err
 		}
-		stopped, gone = append(stopped, e), gone && !existed
+		stopped = append(stopped, e)
+		gone = gone && !existed
 	}
 	if all, err = m.listPods(ctx, transfer); err != nil {
 		return false, err

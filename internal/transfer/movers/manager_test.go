@@ -27,7 +27,10 @@ import (
 	"github.com/spillway-dev/spillway/peering/v1alpha1"
 )
 
-const homeIP, remoteIP = "192.0.2.1", "198.51.100.2"
+const (
+	homeIP   = "192.0.2.1"
+	remoteIP = "198.51.100.2"
+)
 
 // fixture is a Manager with a fake API server and a fake mover at home. Deleted pods stay until terminate is called.
 type fixture struct {
@@ -78,7 +81,8 @@ func newFixture(t *testing.T, spec Spec) *fixture {
 func (f *fixture) manager() *Manager {
 	m := New(Config{Client: f.client, Image: "spillwayd:1"})
 	m.connect = func(address string, keys mover.Keys) (controlClient, error) {
-		f.address, f.keys = address, keys
+		f.address = address
+		f.keys = keys
 		return f, nil
 	}
 	return m
@@ -125,9 +129,11 @@ func (f *fixture) run(e end, edits ...func(*corev1.Pod)) *corev1.Pod {
 			Name: containerName, State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}},
 		}},
 	}}
-	pod.Name, pod.Spec.NodeName = e.name()+"-abcde", "spillway-west"
+	pod.Name = e.name() + "-abcde"
+	pod.Spec.NodeName = "spillway-west"
 	if e.peer() == "" {
-		pod.Spec.NodeName, pod.Status.PodIP = "home-1", homeIP
+		pod.Spec.NodeName = "home-1"
+		pod.Status.PodIP = homeIP
 	}
 	for _, edit := range edits {
 		edit(pod)
@@ -204,7 +210,8 @@ func TestSync_Connects(t *testing.T) {
 
 func TestSync_WaitsForConnect(t *testing.T) {
 	f := newFixture(t, toPeer()).connect()
-	f.spec.Connect, f.status.Connected = false, false
+	f.spec.Connect = false
+	f.status.Connected = false
 	if state := f.sync(); !state.Started || f.settings.PeerAddress != "" {
 		t.Errorf("state %+v, settings %+v", state, f.settings)
 	}
@@ -257,13 +264,17 @@ func TestSync_SenderFollowsThePod(t *testing.T) {
 		edit     func(*Spec)
 		replaced bool
 	}{
-		"another node at home":       {toPeer(), func(s *Spec) { s.Pod.UID, s.Pod.Spec.NodeName = "pod-2", "home-2" }, true},
+		"another node at home": {toPeer(), func(s *Spec) {
+			s.Pod.UID = "pod-2"
+			s.Pod.Spec.NodeName = "home-2"
+		}, true},
 		"a new pod on the same node": {toPeer(), func(s *Spec) { s.Pod.UID = "pod-2" }, false},
 		"a new pod in the peer":      {toHome(), func(s *Spec) { s.Pod.UID = "pod-2" }, true},
 		"a new twin of the same pod": {toHome(), func(s *Spec) { s.Pod.Status.StartTime = new(metav1.Unix(2000, 0)) }, true},
 		"the pod has stopped":        {toHome(), func(s *Spec) { s.Pod = nil }, false},
 		"the pod is stopping": {toHome(), func(s *Spec) {
-			s.Pod.DeletionTimestamp, s.Pod.Status.StartTime = new(metav1.Now()), nil
+			s.Pod.DeletionTimestamp = new(metav1.Now())
+			s.Pod.Status.StartTime = nil
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -297,7 +308,8 @@ func TestSync_SenderFollowsThePod(t *testing.T) {
 func TestSync_SenderWithoutPodLosesItsAffinity(t *testing.T) {
 	f := newFixture(t, toHome()).connect()
 	f.terminate(f.remote)
-	f.spec.Pod, f.status.Connected = nil, false
+	f.spec.Pod = nil
+	f.status.Connected = false
 	f.sync()
 	f.sync()
 	if spec := f.job(f.remote).Spec.Template.Spec; spec.NodeName != "" || spec.Affinity.PodAffinity != nil {
@@ -310,7 +322,8 @@ func TestSync_RestoresKeys(t *testing.T) {
 	secrets := f.client.CoreV1().Secrets("shop")
 	secret := must(secrets.Get(t.Context(), f.home.name(), metav1.GetOptions{}))
 	want := secret.Data["key"]
-	secret.Data["key"], f.callErr = []byte("other"), errors.New("wrong key")
+	secret.Data["key"] = []byte("other")
+	f.callErr = errors.New("wrong key")
 	must(secrets.Update(t.Context(), secret, metav1.UpdateOptions{}))
 	f.sync()
 	if f.job(f.home) != nil {
@@ -394,7 +407,8 @@ func TestStop_PodMayBeOnItsWay(t *testing.T) {
 
 func pending(node string, kind corev1.PodConditionType, reason, message string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
-		pod.Spec.NodeName, pod.Status = node, corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{
+		pod.Spec.NodeName = node
+		pod.Status = corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{
 			{Type: kind, Status: corev1.ConditionFalse, Reason: reason, Message: message},
 		}}
 	}
@@ -409,7 +423,10 @@ func waiting(reason, message string, last *corev1.ContainerStateTerminated) func
 }
 
 func TestSync_Explains(t *testing.T) {
-	const warning, noClass = corev1.EventTypeWarning, `storageclass.storage.k8s.io "fast" not found`
+	const (
+		warning = corev1.EventTypeWarning
+		noClass = `storageclass.storage.k8s.io "fast" not found`
+	)
 	unplaced := pending("spillway-west", v1alpha1.PodConditionOffloaded, v1alpha1.ReasonTwinUnschedulable, "0/3 nodes")
 	receiver := func(edits ...func(*corev1.Pod)) func(*fixture) { return func(f *fixture) { f.run(f.remote, edits...) } }
 	failedCreate := func(message string) func(*fixture) {

@@ -117,7 +117,8 @@ func pullImages(out *corev1.PodSpec, images map[string]corev1.PullPolicy) {
 // disk from the next receiver. In a peer it mounts the target, which saves the pod a wait for the node's status. Nothing
 // waits for the holder: some drivers cannot mount a disk twice.
 func (p *pass) reconcileHolder(ctx context.Context) error {
-	holder, spec := end{p.spec.Transfer, mover.Holder}, p.spec
+	holder := end{p.spec.Transfer, mover.Holder}
+	spec := p.spec
 	pods := holder.pods(p.pods)
 	spec.Pod = p.running(end{p.spec.Transfer, mover.Receiver})
 	var err error

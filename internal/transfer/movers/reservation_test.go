@@ -17,9 +17,11 @@ import (
 
 // reserving gives the workload an image, requests and a GPU, and its pod a sidecar.
 func reserving(spec Spec) Spec {
-	spec.Reserve, spec.Hold = true, true
+	spec.Reserve = true
+	spec.Hold = true
 	db := &spec.Template.Spec.Containers[1]
-	db.Image, db.Resources.Requests = "postgres:18", corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("13Gi")}
+	db.Image = "postgres:18"
+	db.Resources.Requests = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("13Gi")}
 	db.Resources.Limits = corev1.ResourceList{"example.com/gpu": resource.MustParse("1")}
 	spec.Pod.Spec.Containers = append(spec.Template.Spec.DeepCopy().Containers, corev1.Container{Name: "proxy", Image: "proxy:1"})
 	return spec
@@ -136,8 +138,10 @@ func TestSync_RunsAsTheWorkloadsUser(t *testing.T) {
 }
 
 func TestSync_ChecksFSGroupOnlyWhenLeavingHome(t *testing.T) {
-	skipped, rollback := toPeer(), toPeer()
-	skipped.Transfer.Spec.SkipChecks, rollback.Transfer.Spec.Rollback = []v1alpha1.TransferCheck{v1alpha1.TransferCheckFSGroup}, true
+	skipped := toPeer()
+	rollback := toPeer()
+	skipped.Transfer.Spec.SkipChecks = []v1alpha1.TransferCheck{v1alpha1.TransferCheckFSGroup}
+	rollback.Transfer.Spec.Rollback = true
 	for _, spec := range []Spec{toHome(), skipped, rollback} {
 		if newFixture(t, spec).connect().settings.FSGroup != nil {
 			t.Errorf("fsGroup is checked for %+v", spec.Transfer.Spec)

@@ -33,7 +33,8 @@ func resourcesFor(volumes []v1alpha1.TransferVolume, ranges []corev1.LimitRange,
 	} {
 		b.fitQuotas(quotas)
 		b.fitLimitRanges(ranges)
-		out.Requests[b.name], out.Limits[b.name] = b.quantity(b.request), b.quantity(b.limit)
+		out.Requests[b.name] = b.quantity(b.request)
+		out.Limits[b.name] = b.quantity(b.limit)
 	}
 	return out
 }
@@ -60,7 +61,9 @@ func (b *bounds) fitQuotas(quotas []corev1.ResourceQuota) {
 
 // fitLimitRanges applies the constraints for containers and for pods alike, because a mover has one container.
 func (b *bounds) fitLimitRanges(ranges []corev1.LimitRange) {
-	least, most, ratio := int64(0), int64(math.MaxInt64), math.Inf(1)
+	least := int64(0)
+	most := int64(math.MaxInt64)
+	ratio := math.Inf(1)
 	for i := range ranges {
 		for _, item := range ranges[i].Spec.Limits {
 			if q, ok := item.Min[b.name]; ok {

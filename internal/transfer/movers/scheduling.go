@@ -38,7 +38,8 @@ func hostOf(e end, pod *corev1.Pod) string {
 // workload's node selector, affinity and tolerations.
 func schedule(out *corev1.PodSpec, e end, spec Spec) {
 	workload := spec.Template.Spec.DeepCopy()
-	out.PriorityClassName, out.Tolerations = workload.PriorityClassName, workload.Tolerations
+	out.PriorityClassName = workload.PriorityClassName
+	out.Tolerations = workload.Tolerations
 	out.Affinity = &corev1.Affinity{}
 	if e.peer() != "" {
 		out.Tolerations = policy.TolerateAllPools(policy.ToleratePeer(out.Tolerations, e.peer()))
@@ -48,7 +49,8 @@ func schedule(out *corev1.PodSpec, e end, spec Spec) {
 		return
 	}
 	if e.role == mover.Auditor { // the workload may require the destination by now
-		workload.NodeSelector, workload.Affinity = nil, nil
+		workload.NodeSelector = nil
+		workload.Affinity = nil
 	}
 	out.NodeSelector = workload.NodeSelector
 	if workload.Affinity != nil {
@@ -167,7 +169,8 @@ func copyPodAffinity(out, workload *corev1.Affinity, spec Spec) {
 
 func adaptTerm(term *corev1.PodAffinityTerm, spec Spec) {
 	adaptSelector(term.LabelSelector, term.MatchLabelKeys, term.MismatchLabelKeys, spec)
-	term.MatchLabelKeys, term.MismatchLabelKeys = nil, nil
+	term.MatchLabelKeys = nil
+	term.MismatchLabelKeys = nil
 }
 
 // adaptSelector makes a selector of the workload mean for the receiver what it will mean for the workload's next pod.
@@ -203,7 +206,8 @@ func spreadConstraints(workload []corev1.TopologySpreadConstraint, e end, spec S
 		if c.WhenUnsatisfiable == corev1.DoNotSchedule && e.peer() == "" && spec.Pod != nil {
 			out = append(out, c)
 		}
-		c.WhenUnsatisfiable, c.MinDomains = corev1.ScheduleAnyway, nil
+		c.WhenUnsatisfiable = corev1.ScheduleAnyway
+		c.MinDomains = nil
 		if !slices.ContainsFunc(out, func(o corev1.TopologySpreadConstraint) bool { // the API allows one per key and action
 			return o.TopologyKey == c.TopologyKey && o.WhenUnsatisfiable == c.WhenUnsatisfiable
 		}) {

@@ -85,7 +85,9 @@ func workloadIdentity(spec Spec) identity {
 	for _, status := range pod.Status.ContainerStatuses {
 		if status.Name == container.Name && status.User != nil && status.User.Linux != nil {
 			user := status.User.Linux
-			out.UID, out.GID, out.Groups = user.UID, &user.GID, append(out.Groups, user.SupplementalGroups...)
+			out.UID = user.UID
+			out.GID = &user.GID
+			out.Groups = append(out.Groups, user.SupplementalGroups...)
 		}
 	}
 	if p.FSGroup != nil {

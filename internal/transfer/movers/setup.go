@@ -75,7 +75,8 @@ func (m *Manager) ensureSetup(ctx context.Context, spec Spec) (*setup, error) {
 }
 
 func (m *Manager) newSetup(ctx context.Context, spec Spec) (*setup, error) {
-	core, name := m.cfg.Client.CoreV1(), spec.Transfer.Spec.Namespace
+	core := m.cfg.Client.CoreV1()
+	name := spec.Transfer.Spec.Namespace
 	_, remote := endsOf(spec.Transfer)
 	namespace, err := core.Namespaces().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {

@@ -196,7 +196,9 @@ func (p *pass) reconcileEnd(ctx context.Context, e end) error {
 
 // reconcileJob returns the Job of a mover, or an obstacle while it creates or replaces it.
 func (p *pass) reconcileJob(ctx context.Context, e end, spec Spec) (*batchv1.Job, error) {
-	jobs, pods, want := p.jobs(e.transfer), e.pods(p.pods), newJob(p.cfg, e, spec, p.setup)
+	jobs := p.jobs(e.transfer)
+	pods := e.pods(p.pods)
+	want := newJob(p.cfg, e, spec, p.setup)
 	have, err := jobs.get(ctx, want.Name)
 	switch {
 	case err != nil:
@@ -237,7 +239,8 @@ func (p *pass) restart(ctx context.Context, e end) error {
 
 // reconcileSecret creates the Secret of a mover. If that has other keys, it restarts the mover, which reads them once.
 func (p *pass) reconcileSecret(ctx context.Context, e end) error {
-	secrets, want := p.secrets(e.transfer, e.transfer.Spec.Namespace), p.setup.secretFor(e)
+	secrets := p.secrets(e.transfer, e.transfer.Spec.Namespace)
+	want := p.setup.secretFor(e)
 	have, err := secrets.get(ctx, want.Name)
 	switch {
 	case err != nil:

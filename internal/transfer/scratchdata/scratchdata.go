@@ -43,7 +43,8 @@ func Verify(dir string) (names []string, err error) {
 
 // Add writes a new data file to disk. An interrupted call leaves no partial one.
 func Add(dir string) error {
-	name, temporary := prefix+rand.Text(), filepath.Join(dir, "incomplete")
+	name := prefix + rand.Text()
+	temporary := filepath.Join(dir, "incomplete")
 	if err := os.WriteFile(temporary, content(name), 0o644); err != nil {
 		return err
 	}

@@ -134,7 +134,9 @@ func (m *Manager) Update(local, remote *v1alpha1.Peering) {
 	}
 	if remote != nil && remote.Status.Tenant != nil && !remote.Spec.IsRevoked() {
 		tenant := remote.Status.Tenant
-		in.connected, in.name, in.remoteRequest = true, tenant.RenewalSecretName, remote.Annotations[v1alpha1.AnnotationRotateCredential]
+		in.connected = true
+		in.name = tenant.RenewalSecretName
+		in.remoteRequest = remote.Annotations[v1alpha1.AnnotationRotateCredential]
 		for _, warning := range tenant.Warnings {
 			if warning.Reason == v1alpha1.ReasonCredentialDenied {
 				in.denial = warning.Message
@@ -169,7 +171,8 @@ func (m *Manager) run(ctx context.Context) {
 // sync performs the steps that are possible now, publishes the new State, and returns when to run again.
 func (m *Manager) sync(ctx context.Context, now time.Time) time.Duration {
 	m.mu.Lock()
-	in, before := m.input, m.state
+	in := m.input
+	before := m.state
 	m.mu.Unlock()
 	if before.Outdated {
 		return resyncInterval

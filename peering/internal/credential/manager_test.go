@@ -80,7 +80,8 @@ func (f *fixture) data(name string) map[string]string {
 }
 
 func (f *fixture) setData(name string, data map[string]string) {
-	configMaps, cm := f.remote.CoreV1().ConfigMaps(tenantNamespace), &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}, Data: data}
+	configMaps := f.remote.CoreV1().ConfigMaps(tenantNamespace)
+	cm := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}, Data: data}
 	_, err := configMaps.Update(f.Context(), cm, metav1.UpdateOptions{})
 	if apierrors.IsNotFound(err) {
 		_, err = configMaps.Create(f.Context(), cm, metav1.CreateOptions{})
@@ -114,11 +115,14 @@ func (f *fixture) respond() {
 			var err error
 			response, err = request.Grant(next, next, "")
 			f.must(err)
-			data[credentialdelivery.ResponseKey], f.accepted, commit = response.Encode(), append(f.accepted, next), name == v1alpha1.InvitationConfigMap
+			data[credentialdelivery.ResponseKey] = response.Encode()
+			f.accepted = append(f.accepted, next)
+			commit = name == v1alpha1.InvitationConfigMap
 			f.setData(name, data)
 		}
 		if commit {
-			tenant.RenewalSecretName, tenant.CredentialIssueTime = response.Name, &metav1.Time{Time: f.now}
+			tenant.RenewalSecretName = response.Name
+			tenant.CredentialIssueTime = &metav1.Time{Time: f.now}
 			f.accepted = []string{response.Name, "invited"}
 		}
 	}
@@ -149,7 +153,8 @@ func (f *fixture) start() *Manager {
 func (f *fixture) settle() State {
 	f.Helper()
 	for range 20 {
-		m, hadAccess := f.start(), f.hasAccess()
+		m := f.start()
+		hadAccess := f.hasAccess()
 		f.writes = 1
 		delay := m.sync(f.Context(), f.now)
 		idle := f.writes == 1 && delay == resyncInterval
@@ -232,8 +237,14 @@ func TestManager_Rotates(t *testing.T) {
 		{"after 30 days", func() { f.now = f.now.Add(time.Second) }, 1},
 		{"on request", func() { request(f.peering, "1") }, 2},
 		{"on the provider's request", func() { request(f.provider, "1") }, 3},
-		{"when the requests are removed", func() { f.peering.Annotations, f.provider.Annotations = nil, nil }, 3},
-		{"when it is turned off", func() { f.peering.Spec.API.RotateAfterDays, f.now = new(int32(0)), f.now.Add(900*day) }, 3},
+		{"when the requests are removed", func() {
+			f.peering.Annotations = nil
+			f.provider.Annotations = nil
+		}, 3},
+		{"when it is turned off", func() {
+			f.peering.Spec.API.RotateAfterDays = new(int32(0))
+			f.now = f.now.Add(900 * day)
+		}, 3},
 		{"when the request was lost", func() {
 			request(f.peering, "2")
 			f.writes = -1
@@ -271,7 +282,8 @@ func TestManager_PicksUpCA(t *testing.T) {
 		f.must(err)
 		return string(pem)
 	}
-	old, next := newCA(), newCA()
+	old := newCA()
+	next := newCA()
 	f.peering.Spec.API.CABundle = []byte(old)
 	for _, step := range []struct {
 		when, published, trusted string

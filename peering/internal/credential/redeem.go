@@ -26,7 +26,8 @@ const errWithdrawn = refusal("the provider has withdrawn the invitation, or repl
 // checkInvitation sets state.Invitation to what is known without asking the provider. It returns the invitation if it is
 // open.
 func (m *Manager) checkInvitation(secrets Secrets, state *State, now time.Time) *invitation.Invitation {
-	state.Invitation, state.Network = nil, nil
+	state.Invitation = nil
+	state.Network = nil
 	if secrets.invitation == "" {
 		return nil
 	}
@@ -73,7 +74,8 @@ func (m *Manager) syncInvitation(ctx context.Context, secrets *Secrets, state *S
 	}
 	err := m.redeem(ctx, inv, secrets)
 	if _, isFinal := errors.AsType[refusal](err); isFinal {
-		state.Invitation, state.Network = refused(*state.Invitation, err), nil
+		state.Invitation = refused(*state.Invitation, err)
+		state.Network = nil
 		return nil
 	}
 	if err != nil {
@@ -81,7 +83,9 @@ func (m *Manager) syncInvitation(ctx context.Context, secrets *Secrets, state *S
 		return err
 	}
 	m.cfg.Log.Info("invitation redeemed", zap.String("peer", m.cfg.Peering.Name))
-	state.Invitation.State, state.Network, state.Outdated = v1alpha1.InvitationRedeemed, nil, true
+	state.Invitation.State = v1alpha1.InvitationRedeemed
+	state.Network = nil
+	state.Outdated = true
 	return nil
 }
 
@@ -109,8 +113,12 @@ func (m *Manager) redeem(ctx context.Context, inv *invitation.Invitation, secret
 			return refusal(err.Error())
 		}
 		next := secrets.stored
-		next.name, next.token, next.previous = response.Name, token, ""
-		next.invitationID, next.invitationKey, next.rotationKey = inv.ID, "", ""
+		next.name = response.Name
+		next.token = token
+		next.previous = ""
+		next.invitationID = inv.ID
+		next.invitationKey = ""
+		next.rotationKey = ""
 		return m.store(ctx, secrets, next)
 	case requested:
 		return errWaiting

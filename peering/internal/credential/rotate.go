@@ -28,7 +28,8 @@ func isRotationDue(in input, s stored, now time.Time) bool {
 func digest(value string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(value))) }
 
 func (m *Manager) syncRotation(ctx context.Context, in input, secrets *Secrets, state *State, now time.Time) error {
-	state.RotationReason, state.RotationMessage = "", ""
+	state.RotationReason = ""
+	state.RotationMessage = ""
 	if !isRotationDue(in, secrets.stored, now) {
 		return nil
 	}
@@ -68,8 +69,12 @@ func (m *Manager) rotate(ctx context.Context, in input, secrets *Secrets) error 
 		return err
 	}
 	if next.rotationKey == "" || (accepted != next.token && accepted != next.previous) {
-		next.rotationKey, next.name, next.token, next.previous = string(credentialdelivery.NewKey()), "", "", accepted
-		next.localRequest, next.remoteRequest = in.localRequest, digest(in.remoteRequest)
+		next.rotationKey = string(credentialdelivery.NewKey())
+		next.name = ""
+		next.token = ""
+		next.previous = accepted
+		next.localRequest = in.localRequest
+		next.remoteRequest = digest(in.remoteRequest)
 		if err := m.store(ctx, secrets, next); err != nil {
 			return err
 		}
@@ -99,7 +104,8 @@ func (m *Manager) receive(ctx context.Context, response credentialdelivery.Respo
 		return err
 	}
 	if next := secrets.stored; next.token != token {
-		next.name, next.token = response.Name, token
+		next.name = response.Name
+		next.token = token
 		if err := m.store(ctx, secrets, next); err != nil {
 			return err
 		}

@@ -6,7 +6,8 @@ import (
 )
 
 func TestGrant_OnlyTheRequesterDecrypts(t *testing.T) {
-	key, other := NewKey(), NewKey()
+	key := NewKey()
+	other := NewKey()
 	request, ok := ParseRequest(map[string]string{RequestKey: Request{PublicKey: key.Public()}.Encode()})
 	if !ok {
 		t.Fatal("the request is invalid")

@@ -194,7 +194,8 @@ func (c *Controller) syncRemoteNetwork(ctx context.Context, p *v1alpha1.Peering,
 func (c *Controller) allocateAliases(ctx context.Context, p *v1alpha1.Peering, result Result) (*v1alpha1.Peering, Result, error) {
 	occupied := c.occupiedCIDRs(p, &result)
 	allocated := network.Allocate(p, occupied, c.cfg.Network.AliasPools)
-	result.AliasErr, result.takenCIDRs = errors.Join(allocated.Err, occupied.Clash()), occupied.TakenCIDRs()
+	result.AliasErr = errors.Join(allocated.Err, occupied.Clash())
+	result.takenCIDRs = occupied.TakenCIDRs()
 	if allocated.Write {
 		updated, err := c.writeAliases(ctx, p, allocated.Apply)
 		if isConflict(err) {
@@ -351,14 +352,19 @@ func (c *Controller) UpdateStatus(ctx context.Context, p *v1alpha1.Peering, resu
 		local.Aliases = append(local.Aliases, v1alpha1.Alias{Range: s.Range.String(), As: s.As.String()})
 		local.SeenRanges = append(local.SeenRanges, s.Range.String())
 	}
-	local.TakenRanges, local.TakesOthers = result.takenCIDRs, poolHasCapacity(c.cfg.Network.AliasPools)
-	local.Shortcuts, local.OpenShortcuts = network.ShortcutsToAPI(network.DesiredShortcuts(p, c.cfg.Peerings())), result.openShortcuts
-	open, pods := openPorts(p.Spec.Borrow, status.Tunnel), openPods(p.Spec.Borrow, status.Tunnel)
+	local.TakenRanges = result.takenCIDRs
+	local.TakesOthers = poolHasCapacity(c.cfg.Network.AliasPools)
+	local.Shortcuts = network.ShortcutsToAPI(network.DesiredShortcuts(p, c.cfg.Peerings()))
+	local.OpenShortcuts = result.openShortcuts
+	open := openPorts(p.Spec.Borrow, status.Tunnel)
+	pods := openPods(p.Spec.Borrow, status.Tunnel)
 	if status.Tunnel == nil {
 		status.Tunnel = &v1alpha1.TunnelStatus{}
 	}
 	c.updateKeyStatus(ctx, p, result, status.Tunnel, local)
-	status.Tunnel.OpenPorts, status.Tunnel.OpenPods, status.Tunnel.PodSource = open, pods, string(c.discovery.podCIDRs.source())
+	status.Tunnel.OpenPorts = open
+	status.Tunnel.OpenPods = pods
+	status.Tunnel.PodSource = string(c.discovery.podCIDRs.source())
 	c.announceNetworks(p, result, status.Tunnel, local)
 	c.answerNetworks(p, result, status, local)
 	if !apiequality.Semantic.DeepEqual(status.Tunnel.Local, local) {

@@ -7,7 +7,10 @@ import (
 )
 
 func TestOpenPorts(t *testing.T) {
-	const service, all = v1alpha1.OpenPortsService, v1alpha1.OpenPortsAll
+	const (
+		service = v1alpha1.OpenPortsService
+		all     = v1alpha1.OpenPortsAll
+	)
 	borrow := func(open v1alpha1.OpenPorts) *v1alpha1.Borrow { return &v1alpha1.Borrow{OpenPorts: open} }
 	tunnel := func(open v1alpha1.OpenPorts) *v1alpha1.TunnelStatus { return &v1alpha1.TunnelStatus{OpenPorts: open} }
 	for name, row := range map[string]struct {
@@ -54,7 +57,8 @@ func TestIsNetworkPending(t *testing.T) {
 }
 
 func TestOpenPods_OnlyForNewPeerings(t *testing.T) {
-	upgraded, borrow := &v1alpha1.TunnelStatus{}, &v1alpha1.Borrow{}
+	upgraded := &v1alpha1.TunnelStatus{}
+	borrow := &v1alpha1.Borrow{}
 	created := openPods(borrow, nil)
 	if created != v1alpha1.OpenPodsNamespace || openPods(borrow, &v1alpha1.TunnelStatus{OpenPods: created}) != created || openPods(borrow, upgraded) != "" {
 		t.Errorf("a new Peering gets %q, and an upgraded one %q", created, openPods(borrow, upgraded))

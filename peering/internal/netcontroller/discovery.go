@@ -60,7 +60,8 @@ type pollResult struct {
 func newNetworkDiscovery(cfg *Config) *networkDiscovery {
 	d := &networkDiscovery{cfg: cfg, keys: newKeyManager(cfg), podCIDRs: newPodCIDRTracker(cfg),
 		sampleWatcher: newSampleWatcher(cfg.Client)}
-	core, ns := cfg.Client.CoreV1(), v1alpha1.SystemNamespace
+	core := cfg.Client.CoreV1()
+	ns := v1alpha1.SystemNamespace
 	d.services = informer.New(informer.Options[*corev1.Service]{
 		Name: "gateway services", ListWatch: informer.ListWatch(cfg.Client, core.Services(ns), nil),
 		Changed: func(before, current *corev1.Service) {
@@ -255,7 +256,8 @@ func (d *networkDiscovery) poll(ctx context.Context) (*pollResult, error) {
 				network.EnclosingCIDRs(network.PodAddrs(&pod), network.NodeBits4, network.NodeBits6)...)
 		}
 	}
-	found.podSubnets, found.samples = address.Merge(found.podSubnets), samplePods(pods)
+	found.podSubnets = address.Merge(found.podSubnets)
+	found.samples = samplePods(pods)
 	return found, nil
 }
 
@@ -282,7 +284,9 @@ func (d *networkDiscovery) listFirstPods(ctx context.Context) (pods []corev1.Pod
 	err = informer.Each(ctx, d.cfg.Client.CoreV1().Pods(metav1.NamespaceAll).List, metav1.ListOptions{}, func(pod *corev1.Pod) bool {
 		kept := corev1.Pod{ObjectMeta: pod.ObjectMeta,
 			Spec: corev1.PodSpec{NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork}, Status: pod.Status}
-		kept.Labels, kept.Annotations, kept.ManagedFields = nil, nil, nil
+		kept.Labels = nil
+		kept.Annotations = nil
+		kept.ManagedFields = nil
 		pods = append(pods, kept)
 		return len(pods) < maxPolledPods
 	})

@@ -13,7 +13,8 @@ import (
 // announceNetworks adds a consumer's borrow.networks and borrow.dnsZones to local, the network that is announced to
 // the peer. It records in status what the consumer's agents need to serve those networks and zones.
 func (c *Controller) announceNetworks(p *v1alpha1.Peering, result *Result, status *v1alpha1.TunnelStatus, local *v1alpha1.ClusterNetwork) {
-	status.ExcludedCIDRs, status.DNSUpstream = nil, nil
+	status.ExcludedCIDRs = nil
+	status.DNSUpstream = nil
 	borrow := p.Spec.Borrow
 	if borrow == nil || len(borrow.Networks)+len(borrow.DNSZones) == 0 {
 		return
@@ -34,7 +35,8 @@ func (c *Controller) announceNetworks(p *v1alpha1.Peering, result *Result, statu
 		return
 	}
 	if dns := c.TenantDNS(p, &v1alpha1.PeeringStatus{Tunnel: &v1alpha1.TunnelStatus{Local: local}}); dns != nil {
-		local.DNSZones, status.DNSUpstream = zones, dns.Upstream
+		local.DNSZones = zones
+		status.DNSUpstream = dns.Upstream
 	} else {
 		result.NetworkErrs = append(result.NetworkErrs, "the agents of this cluster serve no DNS zones: "+
 			"set the chart value network.dns.enabled to true, and network.dns.upstream if the cluster DNS is not kube-dns")

@@ -75,10 +75,12 @@ func (k *keyManager) hasSynced() bool {
 
 // cached returns the Secrets by name, their data, and their concatenated resource versions.
 func (k *keyManager) cached() (secrets map[string]*corev1.Secret, have network.Secrets, versions string) {
-	secrets, have = map[string]*corev1.Secret{}, network.Secrets{}
+	secrets = map[string]*corev1.Secret{}
+	have = network.Secrets{}
 	for _, name := range []string{v1alpha1.TunnelSecret, v1alpha1.GatewaySecret} {
 		if secret, ok := k.secrets[name].Get(v1alpha1.SystemNamespace, name); ok {
-			secrets[name], have[name] = secret, secret.Data
+			secrets[name] = secret
+			have[name] = secret.Data
 			versions += secret.ResourceVersion
 		}
 		versions += "/"
@@ -110,7 +112,8 @@ func (k *keyManager) ensure(ctx context.Context) (network.Keys, error) {
 	if len(missing) > 0 {
 		return network.Keys{}, nil
 	}
-	k.versions, k.slotSecret = versions, secrets[have.SlotSecretName()]
+	k.versions = versions
+	k.slotSecret = secrets[have.SlotSecretName()]
 	k.public = network.Keys{Current: public, Next: have.NextPublic(), Version: keyVersion(k.slotSecret)}
 	return k.public, nil
 }

@@ -11,7 +11,10 @@ import (
 )
 
 func TestGatewayAnnotationPatch(t *testing.T) {
-	const gateways, readers = v1alpha1.AnnotationGateways, v1alpha1.AnnotationKeyReaders
+	const (
+		gateways = v1alpha1.AnnotationGateways
+		readers  = v1alpha1.AnnotationKeyReaders
+	)
 	two := []*corev1.Node{peeringtest.NetNode("a", nil), peeringtest.NetNode("b", nil)}
 	for name, row := range map[string]struct {
 		annotations map[string]string

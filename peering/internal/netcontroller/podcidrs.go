@@ -110,7 +110,8 @@ func (p *podCIDRTracker) run(ctx context.Context) {
 		}
 	}
 	for first := true; ; first = false {
-		current, wait := p.finder.Network(), publishInterval
+		current := p.finder.Network()
+		wait := publishInterval
 		if err := publisher.Publish(ctx, current); err != nil && ctx.Err() == nil {
 			p.cfg.Log.Warn("failed to publish pod CIDRs; gateways may route to the wrong nodes", zap.Error(err))
 			p.changed() // retry

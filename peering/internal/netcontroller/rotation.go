@@ -58,5 +58,6 @@ func (c *Controller) updateKeyStatus(ctx context.Context, p *v1alpha1.Peering, r
 	if err != nil {
 		c.cfg.Log.Warn("failed to rotate the tunnel keys", zap.Error(err))
 	}
-	status.KeyRotation, result.rotating = rotation.Status(&updated), rotation.InProgress() || err != nil
+	status.KeyRotation = rotation.Status(&updated)
+	result.rotating = rotation.InProgress() || err != nil
 }

@@ -41,7 +41,8 @@ func samplePods(pods []corev1.Pod) map[string]sample {
 		}
 		return 1
 	}
-	best, out := map[string]*corev1.Pod{}, map[string]sample{}
+	best := map[string]*corev1.Pod{}
+	out := map[string]sample{}
 	for i := range pods {
 		pod := &pods[i]
 		s, ok := sampleOf(pod)
@@ -51,7 +52,8 @@ func samplePods(pods []corev1.Pod) map[string]sample {
 		other := best[pod.Spec.NodeName]
 		if other == nil || cmp.Or(rank(pod)-rank(other), pod.CreationTimestamp.Compare(other.CreationTimestamp.Time),
 			strings.Compare(string(pod.UID), string(other.UID))) < 0 {
-			best[pod.Spec.NodeName], out[pod.Spec.NodeName] = pod, s
+			best[pod.Spec.NodeName] = pod
+			out[pod.Spec.NodeName] = s
 		}
 	}
 	return out

@@ -91,7 +91,8 @@ func TestSamples_ReplacedWhenStale(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				client := clientWithPods(1)
-				d, pods := startDiscovery(t, client), client.CoreV1().Pods("shop")
+				d := startDiscovery(t, client)
+				pods := client.CoreV1().Pods("shop")
 				if !row.early {
 					d.clusterInfo()
 					synctest.Wait()

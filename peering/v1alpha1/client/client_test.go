@@ -58,7 +58,8 @@ func TestClusterID(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				body, found := row.served[r.URL.Path]
 				if r.URL.Path == "/api/v1/namespaces/kube-system" {
-					body, found = `{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"kube-system","uid":"uid"}}`, true
+					body = `{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"kube-system","uid":"uid"}}`
+					found = true
 				}
 				w.Header().Set("Content-Type", "application/json")
 				switch {

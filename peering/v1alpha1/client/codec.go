@@ -59,7 +59,8 @@ func pruneUnreadable(data []byte, t reflect.Type) ([]byte, error) {
 	if err := jsonDecoder.Decode(&root); err != nil {
 		return nil, err
 	}
-	objects, itemType := []any{root}, t
+	objects := []any{root}
+	itemType := t
 	if items, isList := t.FieldByName("Items"); isList {
 		objects, _ = root["items"].([]any)
 		itemType = items.Type.Elem()

@@ -114,7 +114,8 @@ func Advance(m *v1alpha1.Migration, view View, now time.Time) (v1alpha1.Migratio
 	if !isFinal(a.status.Phase) {
 		a.updateCounts()
 		if n := a.moved(); n > a.status.MostMoved { // a pod whose readiness flaps is not progress
-			a.status.MostMoved, a.status.ProgressTime = n, a.timestamp()
+			a.status.MostMoved = n
+			a.status.ProgressTime = a.timestamp()
 		}
 		a.countTransferProgress()
 		a.abandonObsoleteTransfers()
@@ -207,8 +208,11 @@ func (a *stateMachine) start() {
 func (a *stateMachine) enterStep(step int32) {
 	steps := Steps(a.spec)
 	step = min(max(step, 1), int32(len(steps)))
-	a.status.Step, a.status.Share = step, steps[step-1]
-	a.status.StepTime, a.status.ReadyTime, a.status.MostMoved = a.timestamp(), nil, a.moved()
+	a.status.Step = step
+	a.status.Share = steps[step-1]
+	a.status.StepTime = a.timestamp()
+	a.status.ReadyTime = nil
+	a.status.MostMoved = a.moved()
 	a.setCondition(v1alpha1.ConditionGateHolds, metav1.ConditionUnknown, reasonMoving,
 		"the pods of "+a.stepLabel()+" are not all Ready yet")
 	a.reportMoving()
@@ -220,7 +224,8 @@ func (a *stateMachine) syncStep() {
 		a.status.StepTime = a.timestamp()
 	}
 	if a.hasNoPods() {
-		a.status.ReadyTime, a.status.Step = nil, max(a.status.Step, 1)
+		a.status.ReadyTime = nil
+		a.status.Step = max(a.status.Step, 1)
 		a.setProgress(v1alpha1.MigrationMoving, reasonNoPods,
 			a.inStep("its workloads have no pods now; waiting for pods before the step can pass"))
 		return
@@ -302,7 +307,8 @@ func (a *stateMachine) fail(reason string, why statusText) {
 }
 
 func (a *stateMachine) pause(reason string, why statusText) {
-	a.status.Phase, a.status.ReadyTime = v1alpha1.MigrationPaused, nil
+	a.status.Phase = v1alpha1.MigrationPaused
+	a.status.ReadyTime = nil
 	a.setText(why)
 	a.setCondition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, reason, why.message)
 }
@@ -331,7 +337,10 @@ func (a *stateMachine) resume() {
 
 // startRollback enters the phase RollingBack.
 func (a *stateMachine) startRollback(reason, why string) {
-	a.status.Share, a.status.StepTime, a.status.ReadyTime, a.status.CompletionTime = 0, a.timestamp(), nil, nil
+	a.status.Share = 0
+	a.status.StepTime = a.timestamp()
+	a.status.ReadyTime = nil
+	a.status.CompletionTime = nil
 	a.status.MostMoved = a.moved()
 	a.abandonTransfers()
 	a.setCondition(v1alpha1.ConditionCompleted, metav1.ConditionFalse, reason, why)
@@ -350,7 +359,8 @@ func (a *stateMachine) syncRollback() {
 	why := "a rollback was requested"
 	reason := reasonRolledBack
 	if c := meta.FindStatusCondition(a.status.Conditions, v1alpha1.ConditionCompleted); c != nil && c.Status == metav1.ConditionFalse {
-		why, reason = c.Message, c.Reason
+		why = c.Message
+		reason = c.Reason
 	}
 	a.finish(v1alpha1.MigrationRolledBack, reason, why)
 	a.setText(prefixed("rolled back", why))
@@ -363,7 +373,8 @@ func (a *stateMachine) finish(phase v1alpha1.MigrationPhase, reason, why string)
 	if phase == v1alpha1.MigrationCompleted {
 		completed = metav1.ConditionTrue
 	}
-	a.status.ReadyTime, a.status.CompletionTime = nil, a.timestamp()
+	a.status.ReadyTime = nil
+	a.status.CompletionTime = a.timestamp()
 	a.setCondition(v1alpha1.ConditionCompleted, completed, reason, why)
 	a.setCondition(v1alpha1.ConditionReady, completed, reason, why)
 	a.setCondition(v1alpha1.ConditionProgressing, metav1.ConditionFalse, string(phase), why)
@@ -396,11 +407,13 @@ func (a *stateMachine) reportRollingBack() {
 	if WaitsForRule(a.m) {
 		a.status.StepTime = a.timestamp() // admission has to see the change of the rule first
 	}
-	back, all := int32(0), int32(0)
+	back := int32(0)
+	all := int32(0)
 	for _, mw := range a.status.Workloads {
 		if w, ok := a.findWorkload(mw.WorkloadName); ok {
 			n, _ := countReady(w, mw.From)
-			back, all = back+min(n, w.Replicas), all+w.Replicas
+			back = back + min(n, w.Replicas)
+			all = all + w.Replicas
 		}
 	}
 	a.setProgress(v1alpha1.MigrationRollingBack, reasonRollingBack,

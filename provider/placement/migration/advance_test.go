@@ -45,10 +45,12 @@ func newFixture(replicas int, steps ...int32) *fixture {
 // tick simulates one second.
 func (x *fixture) tick() {
 	view := x.view
-	view.Workloads, view.Gate = []placement.Workload{x.w}, x.gate
+	view.Workloads = []placement.Workload{x.w}
+	view.Gate = x.gate
 	before := x.m.Status
 	status, placements := Advance(x.m, view, x.now)
-	x.m.Status, x.view.Restarted = status, false
+	x.m.Status = status
+	x.view.Restarted = false
 	s := fmt.Sprintf("%s %d%% %s", status.Phase, status.Share, status.Moved)
 	if status.Phase != before.Phase ||
 		status.Share != before.Share {
@@ -70,11 +72,14 @@ func (x *fixture) applyPlacement(desired placement.DesiredPlacement) {
 	}
 	for i := range x.w.Members {
 		if m := &x.w.Members[i]; m.Place != desired.To && atDestination < desired.Count && desired.AtOnce > 0 {
-			m.Pod, m.Place = podAt("web", desired.To), desired.To
+			m.Pod = podAt("web", desired.To)
+			m.Place = desired.To
 			if x.stuck && desired.To != placement.Home {
 				m.Status.Conditions = nil
 			}
-			atDestination, desired.AtOnce, x.moves = atDestination+1, desired.AtOnce-1, x.moves+1
+			atDestination = atDestination + 1
+			desired.AtOnce = desired.AtOnce - 1
+			x.moves = x.moves + 1
 		}
 	}
 }
@@ -160,14 +165,17 @@ func TestAdvance_DetailOmitsPhaseAndStep(t *testing.T) {
 		}
 	}
 	const step = "step 1 of 2 (50%): "
-	x.m.Spec.OnFailure, x.gate = v1alpha1.FailurePause, GateView{State: GateFails, Why: "too many errors"}
+	x.m.Spec.OnFailure = v1alpha1.FailurePause
+	x.gate = GateView{State: GateFails, Why: "too many errors"}
 	expect(v1alpha1.MigrationMoving, step)
 	expect(v1alpha1.MigrationGating, step)
 	expect(v1alpha1.MigrationPaused, step)
-	x.m.Spec.Paused, x.m.Generation = true, 2
+	x.m.Spec.Paused = true
+	x.m.Generation = 2
 	x.tick()
 	expect(v1alpha1.MigrationPaused, "paused: "+step)
-	x.m.Spec.Rollback, x.m.Generation = true, 3
+	x.m.Spec.Rollback = true
+	x.m.Generation = 3
 	expect(v1alpha1.MigrationRollingBack, "rolling back: ")
 	expect(v1alpha1.MigrationRolledBack, "rolled back: ")
 }
@@ -175,12 +183,14 @@ func TestAdvance_DetailOmitsPhaseAndStep(t *testing.T) {
 func TestAdvance_PauseAndResume(t *testing.T) {
 	x := newFixture(10, 50, 100)
 	x.until(t, v1alpha1.MigrationGating)
-	x.m.Spec.Paused, x.m.Generation = true, 2
+	x.m.Spec.Paused = true
+	x.m.Generation = 2
 	x.until(t, v1alpha1.MigrationPaused)
 	for range 1000 {
 		x.tick()
 	}
-	x.m.Spec.Paused, x.m.Generation = false, 3
+	x.m.Spec.Paused = false
+	x.m.Generation = 3
 	x.until(t, v1alpha1.MigrationCompleted)
 	x.expect(t, 10, "Moving 50% 0/10", "Gating 50% 5/10", "Paused 50% 5/10", "Moving 50% 5/10", "Gating 50% 5/10", "Moving 100% 5/10",
 		"Gating 100% 10/10", "Completed 100% 10/10")
@@ -197,7 +207,9 @@ func TestAdvance_StepTimeout(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newFixture(4, 50, 100)
-			x.m.Spec.OnFailure, x.m.Spec.StepTimeout, x.stuck = row.action, &metav1.Duration{Duration: time.Minute}, true
+			x.m.Spec.OnFailure = row.action
+			x.m.Spec.StepTimeout = &metav1.Duration{Duration: time.Minute}
+			x.stuck = true
 			took := x.until(t, row.want)
 			if took < time.Minute || took > 80*time.Second {
 				t.Errorf("took %s", took)
@@ -213,7 +225,8 @@ func TestAdvance_StepTimeout(t *testing.T) {
 // A Migration that paused itself stays paused until its spec changes, then retries or rolls back.
 func TestAdvance_PausedItself(t *testing.T) {
 	x := newFixture(4, 50, 100)
-	x.m.Spec.OnFailure, x.gate = v1alpha1.FailurePause, GateView{State: GateFails, Why: "no"}
+	x.m.Spec.OnFailure = v1alpha1.FailurePause
+	x.gate = GateView{State: GateFails, Why: "no"}
 	x.until(t, v1alpha1.MigrationPaused)
 	for range 100 {
 		x.tick()
@@ -221,9 +234,12 @@ func TestAdvance_PausedItself(t *testing.T) {
 	if x.m.Status.Phase != v1alpha1.MigrationPaused {
 		t.Fatalf("is %s", x.m.Status.Phase)
 	}
-	x.gate, x.m.Generation = GateView{State: GateHolds}, x.m.Generation+2 // paused and resumed between two ticks
+	// paused and resumed between two ticks
+	x.gate = GateView{State: GateHolds}
+	x.m.Generation = x.m.Generation + 2
 	x.until(t, v1alpha1.MigrationCompleted)
-	x.m.Spec.Rollback, x.m.Generation = true, x.m.Generation+1
+	x.m.Spec.Rollback = true
+	x.m.Generation = x.m.Generation + 1
 	x.until(t, v1alpha1.MigrationRolledBack)
 	x.expect(t, 8, "Moving 50% 0/4", "Gating 50% 2/4", "Paused 50% 2/4", "Moving 50% 2/4", "Gating 50% 2/4",
 		"Moving 100% 2/4", "Gating 100% 4/4",
@@ -333,7 +349,9 @@ func TestAdvance_TakenOver(t *testing.T) {
 func TestAssign_DividesByShare(t *testing.T) {
 	gated := func(name string) placement.Member {
 		pod := podAt("web", "")
-		pod.Name, pod.Spec.NodeName, pod.Status.Conditions = name, "", nil
+		pod.Name = name
+		pod.Spec.NodeName = ""
+		pod.Status.Conditions = nil
 		pod.Spec.SchedulingGates = []corev1.PodSchedulingGate{{Name: v1alpha1.GatePlacement}}
 		return placement.Member{Pod: pod}
 	}

@@ -44,7 +44,8 @@ func (a *stateMachine) withoutPinnedPods(p WorkloadPlacement) WorkloadPlacement 
 	if !slices.ContainsFunc(p.Workload.Members, func(m placement.Member) bool { return hasPVCs(m.Pod) }) {
 		return p
 	}
-	p.Workload.NoSurge, p.Wish.Only = true, []types.UID{}
+	p.Workload.NoSurge = true
+	p.Wish.Only = []types.UID{}
 	for _, m := range p.Workload.Members {
 		if !a.view.PodVolumes.pinOf(m.Pod).keepsFrom(p.Wish.To) {
 			p.Wish.Only = append(p.Wish.Only, m.UID)
@@ -56,10 +57,12 @@ func (a *stateMachine) withoutPinnedPods(p WorkloadPlacement) WorkloadPlacement 
 
 // pinnedMessage explains that a Migration without spec.volumes cannot move a pod of a workload to a place, or returns "".
 func (a *stateMachine) pinnedMessage(w placement.Workload, place string) string {
-	first, where := "", ""
+	first := ""
+	where := ""
 	for _, m := range w.Members {
 		if p := a.view.PodVolumes.pinOf(m.Pod); a.spec.Volumes == nil && p.pinned && p.place != place && (first == "" || m.Name < first) {
-			first, where = m.Name, p.place
+			first = m.Name
+			where = p.place
 		}
 	}
 	if first == "" {

@@ -22,7 +22,9 @@ func withPendingPod(share int32) (*v1alpha1.Migration, []placement.Workload, *pl
 	x := newFixture(1, 100)
 	x.m.Status = v1alpha1.MigrationStatus{Share: share, Workloads: []v1alpha1.MigratedWorkload{{WorkloadName: x.m.Spec.Workloads.Names[0]}}}
 	member := &x.w.Members[0]
-	member.Spec.NodeName, member.Spec.Volumes, member.Status.Conditions = "", mounting("uploads"), nil
+	member.Spec.NodeName = ""
+	member.Spec.Volumes = mounting("uploads")
+	member.Status.Conditions = nil
 	return x.m, []placement.Workload{x.w}, member
 }
 
@@ -65,7 +67,8 @@ func TestStrandedWithVolumes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, workloads, pod := withPendingPod(100)
-			pod.Place, m.Status.Unpeered = "west", []string{"west"}
+			pod.Place = "west"
+			m.Status.Unpeered = []string{"west"}
 			pod.Annotations = map[string]string{v1alpha1.AnnotationPlacement: "assigned"}
 			pod.OwnerReferences = []metav1.OwnerReference{{Controller: new(true)}}
 			if got := StrandedWithVolumes(m, workloads, row.volumes); len(got) > 0 != row.evicted {
@@ -79,7 +82,8 @@ func TestStrandedWithVolumes(t *testing.T) {
 func TestAdvance_LeavesPodsWithTheirVolumes(t *testing.T) {
 	x := newFixture(1, 100)
 	x.until(t, completed)
-	x.w.Members[0].Spec.Volumes, x.m.Spec.Rollback = mounting("uploads"), true
+	x.w.Members[0].Spec.Volumes = mounting("uploads")
+	x.m.Spec.Rollback = true
 	x.until(t, rollingBack)
 	next := func(volumesOf PodVolumes) ([]placement.Move, string) {
 		status, placements := Advance(x.m, View{Workloads: []placement.Workload{x.w}, PodVolumes: volumesOf}, x.now.Add(time.Minute))

@@ -21,7 +21,9 @@ func (c *checker) checkCapacity() {
 	if len(free) == 0 {
 		return // checkDestination has reported this
 	}
-	total, need, missing := sum(free), corev1.ResourceList{}, []string(nil)
+	total := sum(free)
+	need := corev1.ResourceList{}
+	missing := []string(nil)
 	for i := range c.workloads {
 		s := &c.workloads[i]
 		if s.Kind == v1alpha1.WorkloadCronJob {
@@ -43,7 +45,8 @@ func (c *checker) checkCapacity() {
 	report := c.refuse
 	place := "peer " + c.to
 	if c.to == placement.Home {
-		report, place = c.warn, "home"
+		report = c.warn
+		place = "home"
 	}
 	report("%s has no capacity for %s: %s; free or add capacity, or move fewer workloads", place,
 		strings.Join(missing, ", "), describeShortfall(need, total))
@@ -52,9 +55,11 @@ func (c *checker) checkCapacity() {
 // freeCapacity returns the free resources of each schedulable node of the destination.
 func (c *checker) freeCapacity() []corev1.ResourceList {
 	nodes := c.schedulableNodes()
-	free, index := make([]corev1.ResourceList, len(nodes)), map[string]int{}
+	free := make([]corev1.ResourceList, len(nodes))
+	index := map[string]int{}
 	for i, n := range nodes {
-		free[i], index[n.Name] = n.Status.Allocatable.DeepCopy(), i
+		free[i] = n.Status.Allocatable.DeepCopy()
+		index[n.Name] = i
 	}
 	for _, pod := range c.in.Pods {
 		if podstatus.IsTerminal(pod) {
@@ -62,7 +67,9 @@ func (c *checker) freeCapacity() []corev1.ResourceList {
 		}
 		i, bound := index[pod.Spec.NodeName]
 		if !bound && pod.Spec.NodeName == "" && c.to != placement.Home && len(free) > 0 && placement.PlaceOf(pod, c.peerOf) == c.to {
-			i, bound = 0, true // sent to the peer, not bound yet
+			// sent to the peer, not bound yet
+			i = 0
+			bound = true
 		}
 		if bound {
 			subtract(free[i], requestsOf(pod))

@@ -99,7 +99,8 @@ func withSelectedPool(in *Input) {
 // withRecreateAndPDB sets the strategy Recreate and adds a PodDisruptionBudget.
 func withRecreateAndPDB(b policyv1.PodDisruptionBudget) func(*Input) {
 	return func(in *Input) {
-		in.Budgets, in.Deployments[0].Spec.Strategy.Type = []policyv1.PodDisruptionBudget{b}, appsv1.RecreateDeploymentStrategyType
+		in.Budgets = []policyv1.PodDisruptionBudget{b}
+		in.Deployments[0].Spec.Strategy.Type = appsv1.RecreateDeploymentStrategyType
 	}
 }
 
@@ -208,7 +209,8 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 		"an image that runs there": {func(in *Input) {
 			in.Deployments[0].Spec.Template.Spec.Containers[0].Image = "shop:2"
 			other := podAt("other", "west")
-			other.Spec.NodeName, other.Spec.Containers = "spillway-west", []corev1.Container{{Image: "shop:2"}}
+			other.Spec.NodeName = "spillway-west"
+			other.Spec.Containers = []corev1.Container{{Image: "shop:2"}}
 			in.Pods = append(in.Pods, other)
 		}, "", ""},
 		"a nodeSelector": {withPodSpec(func(s *corev1.PodSpec) { s.NodeSelector = map[string]string{"disk": "ssd"} }),
@@ -250,7 +252,9 @@ func TestCheck_RefusesAndWarns(t *testing.T) {
 					Workloads: []v1alpha1.MigratedWorkload{{WorkloadName: in.Spec.Workloads.Names[0]}}}}}
 		}, "", "Migration old moves deployment/web too"},
 		"an empty namespace": {func(in *Input) {
-			in.Spec.Workloads, in.Deployments, in.CronJobs = v1alpha1.WorkloadChoice{All: true}, nil, nil
+			in.Spec.Workloads = v1alpha1.WorkloadChoice{All: true}
+			in.Deployments = nil
+			in.CronJobs = nil
 		}, "no Deployment, StatefulSet or CronJob of namespace shop is selected", ""},
 		"all there": {func(in *Input) {
 			for range 10 {

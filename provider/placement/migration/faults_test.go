@@ -48,9 +48,11 @@ func (c *migratingCluster) tick() {
 	if status.Phase == v1alpha1.MigrationRollingBack && before.Phase != status.Phase {
 		c.rollbacks++
 	}
-	c.To, c.Share = "west", int(Count(int32(c.Replicas), status.Share))
+	c.To = "west"
+	c.Share = int(Count(int32(c.Replicas), status.Share))
 	if status.Phase == v1alpha1.MigrationRollingBack || status.Phase == v1alpha1.MigrationRolledBack {
-		c.To, c.Share = placement.Home, c.Replicas
+		c.To = placement.Home
+		c.Share = c.Replicas
 	}
 	// otherwise the status is written first
 	if len(placements) > 0 && status.Phase == before.Phase && status.Share == before.Share {
@@ -76,7 +78,9 @@ func (c *migratingCluster) checkStallIsExplained() {
 		}
 	}
 	if counts != c.counts || c.message != c.m.Status.Message {
-		c.counts, c.message, c.stalledFor = counts, c.m.Status.Message, 0
+		c.counts = counts
+		c.message = c.m.Status.Message
+		c.stalledFor = 0
 		return
 	}
 	c.stalledFor++
@@ -103,7 +107,8 @@ func TestAdvance_WithFaults(t *testing.T) {
 					break
 				}
 			}
-			c.QuotaExceeded, c.Broken = false, "none"
+			c.QuotaExceeded = false
+			c.Broken = "none"
 			for range 10000 {
 				c.tick()
 				if isFinal(c.m.Status.Phase) && c.ReadyPods() == c.Replicas && len(c.Pods) == c.Replicas {

@@ -28,7 +28,8 @@ func prefixed(prefix, detail string) statusText {
 func (a *stateMachine) inStep(detail string) statusText { return prefixed(a.stepLabel(), detail) }
 
 func (a *stateMachine) setText(text statusText) {
-	a.status.Message, a.status.Detail = text.message, text.detail
+	a.status.Message = text.message
+	a.status.Detail = text.detail
 }
 
 func (a *stateMachine) completedMessage() string {
@@ -113,10 +114,16 @@ func (a *stateMachine) progressMessage() string {
 			n := Count(w.Replicas, a.status.Share)
 			at, total := countReady(w, placeOf(a.spec.To))
 			total += countReleasedReady(w)
-			moved, want, ready, all = moved+min(at, n), want+n, ready+min(total, w.Replicas), all+w.Replicas
+			moved = moved + min(at, n)
+			want = want + n
+			ready = ready + min(total, w.Replicas)
+			all = all + w.Replicas
 		} else { // the Migration has just started
 			n := Count(mw.Replicas, a.status.Share)
-			moved, want, ready, all = moved+min(mw.Moved, n), want+n, ready+mw.Replicas, all+mw.Replicas
+			moved = moved + min(mw.Moved, n)
+			want = want + n
+			ready = ready + mw.Replicas
+			all = all + mw.Replicas
 		}
 	}
 	return fmt.Sprintf("%d of %d pods are Ready %s, %d of %d in total", moved, want, locative(placeOf(a.spec.To)), ready, all)

@@ -102,7 +102,8 @@ func groupPVCs(w placement.Workload, m Mounts, existing []string) []pvcGroup {
 		}
 	}
 	for _, member := range w.Members {
-		ordinal, ok := 0, true
+		ordinal := 0
+		ok := true
 		if w.Kind == string(v1alpha1.WorkloadStatefulSet) {
 			ordinal, ok = parseOrdinal(member.Name, w.Name)
 		}

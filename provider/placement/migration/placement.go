@@ -28,10 +28,12 @@ func (a *stateMachine) findWorkload(name v1alpha1.WorkloadName) (placement.Workl
 func (a *stateMachine) updateCounts() {
 	for i := range a.status.Workloads {
 		mw := &a.status.Workloads[i]
-		mw.Replicas, mw.Moved = 0, 0
+		mw.Replicas = 0
+		mw.Moved = 0
 		if w, ok := a.findWorkload(mw.WorkloadName); ok {
 			atPlace, _ := countReady(w, placeOf(a.spec.To))
-			mw.Replicas, mw.Moved = w.Replicas, min(atPlace, w.Replicas)
+			mw.Replicas = w.Replicas
+			mw.Moved = min(atPlace, w.Replicas)
 		}
 	}
 	a.updateMovedTotal()
@@ -65,7 +67,8 @@ func (a *stateMachine) hasNoPods() bool {
 func (a *stateMachine) updateMovedTotal() {
 	var moved, all int32
 	for _, mw := range a.status.Workloads {
-		moved, all = moved+mw.Moved, all+mw.Replicas
+		moved = moved + mw.Moved
+		all = all + mw.Replicas
 	}
 	if len(a.status.Workloads) > 0 {
 		a.status.Moved = fmt.Sprintf("%d/%d", moved, all)
@@ -228,11 +231,13 @@ func AssignWithVolumes(m *v1alpha1.Migration, workloads []placement.Workload, ru
 }
 
 func assign(m *v1alpha1.Migration, mw v1alpha1.MigratedWorkload, w placement.Workload, rules Residency, volumesOf PodVolumes) []Assignment {
-	to, share := placeOf(m.Spec.To), m.Status.Share
+	to := placeOf(m.Spec.To)
+	share := m.Status.Share
 	if mw.Kind == v1alpha1.WorkloadCronJob && share < 100 {
 		share = 0 // its Jobs switch at the last step
 	}
-	atPlace, gated := map[string]int32{}, []*corev1.Pod(nil)
+	atPlace := map[string]int32{}
+	gated := []*corev1.Pod(nil)
 	for _, member := range w.Members {
 		switch {
 		case placement.IsInactive(member.Pod) || placement.Released(member.Pod):

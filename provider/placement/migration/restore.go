@@ -29,7 +29,8 @@ type record struct {
 // started and ended. controls reports whether the Migration still controls a workload. Other workloads are omitted: a
 // restore from a backup changes the creation times, so this Migration could become the newest and control them again.
 func FinalStatus(m *v1alpha1.Migration, controls func(v1alpha1.WorkloadName) bool) string {
-	s, c := &m.Status, meta.FindStatusCondition(m.Status.Conditions, v1alpha1.ConditionCompleted)
+	s := &m.Status
+	c := meta.FindStatusCondition(m.Status.Conditions, v1alpha1.ConditionCompleted)
 	if !isFinal(s.Phase) || s.StartTime == nil || c == nil {
 		return ""
 	}
@@ -50,9 +51,12 @@ func (a *stateMachine) restore() bool {
 		r.Name != a.m.Name || r.To != a.spec.To || !isFinal(r.Phase) || r.StartTime == nil || r.Reason == "" {
 		return false
 	}
-	a.status.To, a.status.StartTime, a.status.Workloads = placeName(placeOf(a.spec.To)), r.StartTime, r.Workloads
+	a.status.To = placeName(placeOf(a.spec.To))
+	a.status.StartTime = r.StartTime
+	a.status.Workloads = r.Workloads
 	if r.Phase == v1alpha1.MigrationCompleted {
-		a.status.Step, a.status.Share = int32(len(Steps(a.spec))), 100
+		a.status.Step = int32(len(Steps(a.spec)))
+		a.status.Share = 100
 	}
 	// The backup may have spec.volumes.release from before a rollback, and must not cause a release by itself.
 	a.status.ReleaseIgnored = r.Phase == v1alpha1.MigrationRolledBack && a.spec.Volumes != nil && a.spec.Volumes.Release

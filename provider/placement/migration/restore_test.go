@@ -20,7 +20,8 @@ func TestAdvance_RestoredMigrationDoesNotStartAgain(t *testing.T) {
 			x.until(t, phase)
 			before := x.m.Status
 			x.m.Annotations = map[string]string{v1alpha1.AnnotationFinalStatus: FinalStatus(x.m, func(v1alpha1.WorkloadName) bool { return true })}
-			x.m.Status, x.moves = v1alpha1.MigrationStatus{}, 0
+			x.m.Status = v1alpha1.MigrationStatus{}
+			x.moves = 0
 			for range 5 {
 				x.tick()
 			}
@@ -30,7 +31,8 @@ func TestAdvance_RestoredMigrationDoesNotStartAgain(t *testing.T) {
 			if stalled := meta.IsStatusConditionTrue(x.m.Status.Conditions, v1alpha1.ConditionStalled); stalled != (gate == GateFails) {
 				t.Errorf("%s: Stalled is %t", phase, stalled)
 			}
-			x.m.Name, x.m.Status = "copy", v1alpha1.MigrationStatus{}
+			x.m.Name = "copy"
+			x.m.Status = v1alpha1.MigrationStatus{}
 			x.tick()
 			if x.m.Status.Phase != v1alpha1.MigrationMoving {
 				t.Errorf("%s: a copy under another name is %s", phase, x.m.Status.Phase)
@@ -42,7 +44,8 @@ func TestAdvance_RestoredMigrationDoesNotStartAgain(t *testing.T) {
 func TestCheck_ListsPodsLeftBehind(t *testing.T) {
 	pod := func(name, app, place, kind, hashLabel string) *corev1.Pod {
 		p := podAt(app, place)
-		p.Name, p.Labels[hashLabel] = name, "1"
+		p.Name = name
+		p.Labels[hashLabel] = "1"
 		if kind != "" {
 			p.OwnerReferences = []metav1.OwnerReference{{Kind: kind, Name: app + "-1", Controller: new(true)}}
 		}

@@ -63,7 +63,8 @@ func perWorkload(rule func(*checker, *workloadInfo)) func(*checker) {
 }
 
 func (c *checker) checkSteps() {
-	steps, last := Steps(&c.in.Spec), int32(0)
+	steps := Steps(&c.in.Spec)
+	last := int32(0)
 	for _, s := range steps {
 		if s <= last || s > 100 {
 			c.refuse("steps %v do not increase to 100: use, for example, 10,50,100", steps)

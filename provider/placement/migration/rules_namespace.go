@@ -27,7 +27,8 @@ func (c *checker) checkLeftBehind() {
 		}
 	}
 	for _, m := range c.filterPods(func(pod *corev1.Pod) bool { return !moves[pod.Name] && pod.Spec.NodeName != "" }) {
-		owner, controller := metav1.GetControllerOf(m.Pod), "no controller"
+		owner := metav1.GetControllerOf(m.Pod)
+		controller := "no controller"
 		if owner != nil {
 			controller = owner.Kind + " " + owner.Name
 		}

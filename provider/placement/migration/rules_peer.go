@@ -59,7 +59,8 @@ func (c *checker) checkPreemption() {
 		if info != nil && (info.Grows != nil || info.Priority == v1alpha1.TenantPriorityEqual) {
 			continue
 		}
-		preemptible, c.verdict.Expendable = true, c.verdict.Expendable || (info != nil && info.Priority == v1alpha1.TenantPriorityExpendable)
+		preemptible = true
+		c.verdict.Expendable = c.verdict.Expendable || (info != nil && info.Priority == v1alpha1.TenantPriorityExpendable)
 	}
 	const remedy = "Ask its administrator for a pool that grows, or for spillway peer --trusted"
 	if c.verdict.Expendable {

@@ -31,9 +31,11 @@ func (s *Storage) planPVC(name, to string, mapping map[string]string, rollback b
 		return p
 	}
 	pv := find(s.PVs, pvc.Spec.VolumeName)
-	p.StorageClass, p.Size = volumes.ClassOf(pvc), *pvc.Spec.Resources.Requests.Storage()
+	p.StorageClass = volumes.ClassOf(pvc)
+	p.Size = *pvc.Spec.Resources.Requests.Storage()
 	if pv != nil {
-		p.From, p.Size = pv.Labels[v1alpha1.LabelPeer], *pv.Spec.Capacity.Storage()
+		p.From = pv.Labels[v1alpha1.LabelPeer]
+		p.Size = *pv.Spec.Capacity.Storage()
 	}
 	p.Refusal = cmp.Or(s.transferInProgress(pvc), unbound(pvc, pv))
 	if p.Refusal != "" {
@@ -215,6 +217,7 @@ func (s *Storage) preparePVC(m *v1alpha1.Migration, spec *v1alpha1.VolumeTransfe
 		}
 	}
 	plan := s.planPVC(p.Name, spec.To, mapping, spec.Rollback)
-	p.StorageClassName, p.Size = plan.TargetClass, targetSize(m.Spec.Volumes, p.Name)
+	p.StorageClassName = plan.TargetClass
+	p.Size = targetSize(m.Spec.Volumes, p.Name)
 	return plan.Refusal
 }

@@ -164,7 +164,8 @@ func (c *checker) checkTransfers() {
 	transfers := 0 // how many run at the same time
 	for i := range c.workloads {
 		if pvcs := c.workloads[i].movingPVCs(); len(pvcs) > 0 {
-			moving, transfers = append(moving, pvcs...), transfers+1
+			moving = append(moving, pvcs...)
+			transfers = transfers + 1
 		}
 	}
 	c.checkMapping()
@@ -201,7 +202,8 @@ func (c *checker) checkMapping() {
 	for i := range c.workloads {
 		for _, p := range c.workloads[i].pvcs {
 			if pvc := find(c.in.Storage.PVCs, p.Name); pvc != nil {
-				used[volumes.ClassOf(pvc)], used[originalClassOf(pvc)] = true, true
+				used[volumes.ClassOf(pvc)] = true
+				used[originalClassOf(pvc)] = true
 			}
 		}
 	}
@@ -247,8 +249,11 @@ func (c *checker) checkStorageQuotas(pvcs []PVCPlan, transfers int) {
 			continue
 		}
 		for _, name := range slices.Sorted(maps.Keys(q.Status.Hard)) {
-			more, used, hard := need[name], q.Status.Used[name], q.Status.Hard[name]
-			total, amount := used.DeepCopy(), more.String()
+			more := need[name]
+			used := q.Status.Used[name]
+			hard := q.Status.Hard[name]
+			total := used.DeepCopy()
+			amount := more.String()
 			if name == corev1.ResourceRequestsStorage {
 				total.Add(count(len(pvcs)))
 				amount = "more than " + amount
@@ -279,7 +284,8 @@ func (c *checker) checkReservationQuotas() {
 		q := &c.in.Quotas[i]
 		for _, name := range slices.Sorted(maps.Keys(q.Status.Hard)) {
 			more := need[corev1.ResourceName(strings.TrimPrefix(string(name), corev1.DefaultResourceRequestsPrefix))]
-			total, hard := q.Status.Used[name].DeepCopy(), q.Status.Hard[name]
+			total := q.Status.Used[name].DeepCopy()
+			hard := q.Status.Hard[name]
 			total.Add(more)
 			if len(q.Spec.Scopes) == 0 && q.Spec.ScopeSelector == nil && !more.IsZero() && total.Cmp(hard) > 0 {
 				c.refuse("holding the pods' places in %s before they are stopped needs %s more of %s than they use, which exceeds the "+

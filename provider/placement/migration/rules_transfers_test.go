@@ -60,8 +60,10 @@ func newStorage() *Storage {
 
 // newStatefulInput returns a Migration of the StatefulSet db, which has two pods and the PVCs of three.
 func newStatefulInput() Input {
-	in, d := newInput(), newDeployment("db", 2)
-	in.Spec.Volumes, in.Storage = &v1alpha1.MigrationVolumes{}, newStorage()
+	in := newInput()
+	d := newDeployment("db", 2)
+	in.Spec.Volumes = &v1alpha1.MigrationVolumes{}
+	in.Storage = newStorage()
 	in.Spec.Workloads.Names = []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadStatefulSet, Name: "db"}}
 	in.StatefulSets = []appsv1.StatefulSet{{ObjectMeta: d.ObjectMeta, Spec: appsv1.StatefulSetSpec{
 		Replicas: d.Spec.Replicas, Selector: d.Spec.Selector, Template: d.Spec.Template,
@@ -72,7 +74,8 @@ func newStatefulInput() Input {
 	}
 	for i := range 2 {
 		pod := podAt("db", "")
-		pod.Name, pod.Spec.Volumes = fmt.Sprintf("db-%d", i), mounting(fmt.Sprintf("data-db-%d", i))
+		pod.Name = fmt.Sprintf("db-%d", i)
+		pod.Spec.Volumes = mounting(fmt.Sprintf("data-db-%d", i))
 		in.Pods = append(in.Pods, pod)
 	}
 	return in
@@ -92,7 +95,8 @@ func fromWest(in *Input) {
 // ofDeployment turns the input into a Migration of the Deployment web, with one replica and the PVC uploads.
 func ofDeployment(in *Input) {
 	in.Spec.Workloads.Names = []v1alpha1.WorkloadName{{Kind: v1alpha1.WorkloadDeployment, Name: "web"}}
-	in.Deployments[0].Spec.Replicas, in.Deployments[0].Spec.Template.Spec.Volumes = new(int32(1)), mounting("uploads")
+	in.Deployments[0].Spec.Replicas = new(int32(1))
+	in.Deployments[0].Spec.Template.Spec.Volumes = mounting("uploads")
 	in.Storage.addPVC("uploads")
 }
 
@@ -146,7 +150,8 @@ func withStorageLimit(limit string) func(*Input) {
 		for _, name := range []string{"a", "b"} {
 			in.Storage.addPVC(name)
 			pv := &in.Storage.PVs[len(in.Storage.PVs)-1]
-			pv.Labels[v1alpha1.LabelPeer], pv.Annotations[v1alpha1.AnnotationTwinName] = "west", "twin"
+			pv.Labels[v1alpha1.LabelPeer] = "west"
+			pv.Annotations[v1alpha1.AnnotationTwinName] = "twin"
 		}
 	}
 }
@@ -233,7 +238,8 @@ func TestCheck_RefusesSharedPVCs(t *testing.T) {
 	expectRefusals(t, map[string]checkRow{
 		"another pod": {func(in *Input) {
 			pod := podAt("debug", "")
-			pod.Spec.Volumes, in.Pods = mounting("data-db-2"), append(in.Pods, pod)
+			pod.Spec.Volumes = mounting("data-db-2")
+			in.Pods = append(in.Pods, pod)
 		}, "PVC data-db-2 cannot move to west: pod/debug mounts it too"},
 		"another Deployment": {withPodSpec(func(s *corev1.PodSpec) { s.Volumes = mounting("data-db-0") }), "deployment/web mounts it too"},
 		"a CronJob": {func(in *Input) { in.CronJobs[0].Spec.JobTemplate.Spec.Template.Spec.Volumes = mounting("data-db-0") },
@@ -360,7 +366,8 @@ func TestCheck_WarnsOfTransfers(t *testing.T) {
 }
 
 func TestCheck_PlansPVCs(t *testing.T) {
-	in, size := newStatefulInput(), resource.MustParse("1Gi")
+	in := newStatefulInput()
+	size := resource.MustParse("1Gi")
 	in.Spec.Volumes.StorageClasses = map[string]string{"fast": "gp3"}
 	in.Storage.PVs[1].Labels[v1alpha1.LabelPeer] = "west"
 	in.Storage.PVCs[2].DeletionTimestamp = &metav1.Time{}
@@ -376,7 +383,8 @@ func TestCheck_PlansPVCs(t *testing.T) {
 	}
 	in = newStatefulInput()
 	fromWest(&in)
-	in.Pods, *in.StatefulSets[0].Spec.Replicas = nil, 0
+	in.Pods = nil
+	*in.StatefulSets[0].Spec.Replicas = 0
 	if from := Check(in).Workloads[0].From; from != "west" {
 		t.Errorf("the source of a workload without pods is %q, want that of its volumes", from)
 	}
@@ -385,12 +393,16 @@ func TestCheck_PlansPVCs(t *testing.T) {
 func TestPrepareTransfer(t *testing.T) {
 	type transfer = v1alpha1.VolumeTransfer
 	back := func(t *transfer, s *Storage) {
-		t.Spec.From, t.Spec.To, s.PVs[0].Labels[v1alpha1.LabelPeer] = "west", "", "west"
+		t.Spec.From = "west"
+		t.Spec.To = ""
+		s.PVs[0].Labels[v1alpha1.LabelPeer] = "west"
 	}
 	discarding := func(release bool) func(*transfer, *Storage) {
 		return func(t *transfer, s *Storage) {
 			back(t, s)
-			t.Spec.Method, t.Spec.Reverts, s.PVs = v1alpha1.TransferDiscardWrites, "old", nil
+			t.Spec.Method = v1alpha1.TransferDiscardWrites
+			t.Spec.Reverts = "old"
+			s.PVs = nil
 			s.Transfers = []transfer{{ObjectMeta: metav1.ObjectMeta{Name: "old"}, Spec: v1alpha1.VolumeTransferSpec{Release: release}}}
 			s.Transfers[0].Status.Phase = v1alpha1.TransferCompleted
 		}
@@ -409,7 +421,8 @@ func TestPrepareTransfer(t *testing.T) {
 			s.Transfers = []transfer{{Spec: v1alpha1.VolumeTransferSpec{Namespace: "shop", Workload: t.Spec.Workload}}}
 		}, "", "of statefulset/db is in progress"},
 		"a rollback to a peer uses the former class": {func(t *transfer, s *Storage) {
-			t.Spec.To, s.PVCs[0].Annotations[v1alpha1.KeyRemoteClass] = "east", "first"
+			t.Spec.To = "east"
+			s.PVCs[0].Annotations[v1alpha1.KeyRemoteClass] = "first"
 			s.Transfers = []transfer{{Spec: v1alpha1.VolumeTransferSpec{To: "east",
 				PVCs: []v1alpha1.TransferPVC{{UID: "data-db-0", StorageClassName: "premium"}}}}}
 			s.Transfers[0].Status.Phase = v1alpha1.TransferCompleted

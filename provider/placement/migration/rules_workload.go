@@ -36,7 +36,9 @@ func (c *checker) checkOnePerNode(s *workloadInfo) {
 	for _, container := range pod.Spec.Containers {
 		for _, port := range container.Ports {
 			if port.HostPort != 0 {
-				constraint, hosts, countsVirtual = fmt.Sprintf("hostPort %d", port.HostPort), int64(len(nodes)), true
+				constraint = fmt.Sprintf("hostPort %d", port.HostPort)
+				hosts = int64(len(nodes))
+				countsVirtual = true
 			}
 		}
 	}

@@ -105,12 +105,14 @@ func (s *Storage) targetClass(pvc *corev1.PersistentVolumeClaim, to string, mapp
 
 // formerClass returns the class that a PVC's volume had in a peer, as far as that is known.
 func (s *Storage) formerClass(pvc *corev1.PersistentVolumeClaim, peer string) string {
-	class, since := pvc.Annotations[v1alpha1.KeyRemoteClass], time.Time{}
+	class := pvc.Annotations[v1alpha1.KeyRemoteClass]
+	since := time.Time{}
 	for i := range s.Transfers {
 		t := &s.Transfers[i]
 		for _, p := range t.Spec.PVCs {
 			if p.UID == pvc.UID && t.Spec.To == peer && t.Status.Phase.IsCommitted() && !t.CreationTimestamp.Time.Before(since) {
-				class, since = p.StorageClassName, t.CreationTimestamp.Time
+				class = p.StorageClassName
+				since = t.CreationTimestamp.Time
 			}
 		}
 	}

@@ -17,14 +17,16 @@ func TestAdvance_NoPods(t *testing.T) {
 	x := newFixture(4, 25, 100)
 	x.until(t, v1alpha1.MigrationGating)
 	pods := x.w.Members
-	x.w.Replicas, x.w.Members = 0, nil
+	x.w.Replicas = 0
+	x.w.Members = nil
 	for range 1000 {
 		x.tick()
 	}
 	if s := x.m.Status; s.Phase != v1alpha1.MigrationMoving || s.Step != 1 || !strings.Contains(s.Message, "no pods now") {
 		t.Fatalf("without pods it is %s in step %d: %s", s.Phase, s.Step, s.Message)
 	}
-	x.w.Replicas, x.w.Members = 4, pods
+	x.w.Replicas = 4
+	x.w.Members = pods
 	x.until(t, v1alpha1.MigrationCompleted)
 }
 
@@ -51,7 +53,8 @@ func TestAdvance_ProgressResetsTimeout(t *testing.T) {
 	}
 	x.until(t, v1alpha1.MigrationCompleted)
 	x = newFixture(8, 100)
-	x.m.Spec.StepTimeout, x.stuck = &metav1.Duration{Duration: 30 * time.Second}, true
+	x.m.Spec.StepTimeout = &metav1.Duration{Duration: 30 * time.Second}
+	x.stuck = true
 	if took := x.until(t, v1alpha1.MigrationRollingBack); took > 35*time.Second {
 		t.Errorf("without progress it rolls back after %s", took)
 	}
@@ -96,7 +99,8 @@ func TestAdvance_NewerMigrationDeleted(t *testing.T) {
 // A quota error appears in the Migration's message.
 func TestAdvance_Refused(t *testing.T) {
 	x := newFixture(4, 50, 100)
-	x.stuck, x.w.Refused = true, "exceeded quota: small"
+	x.stuck = true
+	x.w.Refused = "exceeded quota: small"
 	for range 10 {
 		x.tick()
 	}

@@ -55,7 +55,8 @@ func Locate(pvcs []*corev1.PersistentVolumeClaim, l volumes.Lister) map[string]V
 		}
 		v := Volume{UID: pvc.UID, Missing: true}
 		if pv, found := l.PV(pvc.Spec.VolumeName); found {
-			v.Place, v.Missing = pv.GetLabels()[v1alpha1.LabelPeer], false
+			v.Place = pv.GetLabels()[v1alpha1.LabelPeer]
+			v.Missing = false
 			v.Unused = pv.GetAnnotations()[v1alpha1.AnnotationUnused] != ""
 		}
 		out[pvc.Name] = v
@@ -136,7 +137,8 @@ func (a *stateMachine) newMove(mw v1alpha1.MigratedWorkload, g pvcGroup, match f
 	}}
 	for _, name := range g.names {
 		if v, bound := a.view.Volumes.PVCs[name]; bound && match(v) {
-			move.spec.PVCs, move.spec.From = append(move.spec.PVCs, v1alpha1.TransferPVC{Name: name, UID: v.UID}), v.Place
+			move.spec.PVCs = append(move.spec.PVCs, v1alpha1.TransferPVC{Name: name, UID: v.UID})
+			move.spec.From = v.Place
 		}
 	}
 	return move
@@ -146,7 +148,8 @@ func (a *stateMachine) newMove(mw v1alpha1.MigratedWorkload, g pvcGroup, match f
 // Towards home, pods that do not serve come first, as in backwardMoves.
 func (a *stateMachine) forwardMoves(mw v1alpha1.MigratedWorkload, share int32) []volumeMove {
 	w, _ := a.findWorkload(mw.WorkloadName)
-	to, needed := placeOf(a.spec.To), int(Count(w.Replicas, share))
+	to := placeOf(a.spec.To)
+	needed := int(Count(w.Replicas, share))
 	var failing, moves, scaledDown []volumeMove
 	for _, g := range slices.Backward(a.groupsOf(mw)) {
 		move := a.newMove(mw, g, func(v Volume) bool { return v.Missing || v.Place != to })
@@ -236,7 +239,8 @@ func (a *stateMachine) unavailablePeer(spec *v1alpha1.VolumeTransferSpec) string
 	if peer == placement.Home || (spec.Method == v1alpha1.TransferDiscardWrites && spec.To == placement.Home) {
 		return ""
 	}
-	ready, subject := slices.Contains(a.view.Volumes.ReadyPeers, peer), listPVCs(pvcNames(spec.PVCs))
+	ready := slices.Contains(a.view.Volumes.ReadyPeers, peer)
+	subject := listPVCs(pvcNames(spec.PVCs))
 	switch {
 	case ready && !a.spec.Rollback && slices.Contains(a.status.Unpeered, peer):
 		return fmt.Sprintf("%s, which is being unpeered, has the current data of %s: to copy it back, run spillway migrate rollback",
@@ -277,7 +281,8 @@ func (a *stateMachine) combinedTransferStep() transferStep {
 		if step.reason != "" {
 			return step
 		}
-		out.done, out.message = out.done && step.done, cmp.Or(out.message, step.message)
+		out.done = out.done && step.done
+		out.message = cmp.Or(out.message, step.message)
 	}
 	if why := a.orphanedVolumes(); out.done && why != "" {
 		return transferStep{reason: v1alpha1.ReasonTransferRefused, message: why}

@@ -9,7 +9,8 @@ import (
 
 func TestTransfers_ReturnWithoutACopyFromAnUnusedDisk(t *testing.T) {
 	x := newStatefulFixture(t, 1, 0)
-	x.broken, x.unused = "west", true
+	x.broken = "west"
+	x.unused = true
 	x.until(rolledBack)
 	x.expect("0>west, 0>home DiscardWrites")
 	if back := x.transfers[1].Spec; !back.RequireUnused || !back.Rollback || back.Reverts != x.transfers[0].Name {
@@ -19,7 +20,8 @@ func TestTransfers_ReturnWithoutACopyFromAnUnusedDisk(t *testing.T) {
 
 func TestTransfers_CopyIfTheDiskWasUsedAfterAll(t *testing.T) {
 	x := newStatefulFixture(t, 1, 0)
-	x.broken, x.unused = "west", true
+	x.broken = "west"
+	x.unused = true
 	for len(x.transfers) < 2 {
 		x.tick()
 	}
@@ -33,14 +35,18 @@ func TestTransfers_FetchPodsThatAreNotReady(t *testing.T) {
 	x.addPVC(0, "west")
 	x.addPVC(1, "west")
 	x.broken = "west"
-	x.m.Spec.To, x.view.Verdict.To, x.view.Verdict.Workloads[0].From = v1alpha1.Destination{Home: true}, placement.Home, "west"
+	x.m.Spec.To = v1alpha1.Destination{Home: true}
+	x.view.Verdict.To = placement.Home
+	x.view.Verdict.Workloads[0].From = "west"
 	x.until(completed)
 	x.expect("0>home, 1>home")
 }
 
 // reapply replaces the Migration with a new one from the same manifest, which finds the pods in west.
 func (x *statefulFixture) reapply() {
-	x.m.UID, x.m.Status, x.view.Verdict.Workloads[0].From = "again", v1alpha1.MigrationStatus{}, "west"
+	x.m.UID = "again"
+	x.m.Status = v1alpha1.MigrationStatus{}
+	x.view.Verdict.Workloads[0].From = "west"
 	x.until(completed)
 }
 
@@ -70,9 +76,11 @@ func TestTransfers_AScaleDownDoesNotFailTheStep(t *testing.T) {
 	x := newStatefulFixture(t, 2, 0)
 	x.copying = stallCopy
 	x.run(10)
-	x.replicas, x.copying = 1, finishCopy
+	x.replicas = 1
+	x.copying = finishCopy
 	delete(x.pvcs, "data-db-1")
-	x.transfers[0].Status.Phase, x.transfers[0].Status.Reason = v1alpha1.TransferAborting, v1alpha1.ReasonTransferPVCDeleted
+	x.transfers[0].Status.Phase = v1alpha1.TransferAborting
+	x.transfers[0].Status.Reason = v1alpha1.ReasonTransferPVCDeleted
 	x.until(completed)
 	x.expect("1>west Aborted, 0>west")
 }

@@ -60,7 +60,8 @@ func finishCopy(*v1alpha1.VolumeTransfer) bool { return true }
 func stallCopy(*v1alpha1.VolumeTransfer) bool { return false }
 
 func failCopy(t *v1alpha1.VolumeTransfer) bool {
-	t.Status.Phase, t.Status.Message = v1alpha1.TransferAborting, "the target is full; undoing the transfer"
+	t.Status.Phase = v1alpha1.TransferAborting
+	t.Status.Message = "the target is full; undoing the transfer"
 	t.Status.AbortCause = "the target is full"
 	return false
 }
@@ -76,7 +77,8 @@ func (x *statefulFixture) workload() placement.Workload {
 		pvc := fmt.Sprintf("data-db-%d", i)
 		place := x.pvcs[pvc].Place
 		pod := podAt("db", place)
-		pod.Name, pod.Spec.Volumes = fmt.Sprintf("db-%d", i), mounting(pvc)
+		pod.Name = fmt.Sprintf("db-%d", i)
+		pod.Spec.Volumes = mounting(pvc)
 		if x.starting[pvc] > 0 || (place != placement.Home && (x.away || place == x.broken)) {
 			pod.Status.Conditions = nil
 		}
@@ -157,12 +159,15 @@ func (x *statefulFixture) runTransfers() {
 }
 
 func (x *statefulFixture) runTransfer(t *v1alpha1.VolumeTransfer) {
-	pvc, phase := t.Spec.PVCs[0].Name, &t.Status.Phase
+	pvc := t.Spec.PVCs[0].Name
+	phase := &t.Status.Phase
 	switch {
 	case *phase == v1alpha1.TransferAborting:
 		*phase = v1alpha1.TransferAborted
 	case *phase == v1alpha1.TransferSwitching:
-		*phase, x.pvcs[pvc], x.starting[pvc] = v1alpha1.TransferCompleted, Volume{UID: x.pvcs[pvc].UID, Place: t.Spec.To, Unused: x.unused}, 3
+		*phase = v1alpha1.TransferCompleted
+		x.pvcs[pvc] = Volume{UID: x.pvcs[pvc].UID, Place: t.Spec.To, Unused: x.unused}
+		x.starting[pvc] = 3
 	case *phase == v1alpha1.TransferCompleted && t.Spec.Release && x.broken == "":
 		*phase = v1alpha1.TransferReleased
 	case !phase.IsInProgress():
@@ -171,7 +176,9 @@ func (x *statefulFixture) runTransfer(t *v1alpha1.VolumeTransfer) {
 	case *phase == "":
 		*phase = v1alpha1.TransferCopying
 	case t.Spec.Method == v1alpha1.TransferDiscardWrites || (!x.away && !t.Spec.Paused && x.copying(t)):
-		*phase, x.pvcs[pvc], x.starting[pvc] = v1alpha1.TransferSwitching, Volume{UID: x.pvcs[pvc].UID, Missing: true}, 3
+		*phase = v1alpha1.TransferSwitching
+		x.pvcs[pvc] = Volume{UID: x.pvcs[pvc].UID, Missing: true}
+		x.starting[pvc] = 3
 	}
 }
 
@@ -181,7 +188,10 @@ func (x *statefulFixture) edit(change func(*v1alpha1.MigrationSpec)) {
 }
 
 func (x *statefulFixture) rollBack(method v1alpha1.TransferMethod) {
-	x.edit(func(s *v1alpha1.MigrationSpec) { s.Rollback, s.Volumes.RollbackMethod = true, method })
+	x.edit(func(s *v1alpha1.MigrationSpec) {
+		s.Rollback = true
+		s.Volumes.RollbackMethod = method
+	})
 }
 
 func (x *statefulFixture) run(seconds int) {

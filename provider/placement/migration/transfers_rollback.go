@@ -18,7 +18,8 @@ func (a *stateMachine) backwardMoves(mw v1alpha1.MigratedWorkload) []volumeMove 
 	var failing, serving, scaledDown []volumeMove
 	for _, g := range a.groupsOf(mw) {
 		move := a.newMove(mw, g, func(v Volume) bool { return v.Missing || v.Place == to })
-		move.spec.From, move.spec.To = to, mw.From
+		move.spec.From = to
+		move.spec.To = mw.From
 		if forward := a.forwardTransfer(mw, move.spec.PVCs); forward != nil {
 			move.spec.To = forward.Spec.From
 		}
@@ -61,17 +62,23 @@ func (a *stateMachine) isCommittedForward(t *v1alpha1.VolumeTransfer) bool {
 // setRollbackMethod decides how the PVCs of a transfer go back. Only a user's rollback may lose data, and PVCs without
 // retained disks, such as those of new ordinals, are always copied.
 func (a *stateMachine) setRollbackMethod(mw v1alpha1.MigratedWorkload, spec *v1alpha1.VolumeTransferSpec) (refusal string) {
-	spec.Method, spec.Reverts, spec.RequireUnused = v1alpha1.TransferCopy, "", false
-	method, forward := cmp.Or(a.spec.Volumes.RollbackMethod, v1alpha1.TransferCopy), a.forwardTransfer(mw, spec.PVCs)
+	spec.Method = v1alpha1.TransferCopy
+	spec.Reverts = ""
+	spec.RequireUnused = false
+	method := cmp.Or(a.spec.Volumes.RollbackMethod, v1alpha1.TransferCopy)
+	forward := a.forwardTransfer(mw, spec.PVCs)
 	switch {
 	case forward == nil || !slices.EqualFunc(forward.Spec.PVCs, spec.PVCs, func(p, q v1alpha1.TransferPVC) bool { return p.UID == q.UID }):
 	case a.spec.Rollback && method != v1alpha1.TransferCopy:
-		spec.Method, spec.Reverts = method, forward.Name
+		spec.Method = method
+		spec.Reverts = forward.Name
 		if !retainsDisks(forward) {
 			return releasedMessage(forward.Name)
 		}
 	case a.needsNoCopy(mw, forward):
-		spec.Method, spec.Reverts, spec.RequireUnused = v1alpha1.TransferDiscardWrites, forward.Name, true
+		spec.Method = v1alpha1.TransferDiscardWrites
+		spec.Reverts = forward.Name
+		spec.RequireUnused = true
 	}
 	return ""
 }

@@ -45,7 +45,8 @@ func (a *stateMachine) mirrorTransfers() {
 		state.Message = shortenTransferMessage(t.Status.Message)
 		mirror := v1alpha1.MigratedVolumes{Name: t.Name, PVCs: pvcNames(t.Spec.PVCs), To: t.Spec.To, TransferState: state}
 		if t.Spec.Reverts != "" {
-			mirror.Reverts, mirror.Method = t.Spec.Reverts, t.Spec.Method
+			mirror.Reverts = t.Spec.Reverts
+			mirror.Method = t.Spec.Method
 		}
 		a.status.Transfers = append(a.status.Transfers, mirror)
 	}

@@ -50,7 +50,9 @@ func TestTransfers_ToHome(t *testing.T) {
 	x := newStatefulFixture(t, 2, 0)
 	x.addPVC(0, "west")
 	x.addPVC(1, "west")
-	x.m.Spec.To, x.view.Verdict.To, x.view.Verdict.Workloads[0].From = v1alpha1.Destination{Home: true}, placement.Home, "west"
+	x.m.Spec.To = v1alpha1.Destination{Home: true}
+	x.view.Verdict.To = placement.Home
+	x.view.Verdict.Workloads[0].From = "west"
 	x.until(completed)
 	x.expect("1>home, 0>home")
 	x.view.Unpeered = []string{"west"}
@@ -88,7 +90,9 @@ func TestTransfers_PauseAndLimitsArePassedOn(t *testing.T) {
 	x.copying = stallCopy
 	x.run(10)
 	x.edit(func(s *v1alpha1.MigrationSpec) {
-		s.Paused, s.Volumes.MaxDowntime, s.Volumes.BandwidthLimit = true, &metav1.Duration{Duration: time.Hour}, new(resource.MustParse("1Mi"))
+		s.Paused = true
+		s.Volumes.MaxDowntime = &metav1.Duration{Duration: time.Hour}
+		s.Volumes.BandwidthLimit = new(resource.MustParse("1Mi"))
 	})
 	x.run(3600)
 	if spec := x.transfers[0].Spec; !spec.Paused || spec.MaxDowntime == nil || spec.BandwidthLimit == nil {
@@ -110,7 +114,8 @@ func TestTransfers_StepTimeout(t *testing.T) {
 	x.run(3600)
 	x.expectStatus(moving, reasonMoving, "the transfer of PVC data-db-0 to west is Copying")
 	x.copying = func(t *v1alpha1.VolumeTransfer) bool {
-		t.Status.Reason, t.Status.Message = "DowntimeTooLong", "raise maxDowntime"
+		t.Status.Reason = "DowntimeTooLong"
+		t.Status.Message = "raise maxDowntime"
 		t.Status.Progress = &v1alpha1.TransferProgress{Round: int32(x.now.Unix() % 1000)}
 		return false
 	}
@@ -121,7 +126,8 @@ func TestTransfers_StepTimeout(t *testing.T) {
 
 func TestTransfers_AbortFailsTheStep(t *testing.T) {
 	x := newStatefulFixture(t, 2, 0)
-	x.m.Spec.OnFailure, x.copying = v1alpha1.FailurePause, failCopy
+	x.m.Spec.OnFailure = v1alpha1.FailurePause
+	x.copying = failCopy
 	x.run(100)
 	x.expectStatus(paused, v1alpha1.ReasonTransferAborted, "the transfer of PVC data-db-1 to west was aborted: the target is full")
 	if strings.Contains(x.m.Status.Message, "undoing") {
@@ -327,7 +333,8 @@ func TestTransfers_WaitWhileReplicasShareAPVC(t *testing.T) {
 func TestTransfers_StatusIsBounded(t *testing.T) {
 	x := newStatefulFixture(t, 0, maxMirroredTransfers+5)
 	x.until(completed)
-	x.transfers[0].Status.Phase, x.transfers[0].Status.Message = v1alpha1.TransferSwitching, strings.Repeat("x", 5000)
+	x.transfers[0].Status.Phase = v1alpha1.TransferSwitching
+	x.transfers[0].Status.Message = strings.Repeat("x", 5000)
 	x.advance()
 	if got := x.m.Status.Transfers; len(got) != maxMirroredTransfers || got[0].Name != x.transfers[0].Name || len(got[0].Message) > 1000 {
 		t.Errorf("%d transfers, first %s with a message of %d bytes", len(got), got[0].Name, len(got[0].Message))
@@ -382,9 +389,11 @@ func TestTransfers_WithFaults(t *testing.T) {
 	outcomes := map[v1alpha1.MigrationPhase]int{}
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			r, ended := rand.New(rand.NewPCG(seed, 0)), false
+			r := rand.New(rand.NewPCG(seed, 0))
+			ended := false
 			x := newStatefulFixture(t, 1+r.IntN(3), r.IntN(2), 50, 100)
-			x.m.Spec.StepTimeout, x.m.Spec.Volumes.RollbackMethod = &metav1.Duration{Duration: 20 * time.Second}, v1alpha1.TransferDiscardWrites
+			x.m.Spec.StepTimeout = &metav1.Duration{Duration: 20 * time.Second}
+			x.m.Spec.Volumes.RollbackMethod = v1alpha1.TransferDiscardWrites
 			x.m.Spec.OnFailure = []v1alpha1.FailureAction{v1alpha1.FailurePause, v1alpha1.FailureRollback}[r.IntN(2)]
 			for range r.IntN(200) {
 				if r.IntN(8) == 0 {
@@ -397,7 +406,10 @@ func TestTransfers_WithFaults(t *testing.T) {
 				x.checkInvariants(&ended)
 				x.runTransfers()
 			}
-			x.away, x.broken, x.copying, x.view.Gate.State = false, "", finishCopy, GateHolds
+			x.away = false
+			x.broken = ""
+			x.copying = finishCopy
+			x.view.Gate.State = GateHolds
 			for i := 0; i < 3 || (i < 500 && !isFinal(x.m.Status.Phase)); i++ {
 				if i%50 == 0 {
 					x.edit(func(s *v1alpha1.MigrationSpec) { s.Paused = false })

@@ -46,13 +46,15 @@ func Transfers(m *v1alpha1.Migration, view View, now time.Time) (create []*v1alp
 
 // desiredSpec returns the spec that a transfer of the Migration should have.
 func (a *stateMachine) desiredSpec(t *v1alpha1.VolumeTransfer) v1alpha1.VolumeTransferSpec {
-	spec, phase := t.Spec, a.status.Phase
+	spec := t.Spec
+	phase := a.status.Phase
 	switch {
 	case t.Status.Phase == "" && t.Annotations[v1alpha1.AnnotationFinalStatus] != "": // restored, and about to be Completed again
 	case CanAbort(t) && !a.isCurrent(t):
 		spec.Abort = true
 	case CanAbort(t):
-		spec.Paused, spec.TransferLimits = phase == v1alpha1.MigrationPaused, a.spec.Volumes.TransferLimits
+		spec.Paused = phase == v1alpha1.MigrationPaused
+		spec.TransferLimits = a.spec.Volumes.TransferLimits
 		spec.TransferOptions = a.spec.Volumes.TransferOptions
 	case t.Status.Phase != v1alpha1.TransferCompleted:
 	case a.isRollingBack(): // a release that is still waiting must not delete what the rollback may need

@@ -115,7 +115,8 @@ func deletionRank(m placement.Member) int {
 }
 
 func (c *Cluster) create(name, hash string) {
-	place, atDestination := c.To, 0
+	place := c.To
+	atDestination := 0
 	for _, m := range c.Pods {
 		if m.DeletionTimestamp == nil && m.Labels[v1alpha1.LabelMoving] == "" && m.Place == c.To {
 			atDestination++
@@ -278,8 +279,10 @@ func (c *Cluster) String() string {
 
 // Until steps until the desired placement is reached, and reports whether that took at most limit steps.
 func (c *Cluster) Until(desired placement.DesiredPlacement, limit int) bool {
-	c.To, c.Share = desired.To, desired.Count
-	c.history, c.cacheIndex = nil, 0
+	c.To = desired.To
+	c.Share = desired.Count
+	c.history = nil
+	c.cacheIndex = 0
 	for range limit {
 		if c.Step(desired) {
 			return true

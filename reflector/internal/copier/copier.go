@@ -182,7 +182,8 @@ func (c *Copier[T]) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k c
 	if c.IsReady != nil && !c.IsReady(local) {
 		return time.Second / 10, nil
 	}
-	in.Local, in.Want = local, c.Translate(local, ns.Env())
+	in.Local = local
+	in.Want = c.Translate(local, ns.Env())
 	return Sync(ctx, ns, k, in)
 }
 

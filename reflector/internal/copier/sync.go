@@ -49,7 +49,8 @@ func planObject[T informer.Object](in Input[T]) core.StepKind {
 // Sync plans and performs the next step for an object.
 func Sync[T informer.Object](ctx context.Context, ns *core.RemoteNamespace, k core.Key, in Input[T]) (time.Duration, error) {
 	var none T
-	p, err := ns.Pair, in.Err
+	p := ns.Pair
+	err := in.Err
 	if in.Want != none && ((in.Have != none && in.Have.GetName() != in.Want.GetName()) || p.Expectations.UsesFallbackName(k)) {
 		translate.SetFallbackName(in.Want)
 	}
@@ -89,7 +90,9 @@ func Sync[T informer.Object](ctx context.Context, ns *core.RemoteNamespace, k co
 func (in Input[T]) write(ctx context.Context, ns *core.RemoteNamespace, k core.Key, next core.StepKind) error {
 	var none, got T
 	var err error
-	p, client, sent := ns.Pair, in.Client(ns.Pair.Config.Remote, ns.Remote), in.Want
+	p := ns.Pair
+	client := in.Client(ns.Pair.Config.Remote, ns.Remote)
+	sent := in.Want
 	switch next {
 	case core.StepCreate:
 		ns.Watch(in.Kind)
@@ -179,7 +182,8 @@ func (in Input[T]) writeWithFallback(twin T, write func(T) (T, error)) (T, error
 	if len(in.OptionalFields) == 0 || !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
 		return got, err
 	}
-	reduced, dropped := twin.DeepCopyObject().(T), false
+	reduced := twin.DeepCopyObject().(T)
+	dropped := false
 	for _, cause := range status.Status().Details.Causes {
 		if drop := in.OptionalFields[cause.Field]; drop != nil && cause.Type == metav1.CauseTypeFieldValueNotSupported {
 			drop(reduced)

@@ -17,7 +17,8 @@ const (
 	// minMemory is the chart's default memory limit. All budgets grow with GOMEMLIMIT above it.
 	minMemory = 1 << 30
 	// namespaceShare and peerShare divide the memory limit to give the budget of one namespace and of one peer.
-	namespaceShare, peerShare = 16, 4
+	namespaceShare = 16
+	peerShare      = 4
 	// guaranteedBytes is what a namespace may send even if others have filled the budget of a peer, or the total.
 	guaranteedBytes = 1 << 20
 	// ObjectOverhead is what an object costs in a cache beside its serialized size.
@@ -87,9 +88,11 @@ func (b *ByteBudget) Fits(k Key, size int) bool {
 }
 
 func (b *ByteBudget) fitsLocked(k Key, size int) bool {
-	used, delta := 0, size
+	used := 0
+	delta := size
 	if ns := b.namespaces[k.Namespace]; ns != nil {
-		used, delta = ns.used, size-ns.objects[k]
+		used = ns.used
+		delta = size - ns.objects[k]
 	}
 	within := func(used, limit int) bool {
 		if k.Kind == KindPod && b.limitsPods {
@@ -119,7 +122,10 @@ func (b *ByteBudget) chargeLocked(k Key, size int) {
 		b.namespaces[k.Namespace] = ns
 	}
 	delta := size - ns.objects[k]
-	b.used, b.nodes[k.Node], ns.used, ns.objects[k] = b.used+delta, b.nodes[k.Node]+delta, ns.used+delta, size
+	b.used = b.used + delta
+	b.nodes[k.Node] = b.nodes[k.Node] + delta
+	ns.used = ns.used + delta
+	ns.objects[k] = size
 }
 
 // Release removes an object from the budget.
@@ -168,7 +174,9 @@ func (ns *RemoteNamespace) BudgetError(k Key) SyncError {
 
 // NewRemoteCache returns a cache of a tenant namespace whose objects count against the budget of the peer.
 func NewRemoteCache[T informer.Object](ns *RemoteNamespace, k Kind, o informer.Options[T]) *informer.Cache[T] {
-	p, trim, changed := ns.Pair, o.Trim, o.Changed
+	p := ns.Pair
+	trim := o.Trim
+	changed := o.Changed
 	keyOf := func(o T) Key { return p.KeyFor(k, ns.Local, o.GetName()) }
 	o.Trim = func(o T) {
 		trim(o)

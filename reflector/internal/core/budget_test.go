@@ -7,7 +7,8 @@ import (
 
 // Full namespaces stop below the budget at which a peer is suspended, and leave capacity for small ones.
 func TestSendBudget_SharedLimits(t *testing.T) {
-	b, sent := newSendBudget(), map[string]int{}
+	b := newSendBudget()
+	sent := map[string]int{}
 	for _, node := range []string{"cloud", "edge", "lab", "spare"} {
 		for namespace := range 8 {
 			for i := 0; b.Reserve(Key{node, KindSecret, fmt.Sprint(node, namespace), fmt.Sprint(i)}, 1<<20); i++ {

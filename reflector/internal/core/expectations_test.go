@@ -7,7 +7,9 @@ import (
 
 // A created copy is not created again until it is cached or the expectation expires.
 func TestExpectations_Create(t *testing.T) {
-	e, k, at := newExpectations(), Key{Kind: KindSecret, Name: "web"}, time.Unix(1000, 0)
+	e := newExpectations()
+	k := Key{Kind: KindSecret, Name: "web"}
+	at := time.Unix(1000, 0)
 	if e.IsCreatePending(k, at) {
 		t.Error("a create is pending before any was recorded")
 	}

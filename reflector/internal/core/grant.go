@@ -53,7 +53,8 @@ func unionOfGrants(a, b residency.Grant) residency.Grant {
 	case order < 0:
 		return b
 	}
-	all, none := map[string]bool{}, map[string]bool{}
+	all := map[string]bool{}
+	none := map[string]bool{}
 	maps.Copy(all, a.All)
 	for kind, set := range b.All {
 		all[kind] = all[kind] || set
@@ -61,8 +62,10 @@ func unionOfGrants(a, b residency.Grant) residency.Grant {
 	for kind, set := range a.None {
 		none[kind] = set && b.None[kind]
 	}
-	a.All, a.None = all, none
-	a.Services, a.ServicesIfActive = a.Services || b.Services, a.ServicesIfActive || b.ServicesIfActive
+	a.All = all
+	a.None = none
+	a.Services = a.Services || b.Services
+	a.ServicesIfActive = a.ServicesIfActive || b.ServicesIfActive
 	return a
 }
 
@@ -87,7 +90,8 @@ func (p *Pair) PodRefusal(local *corev1.Pod, rules PodRules) string {
 	if _, ok := local.Annotations[corev1.MirrorPodAnnotationKey]; ok {
 		return "static pods belong to the kubelet that created them"
 	}
-	g, disabled := p.Home.Grant(local.Namespace, local.Spec.NodeName), p.Home.DisabledReference(local)
+	g := p.Home.Grant(local.Namespace, local.Spec.NodeName)
+	disabled := p.Home.DisabledReference(local)
 	o := residency.Object{Kind: residency.Pod, Wanted: rules.Refusal == "", Disabled: disabled != "", HasVolume: rules.Exempt}
 	if residency.Decide(g, o) == residency.Sync {
 		return ""
@@ -118,7 +122,8 @@ func (p *Pair) isWanted(pod *corev1.Pod) bool {
 
 // Decide returns what to do about an object at the peer. It fills in o.Wanted and o.InUse.
 func (p *Pair) Decide(namespace, name string, o residency.Object) residency.Action {
-	g, k := p.Grant(namespace), Kind(o.Kind)
+	g := p.Grant(namespace)
+	k := Kind(o.Kind)
 	if k != KindSecret && k != KindConfigMap && k != KindToken {
 		if residency.Decide(g, o) == residency.Sync {
 			return residency.Sync
@@ -130,7 +135,8 @@ func (p *Pair) Decide(namespace, name string, o residency.Object) residency.Acti
 	o.Wanted = p.Pods.Any(string(k), reference, p.isWanted)
 	o.HasVolume = g.Rule.Mistyped && p.Pods.Any(string(k), reference, func(pod *corev1.Pod) bool { return p.PodRules(pod).Exempt })
 	if k == KindSecret && p.isIngressSecret(namespace, name) {
-		o.Wanted, o.InUse = true, o.Present && p.HasRunningPods(namespace)
+		o.Wanted = true
+		o.InUse = o.Present && p.HasRunningPods(namespace)
 	}
 	if residency.Decide(g, o) == residency.Sync {
 		return residency.Sync
@@ -153,11 +159,13 @@ func (p *Pair) needsNewObjects(namespace string, k Kind) bool {
 // that is, runs pods of home or may do so.
 func (p *Pair) Grants() map[string]residency.Grant {
 	running := p.Pods.NamespacesWith(func(pod *corev1.Pod) bool { return IsReportedRunning(pod) || p.IsRunning(pod) })
-	grants, active := map[string]residency.Grant{}, len(running) > 0
+	grants := map[string]residency.Grant{}
+	active := len(running) > 0
 	for _, ns := range p.Home.Namespaces.List() {
 		if ns.DeletionTimestamp == nil {
 			g := p.grantOverNodes(ns.Name)
-			grants[ns.Name], active = g, active || (g.Pods && g.Rule.Verdict != residency.Excluded && !g.Rule.Mistyped)
+			grants[ns.Name] = g
+			active = active || (g.Pods && g.Rule.Verdict != residency.Excluded && !g.Rule.Mistyped)
 		}
 	}
 	for namespace, g := range grants {

@@ -7,9 +7,12 @@ import (
 )
 
 func TestUnionOfGrants(t *testing.T) {
-	open, closed := residency.Grant{Pods: true}, residency.Grant{}
-	allSecrets, noIngresses := map[string]bool{"secret": true}, map[string]bool{"ingress": true}
-	unused, used := residency.Object{Kind: residency.Secret}, residency.Object{Kind: residency.Secret, Wanted: true}
+	open := residency.Grant{Pods: true}
+	closed := residency.Grant{}
+	allSecrets := map[string]bool{"secret": true}
+	noIngresses := map[string]bool{"ingress": true}
+	unused := residency.Object{Kind: residency.Secret}
+	used := residency.Object{Kind: residency.Secret, Wanted: true}
 	ingress := residency.Object{Kind: residency.Ingress}
 	for name, row := range map[string]struct {
 		a, b   residency.Grant

@@ -114,7 +114,8 @@ func (h *Home) RemovePair(node string) {
 // trimNamespace drops all annotations but the data residency rule and OpenShift's allocations.
 func trimNamespace(ns *corev1.Namespace) {
 	all := ns.Annotations
-	ns.Annotations, ns.ManagedFields = nil, nil
+	ns.Annotations = nil
+	ns.ManagedFields = nil
 	for _, key := range []string{residency.Annotation, translate.AnnotationSCCUsers, translate.AnnotationSCCGroups,
 		translate.AnnotationSCCLevel} {
 		if value, ok := all[key]; ok {

@@ -182,7 +182,8 @@ func (c *ChangeTracker) observeWrite(k Key, at Side, start time.Time, latency pr
 	c.mu.Lock()
 	seen := c.pending[k]
 	if since := seen.read[at]; !since.IsZero() {
-		start, seen.read[at] = since, time.Time{}
+		start = since
+		seen.read[at] = time.Time{}
 		c.storeLocked(k, seen)
 	}
 	c.mu.Unlock()

@@ -61,7 +61,8 @@ func TestChangeTracker(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, latency := newChangeTracker(), prometheus.NewHistogram(prometheus.HistogramOpts{Name: "took"})
+				c := newChangeTracker()
+				latency := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "took"})
 				test.steps(c, func() { c.observeWrite(k, SidePeer, time.Now(), latency) })
 				var m dto.Metric
 				if err := latency.Write(&m); err != nil {

@@ -119,7 +119,8 @@ func (ns *RemoteNamespace) PodEnv(local *corev1.Pod) translate.Env {
 	env.NodeLabels = pool.NodeLabels
 	if pool.Name != "" {
 		env.PoolHasLabel = func(key string, values []string) bool { return pool.Terms.HasLabel(key, values, pool.StartsWithin > 0) }
-		env.Terms.PriorityClass, env.Terms.Nodes = pool.Terms.PriorityClass, pool.Terms.NodeSelector
+		env.Terms.PriorityClass = pool.Terms.PriorityClass
+		env.Terms.Nodes = pool.Terms.NodeSelector
 		env.Pool = translate.Pool{Name: pool.Name, Taints: pool.Terms.Taints, Grows: pool.StartsWithin > 0}
 	}
 	return env
@@ -132,7 +133,9 @@ func (ns *RemoteNamespace) PeerMessage(err error) string {
 
 // TrackRunning enqueues the objects that only running pods keep in the peer, when a twin starts or terminates.
 func (ns *RemoteNamespace) TrackRunning(before, after *corev1.Pod) {
-	p, wasRunning, running := ns.Pair, before != nil && !podstatus.IsTerminal(before), after != nil && !podstatus.IsTerminal(after)
+	p := ns.Pair
+	wasRunning := before != nil && !podstatus.IsTerminal(before)
+	running := after != nil && !podstatus.IsTerminal(after)
 	if before == nil || after == nil || wasRunning != running {
 		p.MarkInventoryStale()
 	}
@@ -151,7 +154,8 @@ func (ns *RemoteNamespace) TrackRunning(before, after *corev1.Pod) {
 
 // OnCopyChange enqueues a copied object and the pods that wait for it.
 func (ns *RemoteNamespace) OnCopyChange(k Kind, o metav1.Object) {
-	p, name := ns.Pair, translate.OriginName(o)
+	p := ns.Pair
+	name := translate.OriginName(o)
 	k = KindOfCopy(k, name)
 	p.MarkInventoryStale()
 	p.Home.Queue.Add(p.KeyFor(k, ns.Local, name))

@@ -80,7 +80,8 @@ func NewPair(h *Home, cfg PairConfig) *Pair {
 // stopped. It must be called only once.
 func (p *Pair) Run(ctx context.Context) {
 	p.mu.Lock()
-	p.ctx, p.startedAt = ctx, time.Now()
+	p.ctx = ctx
+	p.startedAt = time.Now()
 	for _, ns := range p.namespaces {
 		ns.start(ctx)
 	}

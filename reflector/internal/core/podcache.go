@@ -43,8 +43,10 @@ func newPodCache(p *Pair) *PodCache {
 }
 
 func (c *PodCache) newWatch(node string) *nodeWatch {
-	p, client := c.pair, c.pair.Home.Config.Client
-	onChange, onSynced := func(_, _ *corev1.Pod) {}, func() {}
+	p := c.pair
+	client := c.pair.Home.Config.Client
+	onChange := func(_, _ *corev1.Pod) {}
+	onSynced := func() {}
 	if watchPods := p.Home.Config.WatchPods; watchPods != nil {
 		onChange, onSynced = watchPods(p.Config.Peer, node)
 	}
@@ -167,7 +169,8 @@ func (c *PodCache) HasSynced() bool {
 func (c *PodCache) Get(namespace, name string) (newest *corev1.Pod, found bool) {
 	for _, w := range c.all() {
 		if pod, ok := w.Get(namespace, name); ok && (!found || newest.CreationTimestamp.Before(&pod.CreationTimestamp)) {
-			newest, found = pod, true
+			newest = pod
+			found = true
 		}
 	}
 	return newest, found

@@ -31,7 +31,8 @@ func BenchmarkRetainedBytes(b *testing.B) {
 	env := translate.Env{Origin: "3f0c1a52-7d1e-4c0b-9a55-0d6c2f1e8b77", NodeName: "spillway-far", RemoteNamespace: "shop-1f2e",
 		HomeAPI: netip.MustParseAddrPort("10.96.0.1:443")}
 	var pods, twins, secrets [][]byte
-	pod, managed := &corev1.Pod{}, map[string][]metav1.ManagedFieldsEntry{}
+	pod := &corev1.Pod{}
+	managed := map[string][]metav1.ManagedFieldsEntry{}
 	encode := func(kind, role string, o encodable) []byte {
 		if managed[role] == nil {
 			managed[role] = managedFieldsOf(b, kind, o)
@@ -49,9 +50,13 @@ func BenchmarkRetainedBytes(b *testing.B) {
 			b.Fatal(err)
 		}
 		twin := translate.Twin(pod, env)
-		twin.UID, twin.ResourceVersion, twin.Spec.NodeName, twin.Status = pod.UID, pod.ResourceVersion, "worker-1", pod.Status
+		twin.UID = pod.UID
+		twin.ResourceVersion = pod.ResourceVersion
+		twin.Spec.NodeName = "worker-1"
+		twin.Status = pod.Status
 		secret := translate.TokenSecret(pod, env, map[string]string{"token-0": strings.Repeat("t", 1200)}, strings.Repeat("c", 1100), time.Now())
-		pods, twins = append(pods, encode("Pod", "pod", pod)), append(twins, encode("Pod", "twin", twin))
+		pods = append(pods, encode("Pod", "pod", pod))
+		twins = append(twins, encode("Pod", "twin", twin))
 		secrets = append(secrets, encode("Secret", "secret", secret))
 	}
 	var c PodCache

@@ -8,8 +8,11 @@ import (
 // A peer that keeps changing a pod's status costs home one write per second on average, and the last status is still
 // written.
 func TestStatusLimiter_StatusesAreBounded(t *testing.T) {
-	limiter, k, start := new(StatusLimiter), Key{Name: "web"}, time.Unix(1000, 0)
-	writes, longest := 0, time.Duration(0)
+	limiter := new(StatusLimiter)
+	k := Key{Name: "web"}
+	start := time.Unix(1000, 0)
+	writes := 0
+	longest := time.Duration(0)
 	for at := start; at.Before(start.Add(10 * time.Minute)); at = at.Add(50 * time.Millisecond) {
 		wait := limiter.Reserve(k, at)
 		longest = max(longest, wait)

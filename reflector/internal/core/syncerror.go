@@ -54,7 +54,8 @@ func (ns *RemoteNamespace) ReferenceError(local *corev1.Pod) (found SyncError) {
 // ClassifyError turns a failed write to the peer into a SyncError. rejected means that a quick retry cannot help.
 // report is false while the failure may be transient.
 func (ns *RemoteNamespace) ClassifyError(k Key, err error) (syncErr SyncError, rejected, report bool) {
-	p, retries := ns.Pair, ns.Pair.Home.Queue.NumRequeues(k)
+	p := ns.Pair
+	retries := ns.Pair.Home.Queue.NumRequeues(k)
 	reason, rejected := RejectionReason(err)
 	if rejected && (!IsRBACDenied(err) || retries >= MaxQuickRetries) {
 		return SyncError{reason, ns.copyFailedMessage(k, ns.PeerMessage(err))}, true, true

@@ -98,13 +98,15 @@ func (ns *RemoteNamespace) watchLocked(k Kind) *activeWatch {
 	if ns.ctx == nil {
 		return nil
 	}
-	p, state := ns.Pair, ns.kinds[k]
+	p := ns.Pair
+	state := ns.kinds[k]
 	if state.watch != nil {
 		state.watch.usedAt = time.Now()
 		return state.watch
 	}
 	ctx, cancel := context.WithCancel(ns.ctx)
-	w, objects := &activeWatch{stop: cancel, usedAt: time.Now()}, state.source.newWatch(state.optional)
+	w := &activeWatch{stop: cancel, usedAt: time.Now()}
+	objects := state.source.newWatch(state.optional)
 	state.watch = w
 	p.wg.Go(func() {
 		objects.Run(ctx)
@@ -128,12 +130,14 @@ func (ns *RemoteNamespace) watchLocked(k Kind) *activeWatch {
 func (ns *RemoteNamespace) markKnown(k Kind, w *activeWatch) {
 	ns.mu.Lock()
 	ns.kinds[k].known = true
-	all, awaited := true, false
+	all := true
+	awaited := false
 	for _, state := range ns.kinds {
 		all = all && state.known
 	}
 	if w != nil {
-		w.synced, awaited = true, w.awaited
+		w.synced = true
+		awaited = w.awaited
 	}
 	ns.mu.Unlock()
 	first := all && !ns.synced.Swap(true)
@@ -171,7 +175,9 @@ func (ns *RemoteNamespace) start(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	urgent := make(chan struct{})
 	ns.mu.Lock()
-	ns.ctx, ns.cancel, ns.skipListQueue = ctx, cancel, sync.OnceFunc(func() { close(urgent) })
+	ns.ctx = ctx
+	ns.cancel = cancel
+	ns.skipListQueue = sync.OnceFunc(func() { close(urgent) })
 	ns.mu.Unlock()
 	ns.Pair.unlisted.Add(1)
 	ns.Pair.wg.Go(func() { ns.listUntilSuccess(ctx, urgent) })

@@ -79,7 +79,10 @@ func (c *Controller) Run(ctx context.Context) {
 
 // enqueue queues an Event. It replaces a pending version of the same Event.
 func (c *Controller) enqueue(ns *core.RemoteNamespace, e *corev1.Event) {
-	e.ManagedFields, e.Labels, e.Annotations, e.Related = nil, nil, nil, nil
+	e.ManagedFields = nil
+	e.Labels = nil
+	e.Annotations = nil
+	e.Related = nil
 	k := ns.Pair.KeyFor(core.KindEvent, ns.Local, e.Name)
 	c.mu.Lock()
 	c.pending[k] = pendingEvent{e, time.Now()}
@@ -260,7 +263,8 @@ func (c *Controller) apply(ctx context.Context, want *corev1.Event, next eventSt
 	}
 	switch {
 	case err == nil:
-		rec.count, rec.lastTimestamp = have.Count, have.LastTimestamp.Time
+		rec.count = have.Count
+		rec.lastTimestamp = have.LastTimestamp.Time
 	case apierrors.IsAlreadyExists(err):
 		rec = eventRecord{state: eventExists}
 	case apierrors.IsNotFound(err) && next != eventCreate: // the Event has expired

@@ -94,7 +94,8 @@ func (c *Controller) podAddresses(namespace string, selector labels.Selector) []
 
 // onHomePodChange enqueues the policies that may select a pod, if its labels or IPs have changed.
 func (c *Controller) onHomePodChange(before, after *corev1.Pod) {
-	wasAddressable, addressable := c.isAddressable(before), c.isAddressable(after)
+	wasAddressable := c.isAddressable(before)
+	addressable := c.isAddressable(after)
 	if !wasAddressable && !addressable {
 		return
 	}

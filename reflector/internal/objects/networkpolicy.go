@@ -157,7 +157,8 @@ func views(p *core.Pair) []translate.View {
 func (c *Controller) policyEnv(ns *core.RemoteNamespace, env *translate.Env) {
 	env.HomeRanges = func() []netip.Prefix { return ns.Pair.State().OwnPods }
 	env.Views = func() []translate.View { return views(ns.Pair) }
-	env.HomePods, env.Namespaces = c.podAddresses, c.selectNamespaces
+	env.HomePods = c.podAddresses
+	env.Namespaces = c.selectNamespaces
 	env.TenantNamespace = func(local string) (string, bool) {
 		if other := ns.Pair.Namespace(local); other != nil {
 			return other.Remote, true

@@ -30,7 +30,8 @@ func TestMinAvailable(t *testing.T) {
 }
 
 func TestIsIgnoredBudget(t *testing.T) {
-	never, one := &policyv1.PodDisruptionBudgetStatus{DesiredHealthy: 2, ExpectedPods: 2}, &policyv1.PodDisruptionBudgetStatus{DesiredHealthy: 1, ExpectedPods: 2}
+	never := &policyv1.PodDisruptionBudgetStatus{DesiredHealthy: 2, ExpectedPods: 2}
+	one := &policyv1.PodDisruptionBudgetStatus{DesiredHealthy: 1, ExpectedPods: 2}
 	if !isIgnoredBudget(never, "") || !isIgnoredBudget(never, v1alpha1.DisruptionProtectionJobsOnly) || isIgnoredBudget(one, "") ||
 		isIgnoredBudget(never, v1alpha1.DisruptionProtectionGrowingPools) {
 		t.Error("exactly the budgets that never allow a disruption are ignored, and only where twins are not protected")

@@ -42,7 +42,8 @@ func nameserverIndex(obj any) ([]string, error) {
 func summarizeService(stub, full *corev1.Service) {
 	stub.Spec.Type = full.Spec.Type
 	if addresses, _ := nameserverIndex(full); len(addresses) > 0 {
-		stub.Spec.ClusterIPs, stub.Spec.Ports = full.Spec.ClusterIPs, full.Spec.Ports
+		stub.Spec.ClusterIPs = full.Spec.ClusterIPs
+		stub.Spec.Ports = full.Spec.Ports
 	}
 }
 
@@ -71,7 +72,10 @@ func checkClusterIPError(local *corev1.Service, err error) (unrelated bool, reas
 // guessServiceCIDR returns the CIDR of the usual size around a Service's cluster IP. A peer that rejects one IP of it
 // as out of range is assumed to reject all.
 func guessServiceCIDR(local *corev1.Service) string {
-	const bitsIPv4, bitsIPv6 = 16, 108
+	const (
+		bitsIPv4 = 16
+		bitsIPv6 = 108
+	)
 	a, err := netip.ParseAddr(local.Spec.ClusterIP)
 	if err != nil {
 		return ""

@@ -104,7 +104,8 @@ func (c *Controller) writeTokens(ctx context.Context, ns *core.RemoteNamespace, 
 		_, err = client.Create(ctx, want, metav1.CreateOptions{FieldManager: core.FieldManager})
 		return err
 	}
-	want.UID, want.ResourceVersion = have.UID, have.ResourceVersion
+	want.UID = have.UID
+	want.ResourceVersion = have.ResourceVersion
 	_, err = client.Update(ctx, want, metav1.UpdateOptions{FieldManager: core.FieldManager})
 	return err
 }

@@ -34,7 +34,8 @@ func (c *Controller) apply(ctx context.Context, ns *core.RemoteNamespace, local,
 		c.pair.RecordPodStep(c.keyOf(ns, local, twin), next.kind, start, err)
 		return err
 	}
-	k, current := c.pair.PodKey(local.Namespace, local.Name), newAppliedStep(next, local, twin, now)
+	k := c.pair.PodKey(local.Namespace, local.Name)
+	current := newAppliedStep(next, local, twin, now)
 	if c.history.isDuplicate(k, current) {
 		c.home.Queue.AddAfter(k, core.ExpectationsTimeout)
 		return nil
@@ -201,7 +202,8 @@ func (c *Controller) recordAdmissionChanges(ctx context.Context, local, stored *
 }
 
 func (c *Controller) deleteTwin(ctx context.Context, twin *corev1.Pod, next step) error {
-	seconds, preconditions := int64(next.gracePeriod.Seconds()), metav1.NewUIDPreconditions(string(twin.UID))
+	seconds := int64(next.gracePeriod.Seconds())
+	preconditions := metav1.NewUIDPreconditions(string(twin.UID))
 	if next.ifUnchanged {
 		preconditions.ResourceVersion = &twin.ResourceVersion
 	}

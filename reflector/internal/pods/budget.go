@@ -26,7 +26,8 @@ const (
 	// largePodCost is the cost above which a local pod counts against the budget.
 	largePodCost = 32 << 10
 	// maxStubContainers and maxStubLabels limit what a stub keeps.
-	maxStubContainers, maxStubLabels = 16, 64
+	maxStubContainers = 16
+	maxStubLabels     = 64
 )
 
 // TwinCost estimates the cost of a pod's twin, with its status and managed fields.

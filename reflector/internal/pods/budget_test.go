@@ -13,7 +13,8 @@ import (
 // A stub keeps the fields that policies and deletion depend on.
 func TestPodStub(t *testing.T) {
 	pod := LargePodNamed("shop", "web")
-	pod.Labels, pod.Finalizers = map[string]string{"app": "web"}, []string{"batch.kubernetes.io/job-tracking"}
+	pod.Labels = map[string]string{"app": "web"}
+	pod.Finalizers = []string{"batch.kubernetes.io/job-tracking"}
 	pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: strings.Repeat("x", Large), Controller: new(true)}}
 	if stub := podStub(pod, core.Cost(pod)); !core.IsIdle(&stub) || stub.Labels["app"] != "web" ||
 		len(stub.Finalizers) != 1 || core.Cost(&stub) > 2*core.ObjectOverhead {

@@ -111,7 +111,8 @@ func (c *Controller) OnTwinChange(ns *core.RemoteNamespace, before, after *corev
 		c.recordTwinDeleted(ns.Local, before)
 	}
 	ns.TrackRunning(before, after)
-	queue, k := c.home.Queue, c.pair.PodKey(ns.Local, cmp.Or(after, before).Name)
+	queue := c.home.Queue
+	k := c.pair.PodKey(ns.Local, cmp.Or(after, before).Name)
 	c.pair.Changes.RecordChange(k, core.SidePeer)
 	if after != nil {
 		c.traces.onTwinChange(after)

@@ -20,14 +20,19 @@ import (
 const (
 	// reasonDisrupted is the Event reason for a pod whose twin the provider terminates, or whose node there is deleted.
 	// reasonNodeTainted replaces it if the cause is the provider's taint manager, for example on a dead node.
-	reasonDisrupted, reasonNodeTainted = "DisruptedAtProvider", "NodeTaintedAtProvider"
+	reasonDisrupted   = "DisruptedAtProvider"
+	reasonNodeTainted = "NodeTaintedAtProvider"
 	// reasonTaintManager and reasonPodGC are DisruptionTarget reasons of the kube-controller-manager.
-	reasonTaintManager, reasonPodGC = "DeletionByTaintManager", "DeletionByPodGC"
+	reasonTaintManager = "DeletionByTaintManager"
+	reasonPodGC        = "DeletionByPodGC"
 )
 
 // A pod that is created within replacementWindow of the disruption of a pod of the same controller counts as its
 // replacement. The disruption is remembered for disruptionTTL.
-const replacementWindow, disruptionTTL = time.Minute, 10 * time.Minute
+const (
+	replacementWindow = time.Minute
+	disruptionTTL     = 10 * time.Minute
+)
 
 // disruptedOwners remembers the controllers whose pods the provider has terminated. Their replacements can be bound to the
 // virtual node before it shows that the capacity is gone, and are then displaced like the pods that they replace. The zero
@@ -83,11 +88,15 @@ func planDisruption(local *corev1.Pod, cause corev1.PodCondition, env planEnv) s
 		s := planStatus(local, translate.StatusWithCondition(local, corev1.PodCondition{
 			Type: corev1.PodReady, Status: corev1.ConditionFalse, Reason: cause.Reason, Message: cause.Message,
 		}, now))
-		s.reason, s.message = reasonDisrupted, message
+		s.reason = reasonDisrupted
+		s.message = message
 		return s
 	}
 	s := planStatus(local, translate.StatusWithCondition(local, cause, now))
-	s.kind, s.force, s.reason, s.message = core.StepEvict, true, reasonDisrupted, message
+	s.kind = core.StepEvict
+	s.force = true
+	s.reason = reasonDisrupted
+	s.message = message
 	if cause.Reason == reasonTaintManager {
 		s.reason = reasonNodeTainted
 	}
@@ -107,7 +116,8 @@ func planStopServing(local, twin *corev1.Pod, env planEnv) step {
 // disruptionMessage returns the message of an Event for a change of status that the provider has caused without deleting
 // the twin, or "" if there is no such change.
 func disruptionMessage(local *corev1.Pod, status *corev1.PodStatus, node string) string {
-	before, ready := podstatus.Condition(local, corev1.PodReady), translate.Condition(status.Conditions, corev1.PodReady)
+	before := podstatus.Condition(local, corev1.PodReady)
+	ready := translate.Condition(status.Conditions, corev1.PodReady)
 	switch {
 	case status.Phase == corev1.PodFailed && !podstatus.IsTerminal(local) && status.Reason != "":
 		return fmt.Sprintf("%s has failed this pod: %s", node, cmp.Or(status.Message, status.Reason))

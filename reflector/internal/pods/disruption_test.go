@@ -23,17 +23,21 @@ func disrupted(reason string) func(*corev1.Pod) {
 func notReady(reason string) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		ready := translate.Condition(pod.Status.Conditions, corev1.PodReady)
-		ready.Status, ready.Reason = corev1.ConditionFalse, reason
+		ready.Status = corev1.ConditionFalse
+		ready.Reason = reason
 	}
 }
 
 func TestPlan_TwinDeletedByProvider(t *testing.T) {
-	l, never := LocalPod(), LocalPod(RestartNever)
+	l := LocalPod()
+	never := LocalPod(RestartNever)
 	evicted := TwinOf(l, Running, onNode, disrupted("EvictionByEvictionAPI"), Deleted(30, 20))
 	collected := TwinOf(l, inPhase(corev1.PodFailed), onNode, disrupted(reasonPodGC))
-	deleted, marked := stepSummary{Kind: core.StepEvict, Reason: reasonDisrupted}, stepSummary{Kind: core.StepSetStatus, Reason: reasonDisrupted}
+	deleted := stepSummary{Kind: core.StepEvict, Reason: reasonDisrupted}
+	marked := stepSummary{Kind: core.StepSetStatus, Reason: reasonDisrupted}
 	sawEviction := func(env *planEnv) {
-		env.sawTwinDeleted, env.deletionCause = true, new(translate.DeletionCause(evicted, l.Namespace))
+		env.sawTwinDeleted = true
+		env.deletionCause = new(translate.DeletionCause(evicted, l.Namespace))
 	}
 	runPlan(t, map[string]planRow{
 		"a ReplicaSet's pod is replaced during the grace period": {local: LocalPod(Running, OwnedByReplicaSet), twin: evicted,
@@ -63,7 +67,8 @@ func TestPlan_TwinDeletedByProvider(t *testing.T) {
 }
 
 func TestPlan_TwinFailedByProvider(t *testing.T) {
-	l, marked := LocalPod(), stepSummary{Kind: core.StepSetStatus, Reason: reasonDisrupted}
+	l := LocalPod()
+	marked := stepSummary{Kind: core.StepSetStatus, Reason: reasonDisrupted}
 	runPlan(t, map[string]planRow{
 		"its Node was deleted": {local: LocalPod(Running), twin: TwinOf(l, Running, notReady(v1alpha1.ReasonNodeDeleted)), want: marked},
 		"its kubelet has evicted it": {local: LocalPod(Running),

@@ -34,7 +34,8 @@ const MaxReportedFields = 8
 
 // reportDroppedFields records which fields of local were not sent to the peer, and which the peer did not store.
 func (c *Controller) reportDroppedFields(ns *core.RemoteNamespace, local, sent, stored *corev1.Pod) {
-	cfg, node := &c.home.Config, local.Spec.NodeName
+	cfg := &c.home.Config
+	node := local.Spec.NodeName
 	if paths := translate.UnsupportedFields(local, ns.PodEnv(local)); len(paths) > 0 {
 		cfg.Events.Eventf(local, corev1.EventTypeWarning, reasonFieldsUnsupported,
 			"%s does not support %s: if the pod depends on that, exclude it from its OffloadPolicy", node, joinFields(paths))

@@ -51,7 +51,8 @@ func (t *podTimers) observe(pod types.UID, inState bool, now time.Time) time.Tim
 		if t.since == nil {
 			t.since = map[types.UID]time.Time{}
 		}
-		t.since[pod], since = now, now
+		t.since[pod] = now
+		since = now
 	}
 	return since
 }

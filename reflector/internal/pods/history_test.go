@@ -12,7 +12,9 @@ import (
 
 // A step is not repeated from the same object versions within the expectations timeout.
 func TestWriteHistory_Duplicate(t *testing.T) {
-	h, k, at := newWriteHistory(), core.Key{Name: "web"}, time.Unix(1000, 0)
+	h := newWriteHistory()
+	k := core.Key{Name: "web"}
+	at := time.Unix(1000, 0)
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u", ResourceVersion: "7"}}
 	newer := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u", ResourceVersion: "8"}}
 	next := step{kind: core.StepPatch, patch: []byte(`{"a":1}`)}
@@ -48,8 +50,11 @@ func TestWriteHistory_Duplicate(t *testing.T) {
 
 // A rejected twin waits, and a changed one does not.
 func TestWriteHistory_Rejection(t *testing.T) {
-	h, k, at := newWriteHistory(), core.Key{Name: "web"}, time.Unix(1000, 0)
-	twin, other := &corev1.Pod{Spec: corev1.PodSpec{Hostname: "a"}}, &corev1.Pod{Spec: corev1.PodSpec{Hostname: "b"}}
+	h := newWriteHistory()
+	k := core.Key{Name: "web"}
+	at := time.Unix(1000, 0)
+	twin := &corev1.Pod{Spec: corev1.PodSpec{Hostname: "a"}}
+	other := &corev1.Pod{Spec: corev1.PodSpec{Hostname: "b"}}
 	h.recordRejection(k, twin, at.Add(core.RejectedRetryInterval))
 	if got := h.rejectionWait(k, twin.DeepCopy(), at.Add(time.Second)); got != core.RejectedRetryInterval-time.Second {
 		t.Errorf("the same twin waits %s", got)
@@ -61,7 +66,8 @@ func TestWriteHistory_Rejection(t *testing.T) {
 	if h.rejectionWait(k, twin, at) != 0 {
 		t.Error("it waits after the rejection was cleared")
 	}
-	patch, status := step{kind: core.StepPatch, patch: []byte("1")}, step{kind: core.StepPatch, patch: []byte("1"), subresource: "resize"}
+	patch := step{kind: core.StepPatch, patch: []byte("1")}
+	status := step{kind: core.StepPatch, patch: []byte("1"), subresource: "resize"}
 	h.recordPatch(k, patch, at)
 	if !h.wasPatchSent(k, patch, at) || h.wasPatchSent(k, status, at) ||
 		h.wasPatchSent(k, patch, at.Add(core.RejectedRetryInterval)) || h.wasPatchSent(k, step{kind: core.StepCreate}, at) {

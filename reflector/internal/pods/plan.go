@@ -203,7 +203,8 @@ func remainingGrace(local *corev1.Pod, now time.Time) time.Duration {
 // isGraceShortened reports whether the local pod was deleted again with a shorter grace period than the twin has. The
 // deletion timestamps come from different clocks and cannot be compared.
 func isGraceShortened(local, twin *corev1.Pod) bool {
-	l, t := local.DeletionGracePeriodSeconds, twin.DeletionGracePeriodSeconds
+	l := local.DeletionGracePeriodSeconds
+	t := twin.DeletionGracePeriodSeconds
 	return l != nil && t != nil && max(*l, 1) < *t
 }
 
@@ -297,14 +298,16 @@ func planPeerLost(local *corev1.Pod) step {
 // an orphan, and is deleted when the peer is reachable again.
 func planRecreate(local *corev1.Pod, now time.Time) step {
 	s := planDeleteLocal(local, false, now)
-	s.reason, s.message = reasonPeerLost, "the peer is unreachable; the pod is recreated elsewhere, as its OffloadPolicy specifies"
+	s.reason = reasonPeerLost
+	s.message = "the peer is unreachable; the pod is recreated elsewhere, as its OffloadPolicy specifies"
 	return s
 }
 
 // planNotOffloaded sets the Offloaded condition to False and records an Event.
 func planNotOffloaded(local *corev1.Pod, reason, message string, now time.Time) step {
 	s := planStatus(local, translate.RejectedStatus(local, reason, message, metav1.NewTime(now)))
-	s.reason, s.message = reason, message
+	s.reason = reason
+	s.message = message
 	return s
 }
 

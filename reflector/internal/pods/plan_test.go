@@ -46,7 +46,8 @@ func runPlan(t *testing.T, rows map[string]planRow) {
 			if row.env != nil {
 				row.env(&env)
 			}
-			localBefore, twinBefore := row.local.DeepCopy(), row.twin.DeepCopy()
+			localBefore := row.local.DeepCopy()
+			twinBefore := row.twin.DeepCopy()
 			got := plan(row.local, row.twin, env)
 			if got.err != nil {
 				t.Fatal(got.err)
@@ -132,7 +133,8 @@ func TestPlan_NoTwin(t *testing.T) {
 		},
 		"a new pod, but a foreign object has the name of its Secret": {
 			local: LocalPod(), env: func(e *planEnv) {
-				e.syncErr, e.waitFor = core.SyncError{Reason: core.ReasonNameTaken, Message: "secret key cannot be copied"}, "Secret key"
+				e.syncErr = core.SyncError{Reason: core.ReasonNameTaken, Message: "secret key cannot be copied"}
+				e.waitFor = "Secret key"
 			},
 			want: stepSummary{Kind: core.StepSetStatus, Reason: core.ReasonNameTaken}, patchHas: []string{"secret key cannot be copied"},
 		},
@@ -327,7 +329,8 @@ func BenchmarkPlan(b *testing.B) {
 	local := LocalPod()
 	env := planEnv{Env: translate.Env{Origin: "consumer-1", NodeName: "far", RemoteNamespace: "shop-1f2e"}, now: PlanTime()}
 	twin := TwinOf(local)
-	twin.Spec.NodeName, twin.Status = "remote-1", ReadyStatus()
+	twin.Spec.NodeName = "remote-1"
+	twin.Status = ReadyStatus()
 	b.ReportAllocs()
 	for b.Loop() {
 		if s := plan(local, twin, env); s.kind != core.StepSetStatus {

@@ -20,7 +20,8 @@ const (
 	quotaRetryInterval = 2 * time.Second
 	// retriesPerRelease is how many early retries one terminated twin earns. maxQuotaRetries is how many may
 	// accumulate.
-	retriesPerRelease, maxQuotaRetries = 2, 64
+	retriesPerRelease = 2
+	maxQuotaRetries   = 64
 )
 
 // quotaWaiters tracks the pods that wait for quota at the peer. Early retries are earned by terminating twins, so that
@@ -141,7 +142,8 @@ func fitIntoOffer(offer corev1.ResourceList, admitted, waiting []*corev1.Pod) (f
 	slices.SortFunc(waiting, func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
 	for _, pod := range waiting {
 		if rest, fits := subtractPod(left, pod); fits {
-			left, fitting = rest, append(fitting, pod)
+			left = rest
+			fitting = append(fitting, pod)
 		}
 	}
 	return fitting
@@ -151,11 +153,13 @@ func fitIntoOffer(offer corev1.ResourceList, admitted, waiting []*corev1.Pod) (f
 func subtractPod(resources corev1.ResourceList, pod *corev1.Pod) (rest corev1.ResourceList, fits bool) {
 	requests := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})
 	requests[corev1.ResourcePods] = *resource.NewQuantity(1, resource.DecimalSI)
-	rest, fits = resources.DeepCopy(), true
+	rest = resources.DeepCopy()
+	fits = true
 	for name, request := range requests {
 		if q, listed := rest[name]; listed && !request.IsZero() {
 			q.Sub(request)
-			rest[name], fits = q, fits && q.Sign() >= 0
+			rest[name] = q
+			fits = fits && q.Sign() >= 0
 		}
 	}
 	return rest, fits

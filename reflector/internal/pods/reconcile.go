@@ -114,11 +114,13 @@ func (c *Controller) planPod(ns *core.RemoteNamespace, k core.Key, local, twin *
 	env planEnv) (next step, requeueAfter time.Duration) {
 	requeueAfter = cmp.Or(env.recreateIn, env.evictIn)
 	if !c.chargeTwin(k, local, twin) && env.refusal == "" && !podstatus.IsTerminal(local) {
-		env.syncErr, requeueAfter = ns.BudgetError(k), core.Earliest(requeueAfter, core.RejectedRetryInterval)
+		env.syncErr = ns.BudgetError(k)
+		requeueAfter = core.Earliest(requeueAfter, core.RejectedRetryInterval)
 	}
 	next = plan(local, twin, env)
 	for c.history.wasPatchSent(k, next, env.now) {
-		env.Skip, requeueAfter = append(env.Skip, next.subresource), core.RejectedRetryInterval
+		env.Skip = append(env.Skip, next.subresource)
+		requeueAfter = core.RejectedRetryInterval
 		next = plan(local, twin, env)
 	}
 	return next, requeueAfter
@@ -153,22 +155,27 @@ func (c *Controller) podEnv(ns *core.RemoteNamespace, local, twin *corev1.Pod) p
 	}
 	env.Env = ns.PodEnv(local)
 	if twin != nil {
-		env.SandboxFailure, env.ScaleUp = c.pair.SandboxFailures.Get(twin), c.pair.ScaleUps.Get(twin)
+		env.SandboxFailure = c.pair.SandboxFailures.Get(twin)
+		env.ScaleUp = c.pair.ScaleUps.Get(twin)
 	}
 	deletion := c.twinDeletion(local.UID)
-	env.sawTwinDeleted, env.deletionCause = deletion.message != "", deletion.cause
+	env.sawTwinDeleted = deletion.message != ""
+	env.deletionCause = deletion.cause
 	env.isReplacement = twin == nil && !core.HasStarted(local) && c.disrupted.isReplacement(local)
 	env.poolRemoved = c.pair.Pool(local.Spec.NodeName).Removed
-	env.evictIn, env.guardWait = c.evictIn(local, twin, env), c.keepOffNode(local, twin, env)
+	env.evictIn = c.evictIn(local, twin, env)
+	env.guardWait = c.keepOffNode(local, twin, env)
 	if twin == nil || env.peerLost {
 		rules := c.pair.PodRules(local)
-		env.Patch, env.recreateIn = twinPatch(rules), c.recreateIn(local, rules, env.now)
+		env.Patch = twinPatch(rules)
+		env.recreateIn = c.recreateIn(local, rules, env.now)
 		env.refusal = c.pair.PodRefusal(local, rules)
 	}
 	if twin != nil {
 		return env
 	}
-	env.waitFor, env.syncErr = c.missingReference(ns, local), ns.ReferenceError(local)
+	env.waitFor = c.missingReference(ns, local)
+	env.syncErr = ns.ReferenceError(local)
 	env.HasKey = c.objects.HasKey(local.Namespace)
 	env.EphemeralClass = c.volumes.EphemeralClasses(local.Namespace)
 	env.ClaimName = func(name string) string { return c.volumes.TwinPVCName(ns, name) }
@@ -218,7 +225,8 @@ func (c *Controller) reconcileWithoutNamespace(ctx context.Context, local *corev
 	if podstatus.IsTerminal(local) {
 		return 0, nil
 	}
-	now, rules := time.Now(), c.pair.PodRules(local)
+	now := time.Now()
+	rules := c.pair.PodRules(local)
 	recreateIn := c.recreateIn(local, rules, now)
 	switch {
 	case recreateIn < 0:

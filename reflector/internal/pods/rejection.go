@@ -32,7 +32,8 @@ const (
 	// reasonPermanentlyRejected is the Event reason for a pod that is evicted because the peer rejects it.
 	reasonPermanentlyRejected = "RefusedForGood"
 	// labelType and virtualKubelet form the label that the virtual nodes of all projects have.
-	labelType, virtualKubelet = "type", "virtual-kubelet"
+	labelType      = "type"
+	virtualKubelet = "virtual-kubelet"
 )
 
 // isPermanentRejection reports whether a rejection is caused by neither quota nor RBAC.

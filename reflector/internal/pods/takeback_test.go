@@ -27,12 +27,14 @@ func TestPlan_TakeBack(t *testing.T) {
 	stuck.Status.Conditions[0].Reason = v1alpha1.ReasonTwinCannotStart
 	waiting := func(reason string) func(*corev1.Pod) {
 		return func(pod *corev1.Pod) {
-			pod.Spec.NodeName, pod.Status.Phase = "remote-1", corev1.PodPending
+			pod.Spec.NodeName = "remote-1"
+			pod.Status.Phase = corev1.PodPending
 			pod.Status.ContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}}}
 		}
 	}
 	failed := func(pod *corev1.Pod) { pod.Status.Phase = corev1.PodFailed }
-	cancel, removal := stepSummary{Kind: core.StepPatchLocal}, []string{`"spillway.dev/take-back":null`}
+	cancel := stepSummary{Kind: core.StepPatchLocal}
+	removal := []string{`"spillway.dev/take-back":null`}
 	runPlan(t, map[string]planRow{
 		"the twin is unscheduled": {local: job, twin: TwinOf(job, Unschedulable),
 			want: stepSummary{Kind: core.StepDeleteTwin, Grace: time.Second}},

@@ -126,7 +126,8 @@ func (t *startupTraces) onTwinChange(twin *corev1.Pod) {
 // markCreated records the span that ends when the twin exists.
 func (t *startupTrace) markCreated(namespace string, now time.Time) {
 	if t.requested {
-		t.requested, t.created = false, now
+		t.requested = false
+		t.created = now
 		t.span.AddChild("create twin", t.bound, now, tracing.String("spillway.remote.namespace", namespace))
 	}
 }
@@ -151,7 +152,8 @@ func (t *startupTraces) onStatusWritten(local, twin *corev1.Pod) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	trace, now := t.active[local.UID], time.Now()
+	trace := t.active[local.UID]
+	now := time.Now()
 	if trace == nil {
 		return
 	}

@@ -49,7 +49,8 @@ func TestStartupTraces_AnyOrder(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			spans := RecordSpans(t)
 			runTraces(t, []runtime.Object{LocalPod()}, func(t *testing.T, traces *startupTraces) {
-				local, scheduled := LocalPod(), TwinOf(LocalPod())
+				local := LocalPod()
+				scheduled := TwinOf(LocalPod())
 				scheduled.Spec.NodeName = "remote-1"
 				ready := scheduled.DeepCopy()
 				ready.Status = ReadyStatus()

@@ -38,7 +38,8 @@ func LocalPod(change ...func(*corev1.Pod)) *corev1.Pod {
 // TwinOf returns the twin of a new local pod, as the provider's API server stores it.
 func TwinOf(local *corev1.Pod, change ...func(*corev1.Pod)) *corev1.Pod {
 	fresh := local.DeepCopy()
-	fresh.DeletionTimestamp, fresh.DeletionGracePeriodSeconds = nil, nil
+	fresh.DeletionTimestamp = nil
+	fresh.DeletionGracePeriodSeconds = nil
 	twin := translate.Twin(fresh, translate.Env{Origin: "consumer-1", NodeName: "far", RemoteNamespace: "shop-1f2e"})
 	twin.UID = "twin-1"
 	twin.Status.Phase = corev1.PodPending
@@ -78,7 +79,8 @@ func Unschedulable(pod *corev1.Pod) {
 func Deleted(grace, left int64) func(*corev1.Pod) {
 	return func(pod *corev1.Pod) {
 		ends := metav1.NewTime(PlanTime().Add(time.Duration(left) * time.Second))
-		pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = &ends, &grace
+		pod.DeletionTimestamp = &ends
+		pod.DeletionGracePeriodSeconds = &grace
 	}
 }
 
@@ -97,7 +99,8 @@ func OwnedByReplicaSet(pod *corev1.Pod) {
 // OwnedByJob makes a Job the controller of a pod, with its label and finalizer.
 func OwnedByJob(pod *corev1.Pod) {
 	pod.OwnerReferences = []metav1.OwnerReference{{Kind: "Job", Name: "web", UID: "job", Controller: new(true)}}
-	pod.Labels, pod.Finalizers = map[string]string{batchv1.ControllerUidLabel: "job"}, []string{batchv1.JobTrackingFinalizer}
+	pod.Labels = map[string]string{batchv1.ControllerUidLabel: "job"}
+	pod.Finalizers = []string{batchv1.JobTrackingFinalizer}
 }
 
 // ReadyStatus returns the status of a pod that has just become Ready.
@@ -121,7 +124,9 @@ const Large = 100 << 10
 // LargePodNamed returns a local pod that is larger than Large.
 func LargePodNamed(namespace, name string) *corev1.Pod {
 	return LocalPod(func(pod *corev1.Pod) {
-		pod.Namespace, pod.Name, pod.UID = namespace, name, types.UID(namespace+name)
+		pod.Namespace = namespace
+		pod.Name = name
+		pod.UID = types.UID(namespace + name)
 		pod.Spec.Containers[0].Args = []string{strings.Repeat("x", Large)}
 	})
 }

@@ -36,7 +36,8 @@ func PendingPVC(node string) *corev1.PersistentVolumeClaim {
 
 // VolumeClass returns the StorageClass spillway.
 func VolumeClass(parameters map[string]string) *storagev1.StorageClass {
-	mode, policy := storagev1.VolumeBindingWaitForFirstConsumer, corev1.PersistentVolumeReclaimDelete
+	mode := storagev1.VolumeBindingWaitForFirstConsumer
+	policy := corev1.PersistentVolumeReclaimDelete
 	return &storagev1.StorageClass{
 		ObjectMeta: metav1.ObjectMeta{Name: "spillway"}, Provisioner: v1alpha1.VolumeProvisioner, VolumeBindingMode: &mode,
 		ReclaimPolicy: &policy, Parameters: parameters,

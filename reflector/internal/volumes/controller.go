@@ -134,7 +134,8 @@ func (c *Controller) onVolumeChange(before, after *corev1.PersistentVolume) {
 
 // enqueueVolume enqueues a volume, its PVC, and the twin of that PVC.
 func (c *Controller) enqueueVolume(pv *corev1.PersistentVolume) {
-	ref, queue := claimRef(pv), c.home.Queue
+	ref := claimRef(pv)
+	queue := c.home.Queue
 	queue.Add(core.Key{Kind: core.KindVolume, Name: pv.Name})
 	queue.Add(core.Key{Kind: core.KindProvision, Namespace: ref.Namespace, Name: ref.Name})
 	c.home.ForEachPair(func(p *core.Pair) {
@@ -152,7 +153,8 @@ func (c *Controller) enqueueVolume(pv *corev1.PersistentVolume) {
 // onPVCChange enqueues the volume of a local PVC and the pods that mount it. For a backing PVC, it enqueues the volume
 // and the PVC that it backs.
 func (c *Controller) onPVCChange(before, after *corev1.PersistentVolumeClaim) {
-	pvc, queue := cmp.Or(after, before), c.home.Queue
+	pvc := cmp.Or(after, before)
+	queue := c.home.Queue
 	if pvc.Namespace == c.home.Config.VolumeNamespace {
 		queue.Add(core.Key{Kind: core.KindVolume, Name: pvc.Name})
 		for _, pv := range c.pvs.Index(indexUID, string(pvcUID(pvc.Name))) {
@@ -187,7 +189,8 @@ func (c *Controller) onPVCChange(before, after *corev1.PersistentVolumeClaim) {
 
 // onTwinChange enqueues the volume of a twin, and the PVCs that are bound to it or wait for the twin's name.
 func (c *Controller) onTwinChange(ns *core.RemoteNamespace, before, after *corev1.PersistentVolumeClaim) {
-	p, twin := ns.Pair, cmp.Or(after, before)
+	p := ns.Pair
+	twin := cmp.Or(after, before)
 	if after == nil {
 		p.NotifyWantedChanged() // the tenant namespace may no longer be needed
 	}

@@ -34,7 +34,8 @@ func (c *Controller) provision(ctx context.Context, pvc *corev1.PersistentVolume
 	next := planVolume(input)
 	err = c.applyProvisionStep(ctx, pvc, next)
 	if _, rejected := core.RejectionReason(err); rejected {
-		next, err = reportFailure("%s", core.StatusMessage(err)), nil
+		next = reportFailure("%s", core.StatusMessage(err))
+		err = nil
 	}
 	if err != nil {
 		return 0, fmt.Errorf("%s volume of PVC %s/%s: %w", next.kind, pvc.Namespace, pvc.Name, err)
@@ -141,7 +142,8 @@ func (c *Controller) localClass(ctx context.Context, class *storagev1.StorageCla
 }
 
 func (c *Controller) applyProvisionStep(ctx context.Context, pvc *corev1.PersistentVolumeClaim, next volumeStep) error {
-	core, opts := c.home.Config.Client.CoreV1(), metav1.CreateOptions{FieldManager: core.FieldManager}
+	opts := metav1.CreateOptions{FieldManager: core.FieldManager}
+	core := c.home.Config.Client.CoreV1()
 	var err error
 	switch next.kind {
 	case volumeCreate:

@@ -29,7 +29,8 @@ const (
 	csiDriver = "volumes.spillway.dev"
 
 	// Reasons of Events on PVCs, as Kubernetes' provisioners and resizers use them.
-	ReasonProvisioningFailed, reasonResizeFailed = "ProvisioningFailed", "VolumeResizeFailed"
+	ReasonProvisioningFailed = "ProvisioningFailed"
+	reasonResizeFailed       = "VolumeResizeFailed"
 	// ReasonClonedAtSource is the Event reason for a clone that is not provisioned on the node that the scheduler has
 	// selected.
 	ReasonClonedAtSource = "ClonedAtSource"
@@ -156,7 +157,8 @@ func targetPeer(in provisionInput) string {
 // remoteVolume returns the PersistentVolume that stands for a volume in a peer.
 func remoteVolume(in provisionInput, peer string) *corev1.PersistentVolume {
 	pv := newVolume(in)
-	pv.Labels[v1alpha1.LabelPeer], pv.Annotations[v1alpha1.AnnotationTwinState] = peer, string(twinPending)
+	pv.Labels[v1alpha1.LabelPeer] = peer
+	pv.Annotations[v1alpha1.AnnotationTwinState] = string(twinPending)
 	if in.ephemeral {
 		pv.Annotations[v1alpha1.AnnotationTwinState] = string(twinEphemeral)
 	}
@@ -203,7 +205,8 @@ func planAtHome(in provisionInput) volumeStep {
 
 // planBacking decides the next step for a PVC that has a backing PVC at home.
 func planBacking(in provisionInput) volumeStep {
-	selected, backingNode := in.pvc.Annotations[AnnotationSelectedNode], in.backing.Annotations[AnnotationSelectedNode]
+	selected := in.pvc.Annotations[AnnotationSelectedNode]
+	backingNode := in.backing.Annotations[AnnotationSelectedNode]
 	class := ptr.Deref(in.backing.Spec.StorageClassName, "")
 	switch {
 	case in.backing.DeletionTimestamp != nil:
@@ -229,7 +232,8 @@ func planBacking(in provisionInput) volumeStep {
 // localVolume returns a second PersistentVolume for the storage of a bound backing PVC.
 func localVolume(in provisionInput) *corev1.PersistentVolume {
 	pv := newVolume(in)
-	pv.Labels[v1alpha1.LabelPeer], pv.Annotations[v1alpha1.AnnotationOriginUID] = "", string(in.pvc.UID)
+	pv.Labels[v1alpha1.LabelPeer] = ""
+	pv.Annotations[v1alpha1.AnnotationOriginUID] = string(in.pvc.UID)
 	pv.Spec.PersistentVolumeSource = *in.backingVolume.Spec.PersistentVolumeSource.DeepCopy()
 	pv.Spec.NodeAffinity = excludeVirtualNodes(in.backingVolume.Spec.NodeAffinity)
 	pv.Spec.MountOptions = in.backingVolume.Spec.MountOptions
@@ -299,7 +303,8 @@ func newBackingPVC(in provisionInput) *corev1.PersistentVolumeClaim {
 
 // newVolume returns the fields that volumes at home and in peers have in common.
 func newVolume(in provisionInput) *corev1.PersistentVolume {
-	spec, policy := in.pvc.Spec.DeepCopy(), corev1.PersistentVolumeReclaimDelete
+	spec := in.pvc.Spec.DeepCopy()
+	policy := corev1.PersistentVolumeReclaimDelete
 	if in.class.ReclaimPolicy != nil {
 		policy = *in.class.ReclaimPolicy
 	}

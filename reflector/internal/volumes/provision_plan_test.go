@@ -15,14 +15,16 @@ func TestPlanVolume(t *testing.T) {
 	annotated := PendingPVC("far")
 	annotated.Annotations[v1alpha1.KeyRemoteClass] = "precious"
 	backing := PendingPVC("n1")
-	backing.Name, backing.Spec.StorageClassName = "pvc-c0", new("disk")
+	backing.Name = "pvc-c0"
+	backing.Spec.StorageClassName = new("disk")
 	cloneFrom := func(peer string) *cloneSource {
 		return &cloneSource{&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{v1alpha1.LabelPeer: peer}}}, backing}
 	}
 	immediate := VolumeClass(nil)
 	immediate.VolumeBindingMode = nil
 	unbound := PendingPVC("n1")
-	unbound.Spec.StorageClassName, unbound.CreationTimestamp = new("disk"), metav1.Now()
+	unbound.Spec.StorageClassName = new("disk")
+	unbound.CreationTimestamp = metav1.Now()
 	disk := &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "disk"}, Provisioner: "example.com/disk"}
 	manual := VolumeClass(nil)
 	manual.Provisioner = "kubernetes.io/no-provisioner"

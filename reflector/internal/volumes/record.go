@@ -47,7 +47,8 @@ func backingName(pv *corev1.PersistentVolume) string { return volumeName(volumeI
 // volumeIDs returns the origin UIDs that the twin of a volume may have, best first. Earlier releases gave a retained
 // volume a second twin when it was bound to another PVC, and pods have written to that one since.
 func volumeIDs(pv *corev1.PersistentVolume) []types.UID {
-	id, bound := volumeID(pv), claimRef(pv).UID
+	id := volumeID(pv)
+	bound := claimRef(pv).UID
 	if stateOf(pv) == twinUnrecorded && bound != "" && bound != id {
 		return []types.UID{bound, id}
 	}

@@ -32,7 +32,9 @@ const (
 // planResize returns the next step for a PVC and its volume. backing is the twin or the backing PVC at home, and may be
 // nil.
 func planResize(pvc *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, backing *corev1.PersistentVolumeClaim) resizeStep {
-	requested, volume, capacity := storage(pvc.Spec.Resources.Requests), storage(pv.Spec.Capacity), storage(pvc.Status.Capacity)
+	requested := storage(pvc.Spec.Resources.Requests)
+	volume := storage(pv.Spec.Capacity)
+	capacity := storage(pvc.Status.Capacity)
 	atHome := peerOf(pv) == ""
 	switch {
 	case !atHome && pvc.Annotations[annotationResizer] != "":
@@ -59,7 +61,8 @@ func storage(list corev1.ResourceList) resource.Quantity { return list[corev1.Re
 // peer's resize.
 func (c *Controller) resize(ctx context.Context, pv *corev1.PersistentVolume, pvc *corev1.PersistentVolumeClaim) (time.Duration, error) {
 	var err error
-	backing, requested := c.backingPVC(pv), storage(pvc.Spec.Resources.Requests)
+	backing := c.backingPVC(pv)
+	requested := storage(pvc.Spec.Resources.Requests)
 	switch planResize(pvc, pv, backing) {
 	case resizeTakeOver:
 		err = c.patchPVC(ctx, pvc, jsonObject{"metadata": jsonObject{"annotations": jsonObject{annotationResizer: nil}}})

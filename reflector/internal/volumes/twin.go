@@ -92,7 +92,8 @@ func (c *pvcCopier) EnqueueLocal(ns *core.RemoteNamespace) {
 // Reconcile deletes the twin with the key's name if its volume is released, and otherwise reconciles the twin of the
 // PVC with that name.
 func (c *pvcCopier) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k core.Key) (time.Duration, error) {
-	v, in := c.volumes, copier.Input[*corev1.PersistentVolumeClaim]{Config: c.Config}
+	v := c.volumes
+	in := copier.Input[*corev1.PersistentVolumeClaim]{Config: c.Config}
 	twin, found := twinPVCs(ns).Get(ns.Remote, k.Name)
 	keepsDisk := found && (twin.DeletionTimestamp == nil || requestsRetention(twin))
 	if keepsDisk && v.shouldReclaim(ns, twin) {
@@ -107,7 +108,9 @@ func (c *pvcCopier) Reconcile(ctx context.Context, ns *core.RemoteNamespace, k c
 	if planInput.isInPeer() && planInput.twin == nil {
 		v.addCreationInput(ns, planInput)
 	}
-	in.Local, in.Have, in.IfUnchanged = planInput.local, planInput.twin, true
+	in.Local = planInput.local
+	in.Have = planInput.twin
+	in.IfUnchanged = true
 	in.Want, in.Skip, in.Err = planTwin(planInput, ns.Env())
 	return copier.Sync(ctx, ns, k, in)
 }
@@ -152,7 +155,8 @@ func (c *Controller) twinInputFor(ns *core.RemoteNamespace, name string) *twinIn
 		return in
 	}
 	if in.isInPeer() {
-		in.twin, in.aliases = twinOfVolume(ns, in.pv), c.aliasesOf(in.pv)
+		in.twin = twinOfVolume(ns, in.pv)
+		in.aliases = c.aliasesOf(in.pv)
 	}
 	if owner := ephemeralOwner(in.local); owner != nil {
 		pod, ok := p.Pods.Get(ns.Local, owner.Name)
@@ -164,7 +168,8 @@ func (c *Controller) twinInputFor(ns *core.RemoteNamespace, name string) *twinIn
 func (c *Controller) addCreationInput(ns *core.RemoteNamespace, in *twinInput) {
 	in.allowed = ns.Pair.Decide(ns.Local, in.local.Name, residency.Object{Kind: residency.PersistentVolumeClaim}) == residency.Sync
 	if other, ok := twinPVCs(ns).Get(ns.Remote, twinName(in.pv, in.local)); ok {
-		in.nameTaken, in.nameFreed = true, other.DeletionTimestamp != nil || c.shouldReclaim(ns, other)
+		in.nameTaken = true
+		in.nameFreed = other.DeletionTimestamp != nil || c.shouldReclaim(ns, other)
 	}
 	if hasDataSource(in.local) {
 		in.source, in.sourceErr = c.cloneSourceOf(in.local)

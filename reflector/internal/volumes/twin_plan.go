@@ -163,7 +163,8 @@ func twinName(pv *corev1.PersistentVolume, local *corev1.PersistentVolumeClaim) 
 func desiredTwin(in *twinInput, name string, env translate.Env) *corev1.PersistentVolumeClaim {
 	twin := translate.PersistentVolumeClaim(in.local, classOf(in.pv), env)
 	if name != twin.Name {
-		twin.Annotations[v1alpha1.AnnotationOriginName], twin.Name = twin.Name, name
+		twin.Annotations[v1alpha1.AnnotationOriginName] = twin.Name
+		twin.Name = name
 	}
 	setTransferMark(twin, in.transferMark())
 	return twin

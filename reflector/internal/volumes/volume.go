@@ -80,7 +80,8 @@ func (c *Controller) recordTwin(ctx context.Context, pv *corev1.PersistentVolume
 	if ns == nil {
 		return 0, false, nil
 	}
-	twin, class := twinOfVolume(ns, pv), classOf(pv)
+	twin := twinOfVolume(ns, pv)
+	class := classOf(pv)
 	if pvc != nil && !hasDataSource(pvc) && isClassCorrectable(pv, twin) {
 		requeueAfter = core.RejectedRetryInterval
 		node := pvc.Annotations[AnnotationSelectedNode]

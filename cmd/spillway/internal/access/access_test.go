@@ -53,7 +53,8 @@ func shares(p *v1alpha1.Peering) {
 }
 
 func borrows(p *v1alpha1.Peering) {
-	p.Spec.Borrow, p.Spec.API = &v1alpha1.Borrow{}, &v1alpha1.APIEndpoint{}
+	p.Spec.Borrow = &v1alpha1.Borrow{}
+	p.Spec.API = &v1alpha1.APIEndpoint{}
 	p.Spec.Tunnel = &v1alpha1.Tunnel{Mode: v1alpha1.TunnelModeTunnel}
 	p.Status.Credential = &v1alpha1.CredentialStatus{Name: v1alpha1.RenewalSecret}
 	setCondition(p, v1alpha1.ConditionAuthenticated, metav1.ConditionTrue, v1alpha1.ReasonAuthenticated)
@@ -85,7 +86,8 @@ func newFixture(t *testing.T, edits ...func(*v1alpha1.Peering)) *fixture {
 
 // runController applies reconcile to the status of the Peering until the test ends.
 func (f *fixture) runController(reconcile func(*v1alpha1.Peering)) {
-	c, ctx := f.Open(f.t, "home"), f.t.Context()
+	c := f.Open(f.t, "home")
+	ctx := f.t.Context()
 	var group sync.WaitGroup
 	group.Go(func() {
 		for ticker := time.Tick(20 * time.Millisecond); ctx.Err() == nil; <-ticker {
@@ -234,7 +236,8 @@ func TestOlderCRD(t *testing.T) {
 }
 
 func TestRotate(t *testing.T) {
-	own, tenant := &credential{Name: "own-2"}, &credential{Name: "tenant-2"}
+	own := &credential{Name: "own-2"}
+	tenant := &credential{Name: "tenant-2"}
 	revoked := func(p *v1alpha1.Peering) { p.Spec.Share.Revoked = true }
 	for name, row := range map[string]struct {
 		edits       []func(*v1alpha1.Peering)
@@ -276,7 +279,8 @@ func TestPendingAtConsumer(t *testing.T) {
 		}
 		return p
 	}
-	unsupported, failed := peering("", v1alpha1.ReasonRotationUnsupported), peering("a", v1alpha1.ReasonRotationFailed)
+	unsupported := peering("", v1alpha1.ReasonRotationUnsupported)
+	failed := peering("a", v1alpha1.ReasonRotationFailed)
 	for name, row := range map[string]struct {
 		before, now *v1alpha1.Peering
 		elapsed     time.Duration
@@ -341,7 +345,8 @@ func TestRefusals(t *testing.T) {
 		}, "rotate peer", "new invitation"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, args := newFixture(t, row.edit), strings.Fields(row.args)
+			f := newFixture(t, row.edit)
+			args := strings.Fields(row.args)
 			if _, err := f.run(args[0], args[1:]...); err == nil || !strings.Contains(err.Error(), row.want) {
 				t.Errorf("got %v, want an error with %q", err, row.want)
 			}

@@ -205,7 +205,8 @@ func (r *revocation) setRevoked(ctx context.Context, revoked bool) (string, erro
 	if revoked && !patched.Spec.IsRevoked() {
 		return "", r.tooOld("revoke access: its CRD has no spec.share.revoked, and the tenant still has access")
 	}
-	r.peering, r.steps.Changed = patched, true
+	r.peering = patched
+	r.steps.Changed = true
 	return console.Updated, nil
 }
 
@@ -332,7 +333,8 @@ func hasOutdatedKeys(p *v1alpha1.Peering) bool {
 	if p.Spec.Tunnel == nil || p.Spec.Tunnel.Remote == nil || p.Status.Tunnel == nil || p.Status.Tunnel.Local == nil {
 		return false
 	}
-	seen, slots := p.Spec.Tunnel.Remote.SeenKeys, p.Status.Tunnel.Local.Gateways
+	seen := p.Spec.Tunnel.Remote.SeenKeys
+	slots := p.Status.Tunnel.Local.Gateways
 	return len(seen) > 0 && len(slots) > 0 && !slices.Contains(seen, slots[0].PublicKey)
 }
 
@@ -366,7 +368,8 @@ func (r *revocation) deleteCredential(ctx context.Context) (string, error) {
 	if err != nil && !apierrors.IsNotFound(err) {
 		return "", cluster.WrapError(r.cluster, "delete Secret "+tenant.Namespace+"/"+name, err)
 	}
-	r.steps.Changed, r.result.CredentialDiscarded = true, true
+	r.steps.Changed = true
+	r.result.CredentialDiscarded = true
 	return name, r.waitForPeering(ctx, func(p *v1alpha1.Peering) *pending {
 		if hasNewCredential(p, name) {
 			return nil

@@ -129,7 +129,8 @@ func (r *rotation) run(ctx context.Context) error {
 
 // checkTenant returns why the peer cannot be asked to rotate its credential, or nil.
 func (r *rotation) checkTenant() error {
-	p, ref := r.peering, r.cluster.Ref()
+	p := r.peering
+	ref := r.cluster.Ref()
 	switch tenant := p.Status.Tenant; {
 	case p.Spec.Share == nil:
 		return console.Problemf("", "%s shares nothing with %s", r.cluster.Title(), r.name)

@@ -59,7 +59,8 @@ func (r *revocation) earlierAPIServers(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.peering, r.steps.Changed = patched, true
+	r.peering = patched
+	r.steps.Changed = true
 	return running, nil
 }
 

@@ -87,7 +87,8 @@ func lists() (all []list) {
 	for _, name := range []string{"serviceexports", "serviceimports"} {
 		all = append(all, list{name: name, resource: schema.GroupVersion(mcs.GroupVersion).WithResource(name)})
 	}
-	core, apps := corev1.SchemeGroupVersion.WithResource, schema.GroupVersion{Group: "apps", Version: "v1"}.WithResource
+	core := corev1.SchemeGroupVersion.WithResource
+	apps := schema.GroupVersion{Group: "apps", Version: "v1"}.WithResource
 	all = append(all,
 		list{"virtual-nodes", core("nodes"), "", metav1.ListOptions{LabelSelector: v1alpha1.LabelPeer}},
 		list{"gateway-nodes", core("nodes"), "", metav1.ListOptions{LabelSelector: v1alpha1.LabelGateway}},

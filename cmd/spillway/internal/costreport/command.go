@@ -146,7 +146,8 @@ func (o options) period(now time.Time) (p period, err error) {
 	if p.To.After(now) {
 		p.To = now
 	}
-	p.From, p.To = p.From.Truncate(time.Second), p.To.Truncate(time.Second)
+	p.From = p.From.Truncate(time.Second)
+	p.To = p.To.Truncate(time.Second)
 	if !p.From.Before(p.To) {
 		return p, console.Usagef("Use a start that is in the past, and before the end.", "the period %s is empty", p)
 	}

@@ -22,7 +22,8 @@ import (
 func execute(t *testing.T, args ...string) (out, errs string) {
 	var stdout, stderr bytes.Buffer
 	cmd := Command(console.Terminal{Out: &stdout, Err: &stderr})
-	cmd.SilenceUsage, cmd.SilenceErrors = true, true
+	cmd.SilenceUsage = true
+	cmd.SilenceErrors = true
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(t.Context()); err != nil {
 		stderr.WriteString(err.Error())
@@ -168,7 +169,8 @@ func TestPrometheus_SendsTokenAndQuotesSelector(t *testing.T) {
 		if got := r.Header.Get("Authorization"); got != "Bearer "+token || r.URL.Path != "/prefix/api/v1/query_range" {
 			t.Errorf("got a request for %s with %q, want the token %s", r.URL.Path, got, token)
 		}
-		query, want := r.FormValue("query"), `{cluster="a\"} or {b=\"\\",env="x,y"}`
+		query := r.FormValue("query")
+		want := `{cluster="a\"} or {b=\"\\",env="x,y"}`
 		if !strings.Contains(query, want) {
 			t.Errorf("the query %s lacks %s", query, want)
 		}

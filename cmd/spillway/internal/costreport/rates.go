@@ -47,7 +47,8 @@ func currentRates(ctx context.Context, ref cluster.KubeconfigRef, namespace stri
 	for _, rate := range cost.Rates(peerings, nodes, pods) {
 		r := row{Key: rate.Key, Pods: rate.Pods, Usage: rate.Requests, Unpriced: rate.Unpriced}
 		if rate.Currency != "" && (len(rate.Unpriced) == 0 || len(rate.Unpriced) < len(rate.Requests)) {
-			r.Currency, r.Cost = rate.Currency, &rate.PerHour
+			r.Currency = rate.Currency
+			r.Cost = &rate.PerHour
 		}
 		rows = append(rows, r)
 	}

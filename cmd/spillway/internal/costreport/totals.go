@@ -89,7 +89,8 @@ func (p *prometheus) extreme(ctx context.Context, function, metric string, in pe
 	}
 	values := map[counterID]float64{}
 	for _, s := range result {
-		labels, value := s.Metric, float64(s.Value.Value)
+		labels := s.Metric
+		value := float64(s.Value.Value)
 		since, err := strconv.ParseInt(labels["since"], 10, 64)
 		if err != nil || math.IsNaN(value) || math.IsInf(value, 0) {
 			return nil, console.Problemf("Check that no relabeling rule changes this metric.",
@@ -120,7 +121,8 @@ func sumByKey(usage, costs map[counterID]float64) (rows []row) {
 			cmp.Compare(a.resource, b.resource), cmp.Compare(a.since, b.since))
 	}) {
 		if len(rows) == 0 || rows[first].Key != id.Key {
-			first, rows = len(rows), append(rows, row{Key: id.Key, Usage: cost.Amounts{}})
+			first = len(rows)
+			rows = append(rows, row{Key: id.Key, Usage: cost.Amounts{}})
 		}
 		r := &rows[first]
 		if amount, priced := costs[id]; priced {
@@ -128,7 +130,8 @@ func sumByKey(usage, costs map[counterID]float64) (rows []row) {
 				rows = append(rows, row{Key: id.Key, Usage: cost.Amounts{}})
 			}
 			r = &rows[len(rows)-1]
-			r.Currency, r.Cost = id.currency, cmp.Or(r.Cost, new(0.0))
+			r.Currency = id.currency
+			r.Cost = cmp.Or(r.Cost, new(0.0))
 			*r.Cost += amount
 		} else if !slices.Contains(r.Unpriced, id.resource) {
 			r.Unpriced = append(r.Unpriced, id.resource)

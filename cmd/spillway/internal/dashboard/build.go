@@ -29,7 +29,8 @@ func buildState(s *snapshot) state {
 	}
 	inv := newInventory(s)
 	overview := status.Summarize(statusObjects(s, inv), "")
-	out.Version, out.Namespaces = overview.Version, s.scope.namespaces
+	out.Version = overview.Version
+	out.Namespaces = s.scope.namespaces
 	if s.has(resourcePods) {
 		out.Namespaces = slices.DeleteFunc(slices.Clone(out.Namespaces), func(ns string) bool { return slices.Contains(s.forbiddenNamespaces, ns) })
 	}
@@ -40,13 +41,17 @@ func buildState(s *snapshot) state {
 	}
 	out.Problems = sortProblems(slices.Concat(overview.Problems(), accessProblems(s, inv)), s.flags)
 	out.Workloads = inv.workloads()
-	out.Home, out.Peers = buildHome(s.nodes, out.Workloads), buildPeers(s, overview, out.Workloads)
+	out.Home = buildHome(s.nodes, out.Workloads)
+	out.Peers = buildPeers(s, overview, out.Workloads)
 	if s.has(resourcePeerings) && len(out.Peers) == 0 {
 		out.PeerCommand = s.flags.WithContext(s.context).Spillway("peer") + " --remote-context OTHER"
 	}
 	out.Pools = buildPools(overview, s.scope.namespaces != nil || !s.has(resourcePods))
-	out.Migrations, out.Services, out.Cost = buildMigrations(s.migrations), buildServices(s), buildCost(s, inv)
-	out.Tenants, out.Policies = inv.tenantNamespaces(s.peerings), buildPolicies(s.policies)
+	out.Migrations = buildMigrations(s.migrations)
+	out.Services = buildServices(s)
+	out.Cost = buildCost(s, inv)
+	out.Tenants = inv.tenantNamespaces(s.peerings)
+	out.Policies = buildPolicies(s.policies)
 	for _, h := range overview.Handovers {
 		out.Handovers = append(out.Handovers, h.Lines()...)
 	}
@@ -57,7 +62,8 @@ func buildPolicies(policies []v1alpha1.OffloadPolicy) (all []policy) {
 	for _, p := range cluster.Pointers(policies) {
 		row := policy{Namespace: p.Namespace, Name: p.Name, When: string(p.Spec.When), RemotePods: p.Status.RemotePods, Ready: string(metav1.ConditionUnknown)}
 		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady); c != nil {
-			row.Ready, row.Message = string(c.Status), c.Message
+			row.Ready = string(c.Status)
+			row.Message = c.Message
 		}
 		if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionBursting); c != nil && row.Ready == string(metav1.ConditionTrue) {
 			row.Message = c.Message
@@ -95,7 +101,8 @@ func buildHome(nodes []*corev1.Node, workloads []workload) (h home) {
 		}
 	}
 	for _, w := range workloads {
-		h.Pods, h.Unscheduled = h.Pods+w.Home, h.Unscheduled+w.Unscheduled
+		h.Pods = h.Pods + w.Home
+		h.Unscheduled = h.Unscheduled + w.Unscheduled
 	}
 	return h
 }
@@ -140,13 +147,16 @@ func buildTunnel(r *status.TunnelRow) *tunnel {
 	}
 	t := &tunnel{State: r.Summary(), Paths: len(r.Paths)}
 	for _, path := range r.Paths {
-		t.ReceivedBytes, t.SentBytes = t.ReceivedBytes+path.ReceivedBytes, t.SentBytes+path.SentBytes
+		t.ReceivedBytes = t.ReceivedBytes + path.ReceivedBytes
+		t.SentBytes = t.SentBytes + path.SentBytes
 		if !path.Up {
 			continue
 		}
-		t.PathsUp, t.LossPercent = t.PathsUp+1, max(t.LossPercent, path.LossPercent)
+		t.PathsUp = t.PathsUp + 1
+		t.LossPercent = max(t.LossPercent, path.LossPercent)
 		if path.RTTMicros >= t.RTTMicros {
-			t.RTTMicros, t.Transport = path.RTTMicros, path.Transport
+			t.RTTMicros = path.RTTMicros
+			t.Transport = path.Transport
 		}
 	}
 	return t

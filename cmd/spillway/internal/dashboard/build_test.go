@@ -74,7 +74,8 @@ func poolNode(name, pool string) *corev1.Node {
 		Grows: &v1alpha1.PoolGrowth{UpTo: resources("100", "200Gi"), NodeSize: resources("4", "8Gi")}}}
 	node := clustertest.RealNode(name, clustertest.Labelled(v1alpha1.LabelPeer, "cloud"), clustertest.Labelled(v1alpha1.LabelPool, pool))
 	node.Annotations = map[string]string{v1alpha1.AnnotationCapacity: info.Encode()}
-	node.Status.Capacity, node.Status.Allocatable = info.Grows.UpTo, info.Grows.UpTo
+	node.Status.Capacity = info.Grows.UpTo
+	node.Status.Allocatable = info.Grows.UpTo
 	return &node
 }
 
@@ -96,10 +97,14 @@ func busySnapshot() *snapshot {
 		ptr.To(clustertest.RealNode("a")), ptr.To(clustertest.RealNode("b", clustertest.NotReady)),
 		webPod("shop", "web-1", "a"), webPod("shop", "web-2", spot), webPod("shop", "web-3", "", unschedulable),
 		webPod("shop", "web-moving", spot, func(p *corev1.Pod) {
-			p.OwnerReferences, p.Annotations = nil, map[string]string{v1alpha1.AnnotationMoving: `{"controller":"web-old","hash":"old"}`}
+			p.OwnerReferences = nil
+			p.Annotations = map[string]string{v1alpha1.AnnotationMoving: `{"controller":"web-old","hash":"old"}`}
 		}),
 		webPod("shop", "web-done", spot, func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }),
-		webPod("shop", "bare", "a", func(p *corev1.Pod) { p.OwnerReferences, p.Spec.Tolerations = nil, nil }),
+		webPod("shop", "bare", "a", func(p *corev1.Pod) {
+			p.OwnerReferences = nil
+			p.Spec.Tolerations = nil
+		}),
 		webPod("logs", "agent-1", "a", ownedBy("DaemonSet", "agent")), webPod("logs", "agent-2", spot, ownedBy("DaemonSet", "agent")),
 		webPod("spillway-system", "guard", spot, labelled(v1alpha1.LabelGuard, "")),
 		webPod("tenant", "twin", "a", labelled(v1alpha1.LabelOrigin, "id-cloud")))
@@ -120,8 +125,10 @@ func (s *snapshot) forbid(resources ...string) *snapshot {
 
 // TestBuildState compares with testdata/state.txtar.
 func TestBuildState(t *testing.T) {
-	notInstalled, broken := newSnapshot(), newSnapshot(cloudPeering())
-	notInstalled.availability[resourcePeerings], notInstalled.availability[resourceLeases] = notServed, listed
+	notInstalled := newSnapshot()
+	broken := newSnapshot(cloudPeering())
+	notInstalled.availability[resourcePeerings] = notServed
+	notInstalled.availability[resourceLeases] = listed
 	broken.availability[resourceLeases] = listed
 	broken.peerings[0].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: "False", Reason: "Unreachable"},
 		{Type: v1alpha1.ConditionTunnelUp, Status: "False", Reason: v1alpha1.ReasonStarting, Message: "no handshake yet"}}
@@ -174,7 +181,8 @@ func TestBuildCost(t *testing.T) {
 func TestBuildState_MigratedPodIsDown(t *testing.T) {
 	const virtual = "spillway-cloud"
 	pv := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{Namespace: "shop", Name: "data"}}}
-	pv.Labels, pv.Annotations = map[string]string{v1alpha1.LabelPeer: "cloud"}, map[string]string{v1alpha1.AnnotationTransferredBy: "t"}
+	pv.Labels = map[string]string{v1alpha1.LabelPeer: "cloud"}
+	pv.Annotations = map[string]string{v1alpha1.AnnotationTransferredBy: "t"}
 	s := newSnapshot(cloudPeering(), poolNode(virtual, "spot"), pv, webPod("shop", "db-0", virtual, func(p *corev1.Pod) {
 		p.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
 		p.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionFalse, Message: "the probe fails"}}
@@ -238,7 +246,8 @@ func TestInventory_WithoutNodes(t *testing.T) {
 				s = newSnapshot(tc.pod, tc.peering).forbid(resourceNodes)
 			}
 			inv := newInventory(s)
-			peer, problems := inv.peerOf[tc.pod.Spec.NodeName], accessProblems(s, inv)
+			peer := inv.peerOf[tc.pod.Spec.NodeName]
+			problems := accessProblems(s, inv)
 			if peer != tc.peer || len(problems) != tc.warnings {
 				t.Errorf("%s: got peer %q and problems %v, want %q and %d", name, peer, problems, tc.peer, tc.warnings)
 			}
@@ -249,7 +258,9 @@ func TestInventory_WithoutNodes(t *testing.T) {
 func TestBuildState_Migrations(t *testing.T) {
 	failGate := func(phase v1alpha1.MigrationPhase, ago time.Duration) func(*v1alpha1.Migration) {
 		return func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Conditions[0].Status, m.Status.CompletionTime = phase, "False", ptr.To(clustertest.Ago(ago))
+			m.Status.Phase = phase
+			m.Status.Conditions[0].Status = "False"
+			m.Status.CompletionTime = ptr.To(clustertest.Ago(ago))
 		}
 	}
 	for name, tc := range map[string]struct {
@@ -261,9 +272,15 @@ func TestBuildState_Migrations(t *testing.T) {
 		"paused on failure":     {failGate("Paused", 0), "done failed pending", " failed", status.SeverityError},
 		"rolled back just now":  {failGate("RolledBack", time.Minute), "done failed pending", " failed", status.SeverityWarning},
 		"rolled back yesterday": {failGate("RolledBack", 24*time.Hour), "done failed pending", " failed", ""},
-		"paused by the user": {func(m *v1alpha1.Migration) { m.Spec.Paused, m.Status.Phase = true, "Paused" },
+		"paused by the user": {func(m *v1alpha1.Migration) {
+			m.Spec.Paused = true
+			m.Status.Phase = "Paused"
+		},
 			"done current pending", " ", ""},
-		"rolled back by the user": {func(m *v1alpha1.Migration) { m.Spec.Rollback, m.Status.Phase = true, "RolledBack" },
+		"rolled back by the user": {func(m *v1alpha1.Migration) {
+			m.Spec.Rollback = true
+			m.Status.Phase = "RolledBack"
+		},
 			"pending pending pending", " ", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -313,7 +330,8 @@ func TestSortProblems_KeepsErrorsWithinTheLimit(t *testing.T) {
 }
 
 func TestListPods(t *testing.T) {
-	pending, offloaded := podRow{Name: "web-3", Status: "Unschedulable"}, podRow{"web-2", "spillway-cloud.spot", "cloud", true, "Running"}
+	pending := podRow{Name: "web-3", Status: "Unschedulable"}
+	offloaded := podRow{"web-2", "spillway-cloud.spot", "cloud", true, "Running"}
 	for name, tc := range map[string]struct {
 		filter string
 		limit  int

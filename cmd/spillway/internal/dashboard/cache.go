@@ -93,11 +93,14 @@ func (c *cache) reset(s scope, sources []source) (collections []*collection) {
 		for _, src := range sources {
 			next := &collection{collectionKey: src.collectionKey}
 			if i := slices.IndexFunc(c.collections, func(old *collection) bool { return old.collectionKey == src.collectionKey }); i >= 0 {
-				next.availability, next.objects = c.collections[i].availability, c.collections[i].objects
+				next.availability = c.collections[i].availability
+				next.objects = c.collections[i].objects
 			}
 			collections = append(collections, next)
 		}
-		c.scope, c.collections, c.err = s, collections, nil
+		c.scope = s
+		c.collections = collections
+		c.err = nil
 	})
 	return collections
 }
@@ -106,7 +109,8 @@ func (c *cache) reset(s scope, sources []source) (collections []*collection) {
 func (c *cache) recordProbe(now time.Time) {
 	c.update(func() {
 		if c.staleness() == nil || c.now.IsZero() {
-			c.syncTime, c.now = time.Now(), now
+			c.syncTime = time.Now()
+			c.now = now
 		}
 	})
 }

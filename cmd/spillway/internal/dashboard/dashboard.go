@@ -150,7 +150,9 @@ func run(ctx context.Context, term console.Terminal, opts options) error {
 // serve serves h until ctx is done. It logs only panics, to errOut.
 func serve(ctx context.Context, listener net.Listener, h http.Handler, errOut io.Writer) error {
 	limits := httpserver.SmallLimits()
-	limits.WriteTimeout, limits.MaxConnsPerClient = writeTimeout, limits.MaxConns // all clients have the same address
+	// all clients have the same address
+	limits.WriteTimeout = writeTimeout
+	limits.MaxConnsPerClient = limits.MaxConns
 	log := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig()),
 		zapcore.Lock(zapcore.AddSync(errOut)), zapcore.ErrorLevel))
 	return httpserver.Run(ctx, listener, httpserver.Config{Handler: h, Limits: limits, Log: log})

@@ -86,7 +86,9 @@ func (a *fakeAPI) get() behavior {
 }
 
 func (a *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	b, verb, namespace := a.get(), "list", ""
+	b := a.get()
+	verb := "list"
+	namespace := ""
 	body, _ := io.ReadAll(r.Body)
 	if match := regexp.MustCompile(`/namespaces/([^/]+)/`).FindStringSubmatch(r.URL.Path); match != nil {
 		namespace = match[1]
@@ -94,7 +96,8 @@ func (a *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if timeout, err := time.ParseDuration(r.URL.Query().Get("timeoutSeconds") + "s"); err == nil && !b.frozen {
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
-		verb, r = "watch", r.WithContext(ctx)
+		verb = "watch"
+		r = r.WithContext(ctx)
 	}
 	switch resource := path.Base(r.URL.Path); {
 	case b.frozen:
@@ -286,7 +289,8 @@ func TestRun_ReportsStaleData(t *testing.T) {
 				t.Errorf("the stale state has %d pods, want 1", s.Home.Pods)
 			}
 			api.put("/apis/spillway.dev/v1alpha1/namespaces/shop/migrations/web-to-cloud", clustertest.Migrated(func(m *v1alpha1.Migration) {
-				m.APIVersion, m.Kind = v1alpha1.GroupVersion.String(), "Migration"
+				m.APIVersion = v1alpha1.GroupVersion.String()
+				m.Kind = "Migration"
 			}))
 			api.set(behavior{})
 			if s := p.await("current data", isLive); len(s.Migrations) != 1 {

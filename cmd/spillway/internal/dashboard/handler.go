@@ -186,7 +186,8 @@ func (h *handler) servePods(w http.ResponseWriter, query url.Values) {
 }
 
 func (h *handler) serveExplain(w http.ResponseWriter, r *http.Request) {
-	namespace, name := r.URL.Query().Get("namespace"), r.URL.Query().Get("name")
+	namespace := r.URL.Query().Get("namespace")
+	name := r.URL.Query().Get("name")
 	if len(validation.IsDNS1123Label(namespace)) > 0 || len(validation.IsDNS1123Subdomain(name)) > 0 {
 		http.Error(w, "Specify a valid namespace and pod name.", http.StatusBadRequest)
 		return

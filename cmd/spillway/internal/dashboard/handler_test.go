@@ -96,7 +96,8 @@ func TestHandler_OneTimeURL(t *testing.T) {
 
 func TestHandler_LimitsExplains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, release := newTestHandler(), make(chan struct{})
+		h := newTestHandler()
+		release := make(chan struct{})
 		h.explain = func(context.Context, string, string) (explanation, error) {
 			<-release
 			return explanation{}, nil
@@ -117,7 +118,8 @@ func TestHandler_LimitsExplains(t *testing.T) {
 
 func TestHandler_StreamsChangesAndPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, w := newTestHandler(), httptest.NewRecorder()
+		h := newTestHandler()
+		w := httptest.NewRecorder()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		go h.states.run(ctx, defaultIntervals().publish)

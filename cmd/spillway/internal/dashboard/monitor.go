@@ -118,7 +118,8 @@ func (m *monitor) watchScope(ctx context.Context, s scope) (next scope, err erro
 
 // pollScope sends the user's scope once it differs from current.
 func (m *monitor) pollScope(ctx context.Context, current scope, scopes chan<- scope) {
-	searched, wasReadable := time.Now(), true
+	searched := time.Now()
+	wasReadable := true
 	for wait(ctx, m.intervals.probe) {
 		_, readable := m.cache.readablePods()
 		lost := wasReadable && !readable

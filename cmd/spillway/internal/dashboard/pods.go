@@ -68,7 +68,8 @@ func (inv inventory) isUnknown(pod *corev1.Pod) bool {
 // tenantNamespaces counts the pods that other clusters run here.
 func (inv inventory) tenantNamespaces(peerings []v1alpha1.Peering) (all []tenantNamespace) {
 	for origin, twins := range inv.twins {
-		tenant, byName := origin, map[string]*tenantNamespace{}
+		tenant := origin
+		byName := map[string]*tenantNamespace{}
 		if i := slices.IndexFunc(peerings, func(p v1alpha1.Peering) bool { return p.Spec.ClusterID == origin }); i >= 0 {
 			tenant = peerings[i].Name
 		}
@@ -82,7 +83,8 @@ func (inv inventory) tenantNamespaces(peerings []v1alpha1.Peering) (all []tenant
 				ns.Ready++
 			}
 			requests := pod.Spec.Containers[0].Resources.Requests
-			ns.CPU, ns.Memory = ns.CPU+amount(requests, corev1.ResourceCPU), ns.Memory+amount(requests, corev1.ResourceMemory)
+			ns.CPU = ns.CPU + amount(requests, corev1.ResourceCPU)
+			ns.Memory = ns.Memory + amount(requests, corev1.ResourceMemory)
 		}
 		for _, ns := range byName {
 			all = append(all, *ns)
@@ -109,7 +111,9 @@ func (inv inventory) workloads() []workload {
 	for _, pod := range inv.own {
 		key := workloadOf(pod)
 		w := byKey[key]
-		w.Namespace, w.Kind, w.Name = key.namespace, key.kind, key.name
+		w.Namespace = key.namespace
+		w.Kind = key.kind
+		w.Name = key.name
 		w.Pods++
 		if inv.isUnknown(pod) {
 			w.Unknown++
@@ -136,14 +140,16 @@ func (inv inventory) workloads() []workload {
 // listPods returns the first limit pods of a workload whose names contain filter.
 func listPods(s *snapshot, key workloadKey, filter string, limit int) podList {
 	inv := newInventory(s)
-	notReady, ready := []podRow{}, []podRow{}
+	notReady := []podRow{}
+	ready := []podRow{}
 	for _, pod := range inv.own {
 		if workloadOf(pod) != key || !strings.Contains(pod.Name, filter) {
 			continue
 		}
 		row := podRow{Name: pod.Name, Node: pod.Spec.NodeName, Peer: inv.peerOf[pod.Spec.NodeName], Ready: podstatus.IsReady(pod), Status: pod.Status.Reason}
 		if inv.isUnknown(pod) {
-			row.Ready, row.Status = false, "Unknown"
+			row.Ready = false
+			row.Status = "Unknown"
 		}
 		if row.Ready {
 			ready = append(ready, row)

@@ -49,7 +49,8 @@ func (p *publisher) publish() {
 	defer p.mu.Unlock()
 	if !bytes.Equal(event, p.event) {
 		close(p.changed)
-		p.event, p.changed = event, make(chan struct{})
+		p.event = event
+		p.changed = make(chan struct{})
 	}
 }
 

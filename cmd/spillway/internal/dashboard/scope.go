@@ -60,7 +60,8 @@ func (m *monitor) findScope(ctx context.Context) (scope, error) {
 
 // filterNamespaces returns the candidates in which the user may watch pods.
 func (m *monitor) filterNamespaces(ctx context.Context, candidates []string) (found []string, err error) {
-	allowed, errs := make([]bool, len(candidates)), make([]error, len(candidates))
+	allowed := make([]bool, len(candidates))
+	errs := make([]error, len(candidates))
 	workqueue.ParallelizeUntil(ctx, reviewWorkers, len(candidates), func(i int) { allowed[i], errs[i] = m.mayWatchPods(ctx, candidates[i]) })
 	for i, name := range candidates {
 		if errs[i] != nil {

@@ -42,7 +42,8 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 	if i := slices.IndexFunc(pod.Spec.Tolerations, podview.MayTolerateVirtualNode); i >= 0 {
 		out.Spec.Tolerations = []corev1.Toleration{pod.Spec.Tolerations[i]}
 	}
-	out.Status.Phase, out.Status.Reason = pod.Status.Phase, podview.Status(pod)
+	out.Status.Phase = pod.Status.Phase
+	out.Status.Reason = podview.Status(pod)
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodReady || c.Type == v1alpha1.PodConditionOffloaded {
 			out.Status.Conditions = append(out.Status.Conditions, corev1.PodCondition{Type: c.Type, Status: c.Status})
@@ -54,7 +55,9 @@ func stripPod(pod *corev1.Pod) *corev1.Pod {
 	if !podstatus.IsReady(pod) { // what the status reports about a migrated pod that is down
 		out.Spec.Volumes = slices.DeleteFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim == nil })
 		if len(out.Spec.Volumes) > 0 {
-			out.CreationTimestamp, out.DeletionTimestamp, out.Status.Conditions = pod.CreationTimestamp, pod.DeletionTimestamp, pod.Status.Conditions
+			out.CreationTimestamp = pod.CreationTimestamp
+			out.DeletionTimestamp = pod.DeletionTimestamp
+			out.Status.Conditions = pod.Status.Conditions
 		} else {
 			out.Spec.Volumes = nil
 		}
@@ -70,8 +73,10 @@ func stripNode(node *corev1.Node) *corev1.Node {
 		}
 	}
 	if node.Labels[v1alpha1.LabelPeer] != "" {
-		out.Annotations, out.Spec.Unschedulable = onlyKeys(node.Annotations, v1alpha1.AnnotationCapacity), node.Spec.Unschedulable
-		out.Status.Capacity, out.Status.Allocatable = node.Status.Capacity, node.Status.Allocatable
+		out.Annotations = onlyKeys(node.Annotations, v1alpha1.AnnotationCapacity)
+		out.Spec.Unschedulable = node.Spec.Unschedulable
+		out.Status.Capacity = node.Status.Capacity
+		out.Status.Allocatable = node.Status.Allocatable
 	}
 	return out
 }

@@ -49,7 +49,9 @@ func newSource[L runtime.Object](resource, namespace string, client listWatcher[
 // sources returns everything that the dashboard watches.
 func (m *monitor) sources(s scope) []source {
 	const system = v1alpha1.SystemNamespace
-	c, core, everything := m.cluster, m.cluster.Kube.CoreV1(), metav1.ListOptions{}
+	c := m.cluster
+	core := m.cluster.Kube.CoreV1()
+	everything := metav1.ListOptions{}
 	all := []source{
 		newSource(resourcePeerings, "", c.Peerings, everything),
 		newSource(resourceNodes, "", core.Nodes(), everything),
@@ -101,7 +103,10 @@ func (m *monitor) keepSynced(ctx context.Context, src source, col *collection) {
 		default:
 			failures = min(failures+1, maxBackoff)
 			delay = time.Duration(failures) * m.intervals.retry
-			m.cache.update(func() { col.synced, col.err = false, cluster.WrapError(m.cluster, "watch "+src.resource, err) })
+			m.cache.update(func() {
+				col.synced = false
+				col.err = cluster.WrapError(m.cluster, "watch "+src.resource, err)
+			})
 		}
 		if !wait(ctx, delay) {
 			return
@@ -110,7 +115,10 @@ func (m *monitor) keepSynced(ctx context.Context, src source, col *collection) {
 }
 
 func (c *collection) replace(a availability, objects map[string]runtime.Object) {
-	c.availability, c.objects, c.synced, c.err = a, objects, true, nil
+	c.availability = a
+	c.objects = objects
+	c.synced = true
+	c.err = nil
 }
 
 // listAndWatch lists src and then watches it, until a request fails.
@@ -128,7 +136,8 @@ func (m *monitor) listAndWatch(ctx context.Context, src source, col *collection)
 }
 
 func (s source) listAll(ctx context.Context) (objects map[string]runtime.Object, version string, err error) {
-	objects, opts := map[string]runtime.Object{}, s.selector
+	objects = map[string]runtime.Object{}
+	opts := s.selector
 	for opts.Limit = pageSize; ; {
 		page, err := s.list(ctx, opts)
 		if err != nil {
@@ -153,7 +162,8 @@ func (m *monitor) watchOnce(ctx context.Context, src source, col *collection, ve
 	ctx, cancel := context.WithTimeout(ctx, m.intervals.permissions+m.intervals.probeTimeout)
 	defer cancel()
 	opts := src.selector
-	opts.ResourceVersion, opts.AllowWatchBookmarks = version, true
+	opts.ResourceVersion = version
+	opts.AllowWatchBookmarks = true
 	opts.TimeoutSeconds = ptr.To(int64(math.Ceil(m.intervals.permissions.Seconds())))
 	watcher, err := src.watch(ctx, opts)
 	if err != nil {

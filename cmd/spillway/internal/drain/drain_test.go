@@ -70,8 +70,8 @@ func planCases() map[string]string {
 	migratedToPeer := newSnapshot(onlyWeb).withPolicy(always,
 		[]*v1alpha1.Migration{clustertest.Migrated(func(m *v1alpha1.Migration) { m.Status.Share = 100 })}, "west")
 	migratedHome := newSnapshot(onlyWeb).withPolicy(always, []*v1alpha1.Migration{clustertest.Migrated(func(m *v1alpha1.Migration) {
-		m.Spec.To,
-			m.Status.Share = v1alpha1.Destination{Home: true}, 100
+		m.Spec.To = v1alpha1.Destination{Home: true}
+		m.Status.Share = 100
 	})})
 	return map[string]string{
 		"drain":                              renderPlan(newSnapshot(nil)),
@@ -94,7 +94,8 @@ func TestEvictionTracker_LimitsConcurrency(t *testing.T) {
 	for i := range snap.pods {
 		pods = append(pods, &snap.pods[i])
 	}
-	e, now := newEvictionTracker(pods), time.Unix(0, 0)
+	e := newEvictionTracker(pods)
+	now := time.Unix(0, 0)
 	current := podsByUID{}
 	for _, pod := range pods {
 		current[pod.UID] = pod

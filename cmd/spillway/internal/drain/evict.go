@@ -72,7 +72,8 @@ func (e *evictionTracker) markEvicted(uid types.UID) {
 
 // markBlocked records that blocker prevents the pod's eviction, which is retried at retryAt.
 func (e *evictionTracker) markBlocked(uid types.UID, blocker string, retryAt time.Time) {
-	e.blockedBy[uid], e.retryAt[uid] = blocker, retryAt
+	e.blockedBy[uid] = blocker
+	e.retryAt[uid] = retryAt
 }
 
 // next returns the pods to evict now, so that at most limit are terminating. The least recently tried come first, so
@@ -123,7 +124,8 @@ func (e *evictionTracker) remaining() []string {
 func (d *drainer) evictAll(ctx context.Context) (string, error) {
 	e := newEvictionTracker(d.plan.evict)
 	watchCtx, stop := context.WithCancel(ctx)
-	updates, watchErr := make(chan podsByUID, 1), make(chan error, 1)
+	updates := make(chan podsByUID, 1)
+	watchErr := make(chan error, 1)
 	var group sync.WaitGroup
 	group.Go(func() { watchErr <- d.watchPods(watchCtx, updates) })
 	defer func() {

@@ -101,7 +101,8 @@ func (snap snapshot) strandedReason(pod *corev1.Pod) string {
 	if SelectedPeer(pod) == snap.peer {
 		return "its node selector requires that peer"
 	}
-	ns, next := snap.namespaces[pod.Namespace], policy.Replacement(pod)
+	ns := snap.namespaces[pod.Namespace]
+	next := policy.Replacement(pod)
 	var schedulable []policy.VirtualNode
 	var atHome, inPeer string // the obstacles of the first nodes that the rules allow
 	for _, node := range snap.nodes {

@@ -25,7 +25,8 @@ import (
 )
 
 var scheme = sync.OnceValue(func() *runtime.Scheme {
-	s, builder := runtime.NewScheme(), runtime.NewSchemeBuilder(clientgoscheme.AddToScheme, v1alpha1.AddToScheme, mcs.Install)
+	s := runtime.NewScheme()
+	builder := runtime.NewSchemeBuilder(clientgoscheme.AddToScheme, v1alpha1.AddToScheme, mcs.Install)
 	utilruntime.Must(builder.AddToScheme(s))
 	return s
 })
@@ -40,7 +41,8 @@ func kindOf(o runtime.Object) schema.GroupVersionKind {
 func apply(ctx context.Context, c *cluster.Cluster, step handover.Step, dryRun bool) (created handover.Object, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*cluster.RequestTimeout) // admission webhooks may take long
 	defer cancel()
-	o, client := step.Object.DeepCopyObject().(handover.Object), c.Kube.Discovery().RESTClient()
+	o := step.Object.DeepCopyObject().(handover.Object)
+	client := c.Kube.Discovery().RESTClient()
 	kind := kindOf(o)
 	var request *rest.Request
 	var body []byte

@@ -32,7 +32,8 @@ func (r *run) exclusively(ctx context.Context, do func(context.Context) error) e
 	lock := &resourcelock.LeaseLock{Client: r.home.Kube.CoordinationV1(),
 		LeaseMeta:  metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: handover.RecordName(r.namespace)},
 		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "-" + rand.String(5)}}
-	leading, ended := make(chan context.Context, 1), make(chan struct{})
+	leading := make(chan context.Context, 1)
+	ended := make(chan struct{})
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
 		Lock: lock, LeaseDuration: leaseDuration, RenewDeadline: leaseDuration * 2 / 3, RetryPeriod: time.Second,
 		Callbacks: leaderelection.LeaderCallbacks{OnStartedLeading: func(ctx context.Context) { leading <- ctx }, OnStoppedLeading: func() {}},
@@ -176,9 +177,11 @@ func (r *run) timeoutError(step handover.Step, goal handover.Goal) error {
 }
 
 func (r *run) write(ctx context.Context, step handover.Step) error {
-	c, objects := r.home, r.facts.Home.Objects
+	c := r.home
+	objects := r.facts.Home.Objects
 	if step.Side == handover.Cloud {
-		c, objects = r.cloud, r.facts.Cloud.Objects
+		c = r.cloud
+		objects = r.facts.Cloud.Objects
 	}
 	if step.Action == handover.Create {
 		r.steps.Progress("creating %s in %s", handover.NameOf(step.Object), c.Context)

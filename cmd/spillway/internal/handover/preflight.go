@@ -24,8 +24,11 @@ func (r *run) prepareStart(ctx context.Context) error {
 	}
 	err := r.steps.Run("the namespace can be handed over", func() (string, error) {
 		verdict := handover.Check(r.facts, r.Options)
-		r.result.Refusals, r.result.Warnings, r.checked = verdict.Refusals, verdict.Warnings, verdict.Record
-		r.result.Workloads, r.result.Disks = r.checked.Workloads, r.checked.Disks
+		r.result.Refusals = verdict.Refusals
+		r.result.Warnings = verdict.Warnings
+		r.checked = verdict.Record
+		r.result.Workloads = r.checked.Workloads
+		r.result.Disks = r.checked.Disks
 		for _, c := range []*cluster.Cluster{r.home, r.cloud} {
 			if err := r.checkExchange(ctx, c); err != nil {
 				return "", err

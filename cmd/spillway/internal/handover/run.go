@@ -103,7 +103,8 @@ func (r *run) readInput(ctx context.Context) error {
 func (r *run) read(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 6*cluster.RequestTimeout)
 	defer cancel()
-	home, cloud := r.home.Read(ctx).Required(), r.cloud.Read(ctx).Required()
+	home := r.home.Read(ctx).Required()
+	cloud := r.cloud.Read(ctx).Required()
 	homePeering, err := peeringWith(home, r.home, r.cloud)
 	if err != nil {
 		return err
@@ -121,7 +122,10 @@ func (r *run) read(ctx context.Context) error {
 	}
 	r.result.Phase = ""
 	if r.record != nil {
-		r.result.Phase, r.result.Workloads, r.result.Disks, r.checked = r.record.Phase, r.record.Workloads, r.record.Disks, nil
+		r.result.Phase = r.record.Phase
+		r.result.Workloads = r.record.Workloads
+		r.result.Disks = r.record.Disks
+		r.checked = nil
 		if r.record.Peering != homePeering.Name {
 			return console.Problemf("Give the context of that cluster.", "namespace %s is being handed over to %s", r.namespace, r.record.Peering)
 		}

@@ -131,7 +131,8 @@ func (r *operationRunner) patch(ctx context.Context, p specPatch) error {
 		if err != nil {
 			return "", cluster.WrapError(r.home, "patch Migration "+r.migration.Name, err)
 		}
-		r.migration, r.steps.Changed = got, true
+		r.migration = got
+		r.steps.Changed = true
 		return "", nil
 	})
 }

@@ -21,7 +21,8 @@ import (
 const (
 
 	// maxTargets and maxSteps are limits of a Migration that the API server also enforces.
-	maxTargets, maxSteps = 64, 20
+	maxTargets = 64
+	maxSteps   = 20
 
 	targetUsage = "Use a target like deployment/web, statefulset/queue or cronjob/report, or use --all or -l SELECTOR."
 )

@@ -196,7 +196,8 @@ something fails. Other pods, such as those of Argo Rollouts and operators, stay 
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts.namespace, opts.choice = args[0], v1alpha1.WorkloadChoice{All: true}
+			opts.namespace = args[0]
+			opts.choice = v1alpha1.WorkloadChoice{All: true}
 			if err := opts.complete(cmd.Flags(), to); err != nil {
 				return err
 			}

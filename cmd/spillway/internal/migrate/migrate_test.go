@@ -32,32 +32,44 @@ func TestStatus(t *testing.T) {
 	golden.Compare(t, "status", map[string]string{
 		"status, gating": renderStatus(t, func(*v1alpha1.Migration) {}),
 		"status, moving": renderStatus(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Message = v1alpha1.MigrationMoving, "step 2 of 3 (50%): 6 of 7 pods are there"
+			m.Status.Phase = v1alpha1.MigrationMoving
+			m.Status.Message = "step 2 of 3 (50%): 6 of 7 pods are there"
 			m.Status.Detail = "6 of 7 pods are there"
 		}),
 		"status, new": renderStatus(t, func(m *v1alpha1.Migration) { m.Status = v1alpha1.MigrationStatus{} }),
 		"status, paused": renderStatus(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Message = v1alpha1.MigrationPaused, "paused: step 2 of 3 (50%): 12 % of the requests failed"
+			m.Status.Phase = v1alpha1.MigrationPaused
+			m.Status.Message = "paused: step 2 of 3 (50%): 12 % of the requests failed"
 			m.Status.Detail = "12 % of the requests failed"
 		}),
 		"status, paused, older controller": renderStatus(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Message = v1alpha1.MigrationPaused, "step 2 of 3 (50%): 12 % of the requests failed"
+			m.Status.Phase = v1alpha1.MigrationPaused
+			m.Status.Message = "step 2 of 3 (50%): 12 % of the requests failed"
 			m.Status.Detail = ""
 		}),
 		"status, rolling back": renderStatus(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Message = v1alpha1.MigrationRollingBack, "rolls back: 3 of 13 pods are Ready where they were"
+			m.Status.Phase = v1alpha1.MigrationRollingBack
+			m.Status.Message = "rolls back: 3 of 13 pods are Ready where they were"
 			m.Status.Detail = "3 of 13 pods are Ready where they were"
 		}),
 		"status, rolled back": renderStatus(t,
-			func(m *v1alpha1.Migration) { m.Status.Phase, m.Status.Message = v1alpha1.MigrationRolledBack, "" }),
+			func(m *v1alpha1.Migration) {
+				m.Status.Phase = v1alpha1.MigrationRolledBack
+				m.Status.Message = ""
+			}),
 		"status, refused": renderStatus(t, func(m *v1alpha1.Migration) {
 			m.Status = v1alpha1.MigrationStatus{Phase: v1alpha1.MigrationRefused, Message: "no capacity"}
 		}),
 		"status, completed": renderStatus(t, func(m *v1alpha1.Migration) {
-			m.Status.Phase, m.Status.Step, m.Status.Workloads[0].Moved = v1alpha1.MigrationCompleted, 3, 10
+			m.Status.Phase = v1alpha1.MigrationCompleted
+			m.Status.Step = 3
+			m.Status.Workloads[0].Moved = 10
 		}),
 		"status, rollback requested": renderStatus(t,
-			func(m *v1alpha1.Migration) { m.Status.Phase, m.Generation = v1alpha1.MigrationCompleted, 2 }),
+			func(m *v1alpha1.Migration) {
+				m.Status.Phase = v1alpha1.MigrationCompleted
+				m.Generation = 2
+			}),
 	})
 }
 
@@ -90,7 +102,9 @@ func TestGenerateName(t *testing.T) {
 
 func TestPrintProgress_SkipsTheStatusFromBeforeARollback(t *testing.T) {
 	m := clustertest.Migrated(func(m *v1alpha1.Migration) {
-		m.Spec.Rollback, m.Status.Phase, m.Generation = true, v1alpha1.MigrationCompleted, m.Status.ObservedGeneration+1
+		m.Spec.Rollback = true
+		m.Status.Phase = v1alpha1.MigrationCompleted
+		m.Generation = m.Status.ObservedGeneration + 1
 	})
 	var out bytes.Buffer
 	w := &progressWatcher{steps: &console.Steps{W: &out}, home: &cluster.Cluster{}, migration: m}
@@ -98,7 +112,8 @@ func TestPrintProgress_SkipsTheStatusFromBeforeARollback(t *testing.T) {
 	if out.Len() > 0 {
 		t.Errorf("it prints the progress of the move:\n%s", &out)
 	}
-	m.Status.Phase, m.Status.ObservedGeneration = v1alpha1.MigrationRollingBack, m.Generation
+	m.Status.Phase = v1alpha1.MigrationRollingBack
+	m.Status.ObservedGeneration = m.Generation
 	w.printProgress(m)
 	if out.Len() == 0 {
 		t.Error("it does not print the progress of the rollback")

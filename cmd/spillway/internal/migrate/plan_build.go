@@ -95,12 +95,14 @@ func buildPlan(live *state.Live, home handover.Cluster, namespaces []string) *mi
 func (p *migrationPlan) addNamespace(home handover.Cluster, in migration.Input, workloads []workload) {
 	ns := plannedNamespace{Name: in.Namespace.Name}
 	verdict := migration.Check(in)
-	stopped, kept := p.addMigrationRefusals(in, verdict), p.addHandoverRefusals(home, ns.Name, workloads)
+	stopped := p.addMigrationRefusals(in, verdict)
+	kept := p.addHandoverRefusals(home, ns.Name, workloads)
 	exists := func(service, namespace string) bool {
 		return handover.Get[corev1.Service](home.Objects, namespace, service) != nil
 	}
 	for i, w := range workloads { // in the order of the verdict
-		name, move := formatWorkload(w.WorkloadName), verdict.Workloads[i]
+		name := formatWorkload(w.WorkloadName)
+		move := verdict.Workloads[i]
 		pods := int64(move.Replicas - move.There)
 		if w.Kind == v1alpha1.WorkloadCronJob {
 			pods = 1
@@ -132,16 +134,20 @@ func (p *migrationPlan) addNamespace(home handover.Cluster, in migration.Input, 
 // addMigrationRefusals adds the refusals of a namespace's Migration to the plan, and returns the set of workloads
 // that cannot migrate. The set contains "" if a refusal is not due to any single workload.
 func (p *migrationPlan) addMigrationRefusals(in migration.Input, all migration.Verdict) map[string]bool {
-	stopped, explained, namespace := map[string]bool{}, map[string]bool{}, in.Namespace.Name
+	stopped := map[string]bool{}
+	explained := map[string]bool{}
+	namespace := in.Namespace.Name
 	if len(all.Refusals) == 0 {
 		return nil
 	}
 	for _, w := range all.Workloads {
 		in.Spec.Workloads = v1alpha1.WorkloadChoice{Names: []v1alpha1.WorkloadName{w.WorkloadName}}
-		verdict, name := migration.Check(in), formatWorkload(w.WorkloadName)
+		verdict := migration.Check(in)
+		name := formatWorkload(w.WorkloadName)
 		for i, cause := range verdict.Causes {
 			if slices.Contains(all.Causes, cause) { // the others come from moving it alone
-				stopped[name], explained[cause] = true, true
+				stopped[name] = true
+				explained[cause] = true
 				p.block("migrate", cause, blocked{namespace, name, verdict.Refusals[i]})
 			}
 		}
@@ -176,7 +182,8 @@ func (p *migrationPlan) addHandoverRefusals(home handover.Cluster, namespace str
 func (p *migrationPlan) block(stops, cause string, item blocked) {
 	i := slices.IndexFunc(p.Blockers, func(b *blocker) bool { return b.Stops == stops && b.Cause == cause })
 	if i < 0 {
-		i, p.Blockers = len(p.Blockers), append(p.Blockers, &blocker{Stops: stops, Cause: cause})
+		i = len(p.Blockers)
+		p.Blockers = append(p.Blockers, &blocker{Stops: stops, Cause: cause})
 	}
 	p.Blockers[i].Items = append(p.Blockers[i].Items, item)
 }

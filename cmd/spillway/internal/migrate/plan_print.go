@@ -25,7 +25,8 @@ func (p *migrationPlan) rows() [][]string {
 	rows := [][]string{{"WAVE", "NAMESPACE", "MIGRATE", "HAND OVER", "PODS", "CPU", "MEMORY", "DATA", "CALLS"}}
 	for _, ns := range p.Namespaces {
 		var sum size
-		migrate, handOver := 0, 0
+		migrate := 0
+		handOver := 0
 		for _, w := range ns.Workloads {
 			sum.add(w.size)
 			if w.CanMigrate {
@@ -43,9 +44,12 @@ func (p *migrationPlan) rows() [][]string {
 }
 
 func (p *migrationPlan) print(out io.Writer, markdown bool) error {
-	w, heading, escape := &bytes.Buffer{}, "", func(text string) string { return text }
+	w := &bytes.Buffer{}
+	heading := ""
+	escape := func(text string) string { return text }
 	if markdown {
-		heading, escape = "## ", escapeMarkdown
+		heading = "## "
+		escape = escapeMarkdown
 		fmt.Fprintf(w, "# Migration plan for %s\n\n", p.To)
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -9,7 +9,8 @@ import (
 func TestAssignWaves(t *testing.T) {
 	const n = 8
 	for seed := range uint64(300) {
-		r, namespaces := rand.New(rand.NewPCG(seed, 0)), make([]plannedNamespace, n)
+		r := rand.New(rand.NewPCG(seed, 0))
+		namespaces := make([]plannedNamespace, n)
 		var reaches [n][n]bool
 		for i := range n {
 			namespaces[i] = plannedNamespace{Name: fmt.Sprint(i), Calls: []string{"unplanned"}}

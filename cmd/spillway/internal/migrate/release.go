@@ -141,7 +141,8 @@ func (r *releaser) find(ctx context.Context) error {
 	}
 	m, err := home.Migrations(namespace).Get(ctx, r.opts.name, metav1.GetOptions{})
 	if err == nil {
-		r.migration, r.disks = m, retainedDisks(ctx, home, m)
+		r.migration = m
+		r.disks = retainedDisks(ctx, home, m)
 		return checkReleasable(home.Flags, m)
 	}
 	if !apierrors.IsNotFound(err) {
@@ -238,7 +239,8 @@ func (r *releaser) request(ctx context.Context) error {
 
 // watchMigration waits until the controller has seen the Migration's spec and isDone returns true.
 func (r *releaser) watchMigration(ctx context.Context, isDone func(*v1alpha1.Migration) bool) error {
-	m, gone := r.migration, false
+	m := r.migration
+	gone := false
 	err := cluster.WatchUntil(ctx, Source(r.home, m.Namespace), cluster.ByName(m.Name), func(found map[string]*v1alpha1.Migration) bool {
 		current := found[m.Namespace+"/"+m.Name]
 		gone = current == nil || current.UID != m.UID

@@ -130,10 +130,12 @@ func (f *rollbackFlags) announceLoss(ctx context.Context, r *operationRunner) er
 			*phase = v1alpha1.TransferCompleted // it has its retained disks already
 		}
 	}
-	back, losses := copiedBack(m, all), []string(nil)
+	back := copiedBack(m, all)
+	losses := []string(nil)
 	for _, disk := range transfers.Retained(r.home.Flags, all) {
 		if disk.Peer != m.Spec.To.Peer && !slices.Contains(back, disk.PVC) { // the others are retained by the rollback itself
-			losses, f.announced = append(losses, describeLoss(disk, f.method())), append(f.announced, disk.PVC)
+			losses = append(losses, describeLoss(disk, f.method()))
+			f.announced = append(f.announced, disk.PVC)
 		}
 	}
 	switch {

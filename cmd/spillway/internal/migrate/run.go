@@ -150,7 +150,8 @@ func (m *migrator) createAndWait(ctx context.Context) error {
 		if err != nil {
 			return "", cluster.WrapError(m.home, "create Migration "+m.migration.Name, err)
 		}
-		m.migration, m.steps.Changed = created, true
+		m.migration = created
+		m.steps.Changed = true
 		return console.Created, nil
 	})
 	if err != nil {

@@ -42,7 +42,8 @@ func readSnapshot(ctx context.Context, c *cluster.Cluster, m *v1alpha1.Migration
 	}
 	s = snapshot{Input: state.MigrationInput(live, m, state.ReadPlacement(live, m)), migration: m}
 	all, known := live.Peerings()
-	s.peerings, s.peeringsRead = state.Values(all), known
+	s.peerings = state.Values(all)
+	s.peeringsRead = known
 	s.pvcs, _ = live.PVCs(m.Namespace)
 	if err = live.Err(); err == nil {
 		s.migrations, err = listMigrations(ctx, c, m.Namespace)

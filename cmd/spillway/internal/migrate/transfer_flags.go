@@ -27,10 +27,12 @@ type transferFlags struct {
 
 // addFlags adds the flags. For a Migration that exists, their defaults are its current values.
 func (t *transferFlags) addFlags(flags *pflag.FlagSet, exists bool) {
-	maxDowntime, fallback := 5*time.Minute, func(text string) string { return " (default: " + text + ")" }
+	maxDowntime := 5 * time.Minute
+	fallback := func(text string) string { return " (default: " + text + ")" }
 	downtimeUsage := "how long the final copy of a pod's volumes may take; the pod is not stopped while the prediction is longer"
 	if exists {
-		maxDowntime, fallback = 0, func(string) string { return " (default: unchanged)" }
+		maxDowntime = 0
+		fallback = func(string) string { return " (default: unchanged)" }
 		downtimeUsage = "change how long the final copy of a pod's volumes may take (default: unchanged)"
 	}
 	flags.DurationVar(&t.maxDowntime, "max-downtime", maxDowntime, downtimeUsage)

@@ -38,7 +38,8 @@ func validateMigration(s snapshot, c *cluster.Cluster) (superseded []string, err
 
 // validateTargets fails if a named workload does not exist or nothing is selected.
 func (s snapshot) validateTargets(all []workload, c *cluster.Cluster) error {
-	choice, ns := s.migration.Spec.Workloads, s.migration.Namespace
+	choice := s.migration.Spec.Workloads
+	ns := s.migration.Namespace
 	for _, name := range choice.Names {
 		if !slices.ContainsFunc(all, func(w workload) bool { return w.WorkloadName == name }) {
 			return console.Problemf(s.knownWorkloads(all, name.Kind), "there is no %s %q in namespace %q of context %q",

@@ -43,7 +43,8 @@ func oldCRDsError(c *cluster.Cluster) error {
 
 // mapOtherClasses maps each class of the selected PVCs to target, unless it has a mapping.
 func (s snapshot) mapOtherClasses(target string) error {
-	classes, mapping := s.selectedClasses(), s.migration.Spec.Volumes.StorageClasses
+	classes := s.selectedClasses()
+	mapping := s.migration.Spec.Volumes.StorageClasses
 	if len(classes) == 0 {
 		return console.Problemf("Use --storage-class FROM="+target+", or omit the flag.",
 			"--storage-class %s applies to nothing: the workloads have no PVC with a StorageClass, or you may not list PVCs", target)

@@ -71,7 +71,8 @@ func parseTargetSizes(values []string) (sizes map[string]resource.Quantity, _ er
 	for _, value := range values {
 		pattern, text, isPair := strings.Cut(value, "=")
 		if !isPair {
-			pattern, text = "*", value
+			pattern = "*"
+			text = value
 		}
 		size, err := resource.ParseQuantity(text)
 		if err != nil || size.CmpInt64(1<<20) < 0 || len(validation.IsDNS1123Subdomain(strings.ReplaceAll(pattern, "*", "x"))) > 0 {

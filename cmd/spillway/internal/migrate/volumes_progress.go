@@ -33,10 +33,12 @@ type loggedTransfer struct {
 func (l transferLog) lines(all []v1alpha1.MigratedVolumes, now time.Time, periodic bool) []string {
 	var lines []string
 	for _, t := range all {
-		last, text := l[t.Name], transfers.Describe(t)
+		last := l[t.Name]
+		text := transfers.Describe(t)
 		progressDue := periodic && text != last.text && now.Sub(last.at) >= transferLogInterval
 		if t.Phase != last.phase || t.Reason != last.reason || progressDue {
-			l[t.Name], lines = loggedTransfer{t.Phase, t.Reason, text, now}, append(lines, "PVC "+text)
+			l[t.Name] = loggedTransfer{t.Phase, t.Reason, text, now}
+			lines = append(lines, "PVC "+text)
 		}
 	}
 	return lines
@@ -50,7 +52,8 @@ func activeTransfers(m *v1alpha1.Migration) []v1alpha1.MigratedVolumes {
 // printTransfers prints the progress of m's transfers, and reports whether it replaces that of the Migration. A terminal
 // has only one line that is updated in place, so several transfers at once are printed as in a log.
 func (w *progressWatcher) printTransfers(m *v1alpha1.Migration) (active bool) {
-	running, tty := activeTransfers(m), w.steps.Style.TTY
+	running := activeTransfers(m)
+	tty := w.steps.Style.TTY
 	for _, line := range w.transferLog.lines(m.Status.Transfers, time.Now(), !tty || len(running) > 1) {
 		w.steps.Note("%s", line)
 	}
@@ -100,8 +103,11 @@ func reportedTransfers(m *v1alpha1.Migration) []v1alpha1.VolumeTransfer {
 	var all []v1alpha1.VolumeTransfer
 	for _, reported := range m.Status.Transfers {
 		t := v1alpha1.VolumeTransfer{Spec: v1alpha1.VolumeTransferSpec{Namespace: m.Namespace, Release: m.Spec.Volumes.Release}}
-		t.Name, t.Status.TransferState = reported.Name, reported.TransferState
-		t.Spec.To, t.Spec.Reverts, t.Spec.Method = reported.To, reported.Reverts, cmp.Or(reported.Method, v1alpha1.TransferCopy)
+		t.Name = reported.Name
+		t.Status.TransferState = reported.TransferState
+		t.Spec.To = reported.To
+		t.Spec.Reverts = reported.Reverts
+		t.Spec.Method = cmp.Or(reported.Method, v1alpha1.TransferCopy)
 		if reported.To == "" {
 			t.Spec.From = peer
 		}

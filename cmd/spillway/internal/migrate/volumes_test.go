@@ -16,7 +16,9 @@ import (
 // withTransfers changes a Migration to one of statefulset/db in phase, with these transfers.
 func withTransfers(phase v1alpha1.MigrationPhase, all ...*v1alpha1.VolumeTransfer) func(*v1alpha1.Migration) {
 	return func(m *v1alpha1.Migration) {
-		m.Name, m.Spec.Steps, m.Spec.Volumes = "db-to-cloud", nil, &v1alpha1.MigrationVolumes{}
+		m.Name = "db-to-cloud"
+		m.Spec.Steps = nil
+		m.Spec.Volumes = &v1alpha1.MigrationVolumes{}
 		m.Status = v1alpha1.MigrationStatus{Phase: phase}
 		for _, t := range all {
 			m.Status.Transfers = append(m.Status.Transfers, transfers.Summary(t))
@@ -28,7 +30,8 @@ func withTransfers(phase v1alpha1.MigrationPhase, all ...*v1alpha1.VolumeTransfe
 func TestStatus_Volumes(t *testing.T) {
 	transferred := clustertest.Transferred
 	tooLong := transferred(clustertest.Copying, func(t *v1alpha1.VolumeTransfer) {
-		t.Status.Reason, t.Status.Message = v1alpha1.ReasonTransferDowntimeTooLong, "the final copy would take longer than 1m0s"
+		t.Status.Reason = v1alpha1.ReasonTransferDowntimeTooLong
+		t.Status.Message = "the final copy would take longer than 1m0s"
 	})
 	final := transferred(clustertest.Copying, func(t *v1alpha1.VolumeTransfer) { t.Status.Phase = v1alpha1.TransferFinalizing })
 	rolledBack := withTransfers(v1alpha1.MigrationRolledBack, transferred(), transferred(clustertest.Homeward))
@@ -40,9 +43,11 @@ func TestStatus_Volumes(t *testing.T) {
 		"rolled back":       renderStatus(t, rolledBack),
 		"rolled back to the retained disk": renderStatus(t, func(m *v1alpha1.Migration) {
 			rolledBack(m)
-			m.Status.Transfers[1].Reverts, m.Status.Transfers[1].Method = "db-0", v1alpha1.TransferDiscardWrites
+			m.Status.Transfers[1].Reverts = "db-0"
+			m.Status.Transfers[1].Method = v1alpha1.TransferDiscardWrites
 			m.Status.Transfers[1].Name = "back"
-			m.Spec.Rollback, m.Spec.Volumes.RollbackMethod = true, v1alpha1.TransferDiscardWrites
+			m.Spec.Rollback = true
+			m.Spec.Volumes.RollbackMethod = v1alpha1.TransferDiscardWrites
 		}),
 		"rollback has stopped": renderStatus(t, func(m *v1alpha1.Migration) {
 			withTransfers(v1alpha1.MigrationRollingBack, transferred())(m)
@@ -55,7 +60,8 @@ func TestStatus_Volumes(t *testing.T) {
 func TestTransferLog_DoesNotFlood(t *testing.T) {
 	for periodic, want := range map[bool]int{true: 5, false: 2} {
 		t.Run("periodic="+strconv.FormatBool(periodic), func(t *testing.T) {
-			log, lines := transferLog{}, 0
+			log := transferLog{}
+			lines := 0
 			transfer := clustertest.Transferred(clustertest.Copying)
 			for second := range 60 {
 				transfer.Status.Progress.CopiedBytes = int64(second) << 27

@@ -52,7 +52,8 @@ func isPaused(m *v1alpha1.Migration) bool {
 
 // waitUntil watches the Migration until isDone returns true. goal completes "wait until Migration NAME" in errors.
 func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone func(*v1alpha1.Migration) bool) error {
-	uid, gone := w.migration.UID, false
+	uid := w.migration.UID
+	gone := false
 	w.reportedSteps = max(0, int(w.migration.Status.Step)-1)
 	w.transferLog = transferLog{}
 	for _, t := range w.migration.Status.Transfers {
@@ -89,7 +90,8 @@ func (w *progressWatcher) waitUntil(ctx context.Context, goal string, isDone fun
 
 // interruptedError tells the user that the Migration continues, and how to control it.
 func (w *progressWatcher) interruptedError() error {
-	m, ref := w.migration, w.home.Flags
+	m := w.migration
+	ref := w.home.Flags
 	action := fmt.Sprintf("To see its progress: %s. To pause it: %s. To roll back: %s",
 		subcommand(ref, "status", m), subcommand(ref, "pause", m), subcommand(ref, "rollback", m))
 	return console.Problemf(action, "interrupted; the Migration %s continues (%s)", m.Name, phaseOf(m))

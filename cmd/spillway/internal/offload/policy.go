@@ -42,7 +42,8 @@ func desiredPolicy(existing *v1alpha1.OffloadPolicy, o options) *v1alpha1.Offloa
 	if existing != nil {
 		p = existing.DeepCopy()
 	}
-	spec, before := &p.Spec, p.Spec.When
+	spec := &p.Spec
+	before := p.Spec.When
 	spec.When = cmp.Or(o.when, before, v1alpha1.OffloadBurst)
 	if o.selector != nil {
 		spec.PodSelector = *o.selector
@@ -54,7 +55,9 @@ func desiredPolicy(existing *v1alpha1.OffloadPolicy, o options) *v1alpha1.Offloa
 	case spec.When != v1alpha1.OffloadBurst: // the API rejects the fields for bursts
 		spec.Burst = nil
 		for i := range spec.Peers {
-			spec.Peers[i].Weight, spec.Peers[i].MaxPods, spec.Peers[i].MaxRequests = nil, nil, nil
+			spec.Peers[i].Weight = nil
+			spec.Peers[i].MaxPods = nil
+			spec.Peers[i].MaxRequests = nil
 		}
 	case before != v1alpha1.OffloadBurst:
 		spec.Burst = &v1alpha1.Burst{Wait: v1alpha1.BurstWaitIfCapacityExpected}

@@ -81,7 +81,9 @@ func (r *runner) readPolicy(live *state.Live) (*v1alpha1.OffloadPolicy, error) {
 }
 
 func (r *runner) apply(ctx context.Context, existing, want *v1alpha1.OffloadPolicy) error {
-	client, name, stored := r.home.Policies(want.Namespace), "OffloadPolicy "+want.Namespace+"/"+want.Name, existing
+	client := r.home.Policies(want.Namespace)
+	name := "OffloadPolicy " + want.Namespace + "/" + want.Name
+	stored := existing
 	err := r.steps.Run(name, func() (_ string, err error) {
 		switch {
 		case existing == nil:

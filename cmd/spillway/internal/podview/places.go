@@ -40,7 +40,8 @@ func ReadCluster(live *state.Live) (c Cluster) {
 // is not in Nodes is classified by the node names in the Peerings. If neither can be read, a node is real if one of its pods
 // does not tolerate virtual nodes, and otherwise virtual if it has a default name. Other nodes are omitted.
 func (c Cluster) PeersByNode(pods []*corev1.Pod) map[string]string {
-	peerOf, peerByName := map[string]string{}, map[string]string{}
+	peerOf := map[string]string{}
+	peerByName := map[string]string{}
 	for _, node := range c.Nodes {
 		peerOf[node.Name] = node.Labels[v1alpha1.LabelPeer]
 	}
@@ -117,7 +118,8 @@ type Place struct {
 // Places groups pods by location, with home first. It omits terminal pods, and those that run nowhere.
 func (c Cluster) Places(pods []*corev1.Pod) []Place {
 	type key struct{ location, peer string }
-	peerOf, byKey := c.PeersByNode(pods), map[key][]*corev1.Pod{}
+	peerOf := c.PeersByNode(pods)
+	byKey := map[key][]*corev1.Pod{}
 	for _, pod := range pods {
 		peer, known := peerOf[pod.Spec.NodeName]
 		k := key{InPeer, peer}

@@ -20,11 +20,14 @@ import (
 func Controller(pod *corev1.Pod) (kind, name string) {
 	hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
 	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil {
-		kind, name = owner.Kind, owner.Name
+		kind = owner.Kind
+		name = owner.Name
 	}
 	var moving placement.Moving // a pod that is being replaced is detached from its ReplicaSet
 	if text := pod.Annotations[v1alpha1.AnnotationMoving]; text != "" && json.Unmarshal([]byte(text), &moving) == nil && moving.Controller != "" {
-		kind, name, hash = "ReplicaSet", moving.Controller, moving.Hash
+		kind = "ReplicaSet"
+		name = moving.Controller
+		hash = moving.Hash
 	}
 	if deployment, found := strings.CutSuffix(name, "-"+hash); found && kind == "ReplicaSet" {
 		return "Deployment", deployment

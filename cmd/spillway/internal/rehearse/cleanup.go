@@ -52,7 +52,9 @@ func (r *rehearsal) endTransfers(ctx context.Context) error {
 }
 
 func (r *rehearsal) deleteWorkload(ctx context.Context) error {
-	o, core, options := r.objects, r.home.Kube.CoreV1(), metav1.DeleteOptions{}
+	o := r.objects
+	core := r.home.Kube.CoreV1()
+	options := metav1.DeleteOptions{}
 	if len(r.volumes) == 0 {
 		_ = r.adoptVolume(ctx) // at worst, the volume keeps the reclaim policy of its class
 	}

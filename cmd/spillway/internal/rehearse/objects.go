@@ -61,7 +61,8 @@ func (o objects) pvc() *corev1.PersistentVolumeClaim {
 // deployment returns the workload. Each of its pods adds a file and verifies all of them in an init container, whose
 // termination message is available even if the peer's logs are not.
 func (o objects) deployment() *appsv1.Deployment {
-	meta, spec := o.meta(o.name, o.namespace), o.podSpec(o.name, false)
+	meta := o.meta(o.name, o.namespace)
+	spec := o.podSpec(o.name, false)
 	spec.InitContainers = []corev1.Container{o.container("verify", "--add", dataDir)}
 	spec.Containers = []corev1.Container{o.container("wait")}
 	return &appsv1.Deployment{ObjectMeta: meta, Spec: appsv1.DeploymentSpec{
@@ -74,7 +75,8 @@ func (o objects) deployment() *appsv1.Deployment {
 // reader returns a pod that verifies the files of a PVC without changing them.
 func (o objects) reader(pvc string) *corev1.Pod {
 	spec := o.podSpec(pvc, true)
-	spec.Containers, spec.RestartPolicy = []corev1.Container{o.container("verify", dataDir)}, corev1.RestartPolicyNever
+	spec.Containers = []corev1.Container{o.container("verify", dataDir)}
+	spec.RestartPolicy = corev1.RestartPolicyNever
 	return &corev1.Pod{ObjectMeta: o.meta(o.readerName(), o.namespace), Spec: spec}
 }
 
@@ -85,7 +87,9 @@ func (o objects) podSpec(pvc string, readOnly bool) corev1.PodSpec {
 	}
 	if !o.openShift { // which assigns its own IDs
 		id := new(int64(nonRootUser))
-		security.RunAsUser, security.RunAsGroup, security.FSGroup = id, id, id
+		security.RunAsUser = id
+		security.RunAsGroup = id
+		security.FSGroup = id
 	}
 	return corev1.PodSpec{
 		SecurityContext: security, ImagePullSecrets: o.controller.ImagePullSecrets,
@@ -123,7 +127,9 @@ func (o objects) transfer(back bool, pvc types.UID) *v1alpha1.VolumeTransfer {
 	spec.MaxDowntime = &metav1.Duration{Duration: 24 * time.Hour}
 
 	if back {
-		spec.From, spec.To, spec.PVCs[0].StorageClassName = o.opts.peer, "", o.opts.class
+		spec.From = o.opts.peer
+		spec.To = ""
+		spec.PVCs[0].StorageClassName = o.opts.class
 	}
 	return &v1alpha1.VolumeTransfer{ObjectMeta: o.meta(o.transferName(back), ""), Spec: spec}
 }

@@ -95,7 +95,9 @@ func (o *options) complete() error {
 	case o.size.Sign() <= 0 || o.timeout <= 0:
 		return console.Usagef(usage, "--size and --timeout must be positive")
 	}
-	o.class, o.remoteClass, o.peer = class, remoteClass, strings.TrimPrefix(o.peer, "peer/")
+	o.class = class
+	o.remoteClass = remoteClass
+	o.peer = strings.TrimPrefix(o.peer, "peer/")
 	if err := cluster.CheckNamespace(o.namespace); err != nil {
 		return err
 	}

@@ -74,7 +74,8 @@ func newSimulation(f faults, namespace string) *simulation {
 	}
 	on("create", "persistentvolumeclaims", func(a clienttesting.Action) {
 		pvc := a.(clienttesting.CreateAction).GetObject().(*corev1.PersistentVolumeClaim)
-		pvc.UID, pvc.Spec.VolumeName = "pvc", "pv"
+		pvc.UID = "pvc"
+		pvc.Spec.VolumeName = "pv"
 		pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 		if !s.existingVolume {
@@ -110,7 +111,8 @@ func (s *simulation) verify(files []string) []corev1.ContainerStatus {
 	case s.emptyAt:
 		exit.Message = "new"
 	case s.damagedAt:
-		exit.ExitCode, exit.Message = 1, "file a is damaged"
+		exit.ExitCode = 1
+		exit.Message = "file a is damaged"
 	}
 	return []corev1.ContainerStatus{{Name: "verify", State: corev1.ContainerState{Terminated: exit}}}
 }
@@ -123,8 +125,10 @@ func (s *simulation) replacePod(node string) {
 	s.removePod()
 	s.files = append(s.files, fmt.Sprint("file-", len(s.files)))
 	pod := &corev1.Pod{ObjectMeta: s.r.objects.deployment().Spec.Template.ObjectMeta, Spec: corev1.PodSpec{NodeName: node}}
-	pod.Namespace, pod.Name = s.r.objects.namespace, fmt.Sprint("pod-", len(s.files))
-	pod.UID, pod.Status = types.UID(pod.Name), corev1.PodStatus{Phase: corev1.PodRunning, InitContainerStatuses: s.verify(s.files)}
+	pod.Namespace = s.r.objects.namespace
+	pod.Name = fmt.Sprint("pod-", len(s.files))
+	pod.UID = types.UID(pod.Name)
+	pod.Status = corev1.PodStatus{Phase: corev1.PodRunning, InitContainerStatuses: s.verify(s.files)}
 	_ = s.kube.Tracker().Add(pod)
 }
 
@@ -133,15 +137,18 @@ func (s *simulation) List(context.Context, metav1.ListOptions) (*v1alpha1.Volume
 }
 
 func (s *simulation) Create(_ context.Context, t *v1alpha1.VolumeTransfer, _ metav1.CreateOptions) (*v1alpha1.VolumeTransfer, error) {
-	s.transfers[t.Name], s.created = t, append(s.created, t.Spec)
+	s.transfers[t.Name] = t
+	s.created = append(s.created, t.Spec)
 	if s.interrupt != nil {
 		s.interrupt()
 	}
-	t.Status.Phase, t.Status.Message = s.phase, "no space"
+	t.Status.Phase = s.phase
+	t.Status.Message = "no space"
 	if s.phase != "" {
 		return t, nil
 	}
-	t.Status.Phase, t.Status.Volumes = v1alpha1.TransferCompleted, []v1alpha1.TransferVolume{{RetainedVolume: "retained", SourcePVC: "source"}}
+	t.Status.Phase = v1alpha1.TransferCompleted
+	t.Status.Volumes = []v1alpha1.TransferVolume{{RetainedVolume: "retained", SourcePVC: "source"}}
 	if t.Spec.To == "" || s.staysAtHome {
 		s.replacePod("home-1")
 	} else {
@@ -181,7 +188,9 @@ func (s *simulation) Delete(ctx context.Context, name string, _ metav1.DeleteOpt
 
 // left returns the kinds of the rehearsal's objects that still exist.
 func (s *simulation) left(t *testing.T) (kinds []string) {
-	core, namespace, all := s.kube.CoreV1(), s.r.objects.namespace, metav1.ListOptions{}
+	core := s.kube.CoreV1()
+	namespace := s.r.objects.namespace
+	all := metav1.ListOptions{}
 	pods, _ := core.Pods(namespace).List(t.Context(), all)
 	pvcs, _ := core.PersistentVolumeClaims(namespace).List(t.Context(), all)
 	pvs, _ := core.PersistentVolumes().List(t.Context(), all)
@@ -304,7 +313,10 @@ func TestOptions(t *testing.T) {
 		"must name a peer":  func(o *options) { o.peer = "home" },
 		"must be positive":  func(o *options) { o.size.Quantity.Set(0) },
 		"is not supported":  func(o *options) { o.format = "xml" },
-		"a b home":          func(o *options) { o.class, o.peer = "a=b", "peer/home" },
+		"a b home": func(o *options) {
+			o.class = "a=b"
+			o.peer = "peer/home"
+		},
 	} {
 		t.Run(want, func(t *testing.T) {
 			o := options{class: "standard", peer: "west", timeout: time.Minute}
@@ -323,7 +335,8 @@ func TestCommand_PrintsFailureAsJSON(t *testing.T) {
 	var out, progress bytes.Buffer
 	cmd := Command(console.Terminal{Out: &out, Err: &progress})
 	cmd.SetArgs([]string{"--kubeconfig", clusters.Kubeconfig, "--storage-class", "standard=fast", "--to", "west", "-o", "json"})
-	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SilenceErrors = true
+	cmd.SilenceUsage = true
 	if err := cmd.ExecuteContext(t.Context()); err == nil {
 		t.Fatal("succeeded without a peer")
 	}

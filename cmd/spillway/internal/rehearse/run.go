@@ -93,7 +93,9 @@ func (r *rehearsal) rehearse(ctx context.Context) error {
 
 // start creates the workload, and waits until it has written its first file.
 func (r *rehearsal) start(ctx context.Context) error {
-	o, core, create := r.objects, r.home.Kube.CoreV1(), metav1.CreateOptions{}
+	o := r.objects
+	core := r.home.Kube.CoreV1()
+	create := metav1.CreateOptions{}
 	if r.opts.namespace == "" {
 		if _, err := core.Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: o.meta(o.namespace, "")}, create); err != nil {
 			return cluster.WrapError(r.home, "create a temporary namespace", err)
@@ -130,7 +132,8 @@ func (r *rehearsal) adoptVolume(ctx context.Context) error {
 		return console.Problemf(avoidExistingVolume,
 			"the scratch PVC was bound to the existing PersistentVolume %s, and has written a file to it", pv.Name)
 	}
-	r.volumes, r.driver = append(r.volumes, pv.Name), provisioner
+	r.volumes = append(r.volumes, pv.Name)
+	r.driver = provisioner
 	if pv.Spec.CSI != nil {
 		r.driver = pv.Spec.CSI.Driver
 	}
@@ -159,7 +162,8 @@ func (r *rehearsal) transfer(ctx context.Context, back bool) error {
 			return describeTransfer(current), nil
 		}
 		for _, volume := range current.Status.Volumes {
-			r.volumes, r.retainedPVC = append(r.volumes, volume.RetainedVolume), volume.SourcePVC
+			r.volumes = append(r.volumes, volume.RetainedVolume)
+			r.retainedPVC = volume.SourcePVC
 		}
 		return "", nil
 	})

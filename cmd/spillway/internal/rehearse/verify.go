@@ -22,7 +22,8 @@ const doNotMigrate = "Do not migrate the volumes of this driver until a rehearsa
 
 // verifyNextPod waits until a new pod of the workload runs, and checks its place and the files that it has found.
 func (r *rehearsal) verifyNextPod(ctx context.Context, inPeer bool) error {
-	pods, selector := r.home.Kube.CoreV1().Pods(r.objects.namespace), labelInstance+"="+r.objects.name
+	pods := r.home.Kube.CoreV1().Pods(r.objects.namespace)
+	selector := labelInstance + "=" + r.objects.name
 	return r.poll(ctx, func() (string, error) {
 		list, err := pods.List(ctx, metav1.ListOptions{LabelSelector: selector})
 		if err != nil {
@@ -42,7 +43,8 @@ func (r *rehearsal) verifyNextPod(ctx context.Context, inPeer bool) error {
 		if inPeer != slices.ContainsFunc(r.nodes, func(n corev1.Node) bool { return n.Name == pod.Spec.NodeName }) {
 			return "", console.Problemf(doNotMigrate, "pod %s runs on node %s, where its volume should not be", pod.Name, pod.Spec.NodeName)
 		}
-		r.pod, r.files = pod, files
+		r.pod = pod
+		r.files = files
 		return "", nil
 	})
 }
@@ -119,7 +121,8 @@ func latestWarning(events []corev1.Event, prefix string, since time.Time) (suffi
 			continue // every transfer unbinds its PVC for a moment
 		}
 		if _, seen := translate.EventSeen(event); strings.HasPrefix(event.InvolvedObject.Name, prefix) && seen.After(since) {
-			suffix, since = ": "+event.Message, seen.Time
+			suffix = ": " + event.Message
+			since = seen.Time
 		}
 	}
 	return suffix

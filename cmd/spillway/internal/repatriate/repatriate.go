@@ -224,7 +224,8 @@ func (r *runner) annotate(ctx context.Context, selected []*v1alpha1.OffloadPolic
 		if err != nil {
 			return err
 		}
-		r.steps.Changed, r.selected[name] = true, true
+		r.steps.Changed = true
+		r.selected[name] = true
 		r.result.Policies = append(r.result.Policies, name)
 	}
 	return nil
@@ -272,7 +273,8 @@ func (r *runner) waitForPods(ctx context.Context, namespace string) (string, err
 
 // countOffloaded counts the pods that still have to move home by policy, and those that never will by policy and reason.
 func (r *runner) countOffloaded(pods map[string]*corev1.Pod) (moving map[string]int, staying map[blockedPods]int) {
-	moving, staying = map[string]int{}, map[blockedPods]int{}
+	moving = map[string]int{}
+	staying = map[blockedPods]int{}
 	for _, pod := range pods {
 		set := r.sets[pod.Namespace]
 		p := set.For(pod.Labels)
@@ -282,7 +284,8 @@ func (r *runner) countOffloaded(pods map[string]*corev1.Pod) (moving map[string]
 		if pod.CreationTimestamp.After(r.requestedAt) || p == nil || !r.selected[p.Namespace+"/"+p.Name] {
 			continue
 		}
-		name, why := p.Namespace+"/"+p.Name, set.StaysInPeer(pod)
+		name := p.Namespace + "/" + p.Name
+		why := set.StaysInPeer(pod)
 		if why == "" {
 			moving[name]++
 		} else {

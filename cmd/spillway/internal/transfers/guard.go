@@ -79,7 +79,8 @@ func readConsumer(ctx context.Context, c *cluster.Cluster, peer string) (s consu
 	if pvs == nil {
 		return s, cluster.WrapError(c, "list PersistentVolumes", err)
 	}
-	s.pvsKnown, s.pvs = true, slices.DeleteFunc(pvs.Items, func(pv corev1.PersistentVolume) bool {
+	s.pvsKnown = true
+	s.pvs = slices.DeleteFunc(pvs.Items, func(pv corev1.PersistentVolume) bool {
 		at := pv.Labels[v1alpha1.LabelPeer]
 		givenUp := pv.DeletionTimestamp != nil && !slices.Contains(pv.Finalizers, v1alpha1.FinalizerVolume)
 		return at == "" || (peer != "" && at != peer) || givenUp
@@ -187,10 +188,12 @@ func (s consumerState) onlyCopy(ref cluster.KubeconfigRef, name, peer, transfer 
 		b.WayOut = "No PVC uses it; delete it: " + ref.Kubectl("delete pv", name)
 		return b
 	}
-	workload, migration := "KIND/NAME", ""
+	workload := "KIND/NAME"
+	migration := ""
 	if i := slices.IndexFunc(s.transfers, func(t v1alpha1.VolumeTransfer) bool { return t.Name == transfer }); i >= 0 {
 		w := s.transfers[i].Spec.Workload
-		workload, migration = strings.ToLower(string(w.Kind))+"/"+w.Name, s.transfers[i].Annotations[v1alpha1.AnnotationMigration]
+		workload = strings.ToLower(string(w.Kind)) + "/" + w.Name
+		migration = s.transfers[i].Annotations[v1alpha1.AnnotationMigration]
 	}
 	b.WayOut = "Move it home: " + ref.Spillway("migrate", workload, "-n", namespace, "--to home --volumes")
 	for _, disk := range Retained(ref, s.transfers) {

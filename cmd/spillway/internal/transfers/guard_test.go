@@ -37,10 +37,12 @@ func stateWith(t *v1alpha1.VolumeTransfer, pvs ...corev1.PersistentVolume) consu
 
 // TestBlockers compares with testdata/blockers.txtar.
 func TestBlockers(t *testing.T) {
-	moved, transferred := volumeInCloud("pv-0", "db-0"), clustertest.Transferred
+	moved := volumeInCloud("pv-0", "db-0")
+	transferred := clustertest.Transferred
 	fenced := volumeInCloud("pv-0", "earlier", func(pv *corev1.PersistentVolume) { pv.Spec.ClaimRef.Namespace = v1alpha1.SystemNamespace })
 	deleted := volumeInCloud("pv-0", "db-0", func(pv *corev1.PersistentVolume) {
-		pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete
+		pv.Status.Phase = corev1.VolumeReleased
+		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 	})
 	ordinal := volumeInCloud("pv-0", "", func(pv *corev1.PersistentVolume) { pv.Annotations[v1alpha1.AnnotationOriginalClass] = "ssd" })
 	overwritten := stateWith(transferred(), moved)
@@ -86,7 +88,10 @@ func TestPlanDiscard(t *testing.T) {
 			want: []string{"abort db-0", "give up moved", "give up target-0"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			transfer := clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Status.Phase, t.Spec.Abort = row.phase, row.abort })
+			transfer := clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) {
+				t.Status.Phase = row.phase
+				t.Spec.Abort = row.abort
+			})
 			plan := stateWith(transfer, volumeInCloud("moved", "earlier"), volumeInCloud("target-0", ""),
 				volumeInCloud("of-class-spillway", "")).planDiscard(!row.noController)
 			var got []string
@@ -110,7 +115,10 @@ func TestPlanDiscard(t *testing.T) {
 func TestRetained_OmitsReusedDisks(t *testing.T) {
 	cleared := clustertest.Transferred(func(t *v1alpha1.VolumeTransfer) { t.Status.Volumes[0].RetainedVolume = "" })
 	back := clustertest.Transferred(clustertest.Homeward, func(t *v1alpha1.VolumeTransfer) {
-		t.Name, t.Spec.Reverts, t.Spec.Method, t.Status.Phase = "back", "db-0", v1alpha1.TransferDiscardWrites, v1alpha1.TransferSwitching
+		t.Name = "back"
+		t.Spec.Reverts = "db-0"
+		t.Spec.Method = v1alpha1.TransferDiscardWrites
+		t.Status.Phase = v1alpha1.TransferSwitching
 	})
 	for _, all := range [][]v1alpha1.VolumeTransfer{{*cleared}, {*clustertest.Transferred(), *back}} {
 		if disks := Retained(cluster.KubeconfigRef{}, all); len(disks) > 0 {

@@ -34,7 +34,8 @@ func Involves(t *v1alpha1.VolumeTransfer, peer string) bool {
 func Summary(t *v1alpha1.VolumeTransfer) v1alpha1.MigratedVolumes {
 	summary := v1alpha1.MigratedVolumes{Name: t.Name, To: t.Spec.To, TransferState: t.Status.TransferState}
 	if t.Spec.Reverts != "" {
-		summary.Reverts, summary.Method = t.Spec.Reverts, t.Spec.Method
+		summary.Reverts = t.Spec.Reverts
+		summary.Method = t.Spec.Method
 	}
 	for _, pvc := range t.Spec.PVCs {
 		summary.PVCs = append(summary.PVCs, pvc.Name)

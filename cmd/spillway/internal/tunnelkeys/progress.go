@@ -48,7 +48,8 @@ func summarize(all []*v1alpha1.Peering, request string) Result {
 			peer.downReason = up.Reason
 		}
 		if status := p.Status.Tunnel.KeyRotation; status != nil && status.Request == request {
-			peer.State, peer.switched = status.Peer, status.Switched
+			peer.State = status.Peer
+			peer.switched = status.Switched
 		}
 		result.Switched = result.Switched || peer.switched
 		result.Peers = append(result.Peers, peer)

@@ -110,7 +110,8 @@ func (r *rotation) start(ctx context.Context) (string, error) {
 	}
 	outcome := "continuing an earlier request"
 	if r.request == "" || before.Switched {
-		r.request, outcome = rand.Text(), ""
+		r.request = rand.Text()
+		outcome = ""
 	}
 	return outcome, r.annotate(ctx, nil)
 }

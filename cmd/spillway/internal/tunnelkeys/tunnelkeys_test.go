@@ -10,9 +10,13 @@ import (
 )
 
 func TestResult_Pending(t *testing.T) {
-	const acknowledged, pending = v1alpha1.PeerKeysAcknowledged, v1alpha1.PeerKeysPending
+	const (
+		acknowledged = v1alpha1.PeerKeysAcknowledged
+		pending      = v1alpha1.PeerKeysPending
+	)
 	down := func(p *v1alpha1.Peering) {
-		p.Status.Conditions[0].Status, p.Status.Conditions[0].Reason = metav1.ConditionFalse, v1alpha1.ReasonProbesLost
+		p.Status.Conditions[0].Status = metav1.ConditionFalse
+		p.Status.Conditions[0].Reason = v1alpha1.ReasonProbesLost
 	}
 	for name, row := range map[string]struct {
 		status  *v1alpha1.KeyRotation

@@ -36,7 +36,8 @@ func Check(ctx context.Context, peerings peeringclient.Peerings, timeout time.Du
 	err := wait.PollUntilContextTimeout(ctx, pollInterval, timeout, true, func(ctx context.Context) (bool, error) {
 		list, err := peerings.List(ctx, metav1.ListOptions{})
 		if apierrors.IsNotFound(err) { // the CRD is gone
-			list, err = &v1alpha1.PeeringList{}, nil
+			list = &v1alpha1.PeeringList{}
+			err = nil
 		}
 		listErr = err
 		if err != nil {

@@ -186,7 +186,9 @@ func kubectlCommand() *cobra.Command {
 			}
 			kubectl := exec.CommandContext(cmd.Context(), path, args...)
 			kubectl.Env = append(os.Environ(), "KUBECONFIG="+filepath.Join(lab.Dir(name), "kubeconfig"))
-			kubectl.Stdin, kubectl.Stdout, kubectl.Stderr = os.Stdin, os.Stdout, os.Stderr
+			kubectl.Stdin = os.Stdin
+			kubectl.Stdout = os.Stdout
+			kubectl.Stderr = os.Stderr
 			err = kubectl.Run()
 			var exit *exec.ExitError
 			if errors.As(err, &exit) {

@@ -109,7 +109,9 @@ func TestUpOptions(t *testing.T) {
 	if opts, warning, _ := o.labOptions(true); opts.Clusters[0].Real != 2 || warning != "" {
 		t.Errorf("as root: %+v, output %q", opts, warning)
 	}
-	o.clusters, o.networks, o.policies = []string{"a", "b"}, []string{"blocks", "flat"}, true
+	o.clusters = []string{"a", "b"}
+	o.networks = []string{"blocks", "flat"}
+	o.policies = true
 	if opts, _, _ := o.labOptions(true); opts.Clusters[0].Network != realnode.Blocks ||
 		opts.Clusters[1].Network != realnode.Flat || !opts.Clusters[1].Policies {
 		t.Errorf("one network per cluster: %+v", opts.Clusters)
@@ -146,9 +148,15 @@ func TestUpOptions(t *testing.T) {
 		"--taint":   func(o *upOptions) { o.taints = []string{"x=y:Sometimes"} },
 		// a cluster that does not exist
 		"--karpenter": func(o *upOptions) { o.karpenter = []string{"c"} },
-		"--database":  func(o *upOptions) { o.database, o.real = true, 0 },
+		"--database": func(o *upOptions) {
+			o.database = true
+			o.real = 0
+		},
 		// Spillway's pods could be scheduled to simulated nodes
-		"--nodes": func(o *upOptions) { o.inCluster, o.spillway = true, true },
+		"--nodes": func(o *upOptions) {
+			o.inCluster = true
+			o.spillway = true
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bad := o

@@ -124,7 +124,8 @@ type serveRequest struct {
 // validate checks that the flags are consistent.
 func (o upOptions) validate(isRoot bool) error {
 	hasRealNodes := o.real > 0 && isRoot
-	networks, versions := len(o.networks), len(o.versions)
+	networks := len(o.networks)
+	versions := len(o.versions)
 	switch {
 	case o.inCluster && !hasRealNodes:
 		return errors.New("--in-cluster needs real nodes: run as root, with --real 1 or more")
@@ -156,7 +157,8 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 	if o.real > 0 && !isRoot {
 		warning = fmt.Sprintf("Real nodes need root. You get simulated nodes instead (%d per cluster): the API servers and the\n"+
 			"scheduler are real, the pods are not processes. For real nodes run: sudo lab up --real %d\n", o.real, o.real)
-		o.nodes, o.real = o.nodes+o.real, 0
+		o.nodes = o.nodes + o.real
+		o.real = 0
 	}
 	group, err := o.nodeGroup()
 	if err != nil {
@@ -171,7 +173,8 @@ func (o upOptions) labOptions(isRoot bool) (lab.Options, string, error) {
 		if len(o.versions) > 0 {
 			c.Kubernetes = o.versions[i%len(o.versions)]
 		}
-		c.KubeProxy, c.StatusInterval = realnode.ProxyMode(o.proxy), o.statusInterval
+		c.KubeProxy = realnode.ProxyMode(o.proxy)
+		c.StatusInterval = o.statusInterval
 		c.Policies = o.policies && warning == ""
 		c.Storage = o.storage && warning == ""
 		opts.Clusters = append(opts.Clusters, c)
@@ -304,7 +307,8 @@ func printQuickStart(out io.Writer, s lab.State) error {
 		names = append(names, c.Name)
 		direct = append(direct, c.Name+"-direct")
 	}
-	first, last := names[0], names[len(names)-1]
+	first := names[0]
+	last := names[len(names)-1]
 	_, err := fmt.Fprintf(out, `
 kubeconfig  %s
 contexts    %s: through a proxy that can be cut and slowed

@@ -52,7 +52,8 @@ func runAttacher(ctx context.Context, log *zap.Logger, kubeconfig string, c *con
 		return fmt.Errorf("create client: %w", err)
 	}
 	factory := informers.NewSharedInformerFactory(client, 0)
-	attachments, pvs := factory.Storage().V1().VolumeAttachments(), factory.Core().V1().PersistentVolumes()
+	attachments := factory.Storage().V1().VolumeAttachments()
+	pvs := factory.Core().V1().PersistentVolumes()
 	a := attacher{
 		client: client, controller: c, attachments: attachments.Lister(), pvs: pvs.Lister(),
 		finalizer: "external-attacher/" + strings.ReplaceAll(nodespec.StorageDriver, ".", "-"),
@@ -115,7 +116,8 @@ func (a attacher) reconcile(ctx context.Context) error {
 
 func (a attacher) reconcileAttachment(ctx context.Context, va *storagev1.VolumeAttachment) error {
 	client := a.client.StorageV1().VolumeAttachments()
-	deleting, protected := va.DeletionTimestamp != nil, slices.Contains(va.Finalizers, a.finalizer)
+	deleting := va.DeletionTimestamp != nil
+	protected := slices.Contains(va.Finalizers, a.finalizer)
 	switch {
 	case deleting && protected:
 		if err := a.detach(va); err != nil {

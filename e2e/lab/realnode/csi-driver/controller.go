@@ -43,7 +43,8 @@ func (*controller) ControllerGetCapabilities(context.Context,
 
 // requestedFSType validates a request and returns the file system to create, which is empty for a shared directory.
 func requestedFSType(req *csi.CreateVolumeRequest) (string, error) {
-	shared, fsType := req.GetParameters()["shared"] == "true", ""
+	shared := req.GetParameters()["shared"] == "true"
+	fsType := ""
 	for _, c := range req.GetVolumeCapabilities() {
 		if c.GetBlock() != nil {
 			return "", status.Error(codes.InvalidArgument, "volumeMode Block is not supported: use Filesystem")
@@ -74,7 +75,8 @@ func (c *controller) CreateVolume(_ context.Context, req *csi.CreateVolumeReques
 	defer c.mu.Unlock()
 	v, err := c.store.get(req.GetName())
 	if status.Code(err) == codes.NotFound {
-		v.FSType, v.Capacity = fsType, req.GetCapacityRange().GetRequiredBytes()
+		v.FSType = fsType
+		v.Capacity = req.GetCapacityRange().GetRequiredBytes()
 		if err = c.create(v, req.GetVolumeContentSource().GetVolume().GetVolumeId()); err != nil {
 			err = errors.Join(err, os.RemoveAll(v.dir))
 		}
@@ -126,7 +128,8 @@ func (c *controller) ControllerExpandVolume(_ context.Context,
 	resp := &csi.ControllerExpandVolumeResponse{}
 	return resp, c.update(req.GetVolumeId(), func(v *volume) error {
 		v.Capacity = max(v.Capacity, req.GetCapacityRange().GetRequiredBytes())
-		resp.CapacityBytes, resp.NodeExpansionRequired = v.Capacity, !v.shared()
+		resp.CapacityBytes = v.Capacity
+		resp.NodeExpansionRequired = !v.shared()
 		return v.resize()
 	})
 }

@@ -83,7 +83,8 @@ func growUnmountedExt4(device *os.File, capacity int64) error {
 	if _, err := device.ReadAt(superblock[:], 1024); err != nil {
 		return fmt.Errorf("read the superblock: %w", err)
 	}
-	blocks, blockSize := int64(binary.LittleEndian.Uint32(superblock[4:])), int64(1024)<<binary.LittleEndian.Uint32(superblock[24:])
+	blocks := int64(binary.LittleEndian.Uint32(superblock[4:]))
+	blockSize := int64(1024) << binary.LittleEndian.Uint32(superblock[24:])
 	if blocks >= capacity/blockSize {
 		return nil
 	}

@@ -78,7 +78,8 @@ func (n *node) NodeUnstageVolume(_ context.Context, req *csi.NodeUnstageVolumeRe
 func (n *node) NodePublishVolume(_ context.Context, req *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	source, target := req.GetStagingTargetPath(), req.GetTargetPath()
+	source := req.GetStagingTargetPath()
+	target := req.GetTargetPath()
 	if !isMountPoint(source) {
 		return nil, status.Errorf(codes.FailedPrecondition, "volume %s is not staged", req.GetVolumeId())
 	}

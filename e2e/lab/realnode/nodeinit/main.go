@@ -67,7 +67,9 @@ func launch(spec nodespec.Spec, path string) error {
 	cmd := exec.Command(self, "init", path)
 	cmd.Dir = "/"
 	cmd.Env = append(os.Environ(), "PATH="+nodespec.BinInNode+":/usr/sbin:/usr/bin:/sbin:/bin")
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, log, log
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Cloneflags: cloneFlags(spec.Role)}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", spec.Hostname, err)

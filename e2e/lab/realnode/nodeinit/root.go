@@ -66,7 +66,8 @@ func mount(source, target, fstype string, flags uintptr, data string) error {
 
 func mountHostDirs(_ nodespec.Spec, root string) error {
 	for _, name := range hostDirs() {
-		host, target := "/"+name, filepath.Join(root, name)
+		host := "/" + name
+		target := filepath.Join(root, name)
 		info, err := os.Lstat(host)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):

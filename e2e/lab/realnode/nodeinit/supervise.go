@@ -60,7 +60,8 @@ func (s *supervisor) run() error {
 	if err := serveControl(s.requests); err != nil {
 		return err
 	}
-	phases, lastPhase := readPhases(os.Stdin), ""
+	phases := readPhases(os.Stdin)
+	lastPhase := ""
 	for {
 		select {
 		case <-sigchld:
@@ -143,7 +144,8 @@ func (s *supervisor) start(c *component) error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", c.Name, err)
 	}
-	c.pid, c.keepRunning = pid, true
+	c.pid = pid
+	c.keepRunning = true
 	return nil
 }
 

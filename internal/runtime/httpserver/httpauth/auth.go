@@ -36,7 +36,8 @@ const (
 // send any number of tokens, and each new one causes an API request.
 func NewReviewClient(config *rest.Config) (kubernetes.Interface, error) {
 	config = rest.CopyConfig(config)
-	config.QPS, config.Burst = reviewQPS, 2*reviewQPS
+	config.QPS = reviewQPS
+	config.Burst = 2 * reviewQPS
 	client, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("create client for %s: %w", config.Host, err)

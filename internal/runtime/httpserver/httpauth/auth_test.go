@@ -112,7 +112,10 @@ func get(t *testing.T, url string, header http.Header) (int, string) {
 }
 
 func TestAuthFilter(t *testing.T) {
-	const remote, loopback = "192.0.2.7:4000", "127.0.0.1:4000"
+	const (
+		remote   = "192.0.2.7:4000"
+		loopback = "127.0.0.1:4000"
+	)
 	for name, row := range map[string]struct {
 		from, scheme string
 		header       http.Header
@@ -162,8 +165,12 @@ func bearer(name, token string) http.Header { return http.Header{name: {"Bearer 
 
 func TestReviewClient_IsRateLimited(t *testing.T) {
 	var api fakeReviewServer
-	reviews, start := api.delegatedAuth(t), time.Now()
-	const burst, more = 2 * reviewQPS, 10
+	reviews := api.delegatedAuth(t)
+	start := time.Now()
+	const (
+		burst = 2 * reviewQPS
+		more  = 10
+	)
 	for i := range burst + more {
 		r := httptest.NewRequest(http.MethodGet, "/report", nil)
 		r.Header = bearer("Authorization", strconv.Itoa(i))
@@ -171,7 +178,8 @@ func TestReviewClient_IsRateLimited(t *testing.T) {
 			t.Errorf("token %d was accepted", i)
 		}
 	}
-	took, least := time.Since(start), (more-1)*time.Second/reviewQPS
+	took := time.Since(start)
+	least := (more - 1) * time.Second / reviewQPS
 	if took < least || api.tokenReviews.Load() != burst+more {
 		t.Errorf("%d reviews in %s, want %d in %s or more", api.tokenReviews.Load(), took, burst+more, least)
 	}

@@ -91,7 +91,8 @@ func (v *versioner) write(resource schema.GroupVersionResource, o runtime.Object
 // preserveFields copies the fields that an update must not change from before to the typed object updated: all but the
 // status for a status update, and otherwise the status.
 func preserveFields(updated, before runtime.Object, status bool) {
-	to, from := reflect.ValueOf(updated).Elem(), reflect.ValueOf(before.DeepCopyObject()).Elem()
+	to := reflect.ValueOf(updated).Elem()
+	from := reflect.ValueOf(before.DeepCopyObject()).Elem()
 	for field := range to.Type().Fields() {
 		if (field.Name == "Status") != status {
 			to.FieldByIndex(field.Index).Set(from.FieldByIndex(field.Index))

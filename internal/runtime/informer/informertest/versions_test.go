@@ -13,14 +13,16 @@ import (
 func TestVersioned(t *testing.T) {
 	client := fake.NewSimpleClientset() //nolint:staticcheck // It stands for generated fakes that have nothing better.
 	Versioned(&client.Fake, client.Tracker())
-	pods, ctx := client.CoreV1().Pods("shop"), t.Context()
+	pods := client.CoreV1().Pods("shop")
+	ctx := t.Context()
 	first, err := pods.Create(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	labelled := first.DeepCopy()
-	labelled.Labels, labelled.Status.Phase = map[string]string{"app": "web"}, corev1.PodFailed
+	labelled.Labels = map[string]string{"app": "web"}
+	labelled.Status.Phase = corev1.PodFailed
 	second, err := pods.Update(ctx, labelled, metav1.UpdateOptions{})
 	if err != nil || second.Status.Phase != "" {
 		t.Fatalf("an update of the object changed the status to %q: %v", second.Status.Phase, err)
@@ -30,7 +32,8 @@ func TestVersioned(t *testing.T) {
 	}
 
 	running := second.DeepCopy()
-	running.Labels, running.Status.Phase = nil, corev1.PodRunning
+	running.Labels = nil
+	running.Status.Phase = corev1.PodRunning
 	if _, err := pods.UpdateStatus(ctx, running, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}

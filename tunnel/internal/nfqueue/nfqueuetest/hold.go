@@ -28,7 +28,14 @@ func HoldPacket(t *testing.T) (isQueued func() bool) {
 	engine, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
 	must(err)
 	t.Cleanup(func() { _ = engine.Close() })
-	const msgConfig, attrCommand, commandBind, attrParams, copyMeta = 2, 1, 1, 2, 1 // from linux/netfilter/nfnetlink_queue.h
+	// from linux/netfilter/nfnetlink_queue.h
+	const (
+		msgConfig   = 2
+		attrCommand = 1
+		commandBind = 1
+		attrParams  = 2
+		copyMeta    = 1
+	)
 	bind, err := netlink.MarshalAttributes([]netlink.Attribute{
 		{Type: attrCommand, Data: []byte{commandBind, 0, 0, 0}}, {Type: attrParams, Data: []byte{0, 0, 0, 0, copyMeta}},
 	})

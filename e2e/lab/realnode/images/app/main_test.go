@@ -9,7 +9,8 @@ import (
 
 // TestTar_RoundTrip checks that unpack recreates, in another directory, the files that pack archived.
 func TestTar_RoundTrip(t *testing.T) {
-	from, to := t.TempDir(), t.TempDir()
+	from := t.TempDir()
+	to := t.TempDir()
 	want := []byte{0, 1, 0xff, '\n'}
 	if err := os.MkdirAll(filepath.Join(from, "a/b"), 0o755); err != nil {
 		t.Fatal(err)

@@ -50,6 +50,8 @@ func preparePostgres(dir string) error {
 
 func command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "TZ=UTC"), os.Stdout, os.Stderr
+	cmd.Env = append(os.Environ(), "TZ=UTC")
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	return cmd
 }

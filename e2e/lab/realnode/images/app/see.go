@@ -282,7 +282,8 @@ func describeMount(path string) string {
 	data, err := os.ReadFile("/proc/self/mountinfo")
 	for _, line := range strings.Split(string(data), "\n") {
 		before, after, _ := strings.Cut(line, " - ")
-		left, right := strings.Fields(before), strings.Fields(after)
+		left := strings.Fields(before)
+		right := strings.Fields(after)
 		if len(left) < 6 || len(right) < 3 || left[4] != path {
 			continue
 		}

@@ -117,7 +117,8 @@ func tty() error {
 	if !term.IsTerminal(int(os.Stdin.Fd())) {
 		return errors.New("not a terminal")
 	}
-	resized, lines := make(chan os.Signal, 8), make(chan string)
+	resized := make(chan os.Signal, 8)
+	lines := make(chan string)
 	signal.Notify(resized, syscall.SIGWINCH)
 	go func() {
 		for in := bufio.NewScanner(os.Stdin); in.Scan(); {

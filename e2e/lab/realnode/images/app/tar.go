@@ -26,7 +26,8 @@ func runAs(program string, args []string) (known bool, err error) {
 // may be in any order.
 func tarCommand(args []string) error {
 	flags := strings.TrimPrefix(argOrDefault(args, 0, ""), "-")
-	dir, names := ".", []string(nil)
+	dir := "."
+	names := []string(nil)
 	for i := 1; i < len(args); i++ {
 		switch args[i] {
 		case "-C":
